@@ -1,5 +1,8 @@
 //! What an operator sets. Names are Mesos' where Mesos has the flag; underscores work, too.
 
+pub(crate) mod access;
+pub(crate) mod allocation;
+
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -11,8 +14,8 @@ use mezzo_proto::v1;
 use mezzo_replicated_log::Campaigns;
 use mezzo_types::{format_domain, format_duration};
 
-use crate::access_flags::AccessFlags;
-use crate::allocation_flags::AllocationFlags;
+use crate::flags::access::AccessFlags;
+use crate::flags::allocation::AllocationFlags;
 
 /// Who says which master asks for votes. Only a majority of them elects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
@@ -147,7 +150,7 @@ pub struct Flags {
 
     /// How fast frameworks may call, by principal: JSON as in Mesos, or the file that holds it
     /// (file:///PATH) [default: no limit]
-    #[arg(long, alias = "rate_limits", value_name = "JSON", value_parser = crate::rate_limits::rate_limits)]
+    #[arg(long, alias = "rate_limits", value_name = "JSON", value_parser = crate::leader::rate_limits::rate_limits)]
     pub rate_limits: Option<CallRates>,
 
     /// How often the lists of unreachable and of gone agents are pruned.
@@ -249,7 +252,7 @@ impl Flags {
                 "max_operator_event_stream_subscribers",
                 Some(self.max_operator_event_stream_subscribers.to_string()),
             ),
-            ("rate_limits", self.rate_limits.as_ref().map(crate::rate_limits::told)),
+            ("rate_limits", self.rate_limits.as_ref().map(crate::leader::rate_limits::told)),
             ("registry_gc_interval", Some(format_duration(self.registry_gc_interval))),
             ("registry_max_agent_age", Some(format_duration(self.registry_max_agent_age))),
             ("registry_max_agent_count", Some(self.registry_max_agent_count.to_string())),

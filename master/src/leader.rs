@@ -3,6 +3,18 @@
 //! All `Persist` effects of one round form one entry of the log; messages that depend on them wait
 //! in the [`Outbox`]. The loop itself never waits for the disk or for a peer.
 
+pub(crate) mod audit;
+pub(crate) mod confirmations;
+pub(crate) mod decisions;
+pub(crate) mod handle;
+pub(crate) mod inbox;
+pub(crate) mod leadership;
+pub(crate) mod log_entries;
+pub(crate) mod outbox;
+pub(crate) mod queue;
+pub(crate) mod rate_limits;
+pub(crate) mod turns;
+
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
@@ -20,16 +32,15 @@ use prost::Message as _;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-use crate::audit::{self, Audit};
 use crate::clock::Clock;
-use crate::confirmations::Confirmations;
-use crate::handle::Message;
-use crate::inbox::Inbox;
-use crate::log_entries::{Entries, TooLarge};
-use crate::member::Notice;
+use crate::leader::audit::Audit;
+use crate::leader::confirmations::Confirmations;
+use crate::leader::handle::Message;
+use crate::leader::inbox::Inbox;
+use crate::leader::log_entries::{Entries, TooLarge};
+use crate::leader::outbox::{Destination, Outbox};
 use crate::metrics::Meters;
-use crate::outbox::{Destination, Outbox};
-use crate::queue;
+use crate::registry::replica::Notice;
 use crate::view::View;
 
 mod slow_frameworks;

@@ -13,20 +13,20 @@ use mezzo_telemetry::{Heartbeat, Metrics, Timer};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use crate::access_flags::Access;
+use crate::access::local_callers;
 use crate::api;
 use crate::clock::Clock;
+use crate::cluster::membership_requests::Orders;
+use crate::cluster::node_identity::Seat;
+use crate::cluster::zookeeper::Presence;
+use crate::flags::access::Access;
 use crate::flags::{Election, Flags};
-use crate::front::{Front, Role};
-use crate::leadership::{AbortOnDrop, Leadership, Setting, master_info};
-use crate::local_callers;
-use crate::member::{Member, MemberError};
+use crate::leader::leadership::{AbortOnDrop, Leadership, Setting, master_info};
 use crate::metrics;
-use crate::orders::Orders;
-use crate::presence::Presence;
-use crate::registry_store::{RegistryError, RegistryStore};
-use crate::seat::Seat;
-use crate::standby::Standby;
+use crate::registry::replica::{Member, MemberError};
+use crate::registry::standby::Standby;
+use crate::registry::store::{RegistryError, RegistryStore};
+use crate::server::{Front, Role};
 
 /// Why a master could not start or go on. Each names what to do.
 #[derive(Debug, thiserror::Error)]

@@ -30,7 +30,7 @@ pub(crate) use cluster::register_view;
 pub(crate) use registrar::{Meters, register_log, register_registry};
 
 use crate::clock::Clock;
-use crate::handle::Queues;
+use crate::leader::handle::Queues;
 
 /// States that a task is in for a while: gauges.
 const NOW: [(TaskState, &str); 5] = [

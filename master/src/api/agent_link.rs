@@ -11,9 +11,9 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::Context;
 use super::scheduler_grpc::unavailable;
-use crate::agent_keys::{AgentKeys, SharedKey};
-use crate::handle::{Handle, LinkSender};
-use crate::queue;
+use crate::access::agent_keys::{AgentKeys, SharedKey};
+use crate::leader::handle::{Handle, LinkSender};
+use crate::leader::queue;
 
 #[derive(Debug)]
 pub(crate) struct Api {

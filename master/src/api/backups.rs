@@ -10,7 +10,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use crate::backup::back_up_running;
+use crate::offline::backup::back_up_running;
 
 /// Bytes of one piece, more or less.
 const PIECE_BYTES: usize = 256 << 10;

@@ -6,7 +6,7 @@ use mezzo_proto::{json, recordio};
 use prost::Message;
 
 use super::scheduler_http::Encoding;
-use crate::queue;
+use crate::leader::queue;
 
 /// Adds heartbeats. Several clients handle an event only when the next one begins: without a heartbeat behind it, they would notice
 /// their subscription and the last event of each burst up to 15 seconds late. Mesos sends the first one only.
@@ -58,7 +58,7 @@ impl<S> EventRecords<S> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::queue::QueueLimits;
+    use crate::leader::queue::QueueLimits;
 
     #[tokio::test]
     async fn a_heartbeat_follows_the_subscription_and_each_burst() {

@@ -18,9 +18,9 @@ use super::Context;
 use super::backups::{BackupPieces, Backups};
 use super::operator_grpc::status;
 use super::scheduler_grpc::unavailable;
+use crate::cluster::addresses::Masters;
+use crate::cluster::membership_requests::Orders;
 use crate::flags::master_address;
-use crate::masters::Masters;
-use crate::orders::Orders;
 
 /// The log gives a handing over up after its election timeout, which is up to two seconds.
 const HANDING_OVER: Duration = Duration::from_secs(3);

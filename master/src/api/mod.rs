@@ -22,6 +22,7 @@ mod scheduler_grpc;
 mod scheduler_http;
 mod scheduler_service;
 pub(crate) mod stale;
+pub(crate) mod stream_names;
 
 use std::sync::Arc;
 
@@ -31,11 +32,11 @@ use mezzo_proto::v1::scheduler::Call;
 use mezzo_store::{Shortage, Store};
 use mezzo_telemetry::Metrics;
 
-use crate::agent_keys::AgentKeys;
-use crate::decisions::Decisions;
-use crate::handle::Handle;
-use crate::masters::Masters;
-use crate::orders::Orders;
+use crate::access::agent_keys::AgentKeys;
+use crate::cluster::addresses::Masters;
+use crate::cluster::membership_requests::Orders;
+use crate::leader::decisions::Decisions;
+use crate::leader::handle::Handle;
 use crate::view::MasterFacts;
 
 pub(crate) use operator::MESOS_VERSION;

@@ -26,7 +26,7 @@ use super::reads;
 use super::scheduler_grpc::unavailable;
 use super::scheduler_http::Encoding;
 use super::{Context, MAX_MESSAGE_BYTES};
-use crate::handle::Gone;
+use crate::leader::handle::Gone;
 use crate::view::{Cut, Watch};
 
 const INVOKE: &str = "/mezzo.v1.master.Operator/Invoke";

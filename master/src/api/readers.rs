@@ -14,7 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::scheduler_http::{refuse, unavailable};
-use crate::handle::Handle;
+use crate::leader::handle::Handle;
 use crate::view::{Answer, View};
 
 /// What those who read slowly may hold of what others have replaced since, in bytes: some states of a large cluster.

@@ -17,7 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::Context;
-use crate::handle::{Begun, Gone, Subscription};
+use crate::leader::handle::{Begun, Gone, Subscription};
 
 /// Calls of one client that may be under way, or answered and the answer not read; beyond that its next
 /// call is not read.

@@ -20,7 +20,7 @@ use prost::Message;
 
 use super::event_records::EventRecords;
 use super::{Context, MAX_MESSAGE_BYTES};
-use crate::handle::Subscription;
+use crate::leader::handle::Subscription;
 
 const STREAM_ID: &str = "Mesos-Stream-Id";
 

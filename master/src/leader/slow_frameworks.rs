@@ -6,7 +6,7 @@ use mezzo_proto::v1::scheduler::Event;
 use prost::Message as _;
 
 use super::{Leader, Log};
-use crate::queue::Full;
+use crate::leader::queue::Full;
 
 /// Memory of the events that wait for all frameworks. Beyond it the framework with the most of them is disconnected.
 const EVENTS_BYTES_MAX: usize = 256 << 20;

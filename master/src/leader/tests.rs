@@ -10,10 +10,10 @@ use mezzo_proto::v1::{self, MasterInfo};
 mod every_field;
 
 use super::*;
-use crate::callers::anybody;
+use crate::access::callers::anybody;
 use crate::flags::Flags;
-use crate::handle::Handle;
-use crate::standby::Standby;
+use crate::leader::handle::Handle;
+use crate::registry::standby::Standby;
 
 struct Silent;
 

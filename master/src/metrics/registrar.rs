@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use mezzo_replicated_log::Role;
 use mezzo_telemetry::{Gauge, Metrics, Timer};
 
-use crate::orders::Orders;
-use crate::registry_store::RegistryStore;
+use crate::cluster::membership_requests::Orders;
+use crate::registry::store::RegistryStore;
 
 /// Who wants to know how large the registry is has all of it read: once in so long.
 const SIZE_HOLDS: Duration = Duration::from_secs(60);

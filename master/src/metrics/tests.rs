@@ -15,7 +15,7 @@ use mezzo_types::Resources;
 use tokio::sync::watch;
 
 use super::*;
-use crate::handle::Handle;
+use crate::leader::handle::Handle;
 use crate::view::View;
 
 /// A master with all its metrics, and nobody around it.
@@ -257,7 +257,7 @@ fn endings_have_the_names_of_mesos() {
 #[tokio::test]
 async fn the_size_of_the_registry_is_found() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let store = crate::registry_store::RegistryStore::open(dir.path()).expect("opens");
+    let store = crate::registry::store::RegistryStore::open(dir.path()).expect("opens");
     store.apply(1, &Default::default()).expect("writes");
     let expected = store.size().expect("reads");
     assert!(expected > 8, "the applied index and its key");

@@ -57,7 +57,7 @@ use role::RoleUse;
 use state::State;
 use watch::Hub;
 
-use crate::decisions::Decisions;
+use crate::leader::decisions::Decisions;
 
 /// Listeners to events at a time (Mesos: `--max_operator_event_stream_subscribers`).
 pub(crate) const SUBSCRIBERS_MAX: usize = 1000;

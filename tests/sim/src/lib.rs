@@ -27,7 +27,7 @@ mod describe;
 pub mod fact;
 mod faults;
 #[allow(dead_code, reason = "the master's own, of which this reads a part")]
-#[path = "../../../master/src/filing.rs"]
+#[path = "../../../master/src/registry/keys.rs"]
 mod filing;
 mod framework;
 mod fresh;
@@ -37,11 +37,11 @@ mod log;
 mod master;
 pub mod masters;
 mod network;
-#[path = "../../../master/src/outbox.rs"]
+#[path = "../../../master/src/leader/outbox.rs"]
 mod outbox;
 mod queue;
 #[allow(dead_code, reason = "the master's own: simulated ones open their stores themselves")]
-#[path = "../../../master/src/registry_store.rs"]
+#[path = "../../../master/src/registry/store.rs"]
 mod registry_store;
 pub mod rng;
 mod run;

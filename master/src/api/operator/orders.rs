@@ -9,7 +9,7 @@ use mezzo_types::{AgentId, FrameworkId};
 
 use super::{CallError, missing, not_answered};
 use crate::api::Context;
-use crate::handle::Gone;
+use crate::leader::handle::Gone;
 
 /// Carries out one of them.
 pub(super) async fn carry_out(

@@ -76,7 +76,7 @@ mod tests {
     use mezzo_proto::json;
 
     use super::*;
-    use crate::callers::caller_by;
+    use crate::access::callers::caller_by;
 
     fn denied(acls: &str, call: &str) -> Option<Action> {
         let call: Call = json::from_slice(call.as_bytes()).expect("a call");

@@ -8,7 +8,7 @@ use mezzo_proto::v1::master::Event;
 use mezzo_proto::v1::master::event::Type;
 
 use super::*;
-use crate::callers::{anybody, caller_by};
+use crate::access::callers::{anybody, caller_by};
 use crate::view::{Cut, Memory, Watch};
 
 /// A listener that keeps the state up to date with what it hears.

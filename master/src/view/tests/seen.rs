@@ -4,7 +4,7 @@ use mezzo_access::Caller;
 use mezzo_master_core::TaskNews;
 
 use super::*;
-use crate::callers::caller_by;
+use crate::access::callers::caller_by;
 
 /// `ann` sees what runs as her, and the role `web`.
 const ACLS: &str = r#"{

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use mezzo_replicated_log::{Change, Status};
 
-use crate::masters::Masters;
-use crate::orders::Orders;
+use crate::cluster::addresses::Masters;
+use crate::cluster::membership_requests::Orders;
 
 /// Between attempts at a step that was refused, or that nothing was heard of: mostly a newcomer has not caught up yet.
 const AGAIN: Duration = Duration::from_millis(100);

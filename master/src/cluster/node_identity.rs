@@ -7,9 +7,9 @@ use mezzo_proto::storage::v1::MasterRecord;
 use mezzo_replicated_log::{Log, StartError};
 use mezzo_store::Store;
 
+use crate::cluster::join::{self, Former, JoinError};
 use crate::flags::Flags;
-use crate::join::{self, Former, JoinError};
-use crate::registry_store::cluster_id;
+use crate::registry::store::cluster_id;
 
 /// Why a master does not know which one it is.
 #[derive(Debug, thiserror::Error)]

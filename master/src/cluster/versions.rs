@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use mezzo_master_core::OperatorCommand;
 
-use crate::handle::Handle;
-use crate::masters::Masters;
+use crate::cluster::addresses::Masters;
+use crate::leader::handle::Handle;
 
 /// After an order that was refused, for which a full disk is the reason.
 const AGAIN: Duration = Duration::from_secs(1);

@@ -10,8 +10,8 @@ use mezzo_replicated_log_election::{
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
+use crate::cluster::membership_requests::Orders;
 use crate::flags::Election;
-use crate::orders::Orders;
 
 /// The log gives a silent leader up after one to two seconds.
 const CONTEST: ContestSettings =

@@ -10,7 +10,7 @@ use mezzo_proto::v1::quota::QuotaConfig;
 use mezzo_types::{AgentId, FrameworkId, TaskId};
 use prost::{DecodeError, Message};
 
-use crate::registry_store::{
+use crate::registry::store::{
     AGENTS, COUNTERS_KEY, FORMAT_KEY, FRAMEWORKS, MAINTENANCE_KEY, MASTERS, META, OPERATIONS,
     PLACEMENTS, QUOTAS, WEIGHTS, placement_key,
 };

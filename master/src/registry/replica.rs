@@ -16,13 +16,13 @@ use mezzo_store::Store;
 use prost::Message;
 use tokio::sync::{mpsc, watch};
 
-use crate::front::Role;
+use crate::cluster::addresses::Masters;
+use crate::cluster::membership_requests::Orders;
+use crate::cluster::node_identity::Seat;
 use crate::leader;
-use crate::masters::Masters;
-use crate::orders::Orders;
-use crate::registry_store::{APPLIED_KEY, META, REGISTRY, RegistryError, RegistryStore};
-use crate::seat::Seat;
-use crate::standby::Standby;
+use crate::registry::standby::Standby;
+use crate::registry::store::{APPLIED_KEY, META, REGISTRY, RegistryError, RegistryStore};
+use crate::server::Role;
 
 /// Commits that may wait for the loop.
 const NOTICES: usize = 4096;

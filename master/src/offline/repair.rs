@@ -14,8 +14,8 @@ use mezzo_replicated_log::Survey;
 use mezzo_store::{Records, RepairReport, Salvage, SalvageError};
 
 use self::registry::{mend_masters, mend_orders, mend_registry};
-use crate::company::Company;
-use crate::registry_store::{APPLIED_KEY, layout, store_path};
+use crate::offline::peers::Company;
+use crate::registry::store::{APPLIED_KEY, layout, store_path};
 
 /// Looks at the store in `work_dir`, whose master must not run, and replaces it by what can be saved if
 /// `replace` is set, anything is damaged, and no other master has it.
@@ -122,7 +122,7 @@ mod tests {
     use prost::Message;
 
     use super::*;
-    use crate::registry_store::{
+    use crate::registry::store::{
         AGENTS, COUNTERS_KEY, MAINTENANCE_KEY, META, OPERATIONS, PLACEMENTS, QUOTAS, RegistryStore,
         WEIGHTS,
     };
@@ -137,7 +137,7 @@ mod tests {
 
     async fn founded(work_dir: &Path) -> String {
         let store = RegistryStore::open(work_dir).expect("opens");
-        crate::member::lead_once(store).await.counters.cluster_id
+        crate::registry::replica::lead_once(store).await.counters.cluster_id
     }
 
     #[tokio::test]

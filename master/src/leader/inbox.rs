@@ -11,8 +11,8 @@ use std::time::Duration;
 use mezzo_master_core::{Input, StreamId};
 use tokio::sync::mpsc;
 
-use crate::handle::Message;
-use crate::turns::Turns;
+use crate::leader::handle::Message;
+use crate::leader::turns::Turns;
 
 /// Sender of messages that share a queue.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]

@@ -8,10 +8,10 @@ use mezzo_replicated_log::{Content, FAMILIES, Survey};
 use mezzo_store::{Records, Salvage, SalvageError};
 use serde::Serialize;
 
-use crate::company::Company;
-use crate::entry::{EntryLine, commands};
-use crate::filing;
-use crate::registry_store::{APPLIED_KEY, MASTERS, META, REGISTRY, layout, store_path};
+use crate::offline::entry::{EntryLine, commands};
+use crate::offline::peers::Company;
+use crate::registry::keys;
+use crate::registry::store::{APPLIED_KEY, MASTERS, META, REGISTRY, layout, store_path};
 
 /// See the module.
 #[derive(Debug)]
@@ -74,9 +74,9 @@ impl Stored {
         for family in REGISTRY {
             for (key, value) in &records[family] {
                 let is_filed = family == META
-                    || filing::own_key(family, value).is_none_or(|own_key| own_key == *key);
-                let name = || filing::name(family, key);
-                match filing::take(&mut registry, family, key, value) {
+                    || keys::own_key(family, value).is_none_or(|own_key| own_key == *key);
+                let name = || keys::name(family, key);
+                match keys::take(&mut registry, family, key, value) {
                     Err(error) => faults.push(format!("{} cannot be decoded: {error}", name())),
                     Ok(()) if !is_filed => faults.push(format!("{} is another's record", name())),
                     Ok(()) => {}
@@ -160,13 +160,13 @@ mod tests {
     use mezzo_store::{Batch, Store};
 
     use super::*;
-    use crate::registry_store::{AGENTS, PLACEMENTS, RegistryStore};
+    use crate::registry::store::{AGENTS, PLACEMENTS, RegistryStore};
 
     #[tokio::test]
     async fn a_store_is_told_as_it_is_and_what_is_wrong_with_it_is_named() {
         let work = tempfile::tempdir().expect("a directory");
         let store = RegistryStore::open(work.path()).expect("opens");
-        let registry = crate::member::lead_once(store).await;
+        let registry = crate::registry::replica::lead_once(store).await;
         let stored = Stored::read(work.path()).expect("reads");
         assert_eq!(stored.faults(), Vec::<String>::new());
         let summary = stored.summary();

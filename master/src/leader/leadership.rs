@@ -10,21 +10,21 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tonic::service::Routes;
 
-use crate::agent_keys::AgentKeys;
+use crate::access::agent_keys::AgentKeys;
 use crate::api::{self, Context, Readers};
 use crate::clock::Clock;
+use crate::cluster::membership;
+use crate::cluster::node_identity::Seat;
+use crate::cluster::versions;
+use crate::cluster::zookeeper::Presence;
 use crate::flags::Flags;
-use crate::front::Role;
-use crate::handle::Handle;
-use crate::introductions;
 use crate::leader::Leader;
+use crate::leader::handle::Handle;
 use crate::master::MasterError;
-use crate::member::{Member, Notice, ReplicatedLog};
-use crate::membership;
 use crate::metrics::{self, Meters};
-use crate::presence::Presence;
-use crate::seat::Seat;
-use crate::standby::Standby;
+use crate::registry::replica::{Member, Notice, ReplicatedLog};
+use crate::registry::standby::Standby;
+use crate::server::Role;
 use crate::view::MasterFacts;
 
 /// What is the same in every term.
@@ -56,7 +56,7 @@ pub(crate) struct Setting {
 pub(crate) struct Leadership {
     leader: Leader<ReplicatedLog>,
     notices: mpsc::Receiver<Notice>,
-    applying: JoinHandle<Result<Member, crate::member::MemberError>>,
+    applying: JoinHandle<Result<Member, crate::registry::replica::MemberError>>,
     helpers: Vec<AbortOnDrop>,
     api: axum::Router,
 }
@@ -116,7 +116,7 @@ impl Leadership {
         let api = api::router(context, setting.lasting.clone()).await;
         let helpers = vec![
             AbortOnDrop(tokio::spawn(view.clone().pass_on())),
-            AbortOnDrop(tokio::spawn(introductions::pass_on(masters.clone(), introducing))),
+            AbortOnDrop(tokio::spawn(versions::pass_on(masters.clone(), introducing))),
             AbortOnDrop(tokio::spawn(membership::keep(masters, orders))),
         ];
         let (log, notices, applying) = member.lead();

@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::clock::Clock;
-use crate::registry_store::{APPLIED_KEY, META, REGISTRY, cluster_id};
-use crate::stored::Stored;
+use crate::offline::stored::Stored;
+use crate::registry::store::{APPLIED_KEY, META, REGISTRY, cluster_id};
 
 /// Raised when an older release could not read the file, or the records in it.
 const FORMAT: u32 = 1;

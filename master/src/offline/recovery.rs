@@ -13,10 +13,10 @@ use mezzo_store::{RepairReport, SalvageError};
 use prost::Message;
 
 use crate::clock::Clock;
-use crate::company::{Company, called};
-use crate::registry_store::{APPLIED_KEY, COUNTERS_KEY, MASTERS, META, layout};
-use crate::repair::Mended;
-use crate::unseen::Unseen;
+use crate::offline::fresh_ids::Unseen;
+use crate::offline::peers::{Company, called};
+use crate::offline::repair::Mended;
+use crate::registry::store::{APPLIED_KEY, COUNTERS_KEY, MASTERS, META, layout};
 
 /// Why a master does not go on alone. Nothing is changed.
 #[derive(Debug, thiserror::Error)]

@@ -11,7 +11,7 @@ use mezzo_proto::storage::v1::{CommandBatch, Counters, framework_record};
 use mezzo_store::{Batch, Layout, OpenError, ReadError, Store, WriteError};
 use prost::Message;
 
-use crate::filing;
+use crate::registry::keys;
 
 /// Key: agent id. Value: `AgentRecord`.
 pub(crate) const AGENTS: &str = "agents";
@@ -145,8 +145,8 @@ impl RegistryStore {
         for family in REGISTRY {
             for item in self.store.scan(family, b"") {
                 let (key, value) = item.map_err(RegistryError::Read)?;
-                filing::take(&mut registry, family, &key, &value).map_err(|source| {
-                    RegistryError::Damaged { what: filing::name(family, &key), source }
+                keys::take(&mut registry, family, &key, &value).map_err(|source| {
+                    RegistryError::Damaged { what: keys::name(family, &key), source }
                 })?;
             }
         }

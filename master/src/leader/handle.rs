@@ -12,9 +12,9 @@ use mezzo_proto::v1::scheduler::{Call, Event};
 use mezzo_types::{AgentId, FrameworkId, TaskId};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::inbox::Inbox;
-use crate::queue::{self, QueueLimits, queue};
-use crate::streams::StreamNames;
+use crate::api::stream_names::StreamNames;
+use crate::leader::inbox::Inbox;
+use crate::leader::queue::{self, QueueLimits, queue};
 
 /// Events that may wait for one framework; a slower one is disconnected with a reason. The answers to RECONCILE, one for each of up to
 /// 100,000 tasks, are made at once.

@@ -11,7 +11,7 @@ use mezzo_telemetry::Metrics;
 use crate::api::Readers;
 use crate::clock::Clock;
 use crate::flags::Flags;
-use crate::handle::Handle;
+use crate::leader::handle::Handle;
 use crate::metrics::TimedAllocator;
 use crate::view::{Memory, View};
 

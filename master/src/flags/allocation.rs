@@ -58,12 +58,12 @@ pub struct AllocationFlags {
     pub filter_gpu_resources: bool,
 
     /// The first event after a quiet time is answered at once; what follows waits so long for its neighbours.
-    #[arg(long, alias = "allocation_interval", default_value = "5ms", value_parser = super::flags::duration)]
+    #[arg(long, alias = "allocation_interval", default_value = "5ms", value_parser = crate::flags::duration)]
     pub allocation_interval: Duration,
 
     /// A framework whose offers must have a minimum of its own waits so long for one; then an agent is kept for it until so
     /// much is free there. 0secs: never.
-    #[arg(long, alias = "hold_back", default_value = "30secs", value_parser = super::flags::duration)]
+    #[arg(long, alias = "hold_back", default_value = "30secs", value_parser = crate::flags::duration)]
     pub hold_back: Duration,
 }
 

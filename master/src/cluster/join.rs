@@ -11,7 +11,7 @@ use mezzo_proto::v1::master::{
 use tokio::time::Instant;
 use tonic::Status;
 
-use crate::front::LEADER;
+use crate::server::LEADER;
 
 /// A cluster that is just electing its leader has one by then.
 const PATIENCE: Duration = Duration::from_secs(30);

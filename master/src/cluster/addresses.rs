@@ -14,7 +14,7 @@ use mezzo_replicated_log::grpc::Peers;
 use prost::Message as _;
 use tokio::sync::watch;
 
-use crate::seat::Seat;
+use crate::cluster::node_identity::Seat;
 
 /// A machine that does not answer by then is as good as gone.
 const CONNECT: Duration = Duration::from_secs(2);

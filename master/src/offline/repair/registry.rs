@@ -9,8 +9,8 @@ use mezzo_proto::storage::v1::{
 use mezzo_store::{Records, RepairReport};
 use prost::Message;
 
-use crate::filing;
-use crate::registry_store::{
+use crate::registry::keys;
+use crate::registry::store::{
     AGENTS, COUNTERS_KEY, FRAMEWORKS, MAINTENANCE_KEY, MASTERS, OPERATIONS, PLACEMENTS, QUOTAS,
     WEIGHTS,
 };
@@ -48,7 +48,7 @@ pub(super) fn mend_registry(
                 && frameworks_left.contains(placement.framework_id.as_bytes())
         });
         if !known {
-            let what = filing::name(PLACEMENTS, key);
+            let what = keys::name(PLACEMENTS, key);
             report.lost.push(format!("{what}, as its agent or framework is not there"));
             lost = true;
         }
@@ -125,9 +125,9 @@ pub(super) fn mend_masters(masters: &mut Records, report: &mut RepairReport) {
 fn retain(records: &mut Records, family: &str, report: &mut RepairReport) -> bool {
     let before = records.len();
     records.retain(|key, value| {
-        let sound = filing::own_key(family, value).as_ref() == Some(key);
+        let sound = keys::own_key(family, value).as_ref() == Some(key);
         if !sound {
-            report.lost.push(filing::name(family, key));
+            report.lost.push(keys::name(family, key));
         }
         sound
     });

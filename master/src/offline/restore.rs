@@ -12,10 +12,10 @@ use mezzo_replicated_log::{FAMILIES, begin_after};
 use mezzo_store::{Batch, OpenError, Store, WriteError};
 use prost::Message;
 
-use crate::backup::{Backup, BackupFileError, BackupHeader};
 use crate::clock::Clock;
-use crate::registry_store::{COUNTERS_KEY, MASTERS, META, layout, store_path};
-use crate::unseen::Unseen;
+use crate::offline::backup::{Backup, BackupFileError, BackupHeader};
+use crate::offline::fresh_ids::Unseen;
+use crate::registry::store::{COUNTERS_KEY, MASTERS, META, layout, store_path};
 
 /// The store while it is made: a master does not take it for its own.
 const UNFINISHED: &str = "store.unfinished";
@@ -108,13 +108,13 @@ mod tests {
     use mezzo_proto::v1::WeightInfo;
 
     use super::*;
-    use crate::backup::{back_up, back_up_running};
-    use crate::registry_store::RegistryStore;
-    use crate::stored::Stored;
+    use crate::offline::backup::{back_up, back_up_running};
+    use crate::offline::stored::Stored;
+    use crate::registry::store::RegistryStore;
 
     /// A backup of format 1 in hexadecimal. It is never changed, for people keep such files; a newer format gets a file of its
     /// own beside it. `MEZZO_RECORD=1` writes one that is missing.
-    const KEPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/backup_1.txt");
+    const KEPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/offline/backup_1.txt");
 
     /// Without the time and the sum, which are others in each backup.
     fn lasting(backup: &[u8]) -> (String, &[u8]) {
@@ -169,7 +169,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let (old, new, file) =
             (dir.path().join("old"), dir.path().join("new"), dir.path().join("backup"));
-        let before = crate::member::lead_once(RegistryStore::open(&old).expect("opens")).await;
+        let before =
+            crate::registry::replica::lead_once(RegistryStore::open(&old).expect("opens")).await;
         let mut bytes = Vec::new();
         let header = back_up(&old, &mut bytes).expect("backs up");
         fs::write(&file, &bytes).expect("writes");
@@ -195,10 +196,10 @@ mod tests {
         let refused = Backup::read(&file).expect_err("newer").to_string();
         assert!(refused.contains("written by a newer Mezzo"), "{refused}");
 
-        let mut seat = crate::seat::Seat::alone();
+        let mut seat = crate::cluster::node_identity::Seat::alone();
         (seat.node_id, seat.founded[0].0) = (stored.node_id, stored.node_id);
         let store = RegistryStore::open(&new).expect("opens");
-        let after = crate::member::lead_once_at(store, seat).await;
+        let after = crate::registry::replica::lead_once_at(store, seat).await;
         assert_eq!(after.counters.cluster_id, before.counters.cluster_id);
         assert_eq!(after.masters.keys().copied().collect::<Vec<_>>(), [stored.node_id]);
     }

@@ -1,0 +1,6 @@
+//! Who may talk to the master.
+
+pub(crate) mod agent_keys;
+#[cfg(test)]
+pub(crate) mod callers;
+pub(crate) mod local_callers;

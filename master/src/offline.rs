@@ -1,0 +1,10 @@
+//! Tools for masters that do not run: backups, repair, and what the disk has.
+
+pub(crate) mod backup;
+pub(crate) mod entry;
+pub(crate) mod fresh_ids;
+pub(crate) mod peers;
+pub(crate) mod recovery;
+pub(crate) mod repair;
+pub(crate) mod restore;
+pub(crate) mod stored;
