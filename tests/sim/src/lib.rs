@@ -26,9 +26,6 @@ mod agent_outbox;
 mod describe;
 pub mod fact;
 mod faults;
-#[allow(dead_code, reason = "the master's own, of which this reads a part")]
-#[path = "../../../master/src/registry/keys.rs"]
-mod filing;
 mod framework;
 mod fresh;
 mod host;
@@ -40,9 +37,13 @@ mod network;
 #[path = "../../../master/src/leader/outbox.rs"]
 mod outbox;
 mod queue;
-#[allow(dead_code, reason = "the master's own: simulated ones open their stores themselves")]
-#[path = "../../../master/src/registry/store.rs"]
-mod registry_store;
+/// Modules of the master: simulated masters open their stores themselves.
+#[allow(dead_code, reason = "only a part is used here")]
+#[path = "../../../master/src/registry"]
+mod registry {
+    pub(crate) mod keys;
+    pub(crate) mod store;
+}
 pub mod rng;
 mod run;
 mod setting;

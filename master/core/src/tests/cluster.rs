@@ -362,6 +362,7 @@ impl Cluster {
         id: Option<&str>,
     ) -> (LinkId, String) {
         let link = LinkId(self.id());
+        register.ip = "10.0.0.7".to_owned();
         register.agent_info = Some(v1::AgentInfo {
             hostname: "host".to_owned(),
             resources: resources(text),

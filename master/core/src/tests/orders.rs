@@ -458,6 +458,9 @@ fn whoever_holds_something_of_a_planned_machine_is_asked_to_leave() {
     let asked = events[1].inverse_offers.clone().expect("then").inverse_offers.remove(0);
     assert_eq!(asked.unavailability.start.nanoseconds, 100);
     assert_eq!(asked.agent_id.map(|id| id.value), Some(agent.clone()));
+    for url in [offer.url, asked.url] {
+        assert_eq!(url.and_then(|url| url.address.ip).as_deref(), Some("10.0.0.7"));
+    }
 
     let answer = call::AcceptInverseOffers {
         inverse_offer_ids: vec![asked.id.clone()],

@@ -6,7 +6,7 @@ use mezzo_store::Store;
 use mezzo_store::simulated;
 use tempfile::TempDir;
 
-use crate::registry_store::layout;
+use crate::registry::store::layout;
 
 /// What the disks of a run are like.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use mezzo_replicated_log::{Config, GroupId, StateFamilies};
 
 use super::disk::Disk;
 use super::process::Process;
-use crate::registry_store::{APPLIED_KEY, META, REGISTRY};
+use crate::registry::store::{APPLIED_KEY, META, REGISTRY};
 use crate::rng::Rng;
 use crate::world::MS;
 

@@ -12,7 +12,7 @@ use prost::Message;
 
 use super::clients::Answer;
 use super::watch::Watch;
-use crate::registry_store::{RegistryError, RegistryStore};
+use crate::registry::store::{RegistryError, RegistryStore};
 
 /// What a death ends.
 pub(crate) struct Process {

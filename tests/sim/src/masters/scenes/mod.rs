@@ -14,7 +14,7 @@ use super::member::Member;
 use super::process::Process;
 use super::run::settle;
 use super::world::{CLIENTS, Happening, World};
-use crate::registry_store::RegistryStore;
+use crate::registry::store::RegistryStore;
 use crate::rng::Rng;
 use crate::world::MS;
 
