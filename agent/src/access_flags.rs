@@ -6,8 +6,8 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use mezzo_access::{
-    Acceptor, AclsFlag, Doors, ExecutorTokens, HEALTH_CHECK, Identity, IdentityFlags, Known,
-    OwnAgentKey, Plaintext, Realm, SecretFileError, acls_flag,
+    Acceptor, AclsFlag, Authenticator, ExecutorTokens, HEALTH_CHECK, Identity, IdentityFlags,
+    Known, OwnAgentKey, Plaintext, Realm, SecretFileError, acls_flag,
 };
 
 use crate::api::{endpoint, under};
@@ -81,7 +81,7 @@ pub struct AccessFlags {
 /// Whom the agent lets in.
 #[derive(Debug, Default)]
 pub(crate) struct Access {
-    pub(crate) doors: Option<Doors>,
+    pub(crate) doors: Option<Authenticator>,
     pub(crate) acceptor: Option<Acceptor>,
     pub(crate) tokens: Option<ExecutorTokens>,
     /// Replaced at each registration.
@@ -133,7 +133,7 @@ impl AccessFlags {
         let readonly = self.authenticate_http_readonly.unwrap_or(default);
         let readwrite = self.authenticate_http_readwrite.unwrap_or(default);
         let realm_of = move |path: &str| realm(path, readonly, readwrite);
-        let doors = can_know.then(|| Doors::new(known, None, realm_of));
+        let doors = can_know.then(|| Authenticator::new(known, None, realm_of));
         let plaintext = match self.allow_plaintext {
             true => Plaintext::Everybody,
             // Executors of other makers encrypt nothing.

@@ -6,7 +6,7 @@ mod tasks;
 use std::time::Duration;
 
 use mezzo_agent_core::Statistics;
-use mezzo_http_server::Gate;
+use mezzo_http_server::ConnectionLimiter;
 use mezzo_proto::v1::TaskState;
 use mezzo_store::Store;
 use mezzo_telemetry::{Counter, Metrics, Readings};
@@ -105,7 +105,7 @@ pub(crate) fn register_containers(metrics: &Metrics, destroy_errors: Counter, fe
 }
 
 /// Makes the endpoints show how full the port is.
-pub(crate) fn register_port(metrics: &Metrics, gate: Gate) {
+pub(crate) fn register_port(metrics: &Metrics, gate: ConnectionLimiter) {
     metrics.source(move |readings| {
         readings.gauge("slave/http_connections", gate.open() as f64);
         readings.counter("slave/http_connections_refused", gate.refused());

@@ -12,7 +12,7 @@ use mezzo_access::{Caller, Identity, IdentityError};
 use mezzo_agent_container::{ContainerEvent, Observed};
 use mezzo_agent_core::{Checkpoint, Config, Core, RecoverError};
 use mezzo_http_server::{
-    Budget, Gate, Limits, MEMORY_BYTES, Share, connections_beside, raise_open_files,
+    Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share, connections_beside, raise_open_files,
 };
 use mezzo_proto::v1;
 use mezzo_store::WriteError;
@@ -374,7 +374,7 @@ impl Recovered {
         let store = records.store().clone();
         let connections = connections_beside(raise_open_files(), Share::Half);
         let limits = Limits { peer: flags.peer_timeout, ..Limits::new(connections) };
-        let gate = Gate::new(connections, flags.access.is_closed(&flags.identity));
+        let gate = ConnectionLimiter::new(connections, flags.access.is_closed(&flags.identity));
         metrics::register_port(&metrics, gate.clone());
         metrics::register_device_guard(&metrics, containers.clone());
         metrics::register_containers(

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use mezzo_access::{AclsFlag, Caller};
-use mezzo_http_server::{Budget, Gate, Limits, MEMORY_BYTES, Share};
+use mezzo_http_server::{Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share};
 use mezzo_master_core::Registry;
 use mezzo_replicated_log_election::ZooKeeperUrl;
 use mezzo_store::WriteError;
@@ -160,7 +160,7 @@ pub async fn run(
     metrics::register_log(&metrics, member.orders());
     let open_files = mezzo_http_server::raise_open_files();
     let connections = mezzo_http_server::connections_beside(open_files, Share::Most);
-    let gate = Gate::new(connections, flags.access.is_closed(&flags.identity));
+    let gate = ConnectionLimiter::new(connections, flags.access.is_closed(&flags.identity));
     metrics::register_port(&metrics, gate.clone());
     let limits = Limits { peer: flags.peer_timeout, ..Limits::new(connections) };
     let budget = Budget::new(MEMORY_BYTES);

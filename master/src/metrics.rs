@@ -18,7 +18,7 @@ mod registrar;
 #[cfg(test)]
 mod tests;
 
-use mezzo_http_server::Gate;
+use mezzo_http_server::ConnectionLimiter;
 use mezzo_master_core::Statistics;
 use mezzo_proto::v1::TaskState;
 use mezzo_store::Store;
@@ -104,7 +104,7 @@ pub(crate) fn register_queues(metrics: &Metrics, queues: Queues) {
 }
 
 /// Makes the endpoints show how full the port is.
-pub(crate) fn register_port(metrics: &Metrics, gate: Gate) {
+pub(crate) fn register_port(metrics: &Metrics, gate: ConnectionLimiter) {
     metrics.source(move |readings| {
         readings.gauge("master/http_connections", gate.open() as f64);
         readings.counter("master/http_connections_refused", gate.refused());

@@ -102,20 +102,20 @@ fn is_token(shown: &HeaderValue) -> bool {
 
 /// Whom a server lets in, and where.
 #[derive(Clone)]
-pub struct Doors {
+pub struct Authenticator {
     known: Known,
     /// What the server itself is known as.
     own: Option<Principal>,
     realm_of: Arc<dyn Fn(&str) -> Realm + Send + Sync>,
 }
 
-impl fmt::Debug for Doors {
+impl fmt::Debug for Authenticator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Doors").field("known", &self.known).finish_non_exhaustive()
+        f.debug_struct("Authenticator").field("known", &self.known).finish_non_exhaustive()
     }
 }
 
-impl Doors {
+impl Authenticator {
     /// `own` is what the server shows to its peers; `realm_of` tells the realm of a path. Beside what is `known`
     /// certificates prove something.
     pub fn new(
@@ -186,7 +186,7 @@ async fn confirm(
     confirmed.map(|()| Principal(shown.principal.into()))
 }
 
-async fn pass(State(doors): State<Doors>, mut request: Request, next: Next) -> Response {
+async fn pass(State(doors): State<Authenticator>, mut request: Request, next: Next) -> Response {
     let certified = request.extensions_mut().remove::<Principal>();
     let address = request.extensions().get::<Ends>().map(|ends| ends.peer.ip());
     match doors.admit(request.uri().path(), request.headers(), certified, address).await {
@@ -286,10 +286,10 @@ mod tests {
         Credentials::read(file.path()).expect("valid")
     }
 
-    fn doors() -> Doors {
+    fn doors() -> Authenticator {
         let own = Principal("m".into());
         let known = Known { credentials: Some(credentials()), ..Known::default() };
-        Doors::new(known, Some(own), |path| match path {
+        Authenticator::new(known, Some(own), |path| match path {
             "/open" => Realm::Open,
             "/elsewhere" => Realm::Elsewhere,
             "/peers" => Realm::Peers,

@@ -77,7 +77,7 @@ pub use credential::Credential;
 pub use credentials::{Credentials, hash_secret};
 pub use dial::dial;
 #[cfg(feature = "server")]
-pub use doors::{Doors, HEALTH_CHECK, Known, Principal, Realm, discard, is_grpc};
+pub use doors::{Authenticator, HEALTH_CHECK, Known, Principal, Realm, discard, is_grpc};
 pub use endpoint::known_endpoint;
 #[cfg(feature = "server")]
 pub use executor_tokens::{ExecutorClaims, ExecutorTokens};

@@ -5,12 +5,12 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use mezzo_access::Authenticated;
 use tokio::sync::Notify;
 
-use crate::gate::{Gate, lock};
+use crate::gate::{ConnectionLimiter, lock};
 
 /// A connection that was let in; leaves when dropped.
 #[derive(Debug)]
 pub(crate) struct Admitted {
-    gate: Gate,
+    gate: ConnectionLimiter,
     leave: Arc<Notify>,
     authenticated: Authenticated,
     place: Mutex<Place>,
@@ -27,7 +27,7 @@ struct Place {
 }
 
 impl Admitted {
-    pub(crate) fn new(gate: Gate) -> Arc<Admitted> {
+    pub(crate) fn new(gate: ConnectionLimiter) -> Arc<Admitted> {
         let (leave, authenticated) = (Arc::new(Notify::new()), Authenticated::default());
         let departure = gate.departures(|departures| match gate.needs_authentication() {
             true => departures.add_unauthenticated(&authenticated, &leave),
@@ -77,7 +77,7 @@ impl Admitted {
         self.place().requests
     }
 
-    pub(crate) fn gate(&self) -> &Gate {
+    pub(crate) fn gate(&self) -> &ConnectionLimiter {
         &self.gate
     }
 

@@ -265,7 +265,7 @@ mod tests {
     use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
-    use crate::gate::Gate;
+    use crate::gate::ConnectionLimiter;
     use crate::unread::Unread;
 
     #[tokio::test]
@@ -273,7 +273,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let peer = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (stream, _) = listener.accept().await.unwrap();
-        let gate = Gate::new(8, false);
+        let gate = ConnectionLimiter::new(8, false);
         let limits = Limits { peer: Duration::from_millis(100), ..Limits::new(8) };
         let (memory, admitted) = (Unread::new(limits.unread).connection(), gate.admit().unwrap());
         let stream = MeteredSocket::new(stream, Arc::clone(&admitted), Arc::clone(&memory));

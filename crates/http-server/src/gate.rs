@@ -12,7 +12,7 @@ use crate::web_pages::PageRefusal;
 
 /// The connections of one port. Clones share them.
 #[derive(Debug, Clone)]
-pub struct Gate {
+pub struct ConnectionLimiter {
     shared: Arc<Shared>,
 }
 
@@ -36,11 +36,11 @@ struct Table {
     reported_refusal: Option<Instant>,
 }
 
-impl Gate {
+impl ConnectionLimiter {
     /// For `limit` connections at a time. `needs_authentication`: callers have to authenticate before they get a stream that
     /// the server needs. Then connections on which no caller has done so are the first to make room, also while they have
     /// requests, which may last as long as the caller wants.
-    pub fn new(limit: usize, needs_authentication: bool) -> Gate {
+    pub fn new(limit: usize, needs_authentication: bool) -> ConnectionLimiter {
         let shared = Shared {
             limit,
             needs_authentication,
@@ -50,7 +50,7 @@ impl Gate {
             displaced: AtomicU64::new(0),
             overdue: AtomicU64::new(0),
         };
-        Gate { shared: Arc::new(shared) }
+        ConnectionLimiter { shared: Arc::new(shared) }
     }
 
     /// Connections now.
@@ -189,7 +189,7 @@ mod tests {
 
     #[test]
     fn the_longest_without_a_request_makes_room() {
-        let gate = Gate::new(3, false);
+        let gate = ConnectionLimiter::new(3, false);
         let [a, b, c] = [(); 3].map(|()| gate.admit().expect("room"));
         // `a` has one now, and `b` had one after `c` came.
         let busy = a.request();
@@ -211,7 +211,7 @@ mod tests {
 
     #[test]
     fn a_connection_is_idle_when_its_last_request_is_over() {
-        let gate = Gate::new(1, false);
+        let gate = ConnectionLimiter::new(1, false);
         let one = gate.admit().expect("room");
         assert_eq!(one.requests(), 0);
         let (first, second) = (one.request(), one.request());
@@ -224,7 +224,7 @@ mod tests {
 
     #[test]
     fn connections_without_an_authenticated_caller_make_room_first() {
-        let gate = Gate::new(3, true);
+        let gate = ConnectionLimiter::new(3, true);
         let [idle, stranger, streaming] = [(); 3].map(|()| gate.admit().expect("room"));
         let authenticate = |admitted: &Admitted| {
             let mut extensions = http::Extensions::new();

@@ -56,7 +56,7 @@ mod web_pages;
 
 pub use body::{BodyRefusal, Received, answer_body, read_body};
 pub use budget::{Budget, Busy, Charge};
-pub use gate::Gate;
+pub use gate::ConnectionLimiter;
 pub use heavy::HeavyWork;
 pub use leases::Leases;
 pub use limits::{FREE_BYTES, Limits, MEMORY_BYTES, PEER_TIMEOUT_MIN};

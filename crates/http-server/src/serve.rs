@@ -23,7 +23,7 @@ use crate::admitted::{Admitted, Busy};
 use crate::budget::Budget;
 use crate::connection::{Connection, Wire};
 use crate::frames::Frames;
-use crate::gate::Gate;
+use crate::gate::ConnectionLimiter;
 use crate::heavy;
 use crate::limits::{
     ACCEPT_PAUSE, CONNECTION_WINDOW, ERROR_RESETS, HEAD_BYTES, HEADERS, HTTP1_BUFFER, Limits,
@@ -50,7 +50,7 @@ pub async fn serve(
     listener: TcpListener,
     router: Router,
     limits: Limits,
-    gate: Gate,
+    gate: ConnectionLimiter,
     budget: Budget,
     acceptor: Option<Acceptor>,
     pages: PageRules,

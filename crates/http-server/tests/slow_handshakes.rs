@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::routing::get;
 use mezzo_access::{Acceptor, Identity, IdentityFlags};
-use mezzo_http_server::{Budget, Gate, Limits, PageRules, serve};
+use mezzo_http_server::{Budget, ConnectionLimiter, Limits, PageRules, serve};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
@@ -34,7 +34,7 @@ async fn a_handshake_that_does_not_go_on_is_given_up() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let router = Router::new().route("/", get(|| async { "here" }));
-    let gate = Gate::new(8, false);
+    let gate = ConnectionLimiter::new(8, false);
     let limits = Limits { head: Duration::from_millis(50), ..Limits::new(8) };
     let (budget, pages) = (Budget::new(1 << 20), PageRules::default());
     tokio::spawn(serve(listener, router, limits, gate.clone(), budget, acceptor, pages));

@@ -12,7 +12,7 @@ use axum::routing::{get, post};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use mezzo_http_server::{Budget, Gate, Limits, PageRules, serve};
+use mezzo_http_server::{Budget, ConnectionLimiter, Limits, PageRules, serve};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, sleep, timeout};
@@ -31,7 +31,7 @@ const UNREAD: usize = 2 * 1024 * 1024;
 struct Server {
     address: SocketAddr,
     made: Arc<AtomicUsize>,
-    gate: Gate,
+    gate: ConnectionLimiter,
 }
 
 impl Server {
@@ -53,7 +53,7 @@ impl Server {
         let router = router.route("/short", get(short));
         let upload = |body: Bytes| async move { format!("{} bytes arrived", body.len()) };
         let router = router.route("/upload", post(upload));
-        let gate = Gate::new(32, false);
+        let gate = ConnectionLimiter::new(32, false);
         let limits = Limits { peer, unread: UNREAD, head: 10 * PATIENCE, ..Limits::new(32) };
         let (budget, pages) = (Budget::new(1 << 20), PageRules::new(["x".to_owned()], false));
         tokio::spawn(serve(listener, router, limits, gate.clone(), budget, None, pages));

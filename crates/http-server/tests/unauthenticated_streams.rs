@@ -8,8 +8,8 @@ use axum::body::Body;
 use axum::routing::{get, post};
 use bytes::Bytes;
 use futures::StreamExt;
-use mezzo_access::{Credential, Doors, Known, Realm};
-use mezzo_http_server::{Budget, Gate, Limits, PageRules, serve};
+use mezzo_access::{Authenticator, Credential, Known, Realm};
+use mezzo_http_server::{Budget, ConnectionLimiter, Limits, PageRules, serve};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
@@ -35,10 +35,10 @@ async fn ask(address: SocketAddr, path: &str, credential: Option<&Credential>) -
 }
 
 /// The doors of a server that lets strangers in at `/watch` and `/upload`.
-fn doors() -> Doors {
+fn doors() -> Authenticator {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), r#"{"credentials":[{"principal":"ops","secret":"x"}]}"#).unwrap();
-    Doors::new(Known::read(Some(file.path()), None).unwrap(), None, |path| match path {
+    Authenticator::new(Known::read(Some(file.path()), None).unwrap(), None, |path| match path {
         "/watch" | "/upload" => Realm::Open,
         _ => Realm::Closed("here"),
     })
@@ -57,7 +57,7 @@ async fn strangers_hold_a_limited_number_of_bytes() {
     let router = Router::new().route("/upload", post(upload)).route("/events", get(endless));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let gate = Gate::new(2 * STRANGERS, true);
+    let gate = ConnectionLimiter::new(2 * STRANGERS, true);
     let limits = Limits { unread: 1 << 20, ..Limits::new(2 * STRANGERS) };
     let (router, budget) = (doors().before(router), Budget::new(1 << 30));
     let pages = PageRules::default();
@@ -88,7 +88,7 @@ async fn authenticated_callers_find_room_among_open_streams_of_strangers() {
     let router = Router::new().route("/watch", get(endless)).route("/events", get(endless));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let gate = Gate::new(CONNECTIONS, true);
+    let gate = ConnectionLimiter::new(CONNECTIONS, true);
     let (limits, budget) = (Limits::new(CONNECTIONS), Budget::new(1 << 20));
     let (router, pages) = (doors().before(router), PageRules::default());
     tokio::spawn(serve(listener, router, limits, gate.clone(), budget, None, pages));

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use mezzo_access::{
-    Acceptor, AclsFlag, Doors, HEALTH_CHECK, Identity, IdentityError, IdentityFlags, Known,
+    Acceptor, AclsFlag, Authenticator, HEALTH_CHECK, Identity, IdentityError, IdentityFlags, Known,
     Plaintext, Realm, SecretFileError, acls_flag,
 };
 use mezzo_proto::v1;
@@ -92,7 +92,7 @@ pub struct AccessFlags {
 /// Whom a master lets in, and what it says of itself.
 #[derive(Debug, Default)]
 pub(crate) struct Access {
-    pub(crate) doors: Option<Doors>,
+    pub(crate) doors: Option<Authenticator>,
     pub(crate) acceptor: Option<Acceptor>,
     pub(crate) identity: Identity,
 }
@@ -146,7 +146,7 @@ impl AccessFlags {
         }
         let known = Known::read(self.credentials.as_deref(), self.jwt_keys.as_deref())?;
         let closed = Closed::of(self);
-        let doors = Doors::new(known, principal, move |path| closed.realm(path));
+        let doors = Authenticator::new(known, principal, move |path| closed.realm(path));
         Ok(Access { doors: Some(doors), acceptor, identity })
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use mezzo_access::Lists;
-use mezzo_http_server::{Budget, Gate, Limits};
+use mezzo_http_server::{Budget, ConnectionLimiter, Limits};
 use mezzo_proto::v1;
 use mezzo_telemetry::{Heartbeat, Timer};
 use tokio::sync::{mpsc, watch};
@@ -39,7 +39,7 @@ pub(crate) struct Setting {
     pub(crate) copy: watch::Sender<Readers>,
     pub(crate) limits: Limits,
     pub(crate) budget: Budget,
-    pub(crate) gate: Gate,
+    pub(crate) gate: ConnectionLimiter,
     /// Where tools of Mesos look for the leader, if there is such a place.
     pub(crate) presence: Option<Presence>,
     /// How long the store's syncs take.
