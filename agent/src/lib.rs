@@ -47,6 +47,7 @@ mod meter;
 mod metrics;
 mod open_directory;
 mod outbox;
+mod port;
 mod privileges;
 mod repair;
 mod reset_term;

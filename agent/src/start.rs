@@ -5,7 +5,9 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_access::{Caller, Identity, IdentityError};
@@ -46,6 +48,7 @@ use crate::marker::{self, MarkerError};
 use crate::meter::Meter;
 use crate::metrics;
 use crate::open_directory::{closed_above, create_open};
+use crate::port;
 use crate::secrets::Secrets;
 use crate::view::View;
 use crate::volumes::{VolumeRoot, Volumes};
@@ -173,6 +176,7 @@ struct Ground {
     records: Records,
     checkpoint: Checkpoint,
     listener: TcpListener,
+    port_reservation: Arc<OwnedFd>,
     address: SocketAddr,
     gpus: Gpus,
 }
@@ -236,7 +240,7 @@ impl Ground {
         let gpus = Gpus::new(inventory.unwrap_or_default(), offered);
         let address = SocketAddr::new(flags.ip, flags.port);
         let listen_error = |source| AgentError::Listen { address, source };
-        let listener = TcpListener::bind(address).await.map_err(listen_error)?;
+        let (listener, port_reservation) = port::listen(address).await.map_err(listen_error)?;
         let address = listener.local_addr().map_err(listen_error)?;
         let info = v1::AgentInfo {
             hostname: flags.hostname.clone().unwrap_or_else(|| address.ip().to_string()),
@@ -258,6 +262,7 @@ impl Ground {
             records,
             checkpoint,
             listener,
+            port_reservation: Arc::new(port_reservation),
             address,
             gpus,
         })
@@ -276,6 +281,7 @@ impl Ground {
             sandboxes: flags.sandboxes(),
             agent_endpoint: SocketAddr::new(reachable_ip(self.address.ip()), self.address.port())
                 .to_string(),
+            port_reservation: Some(Arc::clone(&self.port_reservation)),
             executors: flags.executors(self.access.tokens.clone()),
             secrets: Secrets::new(flags.secrets.as_deref()),
             hidden: flags.secret_paths(),

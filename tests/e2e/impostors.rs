@@ -294,3 +294,42 @@ async fn agent_returns_to_the_right_master_after_an_impostor() {
     let status = probe.run_on_new_offers("later", "true").await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
 }
+
+/// Tries to listen on a port with every combination of address and socket options, and prints each outcome.
+const TAKE_PORT: &str = r#"
+import errno, itertools, os, socket, sys
+from encodings import idna
+os.setuid(65534)
+for host, reuse_address, reuse_port in itertools.product(["127.0.0.1", "0.0.0.0"], [0, 1], [0, 1]):
+    with socket.socket() as server:
+        server.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, reuse_address)
+        server.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, reuse_port)
+        try:
+            server.bind((host, int(sys.argv[1])))
+            print("bound")
+        except OSError as error:
+            print(errno.errorcode[error.errno])
+"#;
+
+#[test]
+fn local_user_cannot_take_the_port_of_a_restarting_agent() {
+    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let address = cluster.agent_address().to_owned();
+    let (_, port) = address.rsplit_once(':').expect("a port");
+    let attack = || {
+        let output = std::process::Command::new("python3").args(["-c", TAKE_PORT, port]).output();
+        assert_eq!(text(&output.expect("Python runs")).trim(), ["EADDRINUSE"; 8].join("\n"));
+    };
+    // The second round attacks the reservation of an agent that itself started on a reserved port.
+    for _ in 0..2 {
+        // Reading the output leaves connections in TIME_WAIT, for which the kernel has rules of its own.
+        let run = cluster.mezzo(&["run", "--", "echo", "hello"]).expect("runs");
+        assert!(run.status.success(), "{}", text(&run));
+        attack();
+        cluster.kill_agent().expect("killed");
+        attack();
+        std::net::TcpStream::connect(&address).expect_err("clients do not wait for the agent");
+        cluster.start_agent().expect("the agent gets its port back");
+        assert_eq!(cluster.agent_address(), address);
+    }
+}

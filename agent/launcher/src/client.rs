@@ -190,6 +190,13 @@ impl LauncherClient {
         wait(|callback| self.request(call, &[program], Waiting::Done(callback))).map(|_| ())
     }
 
+    /// Makes the launcher keep `socket` open until it ends or gets another socket. This reserves the agent's port while the
+    /// agent is down.
+    pub fn hold_port(&self, socket: BorrowedFd<'_>) -> Outcome<()> {
+        let call = Call::HoldPort(Empty {});
+        wait(|callback| self.request(call, &[socket], Waiting::Done(callback))).map(|_| ())
+    }
+
     /// Ends the launcher; refused (`Running`) while any container lives.
     pub fn shutdown(&self) -> Outcome<()> {
         self.simple(Call::Shutdown(Empty {}))

@@ -107,6 +107,8 @@ pub(crate) struct Server {
     /// Status pipes by container, so that a reaped one is read to its end first.
     launching: BTreeMap<String, u64>,
     next_source: u64,
+    /// Socket that reserves the agent's port.
+    port: Option<OwnedFd>,
     table: Table,
     buffer: Vec<u8>,
     /// Bytes in `buffer` of the request that is being answered.
@@ -149,6 +151,7 @@ impl Server {
             sources: BTreeMap::new(),
             launching: BTreeMap::new(),
             next_source: FIRST_SOURCE,
+            port: None,
             table: Table::default(),
             buffer: vec![0; PACKET_BUFFER],
             asked: 0,
@@ -323,6 +326,10 @@ impl Server {
             Some(Call::List(_)) => Answer::Listing,
             Some(Call::Hello(_)) => Answer::Hello,
             Some(Call::Upgrade(_)) => self.upgrade(asker, request.sequence, descriptors),
+            Some(Call::HoldPort(_)) => {
+                self.port = descriptors.into_iter().next();
+                done
+            }
             Some(Call::Forget(call)) => {
                 self.table.forget(&call.container).map_or_else(Answer::from, |()| done)
             }

@@ -69,6 +69,9 @@ pub struct State {
     /// The sequence of its request.
     #[prost(uint64, tag = "11")]
     pub sequence: u64,
+    /// Socket that reserves the agent's port.
+    #[prost(int32, optional, tag = "12")]
+    pub port: Option<i32>,
 }
 
 /// A connection and what waits for it.

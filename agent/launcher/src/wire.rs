@@ -24,7 +24,7 @@ pub struct Request {
     /// Chosen by the client; the reply carries it.
     #[prost(uint64, tag = "1")]
     pub sequence: u64,
-    #[prost(oneof = "Call", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15")]
+    #[prost(oneof = "Call", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16")]
     pub call: Option<Call>,
 }
 
@@ -62,6 +62,9 @@ pub enum Call {
     /// Runs a command in a container that exists.
     #[prost(message, tag = "15")]
     Enter(EnterCall),
+    /// Keeps the attached socket open in place of the previous one, so that the agent's port stays reserved.
+    #[prost(message, tag = "16")]
+    HoldPort(Empty),
 }
 
 impl Call {

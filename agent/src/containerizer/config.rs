@@ -1,7 +1,9 @@
 //! Where the containerizer finds and puts things.
 
 use std::io;
+use std::os::fd::OwnedFd;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use mezzo_agent_launcher::SpawnError;
 
@@ -35,6 +37,8 @@ pub struct ContainerizerConfig {
     pub sandboxes: SandboxOptions,
     /// `host:port` of the agent's API, told to tasks as MESOS_AGENT_ENDPOINT.
     pub agent_endpoint: String,
+    /// Socket that reserves the port of that API. The launcher holds it while the agent is down.
+    pub port_reservation: Option<Arc<OwnedFd>>,
     /// Variables that every task gets unless it sets them itself.
     pub task_environment: Vec<(String, String)>,
     pub executors: ExecutorSettings,
@@ -66,6 +70,7 @@ impl ContainerizerConfig {
             master_user: None,
             sandboxes: SandboxOptions::default(),
             agent_endpoint: String::new(),
+            port_reservation: None,
             task_environment: Vec::new(),
             executors: ExecutorSettings::default(),
             secrets: Secrets::default(),

@@ -155,6 +155,7 @@ impl Containerizer {
             config.runtime_dir.join("launcher.sock"),
             config.runtime_dir.join("launcher.log"),
             launcher_group.directories().map(|dir| dir.join("cgroup.procs")).collect(),
+            config.port_reservation.clone(),
             routes.clone(),
         );
         link.client().map_err(StartError::Launcher)?;

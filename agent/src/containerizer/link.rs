@@ -1,6 +1,7 @@
 //! The connection to the launcher, made anew when it breaks, and the way of its events to the containers they concern.
 
 use std::collections::HashMap;
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -115,6 +116,7 @@ impl Routes {
 #[derive(Debug)]
 pub(super) struct LauncherLink {
     launcher: Launcher,
+    port_reservation: Option<Arc<OwnedFd>>,
     routes: Routes,
     current: Mutex<Option<Connection>>,
 }
@@ -131,12 +133,13 @@ impl LauncherLink {
         socket: PathBuf,
         log: PathBuf,
         cgroup_procs: Vec<PathBuf>,
+        port_reservation: Option<Arc<OwnedFd>>,
         routes: Routes,
     ) -> Self {
         // This process has raised its own limit, for connections; tasks get what it had before.
         let open_files = mezzo_http_server::open_files_at_start();
         let launcher = Launcher { program, socket, log: Some(log), cgroup_procs, open_files };
-        LauncherLink { launcher, routes, current: Mutex::new(None) }
+        LauncherLink { launcher, port_reservation, routes, current: Mutex::new(None) }
     }
 
     /// The connection, made anew, with a new launcher if need be, when there is none. A launcher of another build is upgraded in
@@ -154,6 +157,14 @@ impl LauncherLink {
             connection = connected?;
         }
         let client = Arc::clone(&connection.client);
+        if let Some(socket) = &self.port_reservation
+            && let Err(error) = client.hold_port(socket.as_fd())
+        {
+            tracing::warn!(
+                error = chain(&error),
+                "could not reserve the agent's port: other users can listen on it while the agent is down"
+            );
+        }
         *current = Some(connection);
         Ok(client)
     }

@@ -95,6 +95,7 @@ impl Server {
         let listener = self.place.listener.as_fd();
         let lock = self.place.lock.as_fd();
         let mut kept = vec![listener, lock];
+        kept.extend(self.port.as_ref().map(AsFd::as_fd));
         let mut state = State {
             format: FORMAT,
             program: program.as_raw_fd(),
@@ -103,6 +104,7 @@ impl Server {
             soft_files: self.surroundings.open_files.0,
             hard_files: self.surroundings.open_files.1,
             sequence,
+            port: self.port.as_ref().map(AsRawFd::as_raw_fd),
             ..State::default()
         };
         for (token, source) in &self.sources {
@@ -197,7 +199,7 @@ impl Server {
         let connections = state.connections.iter().map(|peer| peer.socket);
         let pipes = state.live.iter().filter_map(|live| live.status_pipe);
         let watched: Vec<RawFd> = connections.chain(pipes).collect();
-        let others = state.live.iter().map(|live| live.exit_file);
+        let others = state.live.iter().map(|live| live.exit_file).chain(state.port);
         let mut named: Vec<RawFd> =
             watched.iter().copied().chain(others).chain([state.listener, state.lock]).collect();
         named.sort_unstable();
@@ -257,6 +259,7 @@ impl Server {
             sources,
             launching,
             next_source: tokens.start,
+            port: state.port.map(&mut take).transpose()?,
             table,
             buffer: vec![0; PACKET_BUFFER],
             asked: 0,

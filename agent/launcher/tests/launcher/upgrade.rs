@@ -301,3 +301,22 @@ fn a_launcher_killed_on_the_way_is_one_that_died() {
         assert_eq!(read_exit_file(&file).expect("read"), Some(9 << 8));
     }
 }
+
+#[test]
+fn holds_the_port_of_the_agent_across_an_upgrade() {
+    let mut fixture = Fixture::new();
+    let hold = |fixture: &Fixture| {
+        let socket = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+        fixture.client().hold_port(socket.as_fd()).expect("held");
+        socket.local_addr().expect("an address")
+    };
+    let address = hold(&fixture);
+    fixture.reconnect();
+    upgrade(&fixture, &successor(&fixture, "later")).expect("upgraded");
+    std::net::TcpListener::bind(address).expect_err("the launcher holds the port");
+
+    let open_files = || crate::fixture::descriptors(fixture.launcher_pid()).len();
+    let before = open_files();
+    hold(&fixture);
+    assert_eq!(open_files(), before, "the new socket replaces the old socket");
+}

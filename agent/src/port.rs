@@ -1,0 +1,63 @@
+//! The agent's port, which stays reserved while the agent is down.
+//!
+//! Executors send their tokens to this port and obey its answers, so no other user may listen on it during a restart. The
+//! launcher therefore holds a second socket that is bound to the port but does not listen. Connections are refused as usual.
+//! The socket has `SO_REUSEPORT` but not `SO_REUSEADDR`, so only the same user, root, can bind the port again (socket(7)).
+
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::os::fd::{AsFd, OwnedFd};
+use std::time::Duration;
+
+use nix::sys::socket::{setsockopt, sockopt};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+
+/// Connections that may wait to be accepted. The kernel lowers it to `net.core.somaxconn`.
+const BACKLOG: u32 = 4096;
+
+/// The local kernel refuses a connection at once. Silence means a listener whose queue is full.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Listens on `address`. Returns the listener and the socket that reserves its port.
+pub(crate) async fn listen(address: SocketAddr) -> io::Result<(TcpListener, OwnedFd)> {
+    let socket = match bind(address, false) {
+        // Without the probe, two agents would share one port and each get half of the connections.
+        Err(error)
+            if error.kind() == ErrorKind::AddrInUse && refuses_connections(address).await =>
+        {
+            bind(address, true)
+        }
+        bound => bound,
+    };
+    let listener = socket?.listen(BACKLOG)?;
+    setsockopt(&listener, sockopt::ReusePort, &true)?;
+    let reservation = bind(listener.local_addr()?, true)?;
+    reservation.set_reuseaddr(false)?;
+    Ok((listener, reservation.as_fd().try_clone_to_owned()?))
+}
+
+fn bind(address: SocketAddr, reuse_port: bool) -> io::Result<TcpSocket> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    // Connections of the previous agent may still be in TIME_WAIT.
+    socket.set_reuseaddr(true)?;
+    socket.set_reuseport(reuse_port)?;
+    socket.bind(address)?;
+    Ok(socket)
+}
+
+async fn refuses_connections(address: SocketAddr) -> bool {
+    let probe = tokio::time::timeout(PROBE_TIMEOUT, TcpStream::connect(address)).await;
+    matches!(probe, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn second_agent_cannot_share_the_port() {
+        let (listener, _reservation) = listen(([127, 0, 0, 1], 0).into()).await.expect("listens");
+        let address = listener.local_addr().expect("an address");
+        assert_eq!(listen(address).await.expect_err("in use").kind(), ErrorKind::AddrInUse);
+    }
+}
