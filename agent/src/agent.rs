@@ -355,7 +355,7 @@ impl Running {
                 self.agent.assign_gpus(record);
                 let agent =
                     self.agent.core.info().and_then(|info| info.id.clone()).unwrap_or_default();
-                let places = self.agent.containers.places(
+                let places = self.agent.containers.paths(
                     &agent.into(),
                     &record.framework_id.as_str().into(),
                     &record.executor_id.as_str().into(),

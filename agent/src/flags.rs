@@ -393,6 +393,7 @@ impl Flags {
                 directory: self.seccomp_config_dir.clone(),
                 usual: self.seccomp_profile_name.clone(),
             },
+            additional: Vec::new(),
         })
     }
 

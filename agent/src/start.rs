@@ -28,12 +28,12 @@ use tokio::sync::{mpsc, watch};
 use tokio::task;
 use tokio::time::timeout;
 
-use crate::access_flags::{Access, AccessError};
+use crate::access_flags::{Access, AccessError, EXECUTOR_KEY};
 use crate::agent::{
     Agent, CONTAINER_EVENTS_MAX, Inbox, LINK_EVENTS_MAX, LoopError, Outcome, Shutdown,
 };
 use crate::api::{self, Context, Files, MESOS_VERSION, OpenFiles};
-use crate::checkpoint::{CheckpointError, Records};
+use crate::checkpoint::{CheckpointError, Records, store_path};
 use crate::clock::Clock;
 use crate::containerizer::{Containerizer, ContainerizerConfig, StartError};
 use crate::executors::ExecutorHandle;
@@ -270,6 +270,7 @@ impl Ground {
 
     async fn contain(self, flags: &Flags) -> Result<Contained, AgentError> {
         let resources = Resources::from_proto(&self.info.resources).unwrap_or_default();
+        let own_files = [store_path(&self.work_dir), self.work_dir.join(EXECUTOR_KEY)];
         let config = ContainerizerConfig {
             cgroups_root: flags.cgroups_root.clone(),
             isolation: flags.isolation.clone(),
@@ -284,7 +285,9 @@ impl Ground {
             port_reservation: Some(Arc::clone(&self.port_reservation)),
             executors: flags.executors(self.access.tokens.clone()),
             secrets: Secrets::new(flags.secrets.as_deref()),
-            hidden: flags.secret_paths(),
+            hidden: own_files.into_iter().chain(flags.secret_paths()).collect(),
+            // The agent has raised its own limit for its connections; tasks get the original limit.
+            open_files: mezzo_http_server::open_files_at_start(),
             volume_roots: VolumeRoot::all(&self.work_dir, &resources),
             ..ContainerizerConfig::new(&self.work_dir, &self.runtime_dir, &self.launcher)
         };

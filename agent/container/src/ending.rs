@@ -12,6 +12,16 @@ pub enum Ending {
     Unknown,
 }
 
+impl Ending {
+    /// Interprets the wait status of a container. If `recorded`, the status is that of the command. Otherwise it is that of the
+    /// container's init, which stands for the command only if a signal killed both.
+    pub fn from_wait_status(status: i32, recorded: bool) -> Ending {
+        let signal = status & 0x7f;
+        let was_killed = signal != 0 && signal != 0x7f;
+        if recorded || was_killed { Ending::Status(status) } else { Ending::Unknown }
+    }
+}
+
 /// A breach of a limit, which ends the container.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Limitation {
@@ -20,4 +30,17 @@ pub struct Limitation {
     pub message: String,
     /// Resources whose limit was reached, with the amounts used.
     pub resources: Vec<v1::Resource>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn exit_code_of_init_is_not_taken_for_that_of_the_command() {
+        assert_eq!(Ending::from_wait_status(0, true), Ending::Status(0));
+        assert_eq!(Ending::from_wait_status(768, true), Ending::Status(768));
+        assert_eq!(Ending::from_wait_status(9, false), Ending::Status(9));
+        assert_eq!(Ending::from_wait_status(256, false), Ending::Unknown);
+    }
 }

@@ -143,8 +143,10 @@ fn read_memfd(file: File) -> Result<Vec<u8>, ReceiveError> {
 mod tests {
     use nix::sys::socket::{AddressFamily, SockFlag, SockType, socketpair};
 
+    use mezzo_agent_container::ProcessSpec;
+
     use super::*;
-    use crate::wire::{Call, ContainerCall, LaunchCall, Request};
+    use crate::wire::{Call, ContainerCall, Request};
 
     fn pair() -> (OwnedFd, OwnedFd) {
         socketpair(AddressFamily::Unix, SockType::SeqPacket, None, SockFlag::SOCK_CLOEXEC)
@@ -159,14 +161,14 @@ mod tests {
     fn small_and_large_messages_arrive_with_their_descriptors() {
         let (left, right) = pair();
         for size in [0, 100, MAX_INLINE, 600_000] {
-            let call = LaunchCall { arguments: vec![vec![b'x'; size]], ..LaunchCall::default() };
+            let call = ProcessSpec { arguments: vec![vec![b'x'; size]], ..ProcessSpec::default() };
             let request = Request { sequence: 4, call: Some(Call::Launch(call)) };
             send_message(left.as_fd(), &request, &[left.as_fd(), right.as_fd()]).expect("send");
             let (read, descriptors) = receive(&right).expect("receive").expect("a message");
             assert_eq!(read, request);
             assert_eq!(descriptors.len(), 2);
         }
-        let call = LaunchCall { program: vec![0; MAX_MESSAGE], ..LaunchCall::default() };
+        let call = ProcessSpec { program: vec![0; MAX_MESSAGE], ..ProcessSpec::default() };
         let request = Request { sequence: 4, call: Some(Call::Launch(call)) };
         let error = send_message(left.as_fd(), &request, &[]).expect_err("too large");
         assert_eq!(error.kind(), io::ErrorKind::InvalidInput);

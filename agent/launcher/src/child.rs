@@ -4,8 +4,9 @@ use std::ffi::CStr;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
+use mezzo_agent_container::Namespaces;
 use mezzo_agent_sys::{
-    Keep, Namespaces, Parent, bound_capabilities, execute, filter_system_calls, fork, fork_beside,
+    Keep, Parent, bound_capabilities, execute, filter_system_calls, fork, fork_beside,
 };
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
@@ -15,7 +16,7 @@ use nix::sys::prctl::{set_dumpable, set_no_new_privs};
 use nix::sys::resource::{Resource, rlim_t, setrlimit};
 use nix::sys::stat::{Mode, SFlag, fstat, umask};
 use nix::unistd::{
-    Gid, Uid, chdir, fchdir, setgroups, sethostname, setresgid, setresuid, setsid, write,
+    Gid, Uid, chdir, fchdir, read, setgroups, sethostname, setresgid, setresuid, setsid, write,
 };
 
 use crate::enter::EnterPlan;
@@ -44,18 +45,22 @@ pub(crate) fn start(
     surroundings: &Surroundings,
     status: BorrowedFd<'_>,
 ) -> io::Result<i32> {
-    let mut keep = plan.descriptors();
+    let mut keep = plan.files.descriptors();
     keep.extend([surroundings.init.as_fd(), status]);
     let child = || run(plan, surroundings, status);
-    fork(Parent::This, at_birth(plan.namespaces), Keep::only(&keep), child)
+    fork(Parent::This, clone_flags(plan.spec.namespaces()), Keep::only(&keep), child)
 }
 
-/// A container's namespaces, but for that of mounts: its first process enters it by itself, see there.
-pub(crate) fn at_birth(namespaces: Namespaces) -> Namespaces {
-    Namespaces { mount: false, ..namespaces }
+/// Returns the namespaces to create at the fork. The process creates its mount namespace later, in [`prepare`].
+pub(crate) fn clone_flags(namespaces: Namespaces) -> CloneFlags {
+    let mut flags = CloneFlags::empty();
+    flags.set(CloneFlags::CLONE_NEWPID, namespaces.pid);
+    flags.set(CloneFlags::CLONE_NEWIPC, namespaces.ipc);
+    flags.set(CloneFlags::CLONE_NEWUTS, namespaces.uts);
+    flags
 }
 
-/// Runs in the forked child, whose namespaces are those [at birth](at_birth), and returns only where it fails. Failures go to
+/// Runs in the forked child, whose namespaces are those of [`clone_flags`], and returns only where it fails. Failures go to
 /// `status`.
 pub(crate) fn run(plan: &Plan, surroundings: &Surroundings, status: BorrowedFd<'_>) -> i32 {
     if let Err(failure) = prepare(plan, surroundings) {
@@ -64,9 +69,9 @@ pub(crate) fn run(plan: &Plan, surroundings: &Surroundings, status: BorrowedFd<'
     }
     // The position in the array is the number in `mezzo-init`.
     const _: () = assert!(EXIT_FD == 3 && STATUS_FD == 4);
-    let [stdin, stdout, stderr] = &plan.output;
+    let [stdin, stdout, stderr] = &plan.files.stdio;
     let descriptors =
-        [stdin.as_fd(), stdout.as_fd(), stderr.as_fd(), plan.exit_file.as_fd(), status];
+        [stdin.as_fd(), stdout.as_fd(), stderr.as_fd(), plan.files.exit_file.as_fd(), status];
     execute(
         surroundings.init.as_fd(),
         &plan.arguments,
@@ -89,43 +94,56 @@ fn report(status: BorrowedFd<'_>, failure: Failure) {
 /// The order matters: cgroups first, so that all that follows is charged and limited; the file
 /// system before the user changes, ids last because each gives up the right to the one before.
 fn prepare(plan: &Plan, surroundings: &Surroundings) -> Result<(), Failure> {
+    let Plan { spec, files, confinement, .. } = plan;
     let at = |step| move |errno| Failure::new(step, errno);
     setsid().map_err(at(Step::Session))?;
-    join(&plan.cgroup_procs)?;
+    join(&files.cgroup_procs)?;
     // Before the mount namespace, which takes the working directory over into its own copy of the
     // mounts; entered afterwards, the directory would still lie in the host's.
-    fchdir(&plan.directory).map_err(at(Step::Directory))?;
-    if plan.namespaces.mount {
+    fchdir(&files.directory).map_err(at(Step::Directory))?;
+    if spec.mount_namespace {
         unshare(CloneFlags::CLONE_NEWNS).map_err(at(Step::Mounts))?;
         // Mounts of the host still arrive here, none goes back.
         let flags = MsFlags::MS_REC | MsFlags::MS_SLAVE;
         mount(None::<&str>, "/", None::<&str>, flags, None::<&str>).map_err(at(Step::Mounts))?;
     }
-    if !plan.secrets.is_empty() {
-        secrets::put(&plan.secrets, plan.uid, plan.gid)
+    if !spec.secrets.is_empty() {
+        secrets::put(&spec.secrets, spec.uid, spec.gid)
             .map_err(|error| Failure::new(Step::Secrets, errno_of(&error)))?;
     }
-    set_oom_score(surroundings, plan.oom_score_adj)?;
-    if plan.namespaces.pid {
+    set_oom_score(surroundings, spec.oom_score_adj.min(1000))?;
+    if spec.pid_namespace {
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
         mount(Some("proc"), "/proc", Some("proc"), flags, None::<&str>).map_err(at(Step::Proc))?;
     }
-    if plan.namespaces.ipc && plan.namespaces.mount {
+    if spec.ipc_namespace && spec.mount_namespace {
         mount_shared_memory().map_err(at(Step::SharedMemory))?;
     }
-    if let Some(confinement) = &plan.confinement {
+    if let Some(confinement) = confinement {
         confinement.apply().map_err(|error| Failure::new(Step::Confinement, errno_of(&error)))?;
     }
-    if let Some(hostname) = &plan.hostname {
+    if let Some(hostname) = &spec.hostname {
         sethostname(hostname).map_err(at(Step::Hostname))?;
     }
-    limit(surroundings)?;
-    filter(&plan.system_calls)?;
-    become_user(plan.uid, plan.gid, &plan.groups)?;
-    if let Some((file, limit)) = &plan.late_limit {
-        write(file, limit).map_err(at(Step::Limits))?;
+    if let Some(socket) = &files.pause {
+        pause(socket).map_err(at(Step::Pause))?;
     }
-    give_up_new_privileges(plan.confinement.as_ref().is_some_and(|of| of.no_new_privileges()))
+    limit(surroundings)?;
+    filter(&spec.system_calls)?;
+    become_user(spec.uid, spec.gid, &spec.groups)?;
+    if let Some(file) = &files.late_limit {
+        write(file, &spec.late_limit).map_err(at(Step::Limits))?;
+    }
+    give_up_new_privileges(spec.no_new_privileges())
+}
+
+/// Waits while the agent's isolators act inside the container. If the agent ends meanwhile, the command must not start.
+fn pause(socket: &OwnedFd) -> Result<(), Errno> {
+    write(socket, &[0])?;
+    match read(socket, &mut [0])? {
+        0 => Err(Errno::ECANCELED),
+        _ => Ok(()),
+    }
 }
 
 /// Files in `/dev/shm` take memory of whoever writes them. On the machine's own one they would outlive the container.

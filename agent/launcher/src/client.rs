@@ -8,13 +8,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 use std::thread::{self, JoinHandle};
 
+use mezzo_agent_container::ProcessSpec;
 use nix::sys::socket::{Shutdown, shutdown};
 
 use crate::channel::{PACKET_BUFFER, receive_message, send_message};
 use crate::container::{Container, Event, container_of, event_of};
 use crate::enter::Enter;
 use crate::features::{Features, explain_refusal};
-use crate::launch::Launch;
+use crate::launch_files::LaunchFiles;
 use crate::socket::connect_to;
 use crate::wire::{Body, Call, ContainerCall, Empty, Notice, RefusalCode, Request};
 
@@ -127,21 +128,20 @@ impl LauncherClient {
     /// by [`Event::Started`], which may come before this returns; that it cannot run, by
     /// [`Event::LaunchFailed`]. An error other than [`ClientError::Disconnected`] means that nothing
     /// was started and no event will come.
-    pub fn launch(&self, launch: &Launch<'_>) -> Outcome<i32> {
-        wait(|callback| {
-            self.request(launch.call(), &launch.descriptors(), Waiting::Done(callback));
-        })
+    pub fn launch(&self, spec: ProcessSpec, files: &LaunchFiles<BorrowedFd<'_>>) -> Outcome<i32> {
+        wait(|callback| self.launch_then(spec, files, callback))
     }
 
     /// As [`launch`](Self::launch), but does not wait: `done` runs on the reading thread, or at once
     /// where the request cannot be sent. The descriptors may be closed when this returns.
     pub fn launch_then(
         &self,
-        launch: &Launch<'_>,
+        mut spec: ProcessSpec,
+        files: &LaunchFiles<BorrowedFd<'_>>,
         done: impl FnOnce(Outcome<i32>) + Send + 'static,
     ) {
-        let waiting = Waiting::Done(Box::new(done));
-        self.request(launch.call(), &launch.descriptors(), waiting);
+        spec.features = Features::required_by(&spec).0;
+        self.request(Call::Launch(spec), &files.descriptors(), Waiting::Done(Box::new(done)));
     }
 
     /// Runs a command in a container that exists. Returns when the launcher has accepted the request; what becomes of the

@@ -3,9 +3,8 @@
 use std::ffi::{CStr, CString};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::ffi::OsStrExt;
-use std::path::{Path, PathBuf};
 
+use mezzo_agent_container::Confinement;
 use mezzo_agent_sys::{Forbidden, attach_mount, bound_capabilities, copy_mount, forbid};
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
@@ -14,7 +13,6 @@ use nix::sys::stat::Mode;
 use nix::unistd::{chdir, mkdir};
 
 use crate::launch::text;
-use crate::wire::ConfinementCall;
 
 /// Of `/proc`, what belongs to the machine and not to a process. Root could change it without any capability. In `/proc/pressure`
 /// all users can set triggers: a process with thousands of them takes minutes to end after SIGKILL.
@@ -32,45 +30,10 @@ const EMPTY: &[u8] = b"/.empty";
 const READABLE: Mode = Mode::from_bits_truncate(0o755);
 const NONE: Option<&CStr> = None;
 
-/// What a container is kept from. Paths are absolute.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Confinement {
-    /// Capabilities that its processes can have at most: bit N for number N.
-    pub capabilities: u64,
-    /// Programs that run as their owner, or with capabilities of their file, run as the container's user.
-    pub no_new_privileges: bool,
-    /// Mounts in which nothing can be written, nor in those below. One that is not there is passed over.
-    pub read_only: Vec<PathBuf>,
-    /// Files and directories that it finds empty.
-    pub hidden: Vec<PathBuf>,
-    /// Directories, each a hidden one or below one, that it sees nevertheless: its persistent volumes.
-    pub volumes: Vec<PathBuf>,
-    /// The directory of all sandboxes, of which it sees but its own.
-    pub sandboxes: PathBuf,
-    /// Its own: the working directory, below `sandboxes`.
-    pub sandbox: PathBuf,
-}
-
-impl Confinement {
-    pub(crate) fn call(&self) -> ConfinementCall {
-        let bytes = |path: &Path| path.as_os_str().as_bytes().to_vec();
-        ConfinementCall {
-            capabilities: self.capabilities,
-            no_new_privileges: self.no_new_privileges,
-            read_only: self.read_only.iter().map(|path| bytes(path)).collect(),
-            hidden: self.hidden.iter().map(|path| bytes(path)).collect(),
-            volumes: self.volumes.iter().map(|path| bytes(path)).collect(),
-            sandboxes: bytes(&self.sandboxes),
-            sandbox: bytes(&self.sandbox),
-        }
-    }
-}
-
-/// One that has been checked.
+/// A validated [`Confinement`], with its paths as C strings.
 #[derive(Debug)]
 pub(crate) struct ConfinementPlan {
     capabilities: u64,
-    no_new_privileges: bool,
     read_only: Vec<CString>,
     hidden: Vec<CString>,
     volumes: Vec<CString>,
@@ -79,37 +42,28 @@ pub(crate) struct ConfinementPlan {
 }
 
 impl ConfinementPlan {
-    pub fn new(call: ConfinementCall) -> Result<Self, String> {
-        let path = |bytes: Vec<u8>| match bytes.first() {
-            Some(b'/') => text("a path of the confinement", bytes),
-            _ => Err(format!("{:?} is no absolute path", String::from_utf8_lossy(&bytes))),
+    pub fn new(spec: &Confinement) -> Result<Self, String> {
+        let path = |bytes: &Vec<u8>| match bytes.first() {
+            Some(b'/') => text("a path of the confinement", bytes.clone()),
+            _ => Err(format!("{:?} is no absolute path", String::from_utf8_lossy(bytes))),
         };
-        if way_below(&call.sandboxes, &call.sandbox).is_none_or(<[u8]>::is_empty) {
+        if way_below(&spec.sandboxes, &spec.sandbox).is_none_or(<[u8]>::is_empty) {
             return Err("the sandbox is not among the sandboxes".to_owned());
         }
         let is_hidden =
-            |volume: &Vec<u8>| call.hidden.iter().any(|top| way_below(top, volume).is_some());
-        if let Some(volume) = call.volumes.iter().find(|volume| !is_hidden(volume)) {
+            |volume: &Vec<u8>| spec.hidden.iter().any(|top| way_below(top, volume).is_some());
+        if let Some(volume) = spec.volumes.iter().find(|volume| !is_hidden(volume)) {
             let volume = String::from_utf8_lossy(volume);
             return Err(format!("the volume {volume:?} is in no hidden directory"));
         }
         Ok(Self {
-            capabilities: call.capabilities,
-            no_new_privileges: call.no_new_privileges,
-            read_only: call.read_only.into_iter().map(path).collect::<Result<_, _>>()?,
-            hidden: call.hidden.into_iter().map(path).collect::<Result<_, _>>()?,
-            volumes: call.volumes.into_iter().map(path).collect::<Result<_, _>>()?,
-            sandboxes: path(call.sandboxes)?,
-            sandbox: path(call.sandbox)?,
+            capabilities: spec.capabilities,
+            read_only: spec.read_only.iter().map(path).collect::<Result<_, _>>()?,
+            hidden: spec.hidden.iter().map(path).collect::<Result<_, _>>()?,
+            volumes: spec.volumes.iter().map(path).collect::<Result<_, _>>()?,
+            sandboxes: path(&spec.sandboxes)?,
+            sandbox: path(&spec.sandbox)?,
         })
-    }
-
-    pub fn capabilities(&self) -> u64 {
-        self.capabilities
-    }
-
-    pub fn no_new_privileges(&self) -> bool {
-        self.no_new_privileges
     }
 
     /// In the container's mount namespace, whose working directory is the sandbox.

@@ -34,13 +34,13 @@ impl CommandContext {
     pub fn of(plan: &Plan) -> CommandContext {
         let variables = plan.environment.iter().map(|variable| variable.as_bytes_with_nul());
         CommandContext {
-            uid: plan.uid,
-            gid: plan.gid,
-            groups: plan.groups.clone(),
-            capabilities: plan.confinement.as_ref().map_or(u64::MAX, |of| of.capabilities()),
-            system_calls: plan.system_calls.clone().into(),
+            uid: plan.spec.uid,
+            gid: plan.spec.gid,
+            groups: plan.spec.groups.clone(),
+            capabilities: plan.spec.capabilities(),
+            system_calls: plan.spec.system_calls.clone().into(),
             environment: variables.collect::<Vec<_>>().concat(),
-            no_new_privileges: plan.confinement.as_ref().is_some_and(|of| of.no_new_privileges()),
+            no_new_privileges: plan.spec.no_new_privileges(),
         }
     }
 

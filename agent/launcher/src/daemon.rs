@@ -8,8 +8,9 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use mezzo_agent_sys::{
-    Keep, Namespaces, Parent, default_signals, executable_memfd, fork, inherited_descriptors,
+    Keep, Parent, default_signals, executable_memfd, fork, inherited_descriptors,
 };
+use nix::sched::CloneFlags;
 use nix::sys::prctl::{set_dumpable, set_name};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::SigSet;
@@ -115,7 +116,7 @@ pub fn serve(config: ServerConfig) -> Result<(), ServeError> {
             1
         }
     };
-    fork(Parent::This, Namespaces::default(), Keep::all(), child)
+    fork(Parent::This, CloneFlags::empty(), Keep::all(), child)
         .map(|_| ())
         .map_err(ServeError::Daemon)
 }

@@ -45,12 +45,14 @@ pub enum Step {
     SystemCalls = 18,
     /// Mounting the container's own `/dev/shm`.
     SharedMemory = 19,
+    /// Waiting for the agent's isolators.
+    Pause = 20,
     /// Executing the command.
     Exec = protocol::STEP_EXEC,
 }
 
 impl Step {
-    const ALL: [Step; 19] = [
+    const ALL: [Step; 20] = [
         Step::Fork,
         Step::Session,
         Step::Cgroup,
@@ -69,6 +71,7 @@ impl Step {
         Step::Confinement,
         Step::SystemCalls,
         Step::SharedMemory,
+        Step::Pause,
         Step::Exec,
     ];
 
@@ -118,6 +121,7 @@ impl fmt::Display for Failure {
             Step::Confinement => f.write_str("confine the container"),
             Step::SystemCalls => f.write_str("filter its system calls"),
             Step::SharedMemory => f.write_str("mount /dev/shm"),
+            Step::Pause => f.write_str("wait for the agent to isolate the container"),
             Step::Exec => f.write_str("execute the command"),
         }?;
         match self.status {

@@ -7,6 +7,8 @@
 
 use std::fmt;
 
+use mezzo_agent_container::ProcessSpec;
+
 /// Refusal of a request of an unknown type. Launchers without [`Features`] answer so to every launch of a newer agent.
 pub(crate) const UNKNOWN_REQUEST: &str = "the request asks for nothing that this launcher knows";
 
@@ -15,7 +17,7 @@ pub(crate) const UNKNOWN_REQUEST: &str = "the request asks for nothing that this
 pub(crate) struct Features(pub u64);
 
 /// Names in the order of their bits. Only appended to.
-const NAMES: [&str; 8] = [
+const NAMES: [&str; 9] = [
     "confinement",
     "secret files",
     "system call filters",
@@ -24,6 +26,7 @@ const NAMES: [&str; 8] = [
     "volumes in hidden directories",
     "tasks without privilege escalation",
     "limits that begin with the command",
+    "pausing before the command",
 ];
 
 impl Features {
@@ -35,6 +38,21 @@ impl Features {
     pub const VOLUMES: Features = Features(1 << 5);
     pub const NO_NEW_PRIVILEGES: Features = Features(1 << 6);
     pub const LATE_LIMIT: Features = Features(1 << 7);
+    pub const PAUSE: Features = Features(1 << 8);
+
+    pub fn required_by(spec: &ProcessSpec) -> Features {
+        let confinement = spec.confinement.as_ref();
+        Features::of([
+            (Features::CONFINEMENT, confinement.is_some()),
+            (Features::SECRETS, !spec.secrets.is_empty()),
+            (Features::SYSTEM_CALLS, !spec.system_calls.is_empty()),
+            (Features::SHARED_MEMORY, spec.ipc_namespace && spec.mount_namespace),
+            (Features::VOLUMES, confinement.is_some_and(|of| !of.volumes.is_empty())),
+            (Features::NO_NEW_PRIVILEGES, spec.no_new_privileges()),
+            (Features::LATE_LIMIT, !spec.late_limit.is_empty()),
+            (Features::PAUSE, spec.pause),
+        ])
+    }
 
     /// The features whose condition holds.
     pub fn of<const N: usize>(required: [(Features, bool); N]) -> Features {

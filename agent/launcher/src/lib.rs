@@ -14,7 +14,7 @@
 //! numeric ids and open descriptors only: it never asks a name service and never looks up a path
 //! on a file system of a user, so that nothing which hangs there can stop it from reaping.
 //!
-//! - [`LauncherClient`], [`Launch`], [`Event`]: the agent's side;
+//! - [`LauncherClient`], [`LaunchFiles`], [`Event`]: the agent's side;
 //! - [`Enter`], [`CheckReport`]: a command beside a container's own, for checks;
 //! - [`Launcher`]: starts the daemon and waits until it answers;
 //! - [`create_exit_file`], [`read_exit_file`]: how a container ended, known even if the launcher was dead;
@@ -47,6 +47,7 @@ mod features;
 mod inspect;
 mod last_output;
 mod launch;
+mod launch_files;
 mod log;
 #[path = "../init/protocol.rs"]
 mod protocol;
@@ -61,7 +62,6 @@ mod wire;
 mod zygote;
 
 pub use client::{ClientError, Identity, LauncherClient};
-pub use confinement::Confinement;
 pub use container::{Container, ContainerState, Event};
 pub use daemon::{ResumeConfig, ServeError, ServerConfig, resume, serve};
 pub use enter::{CheckReport, Enter, RunAs, check_socket};
@@ -69,8 +69,7 @@ pub use exit_file::{create_exit_file, read_exit_file};
 pub use failure::{Failure, Step};
 pub use inspect::inspect_packet;
 pub use last_output::LastOutput;
-pub use launch::Launch;
-pub use mezzo_agent_sys::Namespaces;
+pub use launch_files::LaunchFiles;
 pub use secrets::SECRETS;
 pub use spawn::{Launcher, SpawnError};
 pub use state::formats_line;

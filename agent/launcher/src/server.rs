@@ -12,9 +12,11 @@ use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use mezzo_agent_sys::{Keep, Namespaces, Parent, fork, reap, start_time};
+use mezzo_agent_container::ProcessSpec;
+use mezzo_agent_sys::{Keep, Parent, fork, reap, start_time};
 use nix::errno::Errno;
 use nix::fcntl::OFlag;
+use nix::sched::CloneFlags;
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags};
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
@@ -37,8 +39,7 @@ use crate::protocol;
 use crate::state::FORMAT;
 use crate::table::Table;
 use crate::wire::{
-    Body, Call, Done, EnterCall, Hello, LaunchCall, Listing, Notice, Record, RefusalCode, Refused,
-    Request,
+    Body, Call, Done, EnterCall, Hello, Listing, Notice, Record, RefusalCode, Refused, Request,
 };
 use crate::zygote::{Bounds, NoProcess, Zygote};
 
@@ -381,7 +382,7 @@ impl Server {
         let mut keep = plan.descriptors();
         keep.push(self.surroundings.init.as_fd());
         let child = || child::enter(&plan, &self.surroundings);
-        match fork(Parent::This, Namespaces::default(), Keep::only(&keep), child) {
+        match fork(Parent::This, CloneFlags::empty(), Keep::only(&keep), child) {
             Ok(pid) => Answer::Done { pid },
             Err(error) => {
                 let what = "create a process that enters the container".to_owned();
@@ -390,13 +391,13 @@ impl Server {
         }
     }
 
-    fn launch(&mut self, call: LaunchCall, descriptors: Vec<OwnedFd>) -> Answer {
+    fn launch(&mut self, call: ProcessSpec, descriptors: Vec<OwnedFd>) -> Answer {
         let bounds = Bounds::of(&call);
         let plan = match Plan::new(call, descriptors) {
             Ok(plan) => plan,
             Err(message) => return Answer::from((RefusalCode::Invalid, message)),
         };
-        if let Err(refusal) = self.table.check_new(&plan.container) {
+        if let Err(refusal) = self.table.check_new(&plan.spec.container) {
             return refusal.into();
         }
         // Each holds its exit file, and until its command runs, a pipe.
@@ -436,7 +437,7 @@ impl Server {
             0
         });
         let context = CommandContext::of(&plan);
-        let Plan { container: id, exit_file, .. } = plan;
+        let (id, exit_file) = (plan.spec.container, plan.files.exit_file);
         self.launching.insert(id.clone(), token);
         let source = Source::Launching { pipe: reader, container: id.clone() };
         self.sources.insert(token, source);
@@ -462,7 +463,7 @@ impl Server {
                 self.zygote = Zygote::start(bounds, &self.surroundings).ok();
             }
             let zygote = self.zygote.as_ref();
-            match zygote.map(|zygote| zygote.launch(request, plan.descriptors(), status)) {
+            match zygote.map(|zygote| zygote.launch(request, plan.files.descriptors(), status)) {
                 Some(Ok(pid)) => return Ok(pid),
                 Some(Err(NoProcess::Failed(errno))) => return Err(cannot(errno)),
                 Some(Err(NoProcess::Unknown)) => {

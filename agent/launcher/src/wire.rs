@@ -1,17 +1,12 @@
 //! The messages between agent and launcher, in protobuf's encoding: an old launcher and a new agent
 //! meet at every upgrade, so fields are only ever added.
 //!
-//! They are declared here instead of in `proto/` so that the launcher links nothing else; nobody
-//! but [`LauncherClient`](crate::LauncherClient) speaks them. Descriptors travel beside a request,
-//! in this order for `Launch`: working directory, stdin, stdout, stderr, exit file, then one
-//! `cgroup.procs` for each cgroup to join.
+//! Only [`LauncherClient`](crate::LauncherClient) speaks this protocol, so it is not part of `proto/`. File descriptors travel
+//! beside a request; [`LaunchFiles`](crate::LaunchFiles) has their order for a launch.
 
-use mezzo_agent_sys::Namespaces;
+use mezzo_agent_container::ProcessSpec;
 
 use crate::features::Features;
-
-/// Descriptors of a launch in front of those of its cgroups.
-pub const FIXED_DESCRIPTORS: usize = 5;
 
 /// Descriptors of an `Enter` in front of those of its cgroups: the process to join, stdin, the report socket.
 pub const ENTER_DESCRIPTORS: usize = 3;
@@ -32,7 +27,7 @@ pub struct Request {
 pub enum Call {
     /// Sent by agents without [`Features`], like the other `Old` requests; see [`Call::current`].
     #[prost(message, tag = "2")]
-    OldLaunch(LaunchCall),
+    OldLaunch(ProcessSpec),
     #[prost(message, tag = "3")]
     List(Empty),
     #[prost(message, tag = "4")]
@@ -51,14 +46,14 @@ pub enum Call {
     #[prost(message, tag = "10")]
     OldEnter(EnterCall),
     #[prost(message, tag = "11")]
-    OldLaunchConfined(LaunchCall),
+    OldLaunchConfined(ProcessSpec),
     #[prost(message, tag = "12")]
-    OldLaunchFiltered(LaunchCall),
+    OldLaunchFiltered(ProcessSpec),
     #[prost(message, tag = "13")]
     OldEnterFiltered(EnterCall),
     /// Starts a container. New kinds of containers need new [`Features`], not another request.
     #[prost(message, tag = "14")]
-    Launch(LaunchCall),
+    Launch(ProcessSpec),
     /// Runs a command in a container that exists.
     #[prost(message, tag = "15")]
     Enter(EnterCall),
@@ -91,85 +86,6 @@ impl Call {
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct Empty {}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct LaunchCall {
-    #[prost(string, tag = "1")]
-    pub container: String,
-    #[prost(bytes = "vec", tag = "2")]
-    pub program: Vec<u8>,
-    #[prost(bytes = "vec", repeated, tag = "3")]
-    pub arguments: Vec<Vec<u8>>,
-    /// `NAME=value`.
-    #[prost(bytes = "vec", repeated, tag = "4")]
-    pub environment: Vec<Vec<u8>>,
-    #[prost(uint32, tag = "5")]
-    pub uid: u32,
-    #[prost(uint32, tag = "6")]
-    pub gid: u32,
-    #[prost(uint32, repeated, tag = "7")]
-    pub groups: Vec<u32>,
-    #[prost(bool, tag = "8")]
-    pub pid_namespace: bool,
-    #[prost(bool, tag = "9")]
-    pub mount_namespace: bool,
-    #[prost(bool, tag = "10")]
-    pub ipc_namespace: bool,
-    #[prost(bool, tag = "11")]
-    pub uts_namespace: bool,
-    #[prost(string, optional, tag = "12")]
-    pub hostname: Option<String>,
-    #[prost(message, optional, tag = "13")]
-    pub confinement: Option<ConfinementCall>,
-    /// Contents of files that lie nowhere but in memory.
-    #[prost(bytes = "vec", repeated, tag = "14")]
-    pub secrets: Vec<Vec<u8>>,
-    /// What filters its system calls, in classic BPF; empty for nothing.
-    #[prost(bytes = "vec", tag = "15")]
-    pub system_calls: Vec<u8>,
-    /// Capabilities and filter may be set once for all that have the same.
-    #[prost(bool, tag = "16")]
-    pub is_usual: bool,
-    /// [`Features`] that the launcher must support.
-    #[prost(uint64, tag = "17")]
-    pub features: u64,
-    /// As in `/proc/PID/oom_score_adj`. A launcher that does not know it starts the container all the same.
-    #[prost(uint32, tag = "18")]
-    pub oom_score_adj: u32,
-    /// Written to the last descriptor just before the command starts. Empty: there is no such descriptor.
-    #[prost(bytes = "vec", tag = "19")]
-    pub late_limit: Vec<u8>,
-}
-
-impl LaunchCall {
-    pub fn namespaces(&self) -> Namespaces {
-        Namespaces {
-            pid: self.pid_namespace,
-            mount: self.mount_namespace,
-            ipc: self.ipc_namespace,
-            uts: self.uts_namespace,
-        }
-    }
-}
-
-/// Paths are absolute.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct ConfinementCall {
-    #[prost(uint64, tag = "1")]
-    pub capabilities: u64,
-    #[prost(bytes = "vec", repeated, tag = "2")]
-    pub read_only: Vec<Vec<u8>>,
-    #[prost(bytes = "vec", repeated, tag = "3")]
-    pub hidden: Vec<Vec<u8>>,
-    #[prost(bytes = "vec", tag = "4")]
-    pub sandboxes: Vec<u8>,
-    #[prost(bytes = "vec", tag = "5")]
-    pub sandbox: Vec<u8>,
-    #[prost(bytes = "vec", repeated, tag = "6")]
-    pub volumes: Vec<Vec<u8>>,
-    #[prost(bool, tag = "7")]
-    pub no_new_privileges: bool,
-}
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct EnterCall {
@@ -359,7 +275,7 @@ mod tests {
 
     #[test]
     fn accepts_requests_of_older_agents() {
-        let launch = LaunchCall { container: "c".into(), ..LaunchCall::default() };
+        let launch = ProcessSpec { container: "c".into(), ..ProcessSpec::default() };
         let enter = EnterCall { program: b"sh".to_vec(), ..EnterCall::default() };
         let old = [
             (Call::OldLaunch(launch.clone()), Call::Launch(launch.clone())),

@@ -9,11 +9,12 @@
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
+use mezzo_agent_container::{Namespaces, ProcessSpec};
 use mezzo_agent_sys::{
-    Keep, Namespaces, Parent, PidFd, bound_capabilities, filter_system_calls, fork, receive_packet,
-    send_packet,
+    Keep, Parent, PidFd, bound_capabilities, filter_system_calls, fork, receive_packet, send_packet,
 };
 use nix::errno::Errno;
+use nix::sched::CloneFlags;
 use nix::sys::prctl::set_name;
 use nix::sys::signal::Signal;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, setsockopt, socketpair, sockopt};
@@ -22,7 +23,7 @@ use nix::sys::time::TimeVal;
 use crate::channel::{PACKET_BUFFER, parse_packet, receive_whole};
 use crate::child::{self, Surroundings, errno_of};
 use crate::launch::Plan;
-use crate::wire::{Call, LaunchCall, Request};
+use crate::wire::{Call, Request};
 
 /// No capability is given up.
 const ALL: u64 = u64::MAX;
@@ -39,10 +40,10 @@ pub(crate) struct Bounds {
 
 impl Bounds {
     /// `None` for a container of another kind.
-    pub fn of(call: &LaunchCall) -> Option<Bounds> {
-        let is_usual = call.is_usual && call.namespaces() == Namespaces::ALL;
+    pub fn of(call: &ProcessSpec) -> Option<Bounds> {
+        let is_usual = call.use_zygote && call.namespaces() == Namespaces::ALL;
         (is_usual && !call.system_calls.is_empty()).then(|| Bounds {
-            capabilities: call.confinement.as_ref().map_or(ALL, |of| of.capabilities),
+            capabilities: call.capabilities(),
             system_calls: call.system_calls.clone(),
         })
     }
@@ -82,7 +83,7 @@ impl Zygote {
             Ok(()) => 0,
             Err(_) => 1,
         };
-        let process = PidFd::open(fork(Parent::This, Namespaces::default(), keep, attend)?)?;
+        let process = PidFd::open(fork(Parent::This, CloneFlags::empty(), keep, attend)?)?;
         drop(own);
         let zygote = Zygote { bounds, process, socket };
         match zygote.answer() {
@@ -141,7 +142,7 @@ fn attend(socket: &OwnedFd, surroundings: &Surroundings) -> io::Result<()> {
         keep.push(surroundings.init.as_fd());
         let keep = Keep::only(&keep);
         let child = || run(request, descriptors, surroundings).unwrap_or(255);
-        let made = fork(Parent::Ours, child::at_birth(Namespaces::ALL), keep, child);
+        let made = fork(Parent::Ours, child::clone_flags(Namespaces::ALL), keep, child);
         mezzo_fault_points::hit!("launcher.zygote.made");
         answer(made.unwrap_or_else(|error| -(errno_of(&error) as i32)))?;
     }

@@ -371,13 +371,20 @@ impl ContainerCgroup {
     /// Kills everything in it, waits until it is empty and removes it. Gives up after about half a minute, which only a process stuck
     /// in the kernel can cause; calling it again goes on.
     pub async fn destroy(&self) -> Result<(), CgroupError> {
+        self.kill_and_wait().await?;
+        self.remove().await
+    }
+
+    /// Does the same as [`destroy`](Self::destroy), but leaves the empty cgroup.
+    pub async fn kill_and_wait(&self) -> Result<(), CgroupError> {
         let begun = Instant::now();
         for _ in 0..KILL_ROUNDS {
-            if self.populated()? || !self.v1_pids()?.is_empty() {
-                self.kill()?;
+            if !self.populated()? && self.v1_pids()?.is_empty() {
+                return Ok(());
             }
+            self.kill()?;
             if self.wait_empty(KILL_ROUND).await? {
-                return self.remove().await;
+                return Ok(());
             }
         }
         Err(CgroupError::StillPopulated {

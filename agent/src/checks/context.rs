@@ -25,14 +25,14 @@ const ENVIRONMENT_MAX: u64 = 1024 * 1024;
 /// Returns whom a command of the container has to run as. It gets the capabilities and the filter that tasks usually have.
 pub(super) fn run_as(target: &Target) -> io::Result<RunAs> {
     let User { uid, gid, groups, .. } = owner(&target.sandbox)?;
-    let usual = target.isolators.prepare(&Demand::default()).map_err(io::Error::other)?;
+    let usual = target.isolators.prepare(&Demand::default()).map_err(io::Error::other)?.process;
     Ok(RunAs::User {
         uid,
         gid,
         groups,
-        capabilities: usual.capabilities.unwrap_or(u64::MAX),
-        no_new_privileges: usual.no_new_privileges && uid != 0,
-        system_calls: usual.system_calls.map(|f| f.program().to_vec()).unwrap_or_default(),
+        capabilities: usual.capabilities(),
+        no_new_privileges: usual.no_new_privileges() && uid != 0,
+        system_calls: usual.system_calls,
     })
 }
 

@@ -5,12 +5,12 @@ use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use mezzo_agent_launcher::SpawnError;
+use mezzo_agent_launcher::{ClientError, SpawnError};
 
 use super::ExecutorSettings;
 use crate::accounts::AccountsOptions;
 use crate::cgroups::{CgroupError, FactsError};
-use crate::isolators::{DEFAULT_ISOLATION, IsolationError, IsolationOptions};
+use crate::isolators::{DEFAULT_ISOLATION, IsolationError, IsolationOptions, IsolatorError};
 use crate::sandbox::SandboxOptions;
 use crate::secrets::Secrets;
 use crate::volumes::VolumeRoot;
@@ -24,6 +24,8 @@ pub struct ContainerizerConfig {
     pub runtime_dir: PathBuf,
     /// The `mezzo-launcher` program.
     pub launcher: PathBuf,
+    /// Soft and hard limit of open files for tasks. `None` passes on the limits of this process.
+    pub open_files: Option<(u64, u64)>,
     /// Name of the agent's group in each hierarchy (`--cgroups-root`); one agent each.
     pub cgroups_root: String,
     /// `--isolation`.
@@ -44,7 +46,7 @@ pub struct ContainerizerConfig {
     pub executors: ExecutorSettings,
     /// Those that tasks may name.
     pub secrets: Secrets,
-    /// Files and directories that confined tasks do not see, beside the agent's own. Absolute.
+    /// Files and directories that confined tasks do not see, such as the agent's records and keys. Absolute.
     pub hidden: Vec<PathBuf>,
     /// Where persistent volumes are, of which a confined task sees its own.
     pub volume_roots: Vec<VolumeRoot>,
@@ -63,6 +65,7 @@ impl ContainerizerConfig {
             work_dir,
             runtime_dir: runtime_dir.into(),
             launcher: launcher.into(),
+            open_files: None,
             cgroups_root: "mezzo".to_owned(),
             isolation: DEFAULT_ISOLATION.to_owned(),
             isolation_options: IsolationOptions::default(),
@@ -110,12 +113,18 @@ pub enum StartError {
     Cgroups(#[source] CgroupError),
     #[error("isolation is not usable")]
     Isolation(#[source] IsolationError),
-    #[error("no launcher is to be had")]
+    #[error(
+        "could not recover the isolation of running containers; tasks are untouched, start the agent again"
+    )]
+    Recover(#[source] IsolatorError),
+    #[error("could not start or reach mezzo-launcher")]
     Launcher(#[source] SpawnError),
     #[error("could not read this boot's id")]
     BootId(#[source] io::Error),
-    #[error("could not look at container '{container}'")]
-    Look {
+    #[error("could not list the containers of mezzo-launcher")]
+    List(#[source] ClientError),
+    #[error("could not inspect container '{container}'")]
+    Inspect {
         container: String,
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,

@@ -21,35 +21,31 @@
 //! - [`ContainerizerConfig`]: where things are.
 //! - [`ContainerSpec`](mezzo_agent_container::ContainerSpec), [`ContainerEvent`](mezzo_agent_container::ContainerEvent), [`Observed`](mezzo_agent_container::Observed): what goes in and out.
 
-mod command;
+mod blocking;
 mod config;
-mod destroy;
-mod environment;
-mod executor;
-mod fetch_turns;
-mod guard;
+mod container;
+mod device_guard;
 mod handle;
-mod link;
-mod places;
+mod launch;
+mod launcher_link;
+mod lifecycle;
+mod paths;
 mod process;
 mod recover;
 mod report;
-mod run;
-mod secret_files;
-mod stage;
-mod support;
-mod update;
-mod user;
+mod retry;
+mod shared;
 
 #[cfg(test)]
 mod tests;
 
-pub(crate) use command::CommandLine;
 pub use config::{ContainerizerConfig, StartError};
-pub(crate) use environment::value_of;
-pub use executor::ExecutorSettings;
-pub use guard::DeviceGuard;
+pub use container::Container;
+pub use device_guard::DeviceGuard;
 pub use handle::Containerizer;
-pub use places::Places;
+pub(crate) use launch::{CommandLine, value_of};
+pub use launch::{ExecutorSettings, User, UserError};
+pub use paths::ContainerPaths;
+pub use process::Process;
 pub use report::chain;
-pub use user::{User, UserError};
+pub(crate) use retry::retry;

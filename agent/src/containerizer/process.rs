@@ -7,7 +7,7 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::time::Duration;
 
-use mezzo_agent_container::Ending;
+use mezzo_agent_container::{Ending, Namespaces};
 use mezzo_agent_launcher::{LastOutput, read_exit_file};
 use mezzo_agent_sys::PidFd;
 use tokio::io::Interest;
@@ -20,14 +20,26 @@ const INIT_NAME: &str = "mezzo-init";
 
 /// Names one process of this boot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Process {
-    pub(super) pid: i32,
-    pub(super) start_time_ticks: u64,
+pub struct Process {
+    pub pid: i32,
+    /// Field 22 of `/proc/PID/stat`. It tells the process from a later process with the same pid.
+    pub start_time_ticks: u64,
 }
 
 impl Process {
-    /// `None` when it has ended, be it that nobody has reaped it yet.
-    pub(super) fn open(self) -> io::Result<Option<PidFd>> {
+    /// Returns the namespaces that the process does not share with the agent. All are `false` if the process has ended.
+    pub(super) fn namespaces(self) -> Namespaces {
+        let is_private = |name| {
+            let agent = fs::read_link(format!("/proc/self/ns/{name}")).ok();
+            let process = fs::read_link(format!("/proc/{}/ns/{name}", self.pid)).ok();
+            agent.zip(process).is_some_and(|(agent, process)| agent != process)
+        };
+        let [pid, mount, ipc, uts] = ["pid", "mnt", "ipc", "uts"].map(is_private);
+        Namespaces { pid, mount, ipc, uts }
+    }
+
+    /// Opens a pidfd. Returns `None` if the process has ended, even if it is still a zombie.
+    pub fn open(self) -> io::Result<Option<PidFd>> {
         let Some(pidfd) = PidFd::open_started(self.pid, self.start_time_ticks)? else {
             return Ok(None);
         };
@@ -106,29 +118,5 @@ pub(super) fn recorded_ending(exit_file: &Path) -> Ending {
             }
             Ending::Unknown
         }
-    }
-}
-
-/// What the launcher saw: the command's own status, or how the init died that took the command with it.
-pub(super) fn told_ending(status: i32, recorded: bool) -> Ending {
-    let killed_by = status & 0x7f;
-    if recorded || (killed_by != 0 && killed_by != 0x7f) {
-        Ending::Status(status)
-    } else {
-        // The init ended by itself without a word about the command: not a status of the command's.
-        Ending::Unknown
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn endings_as_the_launcher_tells_them() {
-        assert_eq!(told_ending(0, true), Ending::Status(0));
-        assert_eq!(told_ending(768, true), Ending::Status(768));
-        assert_eq!(told_ending(9, false), Ending::Status(9));
-        assert_eq!(told_ending(256, false), Ending::Unknown);
     }
 }

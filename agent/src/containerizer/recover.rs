@@ -1,215 +1,233 @@
-//! After a restart of the agent: what is left of each container.
+//! Recovery: finds the containers of the agent's previous run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, PoisonError};
 
 use mezzo_agent_accounting::Grant;
-use mezzo_agent_container::{Ending, Limitation, Observed};
-use mezzo_agent_launcher::{ClientError, Container, ContainerState};
+use mezzo_agent_container::{Ending, Observed};
+use mezzo_agent_launcher::{self as launcher, ClientError, ContainerState};
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_types::{ContainerId, Resources};
 
-use super::handle::Shared;
-use super::process::{Process, recorded_ending, told_ending};
-use super::run::Command;
-use super::{Places, StartError};
+use super::container::HOST_ROOTFS;
+use super::lifecycle::State;
+use super::process::recorded_ending;
+use super::shared::Shared;
+use super::{Container, Process, StartError, chain};
 use crate::accounts::Holder;
 use crate::cgroups::ContainerCgroup;
-use crate::isolators::Demand;
+use crate::isolators::{BoxError, Demand};
 
-/// Launchers that may die while a start asks them, before the start is given up.
+/// Number of launchers that may die during one recovery before it fails.
 const LAUNCHERS_LOST: u32 = 3;
 
-/// One container found, with all that is needed to look after it again.
-pub(super) struct Found {
-    pub(super) id: ContainerId,
-    pub(super) observed: Observed,
-    pub(super) command: Command,
-    pub(super) cgroup: Option<ContainerCgroup>,
-    pub(super) places: Places,
-    /// The launcher knows it and tells its ending.
-    pub(super) told: bool,
-    /// Whose it is and what it may, if it is written down.
-    pub(super) account: Option<(Holder, Grant)>,
+/// A container of the previous run.
+pub(crate) struct Found {
+    pub(crate) id: ContainerId,
+    pub(crate) observed: Observed,
+    /// Empty for a container without a record.
+    pub(crate) sandbox: PathBuf,
+    /// The running launcher is the container's parent and will report its exit.
+    pub(crate) has_launcher: bool,
 }
 
-/// Looks at records, the launcher's list, control groups and exit files. Blocks.
-pub(super) fn look(shared: &Shared, records: &[ContainerRecord]) -> Result<Vec<Found>, StartError> {
-    let mut lost = 0;
-    let listed = loop {
-        let client = shared.link.client().map_err(StartError::Launcher)?;
-        match client.list() {
-            Ok(listed) => break listed,
-            // It died just now: the next one knows nothing, which is all there is to know.
-            Err(ClientError::Disconnected) if lost < LAUNCHERS_LOST => lost += 1,
-            Err(e) => {
-                let source = Box::new(e);
-                return Err(StartError::Look { container: "all".to_owned(), source });
+impl Found {
+    pub(crate) fn state(&self) -> State {
+        match self.observed {
+            Observed::NotStarted | Observed::Failed { .. } => State::NotStarted,
+            Observed::Launching => State::Requested,
+            Observed::Running { pid, start_time_ticks, .. } => {
+                State::Running(Process { pid, start_time_ticks })
             }
+            Observed::Ended { .. } => State::Ended,
         }
-    };
-    let listed: BTreeMap<String, Container> =
-        listed.into_iter().map(|container| (container.id.clone(), container)).collect();
-    // What was written down in another boot is over, and its process id may be anybody's.
-    let records: BTreeMap<&str, &ContainerRecord> = records
-        .iter()
-        .filter(|record| record.boot_id == shared.boot_id)
-        .map(|record| (record.container_id.as_str(), record))
-        .collect();
-    let groups = shared.cgroups.list().map_err(StartError::Cgroups)?;
+    }
 
+    pub(crate) fn has_limitation(&self) -> bool {
+        matches!(
+            self.observed,
+            Observed::Running { limitation: Some(_), .. }
+                | Observed::Ended { limitation: Some(_), .. }
+        )
+    }
+}
+
+/// Finds all containers and hands them to the isolators, the GPU allocator and the accounts. Blocks.
+pub(crate) async fn recover(
+    shared: Arc<Shared>,
+    mut records: Vec<ContainerRecord>,
+) -> Result<Vec<Found>, StartError> {
+    // Containers of another boot have ended, and their pids may have been reused.
+    records.retain(|record| record.boot_id == shared.boot_id);
+    let mut all = find_all(&shared, &records)?;
+    let containers =
+        Vec::from_iter(all.iter().filter_map(|found| shared.containers.get(&found.id)));
+    shared.isolators.recover(&containers).await.map_err(StartError::Recover)?;
+
+    let accounts = Vec::from_iter(records.iter().filter_map(|record| account(&shared, record)));
+    // eBPF may have seen an exit that no process recorded. Only then must the accounts be opened this early.
+    if all
+        .iter()
+        .any(|found| matches!(found.observed, Observed::Ended { ending: Ending::Unknown, .. }))
+    {
+        shared.accounts.begin(accounts.clone());
+    }
+    *shared.recovered_accounts.lock().unwrap_or_else(PoisonError::into_inner) = accounts;
+    for found in &mut all {
+        add_kernel_evidence(&shared, found);
+        shared.sandboxes.take_up(&found.id, &found.sandbox);
+    }
+    Ok(all)
+}
+
+/// Combines the records, the launcher's list and the cgroups.
+fn find_all(shared: &Shared, records: &[ContainerRecord]) -> Result<Vec<Found>, StartError> {
+    let listed = list_launcher(shared)?;
+    let listed = BTreeMap::from_iter(listed.iter().map(|entry| (entry.id.as_str(), entry)));
+    let records =
+        BTreeMap::from_iter(records.iter().map(|record| (record.container_id.as_str(), record)));
+    let cgroups = shared.cgroups.list().map_err(StartError::Cgroups)?;
     let ids: BTreeSet<&str> = listed
         .keys()
-        .map(String::as_str)
-        .chain(records.keys().copied())
-        .chain(groups.iter().map(String::as_str))
+        .chain(records.keys())
+        .copied()
+        .chain(cgroups.iter().map(String::as_str))
         .collect();
-    let found: Vec<Found> = ids
-        .iter()
-        .map(|id| look_at(shared, id, records.get(id).copied(), listed.get(*id)))
-        .collect::<Result<_, _>>()?;
+    let found = ids.iter().map(|&id| {
+        find(shared, id.into(), records.get(id).copied(), listed.get(id).copied())
+            .map_err(|source| StartError::Inspect { container: id.to_owned(), source })
+    });
+    let found = found.collect::<Result<_, _>>()?;
     remove_stale_exit_files(shared, &ids);
     Ok(found)
 }
 
-fn look_at(
+fn list_launcher(shared: &Shared) -> Result<Vec<launcher::Container>, StartError> {
+    let mut lost = 0;
+    loop {
+        match shared.link.client().map_err(StartError::Launcher)?.list() {
+            // The next launcher has an empty list, which is then the right answer.
+            Err(ClientError::Disconnected) if lost < LAUNCHERS_LOST => lost += 1,
+            listed => return listed.map_err(StartError::List),
+        }
+    }
+}
+
+/// Inspects one container, and registers its cgroup and its GPUs.
+fn find(
     shared: &Shared,
-    id: &str,
+    id: ContainerId,
     record: Option<&ContainerRecord>,
-    listed: Option<&Container>,
-) -> Result<Found, StartError> {
-    let failed = |source| StartError::Look { container: id.to_owned(), source };
-    let places = Places {
-        sandbox: record.map(|record| record.sandbox.clone().into()).unwrap_or_default(),
-        cgroup: shared.cgroups.path_of(id),
-        exit_file: Shared::exit_name(id),
+    listed: Option<&launcher::Container>,
+) -> Result<Found, BoxError> {
+    let cgroup = shared.cgroups.find(id.as_str())?;
+    let observed = match listed {
+        Some(entry) => observed_by_launcher(entry),
+        None => observe_without_launcher(shared, &id, record, cgroup.as_ref())?,
     };
-    let cgroup = shared.cgroups.find(id).map_err(|e| failed(Box::new(e)))?;
-    let demand = demand(record);
-    let limitation = cgroup.as_ref().and_then(|cgroup| recover_isolation(shared, &demand, cgroup));
-    let account = record.and_then(|record| {
-        let holder = Holder {
-            framework: record.framework_id.as_str().into(),
-            task: record.executor_id.as_str().into(),
-            container: id.into(),
+    if let Some(record) = record {
+        shared.gpus().recover(&id, &record.gpus, observed != Observed::NotStarted);
+    }
+    let sandbox = record.map(|record| PathBuf::from(&record.sandbox));
+    if let Some(cgroup) = cgroup {
+        let process = match observed {
+            Observed::Running { pid, start_time_ticks, .. } => {
+                Some(Process { pid, start_time_ticks })
+            }
+            _ => None,
         };
-        Some((holder, shared.isolators.prepare(&demand).ok()?.grant))
-    });
-    let ended = |ending, limitation| (Observed::Ended { ending, limitation }, Command::Ended);
-    let running = |process: Process, limitation| {
-        let Process { pid, start_time_ticks } = process;
-        (Observed::Running { pid, start_time_ticks, limitation }, Command::Running(process))
-    };
-    let (observed, command) = match listed {
-        Some(container) => match container.state {
-            ContainerState::Running => running(
-                Process { pid: container.pid, start_time_ticks: container.start_time_ticks },
-                limitation,
-            ),
-            ContainerState::Exited { status, recorded } => {
-                ended(told_ending(status, recorded), limitation)
-            }
-            // Its command may run before anybody says so: only the launcher's word counts.
-            ContainerState::Launching => (Observed::Launching, Command::Asked),
-            // Its first process may have died with the command, before it could say that this ran.
-            ContainerState::Failed(failure) => {
-                (Observed::Failed { message: failure.to_string() }, Command::None)
-            }
-        },
-        None => {
-            let recorded = record
-                .filter(|record| record.pid > 0)
-                .map(|r| Process { pid: r.pid, start_time_ticks: r.start_time_ticks });
-            // A launcher that died may have started it without a word.
-            let process = match recorded {
-                None => cgroup.as_ref().and_then(Process::first_of),
-                recorded => recorded,
-            };
-            let alive = match process {
-                Some(process) => process.open().map_err(|e| failed(Box::new(e)))?.is_some(),
-                None => false,
-            };
-            let exit_file = shared.exit_path(&places.exit_file);
-            match (process, recorded_ending(&exit_file)) {
-                (Some(process), _) if alive => running(process, limitation),
-                (_, ending @ Ending::Status(_)) => ended(ending, limitation),
-                (Some(_), ending) => ended(ending, limitation),
-                // The exit file is made just before the launcher is asked.
-                (None, _) if exit_file.exists() => {
-                    let message = "the agent and its launcher ended while they started the command, \
-                                   which may have run; try again";
-                    (Observed::Failed { message: message.to_owned() }, Command::None)
-                }
-                (None, _) => (Observed::NotStarted, Command::None),
-            }
-        }
-    };
-    Ok(Found { id: id.into(), observed, command, cgroup, places, told: listed.is_some(), account })
-}
-
-/// What is there for the accounts.
-pub(super) fn accountable(found: &[Found]) -> Vec<(Holder, ContainerCgroup, Grant)> {
-    let there = found.iter().filter_map(|found| {
-        let (holder, grant) = found.account.clone()?;
-        Some((holder, found.cgroup.clone()?, grant))
-    });
-    there.collect()
-}
-
-/// Asks the kernel for endings that nobody else saw, which takes the accounts. Blocks, and is rare.
-pub(super) fn witness(shared: &Shared, found: &mut [Found]) {
-    let unknown =
-        |found: &Found| matches!(found.observed, Observed::Ended { ending: Ending::Unknown, .. });
-    if !found.iter().any(unknown) {
-        return;
+        shared.containers.insert(Container {
+            id: id.clone(),
+            demand: record.map(demand).unwrap_or_default(),
+            cgroup,
+            sandbox: sandbox.clone(),
+            rootfs: HOST_ROOTFS.into(),
+            namespaces: process.map(Process::namespaces).unwrap_or_default(),
+            process,
+        });
     }
-    shared.accounts.begin(accountable(found));
-    for Found { id, observed, .. } in found {
-        if let Observed::Ended { ending: ending @ Ending::Unknown, .. } = observed
-            && let Some(status) = shared.accounts.ended(id)
-        {
-            *ending = told_ending(status, false);
+    Ok(Found { id, observed, sandbox: sandbox.unwrap_or_default(), has_launcher: listed.is_some() })
+}
+
+fn observed_by_launcher(entry: &launcher::Container) -> Observed {
+    let launcher::Container { pid, start_time_ticks, state, .. } = *entry;
+    match state {
+        ContainerState::Launching => Observed::Launching,
+        ContainerState::Running => Observed::Running { pid, start_time_ticks, limitation: None },
+        ContainerState::Failed(failure) => Observed::Failed { message: failure.to_string() },
+        ContainerState::Exited { status, recorded } => {
+            Observed::Ended { ending: Ending::from_wait_status(status, recorded), limitation: None }
         }
     }
 }
 
-/// Keeps the GPUs of containers for them.
-pub(super) fn hold_gpus(shared: &Shared, records: &[ContainerRecord], found: &[Found]) {
-    for record in records.iter().filter(|record| record.boot_id == shared.boot_id) {
-        let id = ContainerId::from(record.container_id.as_str());
-        let may_run = |found: &Found| found.id == id && found.observed != Observed::NotStarted;
-        shared.gpus().recover(&id, &record.gpus, found.iter().any(may_run));
+fn observe_without_launcher(
+    shared: &Shared,
+    id: &ContainerId,
+    record: Option<&ContainerRecord>,
+    cgroup: Option<&ContainerCgroup>,
+) -> io::Result<Observed> {
+    // A launcher may have started the process and died before it reported the pid.
+    let process = record
+        .filter(|record| record.pid > 0)
+        .map(|record| Process { pid: record.pid, start_time_ticks: record.start_time_ticks })
+        .or_else(|| Process::first_of(cgroup?));
+    if let Some(process @ Process { pid, start_time_ticks }) = process
+        && process.open()?.is_some()
+    {
+        return Ok(Observed::Running { pid, start_time_ticks, limitation: None });
     }
+    let exit_file = shared.exit_path(id);
+    Ok(match (process, recorded_ending(&exit_file)) {
+        // The exit file is created just before the request to the launcher.
+        (None, Ending::Unknown) if exit_file.exists() => {
+            let message = "the agent and its launcher ended while they started the command, \
+                           which may have run; try again";
+            Observed::Failed { message: message.to_owned() }
+        }
+        (None, Ending::Unknown) => Observed::NotStarted,
+        (_, ending) => Observed::Ended { ending, limitation: None },
+    })
 }
 
-/// What the record says of a container's resources.
-fn demand(record: Option<&ContainerRecord>) -> Demand {
-    let Some(record) = record else { return Demand::default() };
+fn demand(record: &ContainerRecord) -> Demand {
     let resources = Resources::from_proto(&record.resources).unwrap_or_default();
     Demand { resources, gpu_ids: record.gpus.clone(), ..Demand::default() }
 }
 
-/// Lets the isolators take the container up, and asks them what was breached meanwhile.
-fn recover_isolation(
-    shared: &Shared,
-    demand: &Demand,
-    cgroup: &ContainerCgroup,
-) -> Option<Limitation> {
-    let looked =
-        shared.isolators.recover(demand, cgroup).and_then(|()| shared.isolators.breached(cgroup));
-    looked.unwrap_or_else(|e| {
-        // A group that was being removed has lost its files; what it counted is lost with them.
-        tracing::warn!(
-            container = cgroup.id(),
-            error = super::chain(&e),
-            "limits could not be checked"
-        );
-        None
-    })
+fn account(shared: &Shared, record: &ContainerRecord) -> Option<(Holder, ContainerCgroup, Grant)> {
+    let holder = Holder {
+        framework: record.framework_id.as_str().into(),
+        task: record.executor_id.as_str().into(),
+        container: record.container_id.as_str().into(),
+    };
+    let container = shared.containers.get(&holder.container)?;
+    let grant = shared.isolators.prepare(&container.demand).ok()?.grant;
+    Some((holder, container.cgroup.clone(), grant))
 }
 
-/// Exit files of containers that nobody knows any more.
+/// Adds the exit status and the breach of a limit that only the kernel saw while the agent was down.
+fn add_kernel_evidence(shared: &Shared, Found { id, observed, .. }: &mut Found) {
+    if let Observed::Ended { ending: ending @ Ending::Unknown, .. } = observed
+        && let Some(status) = shared.accounts.ended(id)
+    {
+        *ending = Ending::from_wait_status(status, false);
+    }
+    if let Observed::Running { limitation, .. } | Observed::Ended { limitation, .. } = observed
+        && let Some(container) = shared.containers.get(id)
+    {
+        *limitation = shared.isolators.breached(&container).unwrap_or_else(|error| {
+            // A cgroup that was half removed has lost its counters.
+            tracing::warn!(container = %id, error = chain(&error), "could not check the limits of a container");
+            None
+        });
+    }
+}
+
+/// Removes the exit files of unknown containers.
 fn remove_stale_exit_files(shared: &Shared, known: &BTreeSet<&str>) {
     let dir = shared.exit_dir();
     let entries = match fs::read_dir(&dir) {

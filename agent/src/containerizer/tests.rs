@@ -4,6 +4,8 @@ mod checks;
 mod commands;
 mod escapes;
 mod executors;
+mod isolators;
+mod sample_isolator;
 mod survival;
 
 use std::collections::BTreeMap;
@@ -25,7 +27,7 @@ use tokio::sync::mpsc;
 
 use super::*;
 use crate::gpus::{GpuOptions, Gpus, discover};
-use crate::isolators::IsolationOptions;
+use crate::isolators::{IsolationOptions, Isolator};
 
 /// A test that waits longer for one event has found a bug; machines of CI are slow and shared.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -63,6 +65,8 @@ struct Fixture {
     home: tempfile::TempDir,
     containers: Containerizer,
     events: mpsc::Receiver<ContainerEvent>,
+    /// Isolators of the test, which stay across restarts.
+    additional: Vec<Arc<dyn Isolator>>,
 }
 
 /// Name of a cgroup root; a failing test leaves nothing in it.
@@ -115,10 +119,11 @@ impl Fixture {
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let root = format!("mezzo-test-{}/containers-{number}", std::process::id());
         let home = tempfile::tempdir().expect("tempdir");
+        let additional = options.additional.clone();
         let (containers, events) = Self::start_with(home.path(), &root, launcher(), options).await;
         let observed = containers.recover(Vec::new()).await.expect("recover");
         assert_eq!(observed, BTreeMap::new());
-        Fixture { home, root: Root(root), containers, events }
+        Fixture { home, root: Root(root), containers, events, additional }
     }
 
     async fn start_with(
@@ -154,11 +159,12 @@ impl Fixture {
     ) -> (Self, BTreeMap<ContainerId, Observed>) {
         self.containers.stop().await;
         drop(self.containers);
+        let options =
+            IsolationOptions { additional: self.additional.clone(), ..Default::default() };
         let (containers, events) =
-            Self::start_with(self.home.path(), &self.root, launcher, IsolationOptions::default())
-                .await;
+            Self::start_with(self.home.path(), &self.root, launcher, options).await;
         let observed = containers.recover(records).await.expect("recover");
-        self = Fixture { containers, events, home: self.home, root: self.root };
+        self = Fixture { containers, events, ..self };
         (self, observed)
     }
 
@@ -202,7 +208,7 @@ impl Fixture {
     }
 
     fn sandbox(&self, id: &str) -> PathBuf {
-        let places = self.containers.places(&"a".into(), &"f".into(), &id.into(), &id.into());
+        let places = self.containers.paths(&"a".into(), &"f".into(), &id.into(), &id.into());
         places.expect("places").sandbox
     }
 

@@ -1,9 +1,10 @@
 //! `confinement`: few capabilities, the kernel's settings to be read only, and nothing of the agent's or of other containers
 //! in sight.
 
+use mezzo_agent_container::Confinement;
 use mezzo_proto::v1::capability_info::Capability;
 
-use super::{Demand, Isolator, IsolatorError, Plan};
+use super::{BoxError, Demand, Isolator, Plan};
 
 /// What Docker leaves to its containers.
 pub const DEFAULT_CAPABILITIES: &str = "AUDIT_WRITE,CHOWN,DAC_OVERRIDE,FOWNER,FSETID,KILL,MKNOD,NET_BIND_SERVICE,NET_RAW,\
@@ -57,9 +58,13 @@ impl Isolator for ConfinementIsolator {
         "confinement"
     }
 
-    fn prepare(&self, _demand: &Demand, plan: &mut Plan) -> Result<(), IsolatorError> {
-        plan.capabilities = Some(self.capabilities);
-        plan.no_new_privileges = !self.allow_privilege_escalation;
+    fn prepare(&self, _demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
+        // The launch pipeline adds the paths when the sandbox exists.
+        plan.process.confinement = Some(Confinement {
+            capabilities: self.capabilities,
+            no_new_privileges: !self.allow_privilege_escalation,
+            ..Confinement::default()
+        });
         Ok(())
     }
 }

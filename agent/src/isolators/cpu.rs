@@ -1,15 +1,16 @@
 //! `cpu`: a weight against others, and a hard share that holds even on an idle machine.
 
-use super::{Demand, Isolator, IsolatorError, LateLimit};
-use crate::cgroups::{ContainerCgroup, Controller, CpuLimits, Usage};
+use async_trait::async_trait;
+
+use super::{BoxError, Demand, Isolator, Plan};
+use crate::cgroups::{Controller, CpuLimits, Usage};
+use crate::containerizer::Container;
 
 /// Weight by `cpus`; quota by the task's limit or, with `hard` on, by `cpus`.
 #[derive(Debug)]
 pub struct CpuIsolator {
     hard: bool,
 }
-
-const NAME: &str = "cpu";
 
 impl CpuIsolator {
     /// With `hard` off only tasks that give a limit of their own are held to one.
@@ -26,33 +27,32 @@ impl CpuIsolator {
     }
 }
 
+#[async_trait]
 impl Isolator for CpuIsolator {
     fn name(&self) -> &'static str {
-        NAME
+        "cpu"
     }
 
     fn controllers(&self) -> &'static [Controller] {
         &[Controller::Cpu, Controller::Cpuacct]
     }
 
-    fn isolate(&self, demand: &Demand, cgroup: &ContainerCgroup) -> Result<(), IsolatorError> {
-        cgroup.set_cpu_share(&self.limits(demand)).map_err(IsolatorError::at(NAME, "isolate"))
+    async fn isolate(&self, container: &Container, plan: &mut Plan) -> Result<(), BoxError> {
+        let limits = self.limits(&container.demand);
+        container.cgroup.set_cpu_share(&limits)?;
+        if let Some(quota) = limits.quota {
+            let (file, text) = container.cgroup.open_cpu_quota(quota)?;
+            plan.late_limit_file = Some(file);
+            plan.process.late_limit = text.into_bytes();
+        }
+        Ok(())
     }
 
-    fn late_limit(
-        &self,
-        demand: &Demand,
-        cgroup: &ContainerCgroup,
-    ) -> Result<Option<LateLimit>, IsolatorError> {
-        let Some(quota) = self.limits(demand).quota else { return Ok(None) };
-        cgroup.open_cpu_quota(quota).map(Some).map_err(IsolatorError::at(NAME, "isolate"))
+    async fn update(&self, container: &Container) -> Result<(), BoxError> {
+        Ok(container.cgroup.set_cpu(&self.limits(&container.demand))?)
     }
 
-    fn update(&self, demand: &Demand, cgroup: &ContainerCgroup) -> Result<(), IsolatorError> {
-        cgroup.set_cpu(&self.limits(demand)).map_err(IsolatorError::at(NAME, "update"))
-    }
-
-    fn usage(&self, cgroup: &ContainerCgroup, usage: &mut Usage) -> Result<(), IsolatorError> {
-        cgroup.read_cpu(usage).map_err(IsolatorError::at(NAME, "measure"))
+    fn usage(&self, container: &Container, usage: &mut Usage) -> Result<(), BoxError> {
+        Ok(container.cgroup.read_cpu(usage)?)
     }
 }

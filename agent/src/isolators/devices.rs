@@ -2,7 +2,7 @@
 
 use mezzo_agent_accounting::Device;
 
-use super::{Demand, Isolator, IsolatorError, Plan};
+use super::{BoxError, Demand, Isolator, Plan};
 
 /// Asks the kernel to guard devices (`docs/ebpf.md`): by eBPF, or by cgroup v1's controller where that does not work.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ impl Isolator for DevicesIsolator {
         "devices"
     }
 
-    fn prepare(&self, _demand: &Demand, plan: &mut Plan) -> Result<(), IsolatorError> {
+    fn prepare(&self, _demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
         plan.allow_devices(&self.allowed);
         Ok(())
     }

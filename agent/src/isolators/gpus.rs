@@ -2,7 +2,7 @@
 
 use mezzo_agent_accounting::Device;
 
-use super::{Demand, Isolator, IsolatorError, Plan};
+use super::{BoxError, Demand, Isolator, Plan};
 use crate::gpus::{Gpu, Gpus, Maker, control_devices};
 
 /// Adds a container's own GPUs to its plan: their devices, and variables that tell of them.
@@ -22,7 +22,7 @@ impl Isolator for GpusIsolator {
         "gpus"
     }
 
-    fn prepare(&self, demand: &Demand, plan: &mut Plan) -> Result<(), IsolatorError> {
+    fn prepare(&self, demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
         // One that a record names but the machine has not any more is told of when the record is read.
         let gpus: Vec<&Gpu> = demand.gpu_ids.iter().filter_map(|id| self.gpus.find(id)).collect();
         if gpus.is_empty() {

@@ -1,235 +1,127 @@
-//! The isolators that `--isolation` names.
+//! Runs each step on all isolators of an agent.
 
+use std::future;
 use std::sync::Arc;
 use std::task::Poll;
 
-use mezzo_agent_accounting::{Device, PortPolicy};
+use futures::TryFutureExt;
 use mezzo_agent_container::Limitation;
 
-use super::{
-    Breach, ConfinementIsolator, CpuIsolator, DEFAULT_CAPABILITIES, DEFAULT_PIDS_LIMIT, Demand,
-    DevicesIsolator, GpusIsolator, Isolator, IsolatorError, LateLimit, MemoryIsolator,
-    NamespaceSet, NamespacesIsolator, PidsIsolator, Plan, PortsIsolator, Profiles, SeccompError,
-    SeccompIsolator, capabilities,
-};
-use crate::cgroups::{ContainerCgroup, Controller, Usage};
-use crate::gpus::Gpus;
+use super::{BoxError, Breach, Demand, Isolator, Plan};
+use crate::cgroups::{Controller, Usage};
+use crate::containerizer::{Container, retry};
 
-/// What an agent isolates unless told otherwise.
-pub const DEFAULT_ISOLATION: &str = "cpu,memory,pids,namespaces,ports,devices,confinement,seccomp";
-
-/// Names as Mezzo calls them, each with the names that Mesos users know.
-const KNOWN: &str = "cpu (cgroups/cpu), memory (cgroups/mem), pids (cgroups/pids), ports (network/ports), \
-                     devices (cgroups/devices), namespaces, namespaces/pid, namespaces/ipc, namespaces/uts, namespaces/mount, \
-                     gpus (gpu/nvidia), confinement (linux/capabilities), seccomp (linux/seccomp)";
-
-/// The names of the isolator that bounds what containers can do.
-const CONFINEMENT: [&str; 2] = ["confinement", "linux/capabilities"];
-
-/// Settings of the isolators that have any.
-#[derive(Clone, Debug)]
-pub struct IsolationOptions {
-    /// Hold each task to its `cpus` even while processors are idle.
-    pub hard_cpu: bool,
-    /// Processes and threads per container; `None` for no limit.
-    pub pids_limit: Option<u64>,
-    /// What happens when a container binds a port that is not among its resources.
-    pub ports_policy: PortPolicy,
-    /// Whether containers may have ports that the kernel chooses.
-    pub ports_ephemeral: bool,
-    /// Devices for every container, beside what is harmless.
-    pub allowed_devices: Vec<Device>,
-    /// Those that containers are given.
-    pub gpus: Gpus,
-    /// That confined containers can have: bit N for number N.
-    pub capabilities: u64,
-    /// Let confined containers gain privileges by programs such as `sudo`.
-    pub allow_privilege_escalation: bool,
-    /// Of system calls.
-    pub profiles: Profiles,
-}
-
-impl Default for IsolationOptions {
-    fn default() -> Self {
-        IsolationOptions {
-            hard_cpu: true,
-            pids_limit: Some(DEFAULT_PIDS_LIMIT),
-            ports_policy: PortPolicy::Observe,
-            ports_ephemeral: false,
-            allowed_devices: Vec::new(),
-            gpus: Gpus::default(),
-            capabilities: capabilities(DEFAULT_CAPABILITIES).unwrap_or_default(),
-            allow_privilege_escalation: false,
-            profiles: Profiles::default(),
-        }
-    }
-}
-
+/// Failure of one step of one isolator.
 #[derive(Debug, thiserror::Error)]
-pub enum IsolationError {
-    #[error("--isolation names '{name}', which is unknown; known are {KNOWN}")]
-    Unknown { name: String },
-    #[error("--isolation names '{name}' twice")]
-    Twice { name: &'static str },
-    #[error(
-        "--ports-policy=enforce needs the isolator 'ports', which --isolation does not name; name it as well"
-    )]
-    PortsNotIsolated,
-    #[error(
-        "--isolation names 'gpus', which needs 'devices' to keep containers from one another's GPUs; name both"
-    )]
-    GpusWithoutDevices,
-    #[error(
-        "--isolation names 'confinement', which needs 'namespaces/pid' to keep things out of sight; name both"
-    )]
-    ConfinementWithoutNamespaces,
-    #[error("could not tell which system calls tasks can make")]
-    Seccomp(#[source] SeccompError),
+#[error("isolator '{isolator}' could not {verb} the container")]
+pub struct IsolatorError {
+    pub isolator: &'static str,
+    pub verb: &'static str,
+    #[source]
+    pub source: BoxError,
 }
 
-/// The isolators of an agent, in the order they act. Cheap to clone.
+fn failed(isolator: &'static str, verb: &'static str) -> impl Fn(BoxError) -> IsolatorError {
+    move |source| IsolatorError { isolator, verb, source }
+}
+
+/// The isolators of an agent, in the order in which they act. Cheap to clone. [`Isolator`] describes the methods.
 #[derive(Clone, Debug)]
-pub struct Isolators(Arc<[Box<dyn Isolator>]>);
+pub struct Isolators(Arc<[Arc<dyn Isolator>]>);
 
 impl Isolators {
-    /// Reads a comma-separated list such as [`DEFAULT_ISOLATION`]; an empty one isolates nothing.
-    pub fn parse(list: &str, options: &IsolationOptions) -> Result<Self, IsolationError> {
-        let mut isolators: Vec<Box<dyn Isolator>> = Vec::new();
-        let mut namespaces: Option<NamespaceSet> = None;
-        for name in list.split(',').map(str::trim).filter(|name| !name.is_empty()) {
-            let isolator: Box<dyn Isolator> = match name {
-                "cpu" | "cgroups/cpu" => Box::new(CpuIsolator::new(options.hard_cpu)),
-                "memory" | "cgroups/mem" => Box::new(MemoryIsolator),
-                "pids" | "cgroups/pids" => Box::new(PidsIsolator::new(options.pids_limit)),
-                "ports" | "network/ports" => {
-                    Box::new(PortsIsolator::new(options.ports_policy, options.ports_ephemeral))
-                }
-                "devices" | "cgroups/devices" => {
-                    Box::new(DevicesIsolator::new(options.allowed_devices.clone()))
-                }
-                name if CONFINEMENT.contains(&name) => Box::new(ConfinementIsolator::new(
-                    options.capabilities,
-                    options.allow_privilege_escalation,
-                )),
-                "seccomp" | "linux/seccomp" => {
-                    let is_confined =
-                        list.split(',').any(|name| CONFINEMENT.contains(&name.trim()));
-                    let capabilities = if is_confined { options.capabilities } else { u64::MAX };
-                    let isolator = SeccompIsolator::new(options.profiles.clone(), capabilities);
-                    Box::new(isolator.map_err(IsolationError::Seccomp)?)
-                }
-                "gpus" | "gpu/nvidia" => Box::new(GpusIsolator::new(options.gpus.clone())),
-                name => {
-                    let set = namespaces.get_or_insert_default();
-                    match name {
-                        "namespaces" => {
-                            *set = NamespaceSet { pid: true, mount: true, ipc: true, uts: true };
-                        }
-                        "namespaces/pid" => set.pid = true,
-                        "namespaces/mount" => set.mount = true,
-                        "namespaces/ipc" => set.ipc = true,
-                        "namespaces/uts" => set.uts = true,
-                        _ => return Err(IsolationError::Unknown { name: name.to_owned() }),
-                    }
-                    continue;
-                }
-            };
-            if isolators.iter().any(|other| other.name() == isolator.name()) {
-                return Err(IsolationError::Twice { name: isolator.name() });
-            }
-            isolators.push(isolator);
-        }
-        let has = |name| isolators.iter().any(|isolator| isolator.name() == name);
-        if has("gpus") && !has("devices") {
-            return Err(IsolationError::GpusWithoutDevices);
-        }
-        if has("confinement") && !namespaces.is_some_and(|set| set.pid) {
-            return Err(IsolationError::ConfinementWithoutNamespaces);
-        }
-        if options.ports_policy == PortPolicy::Enforce
-            && !isolators.iter().any(|isolator| isolator.name() == "ports")
-        {
-            return Err(IsolationError::PortsNotIsolated);
-        }
-        if let Some(set) = namespaces {
-            isolators.push(Box::new(NamespacesIsolator::new(set)));
-        }
-        Ok(Isolators(isolators.into()))
+    pub(super) fn new(isolators: Vec<Arc<dyn Isolator>>) -> Self {
+        Isolators(isolators.into())
     }
 
-    /// Whether a list names the isolator of GPUs, for which they have to be found first.
-    pub(crate) fn with_gpus(list: &str) -> bool {
-        list.split(',').any(|name| matches!(name.trim(), "gpus" | "gpu/nvidia"))
-    }
-
-    /// Controllers that all of them need together.
-    pub fn controllers(&self) -> Vec<Controller> {
+    pub(crate) fn controllers(&self) -> Vec<Controller> {
         self.0.iter().flat_map(|isolator| isolator.controllers()).copied().collect()
     }
 
-    pub fn names(&self) -> Vec<&'static str> {
+    pub(crate) fn names(&self) -> Vec<&'static str> {
         self.0.iter().map(|isolator| isolator.name()).collect()
     }
 
-    pub fn recover(&self, demand: &Demand, cgroup: &ContainerCgroup) -> Result<(), IsolatorError> {
-        self.0.iter().try_for_each(|isolator| isolator.recover(demand, cgroup))
-    }
-
-    pub fn prepare(&self, demand: &Demand) -> Result<Plan, IsolatorError> {
+    pub(crate) fn prepare(&self, demand: &Demand) -> Result<Plan, IsolatorError> {
         let mut plan = Plan::default();
-        self.0.iter().try_for_each(|isolator| isolator.prepare(demand, &mut plan))?;
+        for isolator in &*self.0 {
+            isolator.prepare(demand, &mut plan).map_err(failed(isolator.name(), "prepare"))?;
+        }
         Ok(plan)
     }
 
-    pub fn isolate(&self, demand: &Demand, cgroup: &ContainerCgroup) -> Result<(), IsolatorError> {
-        self.0.iter().try_for_each(|isolator| isolator.isolate(demand, cgroup))
-    }
-
-    pub fn late_limit(
+    pub(crate) async fn isolate(
         &self,
-        demand: &Demand,
-        cgroup: &ContainerCgroup,
-    ) -> Result<Option<LateLimit>, IsolatorError> {
-        self.0
-            .iter()
-            .find_map(|isolator| isolator.late_limit(demand, cgroup).transpose())
-            .transpose()
+        container: &Container,
+        plan: &mut Plan,
+    ) -> Result<(), IsolatorError> {
+        for isolator in &*self.0 {
+            isolator.isolate(container, plan).await.map_err(failed(isolator.name(), "isolate"))?;
+        }
+        Ok(())
     }
 
-    /// Waits for the first breach of any limit, or for ever.
-    pub fn watch(&self, cgroup: &ContainerCgroup) -> Result<Breach, IsolatorError> {
-        let mut breaches: Vec<Breach> = self
-            .0
-            .iter()
-            .filter_map(|isolator| isolator.watch(cgroup).transpose())
-            .collect::<Result<_, _>>()?;
-        Ok(Box::pin(std::future::poll_fn(move |context| {
-            breaches
-                .iter_mut()
-                .map(|breach| breach.as_mut().poll(context))
-                .find(Poll::is_ready)
-                .unwrap_or(Poll::Pending)
-        })))
+    pub(crate) async fn attach(&self, container: &Container) -> Result<(), IsolatorError> {
+        for isolator in &*self.0 {
+            isolator.attach(container).await.map_err(failed(isolator.name(), "attach to"))?;
+        }
+        Ok(())
     }
 
-    /// The first breach that any of them finds to have happened.
-    pub fn breached(&self, cgroup: &ContainerCgroup) -> Result<Option<Limitation>, IsolatorError> {
-        self.0.iter().find_map(|isolator| isolator.breached(cgroup).transpose()).transpose()
+    /// Resolves at the first breach or failure of any isolator.
+    pub(crate) fn watch(&self, container: &Container) -> Breach<IsolatorError> {
+        let mut breaches = Vec::from_iter(self.0.iter().filter_map(|isolator| {
+            let breach = isolator.watch(container).transpose()?;
+            Some(future::ready(breach).try_flatten().map_err(failed(isolator.name(), "watch")))
+        }));
+        Box::pin(future::poll_fn(move |context| {
+            let mut polls = breaches.iter_mut().map(|breach| breach.try_poll_unpin(context));
+            polls.find(Poll::is_ready).unwrap_or(Poll::Pending)
+        }))
     }
 
-    pub fn update(&self, demand: &Demand, cgroup: &ContainerCgroup) -> Result<(), IsolatorError> {
-        self.0.iter().try_for_each(|isolator| isolator.update(demand, cgroup))
+    /// Returns the first breach that an isolator finds.
+    pub(crate) fn breached(
+        &self,
+        container: &Container,
+    ) -> Result<Option<Limitation>, IsolatorError> {
+        let breach = self.0.iter().find_map(|isolator| {
+            isolator.breached(container).map_err(failed(isolator.name(), "watch")).transpose()
+        });
+        breach.transpose()
     }
 
-    pub fn usage(&self, cgroup: &ContainerCgroup) -> Result<Usage, IsolatorError> {
+    pub(crate) async fn update(&self, container: &Container) -> Result<(), IsolatorError> {
+        for isolator in &*self.0 {
+            isolator.update(container).await.map_err(failed(isolator.name(), "update"))?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn usage(&self, container: &Container) -> Result<Usage, IsolatorError> {
         let mut usage = Usage::default();
-        self.0.iter().try_for_each(|isolator| isolator.usage(cgroup, &mut usage))?;
+        for isolator in &*self.0 {
+            isolator.usage(container, &mut usage).map_err(failed(isolator.name(), "measure"))?;
+        }
         Ok(usage)
     }
 
-    pub fn cleanup(&self, container_id: &str) {
-        for isolator in self.0.iter() {
-            isolator.cleanup(container_id);
+    pub(crate) async fn recover(&self, containers: &[Arc<Container>]) -> Result<(), IsolatorError> {
+        for isolator in &*self.0 {
+            retry(|| isolator.recover(containers).map_err(failed(isolator.name(), "recover")))
+                .await?;
         }
+        Ok(())
+    }
+
+    /// Cleans up in reverse order. Continues after a failure, and returns the first error.
+    pub(crate) async fn cleanup(&self, container: &Container) -> Result<(), IsolatorError> {
+        let mut result = Ok(());
+        for isolator in self.0.iter().rev() {
+            let cleanup =
+                || isolator.cleanup(container).map_err(failed(isolator.name(), "clean up"));
+            result = result.and(retry(cleanup).await);
+        }
+        result
     }
 }

@@ -2,26 +2,20 @@
 
 use std::sync::LazyLock;
 
+use async_trait::async_trait;
 use mezzo_agent_container::Limitation;
 use mezzo_proto::v1;
 
-use super::{Breach, Demand, Isolator, IsolatorError, Plan};
-use crate::cgroups::{
-    ContainerCgroup, Controller, MIN_MEMORY_BYTES, MemoryLimits, OomReport, Usage,
-};
+use super::{BoxError, Breach, Demand, Isolator, Plan};
+use crate::cgroups::{Controller, MIN_MEMORY_BYTES, MemoryLimits, OomReport, Usage};
+use crate::containerizer::Container;
 use crate::machine::memory_mb;
 
 #[derive(Debug, Default)]
 pub struct MemoryIsolator;
 
-const NAME: &str = "memory";
-
 /// What a container may use beyond what is in use when its limit is lowered.
 const SPARE_BYTES: u64 = 16 << 20;
-
-fn failed(verb: &'static str) -> impl Fn(crate::cgroups::CgroupError) -> IsolatorError {
-    IsolatorError::at(NAME, verb)
-}
 
 impl MemoryIsolator {
     fn limits(demand: &Demand) -> MemoryLimits {
@@ -32,9 +26,10 @@ impl MemoryIsolator {
     }
 }
 
+#[async_trait]
 impl Isolator for MemoryIsolator {
     fn name(&self) -> &'static str {
-        NAME
+        "memory"
     }
 
     fn controllers(&self) -> &'static [Controller] {
@@ -42,45 +37,46 @@ impl Isolator for MemoryIsolator {
     }
 
     /// A container that may use more than was booked for it is killed before others: the memory may be promised to them.
-    fn prepare(&self, demand: &Demand, plan: &mut Plan) -> Result<(), IsolatorError> {
+    fn prepare(&self, demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
         let booked = demand.memory_bytes();
         if Self::limits(demand).hard_bytes.is_none_or(|limit| limit > booked) {
-            plan.oom_score_adj = oom_score_adj(booked, machine_bytes());
+            plan.process.oom_score_adj = oom_score_adj(booked, machine_bytes());
         }
         Ok(())
     }
 
-    fn isolate(&self, demand: &Demand, cgroup: &ContainerCgroup) -> Result<(), IsolatorError> {
-        cgroup.set_memory(&Self::limits(demand)).map_err(failed("isolate"))
+    async fn isolate(&self, container: &Container, _plan: &mut Plan) -> Result<(), BoxError> {
+        Ok(container.cgroup.set_memory(&Self::limits(&container.demand))?)
     }
 
-    fn watch(&self, cgroup: &ContainerCgroup) -> Result<Option<Breach>, IsolatorError> {
-        let mut kills = cgroup.watch_oom().map_err(failed("watch"))?;
-        let cgroup = cgroup.clone();
+    fn watch(&self, container: &Container) -> Result<Option<Breach>, BoxError> {
+        let mut kills = container.cgroup.watch_oom()?;
+        let cgroup = container.cgroup.clone();
         Ok(Some(Box::pin(async move {
-            kills.next().await.map_err(failed("watch"))?;
+            kills.next().await?;
             // Reading the statistics and the kernel's log is a few system calls; kills are rare.
-            let report = cgroup.oom_report().map_err(failed("watch"))?;
+            let report = cgroup.oom_report()?;
             Ok(limitation(&report))
         })))
     }
 
-    fn breached(&self, cgroup: &ContainerCgroup) -> Result<Option<Limitation>, IsolatorError> {
-        if cgroup.oom_kills().map_err(failed("watch"))? == 0 {
+    fn breached(&self, container: &Container) -> Result<Option<Limitation>, BoxError> {
+        if container.cgroup.oom_kills()? == 0 {
             return Ok(None);
         }
-        let report = cgroup.oom_report().map_err(failed("watch"))?;
+        let report = container.cgroup.oom_report()?;
         Ok(Some(limitation(&report)))
     }
 
     /// The hard limit follows what is booked, but stays above what is in use: an executor may not have given back yet what its last
     /// task needed. Until then it is killed before others, because that memory may be promised to them.
-    fn update(&self, demand: &Demand, cgroup: &ContainerCgroup) -> Result<(), IsolatorError> {
+    async fn update(&self, container: &Container) -> Result<(), BoxError> {
+        let Container { demand, cgroup, .. } = container;
         let mut limits = Self::limits(demand);
-        let now = cgroup.memory_limit().map_err(failed("update"))?;
+        let now = cgroup.memory_limit()?;
         limits.hard_bytes = match (limits.hard_bytes, now) {
             (Some(wanted), Some(now)) if wanted < now => {
-                let in_use = cgroup.memory_in_use().map_err(failed("update"))?;
+                let in_use = cgroup.memory_in_use()?;
                 Some(wanted.max(now.min(in_use + SPARE_BYTES)))
             }
             (Some(wanted), Some(_)) => Some(wanted),
@@ -90,9 +86,9 @@ impl Isolator for MemoryIsolator {
         if set.is_err() && limits.hard_bytes < now {
             // The container has taken more meanwhile, and the kernel refuses a limit below.
             limits.hard_bytes = now;
-            cgroup.set_memory(&limits).map_err(failed("update"))?;
+            cgroup.set_memory(&limits)?;
         } else {
-            set.map_err(failed("update"))?;
+            set?;
         }
         let booked = demand.memory_bytes().max(MIN_MEMORY_BYTES);
         let exceeds = limits.hard_bytes.is_none_or(|limit| limit > booked);
@@ -108,8 +104,8 @@ impl Isolator for MemoryIsolator {
         Ok(())
     }
 
-    fn usage(&self, cgroup: &ContainerCgroup, usage: &mut Usage) -> Result<(), IsolatorError> {
-        cgroup.read_memory(usage).map_err(failed("measure"))
+    fn usage(&self, container: &Container, usage: &mut Usage) -> Result<(), BoxError> {
+        Ok(container.cgroup.read_memory(usage)?)
     }
 }
 
@@ -160,7 +156,7 @@ mod tests {
             let demand = Demand::new(resources, &BTreeMap::from_iter(limits)).expect("valid");
             let mut plan = Plan::default();
             MemoryIsolator.prepare(&demand, &mut plan).expect("is planned");
-            plan.oom_score_adj
+            plan.process.oom_score_adj
         };
         assert_eq!(score("cpus:1;mem:64", None), 0);
         assert!(score("cpus:1;mem:64", Some(f64::INFINITY)) > 900);

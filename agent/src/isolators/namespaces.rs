@@ -1,20 +1,18 @@
 //! `namespaces`: own process numbers, mounts, System V objects and host name.
 
-use super::{Demand, Isolator, IsolatorError, NamespaceSet, Plan};
+use mezzo_agent_container::Namespaces;
+
+use super::{BoxError, Demand, Isolator, Plan};
 
 /// Asks the launcher for namespaces. The mount namespace comes with the pid one in any case: `/proc` has to match it.
 #[derive(Debug)]
 pub struct NamespacesIsolator {
-    set: NamespaceSet,
+    set: Namespaces,
 }
 
 impl NamespacesIsolator {
-    pub fn new(set: NamespaceSet) -> Self {
-        NamespacesIsolator { set: NamespaceSet { mount: set.mount || set.pid, ..set } }
-    }
-
-    pub fn all() -> Self {
-        Self::new(NamespaceSet { pid: true, mount: true, ipc: true, uts: true })
+    pub fn new(set: Namespaces) -> Self {
+        NamespacesIsolator { set: Namespaces { mount: set.mount || set.pid, ..set } }
     }
 }
 
@@ -23,8 +21,8 @@ impl Isolator for NamespacesIsolator {
         "namespaces"
     }
 
-    fn prepare(&self, _demand: &Demand, plan: &mut Plan) -> Result<(), IsolatorError> {
-        plan.namespaces = self.set;
+    fn prepare(&self, _demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
+        plan.process.set_namespaces(self.set);
         Ok(())
     }
 }

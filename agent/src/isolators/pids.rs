@@ -1,7 +1,10 @@
 //! `pids`: a limit on processes and threads, so that a fork bomb hurts only itself.
 
-use super::{Demand, Isolator, IsolatorError};
-use crate::cgroups::{ContainerCgroup, Controller, Usage};
+use async_trait::async_trait;
+
+use super::{BoxError, Isolator, Plan};
+use crate::cgroups::{Controller, Usage};
+use crate::containerizer::Container;
 
 /// Processes and threads of a container unless the operator says otherwise: far more than any sane task, far less than the
 /// machine's own limit (32768 by default), so that several bombs at once still leave room.
@@ -12,8 +15,6 @@ pub struct PidsIsolator {
     limit: Option<u64>,
 }
 
-const NAME: &str = "pids";
-
 impl PidsIsolator {
     /// `None`: counted, not limited.
     pub fn new(limit: Option<u64>) -> Self {
@@ -21,20 +22,21 @@ impl PidsIsolator {
     }
 }
 
+#[async_trait]
 impl Isolator for PidsIsolator {
     fn name(&self) -> &'static str {
-        NAME
+        "pids"
     }
 
     fn controllers(&self) -> &'static [Controller] {
         &[Controller::Pids]
     }
 
-    fn isolate(&self, _demand: &Demand, cgroup: &ContainerCgroup) -> Result<(), IsolatorError> {
-        cgroup.set_pids(self.limit).map_err(IsolatorError::at(NAME, "isolate"))
+    async fn isolate(&self, container: &Container, _plan: &mut Plan) -> Result<(), BoxError> {
+        Ok(container.cgroup.set_pids(self.limit)?)
     }
 
-    fn usage(&self, cgroup: &ContainerCgroup, usage: &mut Usage) -> Result<(), IsolatorError> {
-        cgroup.read_pids(usage).map_err(IsolatorError::at(NAME, "measure"))
+    fn usage(&self, container: &Container, usage: &mut Usage) -> Result<(), BoxError> {
+        Ok(container.cgroup.read_pids(usage)?)
     }
 }

@@ -2,7 +2,7 @@
 
 use mezzo_agent_accounting::{PortPolicy, PortRule};
 
-use super::{Demand, Isolator, IsolatorError, Plan};
+use super::{BoxError, Demand, Isolator, Plan};
 
 /// Asks the kernel to guard ports (`docs/ebpf.md`).
 #[derive(Debug)]
@@ -23,7 +23,7 @@ impl Isolator for PortsIsolator {
         "ports"
     }
 
-    fn prepare(&self, demand: &Demand, plan: &mut Plan) -> Result<(), IsolatorError> {
+    fn prepare(&self, demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
         let ports = demand.resources.ports();
         // What is above the last port there is, nobody can bind.
         let port = |number: u64| u16::try_from(number).ok();

@@ -6,10 +6,8 @@ use std::path::{Component, Path, PathBuf};
 
 use mezzo_proto::v1;
 
-use super::{Demand, Isolator, IsolatorError, Plan};
+use super::{BoxError, Demand, Isolator, Plan};
 use crate::seccomp::{Filter, ProfileError};
-
-const NAME: &str = "seccomp";
 
 /// Which system calls a container can make.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -105,19 +103,18 @@ impl SeccompIsolator {
 
 impl Isolator for SeccompIsolator {
     fn name(&self) -> &'static str {
-        NAME
+        "seccomp"
     }
 
-    fn prepare(&self, demand: &Demand, plan: &mut Plan) -> Result<(), IsolatorError> {
-        plan.system_calls = match &demand.system_calls {
-            SystemCalls::Usual => Some(self.usual.clone()),
-            SystemCalls::All => None,
-            SystemCalls::AllOfRoot => Some(self.root.clone()),
-            SystemCalls::Profile(name) => {
-                let filter = self.profiles.filter(name, self.capabilities);
-                Some(filter.map_err(IsolatorError::at(NAME, "prepare"))?)
-            }
+    fn prepare(&self, demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
+        let filter = match &demand.system_calls {
+            SystemCalls::All => return Ok(()),
+            SystemCalls::Usual => &self.usual,
+            SystemCalls::AllOfRoot => &self.root,
+            SystemCalls::Profile(name) => &self.profiles.filter(name, self.capabilities)?,
         };
+        plan.process.system_calls = filter.program().to_vec();
+        plan.process.use_zygote = filter.is_usual();
         Ok(())
     }
 }
@@ -139,22 +136,30 @@ mod tests {
             let system_calls = SystemCalls::of(Some(&container)).expect("one thing");
             let mut plan = Plan::default();
             let demand = Demand { system_calls, ..Demand::default() };
-            isolator.prepare(&demand, &mut plan).map(|()| plan.system_calls)
+            isolator
+                .prepare(&demand, &mut plan)
+                .map(|()| (plan.process.system_calls, plan.process.use_zygote))
         };
         let named = |name: &str| v1::SeccompInfo {
             profile_name: Some(name.to_owned()),
             ..Default::default()
         };
         let unconfined = v1::SeccompInfo { unconfined: Some(true), ..Default::default() };
-        assert_eq!(planned(None).expect("usual"), Some(Filter::of_tasks(0).expect("valid")));
-        assert_eq!(planned(Some(unconfined)).expect("none"), None);
-        let own = Some(Filter::new(profile, 0).expect("valid"));
-        assert_eq!(planned(Some(named("own.json"))).expect("its own"), own);
+        assert_eq!(
+            planned(None).expect("usual"),
+            (Filter::of_tasks(0).expect("valid").program().to_vec(), true)
+        );
+        assert_eq!(planned(Some(unconfined)).expect("none"), (Vec::new(), false));
+        let own = Filter::new(profile, 0).expect("valid");
+        assert_eq!(
+            planned(Some(named("own.json"))).expect("its own"),
+            (own.program().to_vec(), false)
+        );
         for name in ["none.json", "../own.json", "/etc/passwd", ""] {
             planned(Some(named(name))).expect_err(name);
         }
         let usual = Profiles { usual: Some("own.json".to_owned()), ..profiles };
-        assert_eq!(Some(SeccompIsolator::new(usual, 0).expect("valid").usual), own);
+        assert_eq!(SeccompIsolator::new(usual, 0).expect("valid").usual, own);
         let nowhere = Profiles { directory: None, usual: Some("own.json".to_owned()) };
         let error = SeccompIsolator::new(nowhere, 0).expect_err("nowhere");
         assert!(error.to_string().contains("--seccomp-config-dir"), "{error}");

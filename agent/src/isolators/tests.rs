@@ -1,6 +1,7 @@
 use std::collections::BTreeMap;
 
-use mezzo_agent_accounting::{Access, Device, Devices, PortPolicy};
+use mezzo_agent_accounting::{Access, Device, Devices, Grant, PortPolicy};
+use mezzo_agent_container::Namespaces;
 use mezzo_proto::v1;
 use mezzo_types::Resources;
 
@@ -134,14 +135,14 @@ fn gpus_are_whole_and_all_there() {
 fn namespaces_are_planned() {
     let plan = |list: &str| {
         let isolators = Isolators::parse(list, &IsolationOptions::default()).expect("list");
-        isolators.prepare(&Demand::default()).expect("plan").namespaces
+        isolators.prepare(&Demand::default()).expect("plan").process.namespaces()
     };
-    assert_eq!(plan("cpu"), NamespaceSet::default());
-    assert_eq!(plan("namespaces"), NamespaceSet { pid: true, mount: true, ipc: true, uts: true });
+    assert_eq!(plan("cpu"), Namespaces::default());
+    assert_eq!(plan("namespaces"), Namespaces { pid: true, mount: true, ipc: true, uts: true });
     // Own process numbers need a /proc of their own, hence own mounts.
     assert_eq!(
         plan("namespaces/pid"),
-        NamespaceSet { pid: true, mount: true, ..NamespaceSet::default() }
+        Namespaces { pid: true, mount: true, ..Namespaces::default() }
     );
 }
 

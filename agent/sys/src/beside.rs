@@ -3,7 +3,9 @@
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
 
-use crate::fork::{Keep, Namespaces, Parent, check_threads, copy_process};
+use nix::sched::CloneFlags;
+
+use crate::fork::{Keep, Parent, check_threads, copy_process};
 
 /// All namespaces of a container. Those that it shares with us are entered like the others: nothing changes by that.
 const NAMESPACES: libc::c_int = libc::CLONE_NEWNS
@@ -25,5 +27,5 @@ pub fn fork_beside(pidfd: BorrowedFd<'_>, child: impl FnOnce() -> i32) -> io::Re
     if unsafe { libc::setns(pidfd.as_raw_fd(), NAMESPACES) } != 0 {
         return Err(io::Error::last_os_error());
     }
-    copy_process(Parent::Ours, Namespaces::default(), Keep::all(), child)
+    copy_process(Parent::Ours, CloneFlags::empty(), Keep::all(), child)
 }

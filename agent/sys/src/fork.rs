@@ -4,31 +4,15 @@ use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use nix::sched::CloneFlags;
+
 use crate::process::threads;
 
-/// Which namespaces a child gets anew; the others it shares with its parent.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Namespaces {
-    pub pid: bool,
-    pub mount: bool,
-    pub ipc: bool,
-    pub uts: bool,
-}
-
-impl Namespaces {
-    /// All four.
-    pub const ALL: Namespaces = Namespaces { pid: true, mount: true, ipc: true, uts: true };
-
-    fn flags(self) -> libc::c_int {
-        let choices = [
-            (self.pid, libc::CLONE_NEWPID),
-            (self.mount, libc::CLONE_NEWNS),
-            (self.ipc, libc::CLONE_NEWIPC),
-            (self.uts, libc::CLONE_NEWUTS),
-        ];
-        choices.into_iter().filter(|(chosen, _)| *chosen).fold(0, |flags, (_, flag)| flags | flag)
-    }
-}
+/// Flags that [`fork`] accepts. Other flags, such as `CLONE_VM`, would make it unsound.
+const NAMESPACE_FLAGS: CloneFlags = CloneFlags::CLONE_NEWPID
+    .union(CloneFlags::CLONE_NEWNS)
+    .union(CloneFlags::CLONE_NEWIPC)
+    .union(CloneFlags::CLONE_NEWUTS);
 
 /// Which descriptors a child has.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,7 +58,7 @@ pub enum Parent {
 /// held for ever, the allocator's for one.
 pub fn fork(
     parent: Parent,
-    namespaces: Namespaces,
+    namespaces: CloneFlags,
     keep: Keep,
     child: impl FnOnce() -> i32,
 ) -> io::Result<i32> {
@@ -92,15 +76,18 @@ pub(crate) fn check_threads() -> io::Result<()> {
 /// The caller has [checked](check_threads) that there is one thread.
 pub(crate) fn copy_process(
     parent: Parent,
-    namespaces: Namespaces,
+    namespaces: CloneFlags,
     keep: Keep,
     child: impl FnOnce() -> i32,
 ) -> io::Result<i32> {
+    if !NAMESPACE_FLAGS.contains(namespaces) {
+        return Err(io::Error::other(format!("cannot fork with the flags {namespaces:?}")));
+    }
     let parent = match parent {
         Parent::This => 0,
         Parent::Ours => libc::CLONE_PARENT,
     };
-    let flags = libc::c_long::from(namespaces.flags() | parent | libc::SIGCHLD);
+    let flags = libc::c_long::from(namespaces.bits() | parent | libc::SIGCHLD);
     // JUSTIFICATION: libc's fork() cannot enter namespaces at birth, and unshare(CLONE_NEWPID) would
     // cost a second fork.
     // SAFETY: clone without CLONE_VM and without a stack is fork. There is one thread (checked), so
@@ -130,8 +117,8 @@ mod tests {
     #[test]
     fn a_threaded_process_is_refused() {
         // The test harness itself runs this on a second thread.
-        let error = fork(Parent::This, Namespaces::default(), Keep::all(), || 0)
-            .expect_err("must not fork");
+        let error =
+            fork(Parent::This, CloneFlags::empty(), Keep::all(), || 0).expect_err("must not fork");
         assert!(error.to_string().contains("threads"), "{error}");
     }
 

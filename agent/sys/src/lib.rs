@@ -1,6 +1,6 @@
 //! System calls that nix does not offer safely, each behind a safe function.
 //!
-//! - [`fork`], [`Parent`], [`Namespaces`], [`Keep`]: fork of a single-threaded process into new namespaces;
+//! - [`fork`], [`Parent`], [`Keep`]: fork of a single-threaded process into new namespaces;
 //! - [`fork_beside`], [`tcp_socket_beside`]: a process, a socket in the namespaces of another process;
 //! - [`execute`]: exec of an open file with an exact set of descriptors, all others closed;
 //! - [`inherited_descriptors`]: what the program before the exec left open;
@@ -50,7 +50,7 @@ pub use bpf::{
 pub use capabilities::{bound_capabilities, limit_capabilities};
 pub use exec::execute;
 pub use file_access::{FileAccess, with_file_access};
-pub use fork::{Keep, Namespaces, Parent, fork};
+pub use fork::{Keep, Parent, fork};
 pub use inherited::inherited_descriptors;
 pub use memfd::{executable_memfd, sealed_memfd};
 pub use memory::free_memory_last;

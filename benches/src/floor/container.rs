@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
-use mezzo_agent_sys::{Keep, Namespaces, Parent, fork};
+use mezzo_agent_sys::{Keep, Parent, fork};
 use nix::fcntl::OFlag;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
@@ -86,7 +86,11 @@ impl Floor {
                 1
             }
         };
-        let pid = fork(Parent::This, Namespaces::ALL, Keep::all(), child).context("cannot fork")?;
+        let namespaces = CloneFlags::CLONE_NEWPID
+            | CloneFlags::CLONE_NEWNS
+            | CloneFlags::CLONE_NEWIPC
+            | CloneFlags::CLONE_NEWUTS;
+        let pid = fork(Parent::This, namespaces, Keep::all(), child).context("cannot fork")?;
         for group in &groups {
             write_existing(&group.join("cgroup.procs"), &pid.to_string())
                 .with_context(|| format!("cannot enter {}", group.display()))?;

@@ -107,8 +107,8 @@ fn container(fixture: &Fixture) -> i32 {
     let file = File::create(fixture.path("stderr")).expect("file");
     nix::unistd::fchown(&file, Some(65_534.into()), None).expect("owner");
     let mut setup: Setup<'_> = fixture.shell("c", "exec sleep 1000");
-    setup.ids = (65_534, 65_533, vec![65_533, 100]);
-    setup.hostname = Some("inside".to_owned());
+    setup.run_as(65_534, 65_533, vec![65_533, 100]);
+    setup.spec.hostname = Some("inside".to_owned());
     let (pid, _) = setup.launch();
     fixture.expect_started("c");
     pid
@@ -171,10 +171,10 @@ fn runs_as_the_container_was_launched() {
     let fixture = Fixture::new();
     container(&fixture);
     let mut setup = fixture.shell("d", "exec sleep 1000");
-    setup.ids = (65_534, 65_532, vec![65_532, 101]);
-    setup.environment.extend([("A".into(), "launch".into()), ("WHO".into(), "launch".into())]);
+    setup.run_as(65_534, 65_532, vec![65_532, 101]);
+    setup.spec.environment.extend(["A=launch".into(), "WHO=launch".into()]);
     // umask(2) fails.
-    setup.system_calls = without(95, 166);
+    setup.spec.system_calls = without(95, 166);
     let (pid, _) = setup.launch();
     fixture.expect_started("d");
     let enter = |id: &str| {

@@ -42,7 +42,7 @@ fn many_launches_leave_nothing_behind() {
     }
     println!("{MANY} containers in {:?}", start.elapsed());
     assert_eq!(descriptors(launcher), before, "no descriptor is left");
-    assert_eq!(children(launcher), [], "no zombie is left");
+    assert_eq!(children(launcher), [0; 0], "no zombie is left");
     assert_eq!(fixture.client().list().expect("list").len(), MANY + 1);
     for id in &exited {
         fixture.client().forget(id).expect("forget");

@@ -5,8 +5,9 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
+use mezzo_agent_container::Namespaces;
 use mezzo_agent_launcher::{
-    ClientError, ContainerState, Event, LastOutput, Namespaces, RefusalCode, Step, read_exit_file,
+    ClientError, ContainerState, Event, LastOutput, RefusalCode, Step, read_exit_file,
 };
 use mezzo_agent_sys::PidFd;
 use nix::libc::{EACCES, ENOENT, SIGKILL, SIGSTOP, SIGTERM, SIGUSR1};
@@ -188,7 +189,7 @@ fn orphans_are_reaped_with_and_without_a_pid_namespace() {
     for namespaces in [Namespaces::ALL, Namespaces { pid: false, ..Namespaces::ALL }] {
         let id = if namespaces.pid { "own" } else { "shared" };
         let mut setup = fixture.shell(id, script);
-        setup.namespaces = namespaces;
+        setup.spec.set_namespaces(namespaces);
         let (pid, mut output) = setup.launch();
         let parent = if namespaces.pid { 1 } else { pid };
         assert_eq!(line(&mut output), format!("PPid:\t{parent}"), "{id}");
@@ -231,7 +232,7 @@ fn programs_are_found_in_the_path_of_the_container_and_scripts_go_to_the_shell()
     fs::write(directory.join("greet"), "echo hello $1\n").expect("script");
     fs::set_permissions(directory.join("greet"), fs::Permissions::from_mode(0o755)).expect("mode");
     let mut setup = fixture.container("script", &["greet", "you"]);
-    setup.environment = vec![("PATH".into(), format!("/nowhere:{}", directory.display()))];
+    setup.spec.environment = vec![format!("PATH=/nowhere:{}", directory.display()).into()];
     let (_, mut output) = setup.launch();
     assert_eq!(line(&mut output), "hello you");
     fixture.expect_started("script");

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
+use mezzo_agent_container::{Namespaces, ProcessSpec};
 use mezzo_agent_launcher::{
-    ClientError, Confinement, ContainerState, Event, Launch, Launcher, LauncherClient, Namespaces,
-    create_exit_file,
+    ClientError, ContainerState, Event, LaunchFiles, Launcher, LauncherClient, create_exit_file,
 };
 use mezzo_agent_sys::PidFd;
 
@@ -163,40 +163,28 @@ impl Drop for Fixture {
 /// A launch under construction; all namespaces and root unless told otherwise.
 pub struct Setup<'a> {
     fixture: &'a Fixture,
-    pub id: String,
-    pub argv: Vec<String>,
-    pub environment: Vec<(String, String)>,
-    pub ids: (u32, u32, Vec<u32>),
-    pub namespaces: Namespaces,
-    pub hostname: Option<String>,
-    pub confinement: Option<Confinement>,
-    pub secrets: Vec<Vec<u8>>,
-    pub system_calls: Vec<u8>,
-    pub is_usual: bool,
+    pub spec: ProcessSpec,
     pub cgroup_procs: Vec<OwnedFd>,
-    pub late_limit: Option<(OwnedFd, String)>,
+    pub late_limit: Option<OwnedFd>,
     pub directory: PathBuf,
 }
 
 impl<'a> Setup<'a> {
     fn new(fixture: &'a Fixture, id: &str, argv: &[&str]) -> Setup<'a> {
-        let path = "/usr/sbin:/usr/bin:/sbin:/bin".to_owned();
-        Setup {
-            fixture,
-            id: id.to_owned(),
-            argv: argv.iter().map(|argument| argument.to_string()).collect(),
-            environment: vec![("PATH".to_owned(), path)],
-            ids: (0, 0, Vec::new()),
-            namespaces: Namespaces::ALL,
-            hostname: None,
-            confinement: None,
-            secrets: Vec::new(),
-            system_calls: Vec::new(),
-            is_usual: false,
-            cgroup_procs: Vec::new(),
-            late_limit: None,
-            directory: fixture.directory.path().to_owned(),
-        }
+        let mut spec = ProcessSpec {
+            container: id.to_owned(),
+            program: argv[0].into(),
+            arguments: argv.iter().map(|&argument| argument.into()).collect(),
+            environment: vec!["PATH=/usr/sbin:/usr/bin:/sbin:/bin".into()],
+            ..ProcessSpec::default()
+        };
+        spec.set_namespaces(Namespaces::ALL);
+        let directory = fixture.directory.path().to_owned();
+        Setup { fixture, spec, cgroup_procs: Vec::new(), late_limit: None, directory }
+    }
+
+    pub fn run_as(&mut self, uid: u32, gid: u32, groups: Vec<u32>) {
+        (self.spec.uid, self.spec.gid, self.spec.groups) = (uid, gid, groups);
     }
 
     pub fn exit_path(fixture: &Fixture, id: &str) -> PathBuf {
@@ -215,33 +203,19 @@ impl<'a> Setup<'a> {
     }
 
     pub fn try_launch_to(self, output: BorrowedFd<'_>) -> Result<i32, ClientError> {
-        let exit_file = create_exit_file(&Setup::exit_path(self.fixture, &self.id)).expect("file");
+        let exit_file =
+            create_exit_file(&Setup::exit_path(self.fixture, &self.spec.container)).expect("file");
         let null = File::open("/dev/null").expect("/dev/null");
         let directory = File::open(&self.directory).expect("directory");
-        let launch = Launch {
-            container: self.id.clone(),
-            program: self.argv[0].clone().into(),
-            arguments: self.argv.iter().map(Into::into).collect(),
-            environment: self.environment.iter().map(|(n, v)| (n.into(), v.into())).collect(),
-            uid: self.ids.0,
-            gid: self.ids.1,
-            groups: self.ids.2.clone(),
-            namespaces: self.namespaces,
-            hostname: self.hostname.clone(),
-            confinement: self.confinement.clone(),
-            secrets: self.secrets.clone(),
-            system_calls: self.system_calls.clone(),
-            is_usual: self.is_usual,
-            oom_score_adj: 0,
+        let files = LaunchFiles {
             directory: directory.as_fd(),
-            stdin: null.as_fd(),
-            stdout: output,
-            stderr: output,
+            stdio: [null.as_fd(), output, output],
             exit_file: exit_file.as_fd(),
             cgroup_procs: self.cgroup_procs.iter().map(AsFd::as_fd).collect(),
-            late_limit: self.late_limit.as_ref().map(|(file, text)| (file.as_fd(), text.clone())),
+            late_limit: self.late_limit.as_ref().map(AsFd::as_fd),
+            pause: None,
         };
-        self.fixture.client().launch(&launch)
+        self.fixture.client().launch(self.spec, &files)
     }
 }
 

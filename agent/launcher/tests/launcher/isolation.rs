@@ -4,7 +4,8 @@ use std::fs::{self, File};
 use std::io::Read;
 use std::path::PathBuf;
 
-use mezzo_agent_launcher::{Confinement, Event, Namespaces, SECRETS};
+use mezzo_agent_container::{Confinement, Namespaces, path_bytes};
+use mezzo_agent_launcher::{Event, SECRETS};
 use nix::libc::SIGTERM;
 
 use crate::fixture::{Fixture, descriptors, line, without};
@@ -22,7 +23,7 @@ fn namespaces_are_the_containers_own_unless_shared() {
     let script = "for kind in pid mnt ipc uts; do readlink /proc/self/ns/$kind; done";
     for (id, namespaces) in [("own", Namespaces::ALL), ("shared", Namespaces::default())] {
         let mut setup = fixture.shell(id, script);
-        setup.namespaces = namespaces;
+        setup.spec.set_namespaces(namespaces);
         let (_, mut output) = setup.launch();
         for host in own_namespaces() {
             assert_eq!(line(&mut output) == host, id == "shared", "{host}");
@@ -37,7 +38,7 @@ fn process_one_is_init_and_the_host_name_is_set() {
     let fixture = Fixture::new();
     let before = nix::unistd::gethostname().expect("host name");
     let mut setup = fixture.shell("c", "cat /proc/1/comm; uname -n; echo $$; ls /proc");
-    setup.hostname = Some("task-1.mezzo".to_owned());
+    setup.spec.hostname = Some("task-1.mezzo".to_owned());
     let (_, mut output) = setup.launch();
     assert_eq!(line(&mut output), "mezzo-init");
     assert_eq!(line(&mut output), "task-1.mezzo");
@@ -78,8 +79,8 @@ fn user_groups_directory_and_mask_are_as_asked() {
         std::os::unix::fs::PermissionsExt::from_mode(0o755),
     )
     .expect("mode");
-    setup.ids = (65_534, 65_533, vec![65_533, 100]);
-    setup.environment.push(("A".into(), "a b=c".into()));
+    setup.run_as(65_534, 65_533, vec![65_533, 100]);
+    setup.spec.environment.push("A=a b=c".into());
     let (_, mut output) = setup.launch();
     assert_eq!(line(&mut output), "65534");
     assert_eq!(line(&mut output), "65533");
@@ -123,7 +124,7 @@ fn large_environments_pass() {
     let fixture = Fixture::new();
     let mut setup = fixture.shell("c", "echo ${#V0} ${#V7}");
     for number in 0..8 {
-        setup.environment.push((format!("V{number}"), "x".repeat(60_000)));
+        setup.spec.environment.push(format!("V{number}={}", "x".repeat(60_000)).into());
     }
     let (_, mut output) = setup.launch();
     assert_eq!(line(&mut output), "60000 60000");
@@ -198,14 +199,14 @@ fn root_finds_nothing_that_is_not_its_own() {
                   mkdir /sys/fs/cgroup/x 2>/dev/null || echo refused";
     let mut setup = fixture.shell("c", script);
     setup.directory = place("all/own/run");
-    setup.confinement = Some(Confinement {
+    setup.spec.confinement = Some(Confinement {
         capabilities: 1 << 1,
         no_new_privileges: false,
         read_only: vec!["/sys".into(), "/nonexistent".into()],
-        hidden: vec![place("hidden"), place("key")],
+        hidden: vec![path_bytes(place("hidden")), path_bytes(place("key"))],
         volumes: Vec::new(),
-        sandboxes: place("all"),
-        sandbox: place("all/own/run"),
+        sandboxes: path_bytes(place("all")),
+        sandbox: path_bytes(place("all/own/run")),
     });
     let (_, mut output) = setup.launch();
     let mut said = String::new();
@@ -246,14 +247,22 @@ fn volumes_are_seen_in_hidden_directories() {
                   touch volumes/a/file 2>/dev/null || echo refused";
     let mut setup = fixture.shell("c", script);
     setup.directory = place("all/own");
-    setup.confinement = Some(Confinement {
+    setup.spec.confinement = Some(Confinement {
         capabilities: 1 << 1,
         no_new_privileges: false,
         read_only: Vec::new(),
-        hidden: vec![place("hidden"), place("volumes"), place("disk")],
-        volumes: vec![place("volumes/a/1"), place("volumes/b/3"), place("disk")],
-        sandboxes: place("all"),
-        sandbox: place("all/own"),
+        hidden: vec![
+            path_bytes(place("hidden")),
+            path_bytes(place("volumes")),
+            path_bytes(place("disk")),
+        ],
+        volumes: vec![
+            path_bytes(place("volumes/a/1")),
+            path_bytes(place("volumes/b/3")),
+            path_bytes(place("disk")),
+        ],
+        sandboxes: path_bytes(place("all")),
+        sandbox: path_bytes(place("all/own")),
     });
     let (_, mut output) = setup.launch();
     let seen = "disk hidden volumes volumes/a volumes/a/1 volumes/b volumes/b/3";
@@ -278,8 +287,8 @@ fn secrets_are_seen_in_the_container_alone() {
     let script = "cat .secrets/0 .secrets/1; echo; (echo x >.secrets/0) 2>/dev/null || echo refused; \
                   stat -f -c %T .secrets; read line; sleep 1000";
     let mut setup = fixture.shell("c", script);
-    setup.ids = (65_534, 65_534, Vec::new());
-    setup.secrets = vec![b"one".to_vec(), b"two".to_vec()];
+    setup.run_as(65_534, 65_534, Vec::new());
+    setup.spec.secrets = vec![b"one".to_vec(), b"two".to_vec()];
     let (_, mut output) = setup.launch();
     assert_eq!(line(&mut output), "onetwo");
     assert_eq!(line(&mut output), "refused");
@@ -295,15 +304,15 @@ fn system_calls_are_filtered() {
     let fixture = Fixture::new();
     let mut setup = fixture.shell("c", "umask 077; umask; grep Seccomp: /proc/self/status");
     // Of umask(2).
-    setup.system_calls = without(95, 166);
-    setup.ids = (65_534, 65_534, Vec::new());
+    setup.spec.system_calls = without(95, 166);
+    setup.run_as(65_534, 65_534, Vec::new());
     let (_, mut output) = setup.launch();
     assert_ne!(line(&mut output), "0077");
     assert_eq!(line(&mut output), "Seccomp:\t2");
     fixture.expect_started("c");
     assert_eq!(fixture.expect_exited("c"), 0);
     let mut setup = fixture.shell("d", "true");
-    setup.system_calls = vec![0; 3];
+    setup.spec.system_calls = vec![0; 3];
     let (_, _output) = setup.launch();
     match fixture.next_event() {
         Event::LaunchFailed { failure, .. } => {
@@ -320,7 +329,8 @@ fn sets_a_late_limit_before_the_command_starts() {
     let limit = fixture.path("limit");
     let file = File::create(&limit).expect("file");
     let mut setup = fixture.shell("limited", &format!("cat {}", limit.display()));
-    setup.late_limit = Some((file.into(), "1000 100000".to_owned()));
+    setup.late_limit = Some(file.into());
+    setup.spec.late_limit = "1000 100000".into();
     let (_, mut output) = setup.launch();
     assert_eq!(line(&mut output), "1000 100000");
 }

@@ -144,34 +144,20 @@ fn requests_that_make_no_sense_are_refused_in_words() {
     check(client.forget("c"), RefusalCode::Running, "has not ended");
     check(client.shutdown(), RefusalCode::Running, "1 containers run");
     let null = File::open("/dev/null").expect("/dev/null");
-    let launch = mezzo_agent_launcher::Launch {
-        container: "c".into(),
-        program: "true".into(),
-        arguments: vec!["true".into()],
-        environment: Vec::new(),
-        uid: 0,
-        gid: 0,
-        groups: Vec::new(),
-        namespaces: Default::default(),
-        hostname: None,
-        confinement: None,
-        secrets: Vec::new(),
-        system_calls: Vec::new(),
-        is_usual: false,
-        oom_score_adj: 0,
+    let spec = || fixture.container("c", &["true"]).spec;
+    let mut files = mezzo_agent_launcher::LaunchFiles {
         directory: null.as_fd(),
-        stdin: null.as_fd(),
-        stdout: null.as_fd(),
-        stderr: null.as_fd(),
+        stdio: [null.as_fd(); 3],
         exit_file: null.as_fd(),
         cgroup_procs: Vec::new(),
         late_limit: None,
+        pause: None,
     };
-    check(client.launch(&launch).map(drop), RefusalCode::Invalid, "exit file");
+    check(client.launch(spec(), &files).map(drop), RefusalCode::Invalid, "exit file");
     let exit_file = tempfile::tempfile().expect("file");
     exit_file.set_len(16).expect("length");
-    let launch = mezzo_agent_launcher::Launch { exit_file: exit_file.as_fd(), ..launch };
-    check(client.launch(&launch).map(drop), RefusalCode::Exists, "\"c\" exists");
+    files.exit_file = exit_file.as_fd();
+    check(client.launch(spec(), &files).map(drop), RefusalCode::Exists, "\"c\" exists");
 }
 
 #[test]

@@ -39,7 +39,7 @@ fn attacker<'a>(fixture: &'a Fixture, script: &str) -> Setup<'a> {
     fs::set_permissions(fixture.directory.path(), open).expect("mode");
     fs::write(fixture.path("attack.py"), ATTACK).expect("script");
     let mut setup = fixture.shell("c", script);
-    setup.ids = (65_534, 65_534, vec![65_534]);
+    setup.run_as(65_534, 65_534, vec![65_534]);
     setup
 }
 

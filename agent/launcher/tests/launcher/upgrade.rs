@@ -127,7 +127,7 @@ fn another_build_takes_over_with_everything_as_it_was() {
     assert_eq!(fixture.expect_exited("launching"), 5 << 8);
     fixture.client().signal("live", SIGTERM).expect("signal");
     assert_eq!(fixture.expect_exited("live"), 9 << 8);
-    assert_eq!(children(pid), [], "no zombie is left, and {live} is gone");
+    assert_eq!(children(pid), [0; 0], "no zombie is left, and {live} is gone");
     for id in ["live", "ended", "failed", "launching"] {
         fixture.client().forget(id).expect("forget");
     }
@@ -173,7 +173,7 @@ fn whatever_happens_during_upgrades_is_told_once() {
         assert_eq!(seen, [-1, (number % 100) << 8], "{id}");
     }
     assert_eq!(fixture.launcher_pid(), pid);
-    assert_eq!(children(pid), [], "no zombie is left");
+    assert_eq!(children(pid), [0; 0], "no zombie is left");
 }
 
 #[test]

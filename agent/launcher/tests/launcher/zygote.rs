@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::fd::AsFd;
 
-use mezzo_agent_launcher::Confinement;
+use mezzo_agent_container::{Confinement, path_bytes};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -18,16 +18,16 @@ fn usual<'a>(fixture: &'a Fixture, id: &str, script: &str, capabilities: u64) ->
     let sandbox = fixture.path("sandboxes/own");
     fs::create_dir_all(&sandbox).expect("sandbox");
     let mut setup = fixture.shell(id, script);
-    setup.confinement = Some(Confinement {
+    setup.spec.confinement = Some(Confinement {
         capabilities,
-        sandboxes: fixture.path("sandboxes"),
-        sandbox: sandbox.clone(),
+        sandboxes: path_bytes(fixture.path("sandboxes")),
+        sandbox: path_bytes(&sandbox),
         ..Confinement::default()
     });
     setup.directory = sandbox;
     // Of linkat(2), which nobody needs for a container.
-    setup.system_calls = without(265, 37);
-    setup.is_usual = true;
+    setup.spec.system_calls = without(265, 37);
+    setup.spec.use_zygote = true;
     setup
 }
 

@@ -1,123 +1,26 @@
-//! The connection to the launcher, made anew when it breaks, and the way of its events to the containers they concern.
+//! The connection to the launcher, which is reopened when it breaks.
 
-use std::collections::HashMap;
 use std::os::fd::{AsFd, OwnedFd};
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use mezzo_agent_launcher::{ClientError, Event, Launcher, LauncherClient, SpawnError, Upgrade};
-use mezzo_types::ContainerId;
-use tokio::sync::mpsc;
 
-use super::report::chain;
-use super::run::Order;
-
-/// Orders that wait for one container. It gets a handful of events from the launcher in its life; a framework may
-/// order as many signals as it likes.
-pub(super) const ORDERS_MAX: usize = 64;
-/// Places that signals do not take: the rest is what a container cannot do without.
-const ORDERS_FOR_EVENTS: usize = 32;
+use super::lifecycle::Mailboxes;
+use super::{ContainerizerConfig, chain};
+use crate::cgroups::ContainerCgroup;
 
 /// Attempts at a launcher, and the pause after the first, which doubles: 0.3 s in all.
 const ATTEMPTS: u32 = 6;
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
-
-/// Where the orders of each container go.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Routes(Arc<Mutex<Table>>);
-
-#[derive(Debug, Default)]
-struct Table {
-    known: HashMap<ContainerId, mpsc::Sender<Order>>,
-    /// Until recovery is over, what the launcher tells of containers that were not taken up yet.
-    early: HashMap<ContainerId, Vec<Order>>,
-    /// The launcher was lost meanwhile: those that are taken up later have to hear of it, too.
-    lost: bool,
-    settled: bool,
-}
-
-impl Routes {
-    /// `false` if the container is known already.
-    pub(super) fn add(&self, id: ContainerId, orders: mpsc::Sender<Order>) -> bool {
-        let mut table = lock(&self.0);
-        if table.known.contains_key(&id) {
-            return false;
-        }
-        for order in table.early.remove(&id).unwrap_or_default() {
-            push(&orders, order);
-        }
-        if table.lost && !table.settled {
-            push(&orders, Order::LauncherLost);
-        }
-        table.known.insert(id, orders);
-        true
-    }
-
-    /// All containers of before are taken up: events about others are nobody's.
-    pub(super) fn settle(&self) {
-        let mut table = lock(&self.0);
-        table.settled = true;
-        table.early = HashMap::new();
-    }
-
-    pub(super) fn remove(&self, id: &ContainerId) {
-        lock(&self.0).known.remove(id);
-    }
-
-    /// `false` if there is no such container, or it is being forgotten.
-    pub(super) fn send(&self, id: &str, order: Order) -> bool {
-        match lock(&self.0).known.get(id) {
-            Some(orders) => push(orders, order),
-            None => false,
-        }
-    }
-
-    /// As `send`, but keeps the order for a container that recovery is about to take up.
-    fn tell(&self, id: String, order: Order) {
-        let mut table = lock(&self.0);
-        match table.known.get(id.as_str()) {
-            // A container that does not listen any more has ended.
-            Some(orders) => {
-                push(orders, order);
-            }
-            None if table.settled => {}
-            None => table.early.entry(id.into()).or_default().push(order),
-        }
-    }
-
-    fn lose(&self) {
-        let mut table = lock(&self.0);
-        table.lost = true;
-        for orders in table.known.values() {
-            push(orders, Order::LauncherLost);
-        }
-    }
-
-    /// Runs on the client's reading thread.
-    fn deliver(&self, event: Event) {
-        match event {
-            Event::Started { container, pid, start_time_ticks } => {
-                self.tell(container, Order::Started { pid, start_time_ticks });
-            }
-            Event::LaunchFailed { container, failure } => {
-                self.tell(container, Order::Failed(failure));
-            }
-            Event::Exited { container, status, recorded } => {
-                self.tell(container, Order::Exited { status, recorded });
-            }
-            Event::Disconnected => self.lose(),
-        }
-    }
-}
 
 /// The launcher, as far as one is known.
 #[derive(Debug)]
 pub(super) struct LauncherLink {
     launcher: Launcher,
     port_reservation: Option<Arc<OwnedFd>>,
-    routes: Routes,
+    mailboxes: Mailboxes,
     current: Mutex<Option<Connection>>,
 }
 
@@ -129,17 +32,19 @@ struct Connection {
 
 impl LauncherLink {
     pub(super) fn new(
-        program: PathBuf,
-        socket: PathBuf,
-        log: PathBuf,
-        cgroup_procs: Vec<PathBuf>,
-        port_reservation: Option<Arc<OwnedFd>>,
-        routes: Routes,
+        config: &ContainerizerConfig,
+        cgroup: &ContainerCgroup,
+        mailboxes: Mailboxes,
     ) -> Self {
-        // This process has raised its own limit, for connections; tasks get what it had before.
-        let open_files = mezzo_http_server::open_files_at_start();
-        let launcher = Launcher { program, socket, log: Some(log), cgroup_procs, open_files };
-        LauncherLink { launcher, port_reservation, routes, current: Mutex::new(None) }
+        let launcher = Launcher {
+            program: config.launcher.clone(),
+            socket: config.runtime_dir.join("launcher.sock"),
+            log: Some(config.runtime_dir.join("launcher.log")),
+            cgroup_procs: cgroup.directories().map(|dir| dir.join("cgroup.procs")).collect(),
+            open_files: config.open_files,
+        };
+        let port_reservation = config.port_reservation.clone();
+        LauncherLink { launcher, port_reservation, mailboxes, current: Mutex::new(None) }
     }
 
     /// The connection, made anew, with a new launcher if need be, when there is none. A launcher of another build is upgraded in
@@ -186,13 +91,13 @@ impl LauncherLink {
     fn connect_once(&self) -> Result<Connection, SpawnError> {
         let alive = Arc::new(AtomicBool::new(true));
         let on_event = {
-            let (alive, routes) = (Arc::clone(&alive), self.routes.clone());
+            let (alive, mailboxes) = (Arc::clone(&alive), self.mailboxes.clone());
             move |event| {
                 // Before the containers hear of it: none of them may use this connection again.
                 if event == Event::Disconnected && alive.swap(false, Ordering::AcqRel) {
                     tracing::warn!("the connection to the launcher is gone");
                 }
-                routes.deliver(event);
+                mailboxes.deliver(event);
             }
         };
         let (client, spawned) = self.launcher.connect_or_spawn(on_event)?;
@@ -257,26 +162,6 @@ impl LauncherLink {
             connection.alive.store(false, Ordering::Release);
         }
         drop(connection);
-    }
-}
-
-/// `false` if the container does not listen any more. Signals beyond what waits already are dropped: it has enough to do.
-pub(super) fn push(orders: &mpsc::Sender<Order>, order: Order) -> bool {
-    if matches!(order, Order::Signal(_)) && orders.capacity() <= ORDERS_FOR_EVENTS {
-        tracing::warn!(?order, "a container does not keep up with its signals");
-        return !orders.is_closed();
-    }
-    // Nobody waits for a look that was not ordered.
-    if matches!(order, Order::Check(_)) && orders.capacity() <= ORDERS_FOR_EVENTS {
-        return false;
-    }
-    match orders.try_send(order) {
-        Ok(()) => true,
-        Err(mpsc::error::TrySendError::Closed(_)) => false,
-        Err(mpsc::error::TrySendError::Full(order)) => {
-            tracing::error!(?order, "a container does not take its orders");
-            true
-        }
     }
 }
 

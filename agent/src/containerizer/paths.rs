@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 /// Paths of a container's parts, as its record keeps them. They follow from its ids alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Places {
+pub struct ContainerPaths {
     /// Absolute.
     pub sandbox: PathBuf,
     /// Below each hierarchy's mount point, with a leading '/'.

@@ -2,8 +2,9 @@
 
 use mezzo_agent_accounting::Devices;
 
-use super::handle::Shared;
 use super::report::chain;
+use super::shared::Shared;
+use crate::cgroups::{CgroupError, ContainerCgroup};
 
 /// Who refuses devices that a container was not given.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,6 +46,18 @@ impl Shared {
                 }
             }
         })
+    }
+
+    /// Applies `devices` to the cgroup if cgroup v1's controller enforces them. eBPF gets them through the accounts. Blocks.
+    pub(super) fn limit_devices(
+        &self,
+        cgroup: &ContainerCgroup,
+        devices: &Devices,
+    ) -> Result<(), CgroupError> {
+        match (devices, self.guard_of(devices)) {
+            (Devices::Only(allowed), Some(DeviceGuard::Controller)) => cgroup.set_devices(allowed),
+            _ => Ok(()),
+        }
     }
 
     /// What guards the devices of a container with this grant. Blocks, as above.

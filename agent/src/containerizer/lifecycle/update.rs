@@ -1,69 +1,60 @@
-//! A change of what a container may use, while it runs.
+//! Changes of the resources of a running container.
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::sync::Arc;
 
-use mezzo_agent_accounting::Devices;
 use mezzo_types::{ContainerId, ExecutorId, FrameworkId, Resources};
 use nix::fcntl::{OFlag, open};
 use nix::sys::stat::Mode;
 
-use super::DeviceGuard;
-use super::handle::Shared;
-use super::process::Process;
-use super::report::chain;
 use crate::accounts::Holder;
-use crate::cgroups::ContainerCgroup;
-use crate::isolators::Demand;
+use crate::containerizer::shared::Shared;
+use crate::containerizer::{Container, Process, chain};
+use crate::isolators::{BoxError, Demand};
 use crate::sandbox::Owner;
 use crate::volumes;
 
-/// What the container may use from now on.
+/// The resources that a container may use from now on.
 #[derive(Clone, Debug)]
-pub(super) struct Change {
-    pub(super) framework: FrameworkId,
-    pub(super) executor: ExecutorId,
-    pub(super) resources: Resources,
-    /// Comes back with the answer.
-    pub(super) grant: u64,
+pub(crate) struct Update {
+    pub(crate) framework: FrameworkId,
+    pub(crate) executor: ExecutorId,
+    pub(crate) resources: Resources,
+    /// Number that the answer repeats.
+    pub(crate) grant: u64,
 }
 
-impl Change {
+impl Update {
     pub(super) fn has_volumes(&self) -> bool {
         !self.resources.persistent_volumes().is_empty()
     }
-}
 
-/// Sets limits, and what the kernel lets it do. Blocks for a moment.
-pub(super) fn update(
-    shared: &Shared,
-    id: &ContainerId,
-    cgroup: &ContainerCgroup,
-    sandbox: &Path,
-    process: Option<Process>,
-    change: &Change,
-) -> Result<(), String> {
-    if change.has_volumes() {
-        link_volumes(shared, sandbox, &change.resources)?;
-        show_volumes(shared, process, &change.resources)?;
+    /// Mounts new volumes and sets the new limits. Blocks for a moment, and waits if an isolator waits.
+    pub(super) async fn apply(self, shared: Arc<Shared>, id: ContainerId) -> Result<(), BoxError> {
+        let container = shared.containers.get(&id).ok_or("the container has no cgroup")?;
+        if self.has_volumes() {
+            let sandbox = container.sandbox.as_ref().ok_or("the container has no sandbox")?;
+            link_volumes(&shared, sandbox, &self.resources)?;
+            show_volumes(&shared, container.process, &self.resources)?;
+        }
+        let demand =
+            Demand::new(self.resources, &BTreeMap::new())?.with_gpus(shared.gpus().of(&id))?;
+        let grant = shared.isolators.prepare(&demand)?.grant;
+        let container = Container { demand, ..Arc::unwrap_or_clone(container) };
+        shared.isolators.update(&container).await?;
+        shared.limit_devices(&container.cgroup, &grant.devices)?;
+        let holder = Holder {
+            framework: self.framework,
+            task: self.executor.as_str().into(),
+            container: id,
+        };
+        shared.accounts.admit(holder, &container.cgroup, &grant)?;
+        shared.containers.insert(container);
+        Ok(())
     }
-    let demand = Demand::new(change.resources.clone(), &BTreeMap::new())
-        .and_then(|demand| demand.with_gpus(shared.gpus().of(id)))
-        .map_err(|e| chain(&e))?;
-    let plan = shared.isolators.prepare(&demand).map_err(|e| chain(&e))?;
-    shared.isolators.update(&demand, cgroup).map_err(|e| chain(&e))?;
-    let guard = shared.guard_of(&plan.grant.devices);
-    if let (Devices::Only(devices), Some(DeviceGuard::Controller)) = (&plan.grant.devices, guard) {
-        cgroup.set_devices(devices).map_err(|e| chain(&e))?;
-    }
-    let holder = Holder {
-        framework: change.framework.clone(),
-        task: change.executor.as_str().into(),
-        container: id.clone(),
-    };
-    shared.accounts.admit(holder, cgroup, &plan.grant).map_err(|e| chain(&e))
 }
 
 /// Puts volumes that came with a task into the sandbox; those that are there stay. The sandbox belongs to the executor's user.

@@ -10,8 +10,8 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::environment::variable::Type;
 use nix::sys::resource::{Resource, getrlimit};
 
-use super::ContainerizerConfig;
 use super::user::User;
+use crate::containerizer::ContainerizerConfig;
 use crate::secrets::{Recipient, SecretError, Secrets};
 
 /// Where programs are looked up unless the task says otherwise.

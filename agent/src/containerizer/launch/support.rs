@@ -1,9 +1,10 @@
 //! What a task may ask of its container. What this agent cannot give is refused by name, never left out silently.
 
+use mezzo_agent_container::{Namespaces, ProcessSpec};
 use mezzo_proto::v1;
 use mezzo_types::is_secret_volume;
 
-use crate::isolators::{NamespaceSet, Plan, SystemCalls};
+use crate::isolators::SystemCalls;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{field} is not supported by this agent: {rule}")]
@@ -23,9 +24,9 @@ pub(super) fn system_calls(
 /// Namespaces and host name, as the isolators planned them and the task asks.
 pub(super) fn container(
     container: Option<&v1::ContainerInfo>,
-    plan: &Plan,
-) -> Result<(NamespaceSet, Option<String>), Unsupported> {
-    let mut namespaces = plan.namespaces;
+    plan: &ProcessSpec,
+) -> Result<(Namespaces, Option<String>), Unsupported> {
+    let mut namespaces = plan.namespaces();
     let Some(info) = container else { return Ok((namespaces, None)) };
     let refuse = |field, rule| Err(Unsupported { field, rule });
     if info.r#type() != v1::container_info::Type::Mesos || info.docker.is_some() {
@@ -64,7 +65,7 @@ pub(super) fn container(
             return refuse("container.linux_info capabilities", "leave them out");
         }
         let profile = linux.seccomp.as_ref().and_then(|seccomp| seccomp.profile_name.as_ref());
-        if profile.is_some() && plan.system_calls.is_none() {
+        if profile.is_some() && plan.system_calls.is_empty() {
             return refuse(
                 "container.linux_info.seccomp",
                 "profiles need `seccomp` in the agent's --isolation",
@@ -74,7 +75,7 @@ pub(super) fn container(
             return refuse("container.linux_info.shm_size", "leave it out");
         }
         if linux.share_pid_namespace() {
-            if plan.capabilities.is_some() {
+            if plan.confinement.is_some() {
                 return refuse(
                     "container.linux_info.share_pid_namespace",
                     "tasks see no processes of others; it needs an agent without `confinement` in --isolation",
@@ -83,7 +84,7 @@ pub(super) fn container(
             namespaces.pid = false;
         }
         if linux.ipc_mode() == v1::linux_info::IpcMode::ShareParent {
-            if plan.capabilities.is_some() {
+            if plan.confinement.is_some() {
                 return refuse(
                     "container.linux_info.ipc_mode",
                     "tasks share no memory with the agent's machine, where it would outlive them; SHARE_PARENT needs an agent \
@@ -110,8 +111,9 @@ mod tests {
 
     #[test]
     fn what_cannot_be_given_is_named() {
-        let all = NamespaceSet { pid: true, mount: true, ipc: true, uts: true };
-        let plan = Plan { namespaces: all, ..Plan::default() };
+        let all = Namespaces { pid: true, mount: true, ipc: true, uts: true };
+        let mut plan = ProcessSpec::default();
+        plan.set_namespaces(all);
         let fields = |change: fn(&mut v1::ContainerInfo)| {
             let mut info = mesos();
             change(&mut info);
@@ -134,8 +136,8 @@ mod tests {
             c.linux_info =
                 Some(v1::LinuxInfo { share_pid_namespace: Some(true), ..Default::default() });
         });
-        assert_eq!(shared, Ok((NamespaceSet { pid: false, ..all }, None)));
-        let confined = Plan { capabilities: Some(Default::default()), ..plan.clone() };
+        assert_eq!(shared, Ok((Namespaces { pid: false, ..all }, None)));
+        let confined = ProcessSpec { confinement: Some(Default::default()), ..plan.clone() };
         for linux_info in [
             v1::LinuxInfo { share_pid_namespace: Some(true), ..Default::default() },
             v1::LinuxInfo {
@@ -162,7 +164,7 @@ mod tests {
         system_calls(Some(&profile(Some(true)))).expect_err("both");
         let no_uts = container(
             Some(&v1::ContainerInfo { hostname: Some("h".into()), ..mesos() }),
-            &Plan::default(),
+            &ProcessSpec::default(),
         );
         assert_eq!(no_uts.expect_err("needs uts").field, "container.hostname");
     }

@@ -1,0 +1,110 @@
+//! The first process of a container, in the kernel's terms.
+
+use crate::Confinement;
+
+/// Specification of a container's first process. The containerizer and its isolators fill it in; the launcher carries it out.
+///
+/// This type is also the launcher's request on the wire. An old launcher meets a new agent at every upgrade, so tags are never
+/// changed or reused. A field that an old launcher must not ignore needs a bit in [`features`](Self::features).
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ProcessSpec {
+    /// Unused container id: 1 to 255 bytes without control characters.
+    #[prost(string, tag = "1")]
+    pub container: String,
+    /// Program to execute. A name without a slash is looked up in the container's `PATH`, as the container's user.
+    #[prost(bytes = "vec", tag = "2")]
+    pub program: Vec<u8>,
+    /// Argument vector, including `argv[0]`.
+    #[prost(bytes = "vec", repeated, tag = "3")]
+    pub arguments: Vec<Vec<u8>>,
+    /// The whole environment as `NAME=value`; nothing is inherited.
+    #[prost(bytes = "vec", repeated, tag = "4")]
+    pub environment: Vec<Vec<u8>>,
+    #[prost(uint32, tag = "5")]
+    pub uid: u32,
+    #[prost(uint32, tag = "6")]
+    pub gid: u32,
+    /// All supplementary groups.
+    #[prost(uint32, repeated, tag = "7")]
+    pub groups: Vec<u32>,
+    /// Needs a mount namespace, for its `/proc`.
+    #[prost(bool, tag = "8")]
+    pub pid_namespace: bool,
+    #[prost(bool, tag = "9")]
+    pub mount_namespace: bool,
+    /// Together with a mount namespace, gives the container a private `/dev/shm` that counts towards its memory.
+    #[prost(bool, tag = "10")]
+    pub ipc_namespace: bool,
+    #[prost(bool, tag = "11")]
+    pub uts_namespace: bool,
+    /// Needs a UTS namespace.
+    #[prost(string, optional, tag = "12")]
+    pub hostname: Option<String>,
+    /// Needs a mount namespace.
+    #[prost(message, optional, tag = "13")]
+    pub confinement: Option<Confinement>,
+    /// Contents of the files `.secrets/0`, `.secrets/1` … in the sandbox, which exist in memory only. Needs a mount namespace.
+    #[prost(bytes = "vec", repeated, tag = "14")]
+    pub secrets: Vec<Vec<u8>>,
+    /// Seccomp filter as classic BPF instructions in native byte order; empty for no filter.
+    #[prost(bytes = "vec", tag = "15")]
+    pub system_calls: Vec<u8>,
+    /// Lets the launcher install capabilities and filter once, in a zygote, for all containers that share them. The filter must
+    /// allow every system call that the launcher needs to set up a container.
+    #[prost(bool, tag = "16")]
+    pub use_zygote: bool,
+    /// Bit set of features that the launcher must support. The launcher's client derives it from the other fields.
+    #[prost(uint64, tag = "17")]
+    pub features: u64,
+    /// Value for `/proc/PID/oom_score_adj`, 0 to 1000.
+    #[prost(uint32, tag = "18")]
+    pub oom_score_adj: u32,
+    /// Text to write to a cgroup file just before the command starts, so that this limit does not slow down the setup. Unless
+    /// the text is empty, the open file accompanies the request.
+    #[prost(bytes = "vec", tag = "19")]
+    pub late_limit: Vec<u8>,
+    /// Stops the process when its namespaces and mounts are ready, until the agent lets it continue. A socket for this exchange
+    /// accompanies the request.
+    #[prost(bool, tag = "20")]
+    pub pause: bool,
+}
+
+/// Namespaces that a container has for itself. It shares the remaining namespaces with the host.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Namespaces {
+    pub pid: bool,
+    pub mount: bool,
+    pub ipc: bool,
+    pub uts: bool,
+}
+
+impl Namespaces {
+    pub const ALL: Namespaces = Namespaces { pid: true, mount: true, ipc: true, uts: true };
+}
+
+impl ProcessSpec {
+    pub fn namespaces(&self) -> Namespaces {
+        Namespaces {
+            pid: self.pid_namespace,
+            mount: self.mount_namespace,
+            ipc: self.ipc_namespace,
+            uts: self.uts_namespace,
+        }
+    }
+
+    pub fn set_namespaces(&mut self, Namespaces { pid, mount, ipc, uts }: Namespaces) {
+        self.pid_namespace = pid;
+        self.mount_namespace = mount;
+        self.ipc_namespace = ipc;
+        self.uts_namespace = uts;
+    }
+
+    /// Returns the capability bounding set: bit N for capability N. An unconfined container has all bits.
+    pub fn capabilities(&self) -> u64 {
+        self.confinement.as_ref().map_or(u64::MAX, |confinement| confinement.capabilities)
+    }
+
+    pub fn no_new_privileges(&self) -> bool {
+        self.confinement.as_ref().is_some_and(|confinement| confinement.no_new_privileges)
+    }
+}

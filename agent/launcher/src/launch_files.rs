@@ -1,0 +1,59 @@
+//! The file descriptors that accompany a launch.
+
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+
+use mezzo_agent_container::ProcessSpec;
+
+use crate::wire::MAX_CGROUPS;
+
+/// Number of descriptors that every launch has.
+const REQUIRED: usize = 5;
+
+/// Open files of a launch, in the order in which they are sent. The agent lends them (`F` is `BorrowedFd`), and the launcher
+/// owns its copies (`OwnedFd`).
+#[derive(Clone, Debug)]
+pub struct LaunchFiles<F> {
+    /// The working directory.
+    pub directory: F,
+    /// Standard input, output and error.
+    pub stdio: [F; 3],
+    /// Result of [`create_exit_file`](crate::create_exit_file).
+    pub exit_file: F,
+    /// `cgroup.procs` of each cgroup to join, open for writing; at most 16.
+    pub cgroup_procs: Vec<F>,
+    /// Destination of [`ProcessSpec::late_limit`], if that is not empty.
+    pub late_limit: Option<F>,
+    /// One end of a socket pair, if [`ProcessSpec::pause`] is set. The process sends a byte when it has paused, and continues
+    /// when it receives a byte. The launch fails if the other end is closed instead.
+    pub pause: Option<F>,
+}
+
+impl<F: AsFd> LaunchFiles<F> {
+    pub(crate) fn descriptors(&self) -> Vec<BorrowedFd<'_>> {
+        let required = [&self.directory].into_iter().chain(&self.stdio).chain([&self.exit_file]);
+        let optional = self.cgroup_procs.iter().chain(&self.late_limit).chain(&self.pause);
+        required.chain(optional).map(AsFd::as_fd).collect()
+    }
+}
+
+impl LaunchFiles<OwnedFd> {
+    /// Sorts the descriptors that came with `spec`. The error is a message for the client.
+    pub(crate) fn received(
+        spec: &ProcessSpec,
+        mut descriptors: Vec<OwnedFd>,
+    ) -> Result<Self, String> {
+        let pause = descriptors.pop_if(|_| spec.pause);
+        let late_limit = descriptors.pop_if(|_| !spec.late_limit.is_empty());
+        let count = descriptors.len();
+        let cgroup_procs = descriptors.split_off(REQUIRED.min(count));
+        match <[OwnedFd; REQUIRED]>::try_from(descriptors) {
+            Ok([directory, stdio @ .., exit_file]) if cgroup_procs.len() <= MAX_CGROUPS => {
+                Ok(LaunchFiles { directory, stdio, exit_file, cgroup_procs, late_limit, pause })
+            }
+            _ => Err(format!(
+                "{count} descriptors came with the launch, {REQUIRED} to {} are needed",
+                REQUIRED + MAX_CGROUPS
+            )),
+        }
+    }
+}

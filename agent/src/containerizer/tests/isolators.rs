@@ -1,0 +1,208 @@
+//! The guarantees that the containerizer gives to isolators.
+
+use std::sync::Mutex;
+
+use async_trait::async_trait;
+use mezzo_agent_container::Namespaces;
+
+use super::sample_isolator::PrivateTmp;
+use super::*;
+use crate::isolators::{BoxError, Demand, Isolator, Plan};
+
+/// Hangs or fails in `attach` if the container's id says so, and fails `recover` and `cleanup` on request.
+#[derive(Debug, Default)]
+struct Faulty {
+    failures_left: AtomicU32,
+    hanging: AtomicU32,
+    recovered: Mutex<Vec<Arc<Container>>>,
+    cleaned: AtomicU32,
+}
+
+impl Faulty {
+    fn fail_next(&self, times: u32) {
+        self.failures_left.store(times, Ordering::SeqCst);
+    }
+
+    fn attempt(&self) -> Result<(), BoxError> {
+        match self
+            .failures_left
+            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1))
+        {
+            Ok(_) => Err("the device is busy".into()),
+            Err(_) => Ok(()),
+        }
+    }
+}
+
+#[async_trait]
+impl Isolator for Faulty {
+    fn name(&self) -> &'static str {
+        "faulty"
+    }
+
+    fn prepare(&self, _demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
+        plan.process.pause = true;
+        Ok(())
+    }
+
+    async fn attach(&self, container: &Container) -> Result<(), BoxError> {
+        if container.id.as_str().starts_with("hangs") {
+            self.hanging.fetch_add(1, Ordering::SeqCst);
+            std::future::pending::<()>().await;
+        }
+        if container.id.as_str() == "fails" { Err("no address is free".into()) } else { Ok(()) }
+    }
+
+    async fn recover(&self, containers: &[Arc<Container>]) -> Result<(), BoxError> {
+        self.attempt()?;
+        *self.recovered.lock().expect("lock") = containers.to_vec();
+        Ok(())
+    }
+
+    async fn cleanup(&self, container: &Container) -> Result<(), BoxError> {
+        self.attempt()?;
+        assert!(!container.cgroup.populated()?, "cleanup runs after all processes have ended");
+        self.cleaned.fetch_add(1, Ordering::SeqCst);
+        Ok(())
+    }
+}
+
+impl Fixture {
+    async fn with_isolator(isolator: Arc<dyn Isolator>) -> Self {
+        Self::with(IsolationOptions { additional: vec![isolator], ..Default::default() }).await
+    }
+
+    async fn with_faulty() -> (Self, Arc<Faulty>) {
+        let faulty = Arc::new(Faulty::default());
+        (Self::with_isolator(faulty.clone()).await, faulty)
+    }
+
+    async fn run_to_end(&mut self, id: &str, line: &str) {
+        self.containers.launch(spec(id, line));
+        self.started().await;
+        assert_eq!(self.exited().await, Ending::Status(0));
+    }
+
+    async fn destroy(&mut self, id: &str) {
+        self.containers.destroy(&id.into());
+        self.destroyed(id).await;
+    }
+
+    async fn until_empty(&self, id: &str) {
+        let is_empty =
+            |f: &Self| hierarchies().all(|dir| pids_in(&dir.join(&*f.root).join(id)).is_empty());
+        self.until("all processes end", is_empty).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sample_isolator_gives_each_container_its_own_directory() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let root = directory.path();
+    let mut f = Fixture::with_isolator(Arc::new(PrivateTmp { root: root.to_owned() })).await;
+    for id in ["c1", "c2"] {
+        f.run_to_end(id, "touch /var/tmp/of-$MESOS_TASK_ID; ls -A /var/tmp").await;
+        assert_eq!(f.output(id, "stdout"), format!("of-{id}\n"));
+    }
+    assert!(!Path::new("/var/tmp/of-c2").exists(), "the host does not see the mount");
+
+    fs::create_dir(root.join("from-last-boot")).expect("a directory");
+    let (mut f, _) = f.restart(Vec::new()).await;
+    assert!(root.join("c1/of-c1").exists());
+    f.destroy("c1").await;
+    f.destroy("c2").await;
+    assert_eq!(fs::read_dir(root).expect("a directory").count(), 0);
+    f.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiting_isolator_delays_no_other_launch_and_can_be_cancelled() {
+    let (mut f, faulty) = Fixture::with_faulty().await;
+    // More launches than may run at the same time.
+    let ids = Vec::from_iter((0..12).map(|number| format!("hangs-{number}")));
+    for id in &ids {
+        f.containers.launch(spec(id, "echo ran"));
+    }
+    f.until("all launches wait", |_| faulty.hanging.load(Ordering::SeqCst) == 12).await;
+    f.run_to_end("other", "true").await;
+    f.destroy("other").await;
+    for id in &ids {
+        f.destroy(id).await;
+        assert_eq!(f.output(id, "stdout"), "");
+    }
+    assert_eq!(faulty.cleaned.load(Ordering::SeqCst), 13);
+    f.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn command_does_not_start_if_attach_fails() {
+    let (mut f, faulty) = Fixture::with_faulty().await;
+    f.containers.launch(spec("fails", "echo ran"));
+    let failed = ContainerEvent::LaunchFailed {
+        container: "fails".into(),
+        stage: LaunchStage::Isolate,
+        message: "isolator 'faulty' could not attach to the container: no address is free".into(),
+    };
+    assert_eq!(f.event().await, failed);
+    f.until_empty("fails").await;
+    assert_eq!(f.output("fails", "stdout"), "");
+    f.destroy("fails").await;
+    assert_eq!(faulty.cleaned.load(Ordering::SeqCst), 1);
+    f.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn command_does_not_start_if_the_agent_stops_during_attach() {
+    let (f, faulty) = Fixture::with_faulty().await;
+    f.containers.launch(spec("hangs", "echo ran"));
+    f.until("the launch waits", |_| faulty.hanging.load(Ordering::SeqCst) == 1).await;
+    let (mut f, observed) = f.restart(Vec::new()).await;
+    match &observed[&ContainerId::from("hangs")] {
+        Observed::Launching => {
+            assert!(matches!(f.event().await, ContainerEvent::LaunchFailed { .. }))
+        }
+        other => assert!(matches!(other, Observed::Failed { .. }), "{other:?}"),
+    }
+    assert_eq!(f.output("hangs", "stdout"), "");
+    f.destroy("hangs").await;
+    assert_eq!(faulty.cleaned.load(Ordering::SeqCst), 1);
+    f.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recover_and_cleanup_are_retried() {
+    let (mut f, faulty) = Fixture::with_faulty().await;
+    f.containers.launch(spec("c", "sleep 1000"));
+    let (pid, start_time_ticks) = f.started().await;
+    let records = vec![f.record("c", pid, start_time_ticks)];
+    faulty.fail_next(2);
+    let (mut f, _) = f.restart(records).await;
+    let container = faulty.recovered.lock().expect("lock").pop().expect("a container");
+    assert_eq!(container.process, Some(Process { pid, start_time_ticks }));
+    assert_eq!(container.sandbox, Some(f.sandbox("c")));
+    assert_eq!(container.namespaces, Namespaces::ALL);
+
+    faulty.fail_next(2);
+    f.containers.destroy(&"c".into());
+    f.exited().await;
+    f.destroyed("c").await;
+    assert_eq!(faulty.cleaned.load(Ordering::SeqCst), 1);
+    f.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cleanup_that_keeps_failing_is_repeated_after_a_restart() {
+    let (mut f, faulty) = Fixture::with_faulty().await;
+    f.run_to_end("c", "true").await;
+    faulty.fail_next(u32::MAX);
+    f.containers.destroy(&"c".into());
+    assert_eq!(f.event().await, ContainerEvent::Destroyed { container: "c".into() });
+    assert_eq!(f.containers.destroy_errors().get(), 1);
+    assert_eq!(groups(&f.root), ["c"], "the cgroup stays, so that the next start finds it");
+
+    faulty.fail_next(0);
+    let (mut f, _) = f.restart(Vec::new()).await;
+    f.destroy("c").await;
+    assert_eq!(faulty.cleaned.load(Ordering::SeqCst), 1);
+    f.finish().await;
+}

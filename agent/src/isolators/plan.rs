@@ -1,0 +1,45 @@
+//! The plan of a launch, to which each isolator adds its part.
+
+use std::os::fd::OwnedFd;
+
+use mezzo_agent_accounting::{Device, Devices, Grant};
+use mezzo_agent_container::ProcessSpec;
+
+/// Settings that the isolators request for the launch of one container.
+#[derive(Debug, Default)]
+pub struct Plan {
+    /// The request to the launcher. The containerizer sets command, user, host name, environment and secrets after `prepare`.
+    pub process: ProcessSpec,
+    /// The cgroup file that [`ProcessSpec::late_limit`] is written to. Only one isolator can use it.
+    pub late_limit_file: Option<OwnedFd>,
+    /// Ports and devices that the kernel allows.
+    pub grant: Grant,
+    /// Environment variables that the command gets unless it sets them itself. Only `prepare` can add variables.
+    pub environment: Vec<(String, String)>,
+}
+
+impl Plan {
+    /// Has the container's devices guarded, and allows it these beside those that others allowed.
+    pub(crate) fn allow_devices(&mut self, devices: &[Device]) {
+        let mut all = match std::mem::take(&mut self.grant.devices) {
+            Devices::Only(granted) => granted,
+            Devices::Unguarded => Vec::new(),
+        };
+        for Device { kind, major, minor, access } in devices {
+            let same = |other: &&mut Device| {
+                (other.kind, other.major, other.minor) == (*kind, *major, *minor)
+            };
+            match all.iter_mut().find(same) {
+                Some(known) => {
+                    known.access.read |= access.read;
+                    known.access.write |= access.write;
+                    known.access.mknod |= access.mknod;
+                }
+                None => {
+                    all.push(Device { kind: *kind, major: *major, minor: *minor, access: *access })
+                }
+            }
+        }
+        self.grant.devices = Devices::Only(all);
+    }
+}
