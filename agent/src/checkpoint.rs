@@ -11,16 +11,17 @@
 //! | `agent` | `resources` | `ResourcesRecord` |
 //! | `operations` | the operation's uuid, 16 bytes | `OperationRecord` |
 //! | `executors` | framework id, a zero byte, executor id | `ExecutorRecord` |
+//! | `descriptions` | framework id, a zero byte, task id or nothing, a zero byte, executor id or nothing | `DescriptionRecord` |
 //!
 //! Values are messages of `mezzo.storage.v1`. Ids hold no zero byte: the master lets none with a control
 //! character pass.
 
 use std::path::{Path, PathBuf};
 
-use mezzo_agent_core::{Change, Checkpoint};
+use mezzo_agent_core::{Change, Checkpoint, DescriptionKey};
 use mezzo_proto::storage::v1::{
-    AgentIdentity, ContainerRecord, DrainRecord, ExecutorRecord, LastLaunch, OperationRecord,
-    ResourcesRecord, TaskRecord, UpdateRecord,
+    AgentIdentity, ContainerRecord, DescriptionRecord, DrainRecord, ExecutorRecord, LastLaunch,
+    OperationRecord, ResourcesRecord, TaskRecord, UpdateRecord,
 };
 use mezzo_store::{Batch, Layout, OpenError, Progress, ReadError, Shortage, Store, WriteError};
 use mezzo_types::{ExecutorId, FrameworkId, TaskId};
@@ -32,6 +33,7 @@ pub(crate) const UPDATES: &str = "updates";
 pub(crate) const CONTAINERS: &str = "containers";
 pub(crate) const OPERATIONS: &str = "operations";
 pub(crate) const EXECUTORS: &str = "executors";
+pub(crate) const DESCRIPTIONS: &str = "descriptions";
 
 pub(crate) const IDENTITY: &[u8] = b"identity";
 pub(crate) const LAST_LAUNCH: &[u8] = b"last_launch";
@@ -76,7 +78,11 @@ pub(crate) fn store_path(work_dir: &Path) -> PathBuf {
 }
 
 pub(crate) fn layout() -> Layout {
-    Layout::new("agent", FORMAT, [AGENT, TASKS, CONTAINERS, OPERATIONS, EXECUTORS, UPDATES])
+    Layout::new(
+        "agent",
+        FORMAT,
+        [AGENT, TASKS, CONTAINERS, OPERATIONS, EXECUTORS, UPDATES, DESCRIPTIONS],
+    )
 }
 
 /// Whether an agent ran tasks here before. Sandboxes may have a disk of their own, whose root holds a directory of `mkfs`.
@@ -166,6 +172,13 @@ impl Records {
                 Err(error) => unreadable(&mut checkpoint, &name(EXECUTORS, &key), &error),
             }
         }
+        for entry in self.store.scan(DESCRIPTIONS, []) {
+            let (key, value) = entry?;
+            match DescriptionRecord::decode(&*value) {
+                Ok(record) => checkpoint.descriptions.push(record),
+                Err(error) => unreadable(&mut checkpoint, &name(DESCRIPTIONS, &key), &error),
+            }
+        }
         Ok(checkpoint)
     }
 
@@ -241,6 +254,11 @@ pub(crate) fn add(batch: &mut Batch, change: Change) {
         Change::DeleteExecutor(framework, executor) => {
             batch.add_delete(EXECUTORS, executor_key(&framework, &executor));
         }
+        Change::PutDescription(record) => {
+            let key = description_key(&DescriptionKey::of(&record));
+            batch.add_put(DESCRIPTIONS, key, record.encode_to_vec());
+        }
+        Change::DeleteDescription(key) => batch.add_delete(DESCRIPTIONS, description_key(&key)),
         Change::PutResources(record) => batch.add_put(AGENT, RESOURCES, record.encode_to_vec()),
         Change::PutOperation(uuid, record) => {
             batch.add_put(OPERATIONS, uuid.as_bytes().to_vec(), record.encode_to_vec());
@@ -264,6 +282,15 @@ pub(crate) fn key_of_update(record: &UpdateRecord) -> Vec<u8> {
 
 pub(crate) fn executor_key(framework: &FrameworkId, executor: &ExecutorId) -> Vec<u8> {
     [framework.as_str().as_bytes(), b"\0", executor.as_str().as_bytes()].concat()
+}
+
+pub(crate) fn description_key(key: &DescriptionKey) -> Vec<u8> {
+    let ids = match key {
+        DescriptionKey::Framework(framework) => [framework.as_str(), "", ""],
+        DescriptionKey::Task(framework, task) => [framework.as_str(), task.as_str(), ""],
+        DescriptionKey::Executor(framework, id) => [framework.as_str(), "", id.as_str()],
+    };
+    ids.join("\0").into_bytes()
 }
 
 #[cfg(test)]

@@ -5,21 +5,24 @@
 
 use std::path::Path;
 
+use mezzo_agent_core::DescriptionKey;
 use mezzo_proto::internal::v1::LaunchPosition;
 use mezzo_proto::storage::v1::{
-    AgentIdentity, ContainerRecord, ExecutorRecord, LastLaunch, OperationRecord, ResourcesRecord,
-    TaskRecord, UpdateRecord,
+    AgentIdentity, ContainerRecord, DescriptionRecord, ExecutorRecord, LastLaunch, OperationRecord,
+    ResourcesRecord, TaskRecord, UpdateRecord,
 };
 use mezzo_proto::v1;
 use mezzo_store::{Records as Saved, RepairReport, Salvage, SalvageError};
 use prost::Message;
 
 use crate::checkpoint::{
-    AGENT, CONTAINERS, EXECUTORS, IDENTITY, LAST_LAUNCH, OPERATIONS, RESOURCES, TASKS, UPDATES,
-    executor_key, key_of_update, layout, name, store_path, task_key,
+    AGENT, CONTAINERS, DESCRIPTIONS, EXECUTORS, IDENTITY, LAST_LAUNCH, OPERATIONS, RESOURCES,
+    TASKS, UPDATES, description_key, executor_key, key_of_update, layout, name, store_path,
+    task_key,
 };
 
-const FAMILIES: [&str; 6] = [AGENT, TASKS, CONTAINERS, OPERATIONS, EXECUTORS, UPDATES];
+const FAMILIES: [&str; 7] =
+    [AGENT, TASKS, CONTAINERS, OPERATIONS, EXECUTORS, UPDATES, DESCRIPTIONS];
 
 /// Looks at the records in `work_dir`, whose agent must not run, and replaces them by what can be saved if
 /// `replace` is set and anything is damaged.
@@ -50,7 +53,7 @@ pub fn repair(work_dir: &Path, replace: bool) -> Result<RepairReport, SalvageErr
 
 /// Leaves out what makes no sense, and puts together what is missing.
 fn mend(
-    [agent, tasks, containers, operations, executors, updates]: &mut [Saved; 6],
+    [agent, tasks, containers, operations, executors, updates, descriptions]: &mut [Saved; 7],
     report: &mut RepairReport,
 ) {
     let unreadable = |value: &Vec<u8>| ResourcesRecord::decode(value.as_slice()).is_err();
@@ -86,6 +89,10 @@ fn mend(
     retain(updates, UPDATES, report, |key, value| {
         let record = UpdateRecord::decode(value).ok()?;
         (key_of_update(&record) == key).then_some(())
+    });
+    retain(descriptions, DESCRIPTIONS, report, |key, value| {
+        let record = DescriptionRecord::decode(value).ok()?;
+        (description_key(&DescriptionKey::of(&record)) == key).then_some(())
     });
     if report.lost.iter().any(|lost| lost.contains(EXECUTORS)) {
         report.consequences.push(

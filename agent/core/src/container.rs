@@ -51,7 +51,7 @@ impl Core {
         task.started_unix_ns = Some(now.unix_ns);
         if task.kill.is_some() {
             // The kill overtook the launch and its end is under way: nobody needs to hear of a start.
-            changes.extend(self.task_record(&key));
+            self.record_task(&key, &mut changes);
             self.persist(changes, false);
             return self.view_task(&key);
         }

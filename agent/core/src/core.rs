@@ -11,6 +11,7 @@ use mezzo_types::{ContainerId, FrameworkId, IdSource, Now, Position, Resources, 
 
 use crate::backlog::Outgoing;
 use crate::config::Config;
+use crate::descriptions::Descriptions;
 use crate::drain::Draining;
 use crate::effect::{Change, Effect, Persist, TaskView, ViewChange};
 use crate::executor::{Executor, ExecutorKey};
@@ -39,6 +40,7 @@ pub struct Core {
     pub(crate) strangers: BTreeSet<ContainerId>,
     /// Memory of tasks, executors and what frameworks say of themselves.
     pub(crate) task_memory: MemoryBudget<FrameworkId>,
+    pub(crate) descriptions: Descriptions,
     pub(crate) updates: UpdateStreams<TaskKey, Outgoing>,
     /// Memory of updates that wait for an acknowledgement.
     pub(crate) update_memory: MemoryBudget<FrameworkId>,
@@ -222,13 +224,15 @@ impl Core {
             info_bytes,
             removed: false,
         });
-        framework.info = owner;
+        if is_new {
+            framework.info = owner;
+        }
         framework.info_bytes = info_bytes;
         framework
     }
 
-    /// Forgets a framework of which neither a task nor an executor is left.
-    pub(crate) fn drop_framework_if_idle(&mut self, id: &FrameworkId) {
+    /// Forgets a framework of which neither a task nor an executor is left. Returns the deletion of its description.
+    pub(crate) fn drop_framework_if_idle(&mut self, id: &FrameworkId) -> Option<Change> {
         let idle = |framework: &Framework| framework.tasks == 0 && framework.executors == 0;
         if self.frameworks.get(id).is_some_and(idle)
             && let Some(framework) = self.frameworks.remove(id)
@@ -238,7 +242,9 @@ impl Core {
             if framework.removed {
                 self.tell_framework_ended(id);
             }
+            return self.descriptions.remove_framework(id);
         }
+        None
     }
 
     /// The framework says something else of itself. Tasks that are launched later bring it as well.
@@ -252,7 +258,11 @@ impl Core {
         // agent finds an old description there after a restart, the master sends the new one again.
         let waits = |task: &Task| task.part.as_ref().is_some_and(|part| !part.delivered);
         let own = self.tasks.iter().filter(|(key, task)| key.0 == id && !waits(task));
-        let records: Vec<Change> = own.filter_map(|(key, _)| self.task_record(key)).collect();
+        let keys: Vec<TaskKey> = own.map(|(key, _)| key.clone()).collect();
+        let mut records = Vec::new();
+        for key in keys {
+            self.record_task(&key, &mut records);
+        }
         self.persist(records, false);
     }
 
@@ -280,7 +290,8 @@ impl Core {
         if !task.ended() {
             self.leave_executor(key, task.executor());
         }
-        self.drop_framework_if_idle(&key.0);
+        deletions.extend(self.descriptions.remove_task(key));
+        deletions.extend(self.drop_framework_if_idle(&key.0));
         deletions
     }
 

@@ -6,13 +6,14 @@ use bytes::Bytes;
 use mezzo_agent_container::{Check, ContainerSpec};
 use mezzo_proto::internal::v1::{AgentToMaster, LaunchPosition};
 use mezzo_proto::storage::v1::{
-    AgentIdentity, ContainerRecord, DrainRecord, ExecutorRecord, OperationRecord, ResourcesRecord,
-    TaskRecord, UpdateRecord,
+    AgentIdentity, ContainerRecord, DescriptionRecord, DrainRecord, ExecutorRecord,
+    OperationRecord, ResourcesRecord, TaskRecord, UpdateRecord,
 };
 use mezzo_proto::v1;
 use mezzo_types::{ContainerId, ExecutorId, FrameworkId, Position, Resources, TaskId, Uuid16};
 use prost::Message;
 
+use crate::descriptions::DescriptionKey;
 use crate::executor::{ExecutorPhase, ExecutorRefusal};
 use crate::input::{ExecutorStreamId, LinkId, RequestId};
 use crate::task_memory::memory_of_task;
@@ -124,6 +125,8 @@ pub enum Change {
     DeleteContainer(ContainerId),
     PutExecutor(FrameworkId, ExecutorId, Box<ExecutorRecord>),
     DeleteExecutor(FrameworkId, ExecutorId),
+    PutDescription(Box<DescriptionRecord>),
+    DeleteDescription(DescriptionKey),
     PutResources(Box<ResourcesRecord>),
     PutOperation(Uuid16, Box<OperationRecord>),
     DeleteOperation(Uuid16),

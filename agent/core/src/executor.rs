@@ -143,12 +143,19 @@ impl Core {
         total
     }
 
-    pub(crate) fn executor_record(&self, key: &ExecutorKey) -> Option<Change> {
-        let executor = self.executors.get(key)?;
-        let framework = self.frameworks.get(&key.0)?;
+    pub(crate) fn persist_executor(&mut self, key: &ExecutorKey, mut changes: Vec<Change>) {
+        let framework_info = self.record_framework(&key.0, &mut changes);
+        let Some(executor) = self.executors.get(key) else { return };
+        let summary = self.descriptions.store_executor(
+            key,
+            &executor.info,
+            executor.info_bytes,
+            &mut changes,
+        );
         let mut record = ExecutorRecord {
-            framework_info: Some((*framework.info).clone()),
-            executor_info: Some((*executor.info).clone()),
+            framework_info,
+            summarized: summary.is_some(),
+            executor_info: Some(summary.unwrap_or_else(|| (*executor.info).clone())),
             container_id: text(&executor.container),
             role: executor.role.clone(),
             ..ExecutorRecord::default()
@@ -160,7 +167,8 @@ impl Core {
             }
             ExecutorPhase::Terminating => executor_record::Phase::Terminating,
         });
-        Some(Change::PutExecutor(key.0.clone(), key.1.clone(), Box::new(record)))
+        changes.push(Change::PutExecutor(key.0.clone(), key.1.clone(), Box::new(record)));
+        self.persist(changes, false);
     }
 
     pub(crate) fn insert_executor(

@@ -118,8 +118,9 @@ impl Core {
     }
 
     pub(crate) fn persist_task(&mut self, key: &TaskKey) {
-        let record = self.task_record(key);
-        self.persist(record.into_iter().collect(), false);
+        let mut changes = Vec::new();
+        self.record_task(key, &mut changes);
+        self.persist(changes, false);
     }
 
     pub(crate) fn signal(&mut self, container: Option<ContainerId>, signal: i32) {
@@ -172,7 +173,7 @@ impl Core {
             }
             task.forsaken = true;
             let mut changes = self.forget_updates(&key);
-            changes.extend(self.task_record(&key));
+            self.record_task(&key, &mut changes);
             self.persist(changes, false);
             self.kill_abandoned(now, &key);
         }

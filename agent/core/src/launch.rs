@@ -145,7 +145,7 @@ impl Core {
             changes.extend(self.container_record(&id));
         }
         // As in Mesos the task is staging until there is a process, also while its files are fetched.
-        changes.extend(self.task_record(&key));
+        self.record_task(&key, &mut changes);
         self.persist(changes, false);
         self.view_task(&key);
         let agent_id = self.agent_id().cloned().unwrap_or_default().into();

@@ -20,7 +20,7 @@
 //! | `updates`, `backlog` | status updates on their way to the master |
 //! | `task_memory`, `memory_budget` | the memory that frameworks may take |
 //! | `recovery` | the plan of a start: records and what was found on the host |
-//! | `record` | what is written down |
+//! | `record`, `descriptions` | what is written down |
 //! | `collection` | which sandboxes of ended runs have had their time |
 //! | `invariants` | what must hold after every input |
 //!
@@ -50,6 +50,7 @@ mod compatibility;
 mod config;
 mod container;
 mod core;
+mod descriptions;
 mod drain;
 mod effect;
 mod ending;
@@ -85,6 +86,7 @@ pub use config::{
     Config, DEFAULT_EXECUTOR_REGISTRATION_TIMEOUT, DEFAULT_EXECUTOR_REREGISTRATION_TIMEOUT,
     DEFAULT_EXECUTOR_SHUTDOWN_GRACE, DEFAULT_KILL_GRACE, ReconfigurationPolicy,
 };
+pub use descriptions::DescriptionKey;
 pub use effect::{
     Change, Effect, ExecutorAnswer, ExecutorEvent, ExecutorView, Persist, TaskForExecutor,
     TaskStage, TaskView, ViewChange,

@@ -1,12 +1,14 @@
 //! What is written down of a task and of a container.
 
 use mezzo_proto::storage::v1::{ContainerRecord, TaskRecord, task_record};
-use mezzo_types::ContainerId;
+use mezzo_proto::v1;
+use mezzo_types::{ContainerId, FrameworkId};
 
 use crate::allocation::role_of;
 use crate::core::Core;
+use crate::descriptions::{INLINE_BYTES_MAX, merged_resources};
 use crate::effect::{Change, TaskStage};
-use crate::task::{Cause, Owner, TaskKey};
+use crate::task::{Cause, Framework, Owner, TaskKey};
 
 /// An id as messages between agent and master have it.
 pub(crate) fn text(id: &impl AsRef<str>) -> String {
@@ -15,9 +17,13 @@ pub(crate) fn text(id: &impl AsRef<str>) -> String {
 
 impl Core {
     /// The task as it stands, with the updates that have no record of their own (see `backlog`).
-    pub(crate) fn task_record(&self, key: &TaskKey) -> Option<Change> {
-        let task = self.tasks.get(key)?;
-        let framework = self.frameworks.get(&key.0)?;
+    pub(crate) fn record_task(&mut self, key: &TaskKey, changes: &mut Vec<Change>) {
+        let framework_info = self.record_framework(&key.0, changes);
+        let Some(task) = self.tasks.get(key) else { return };
+        let queued = task.part.as_ref().is_some_and(|part| !part.delivered);
+        let newly_queued = queued && task.latest.is_none() && !task.forsaken;
+        let summary =
+            self.descriptions.store_task(key, &task.info, &task.raw, newly_queued, changes);
         let phase = match (task.stage, task.kill) {
             (TaskStage::Ended, _) => task_record::Phase::Ended,
             (_, Some(_)) => task_record::Phase::Killing,
@@ -29,8 +35,9 @@ impl Core {
         let pending = self.updates.pending(key).filter(|update| update.body.number.is_none());
         let updates = pending.map(|update| (*update.body.status).clone()).collect();
         let mut record = TaskRecord {
-            framework_info: Some((*framework.info).clone()),
-            task_info: task.raw.clone(),
+            framework_info,
+            summarized: summary.is_some(),
+            task_info: summary.unwrap_or_else(|| task.raw.clone()),
             container_id: task.container.as_ref().map(text).unwrap_or_default(),
             phase: phase as i32,
             updates,
@@ -60,7 +67,18 @@ impl Core {
                 Cause::Draining => task_record::KillCause::Draining,
             });
         }
-        Some(Change::PutTask(key.0.clone(), key.1.clone(), Box::new(record)))
+        changes.push(Change::PutTask(key.0.clone(), key.1.clone(), Box::new(record)));
+    }
+
+    /// Returns the framework's description for a task or executor record. Adds a large description to `changes` if needed.
+    pub(crate) fn record_framework(
+        &mut self,
+        id: &FrameworkId,
+        changes: &mut Vec<Change>,
+    ) -> Option<v1::FrameworkInfo> {
+        let Framework { info, info_bytes, .. } = self.frameworks.get(id)?;
+        let summary = self.descriptions.store_framework(id, info, *info_bytes, changes);
+        Some(summary.unwrap_or_else(|| (**info).clone()))
     }
 
     pub(crate) fn container_record(&self, id: &ContainerId) -> Option<Change> {
@@ -68,7 +86,13 @@ impl Core {
         let (pid, start_time_ticks) = container.started.unwrap_or_default();
         let (framework, executor_id, resources) = match &container.owner {
             Owner::Task(key) => {
-                let resources = self.tasks.get(key).map(|task| task.info.resources.clone());
+                let resources = self.tasks.get(key).map(|task| {
+                    if task.raw.len() > INLINE_BYTES_MAX {
+                        merged_resources(&task.info.resources)
+                    } else {
+                        task.info.resources.clone()
+                    }
+                });
                 (&key.0, text(&key.1), resources)
             }
             Owner::Executor(key) => {

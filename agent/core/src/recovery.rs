@@ -31,14 +31,13 @@
 //! ending from its ledger. If the agent also changed in a way that it may not, it joins as a new one.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_agent_container::{Ending, Observed};
 use mezzo_proto::internal::v1::LaunchPosition;
 use mezzo_proto::storage::v1::{
-    AgentIdentity, ContainerRecord, DrainRecord, ExecutorRecord, OperationRecord, ResourcesRecord,
-    TaskRecord, UpdateRecord, task_record,
+    AgentIdentity, ContainerRecord, DescriptionRecord, DrainRecord, ExecutorRecord,
+    OperationRecord, ResourcesRecord, TaskRecord, UpdateRecord, task_record,
 };
 use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState;
@@ -53,6 +52,7 @@ use crate::backlog::{Outgoing, delete_update, update_budget};
 use crate::compatibility::{self, RecoverError};
 use crate::config::Config;
 use crate::core::Core;
+use crate::descriptions::{DescriptionKey, Descriptions};
 use crate::effect::{Change, Effect, TaskStage, ViewChange};
 use crate::kill::SIGTERM;
 use crate::statistics::Statistics;
@@ -69,6 +69,7 @@ pub struct Checkpoint {
     pub updates: Vec<UpdateRecord>,
     pub containers: Vec<ContainerRecord>,
     pub executors: Vec<ExecutorRecord>,
+    pub descriptions: Vec<DescriptionRecord>,
     pub resources: Option<ResourcesRecord>,
     pub operations: Vec<OperationRecord>,
     pub drain: Option<DrainRecord>,
@@ -105,10 +106,11 @@ impl Core {
         let Checkpoint {
             identity,
             last_launch,
-            tasks,
+            mut tasks,
             updates,
             containers,
-            executors,
+            mut executors,
+            descriptions,
             resources,
             operations,
             drain,
@@ -146,7 +148,11 @@ impl Core {
             boot_id: config.boot_id.clone(),
             highest_term,
         };
+        let mut stale = Vec::new();
+        let descriptions =
+            Descriptions::recover(descriptions, &mut tasks, &mut executors, &mut stale);
         let mut core = Core {
+            descriptions,
             task_memory: task_budget(),
             updates: UpdateStreams::new(config.backoff),
             update_memory: update_budget(),
@@ -186,6 +192,9 @@ impl Core {
                 true,
             );
         }
+        if !stale.is_empty() {
+            core.persist(stale, false);
+        }
         core.view(ViewChange::Agent(Box::new(info)));
         core.recover_total(resources.is_some() || !operations.is_empty());
         core.recover_operations(now, operations, member);
@@ -202,7 +211,14 @@ impl Core {
         // Their tasks were forgotten above, or by an earlier release that does not know such records.
         let strays =
             updates.iter().flat_map(|(key, own)| own.keys().map(|at| delete_update(key, *at)));
-        let strays: Vec<Change> = strays.collect();
+        let mut strays: Vec<Change> = strays.collect();
+        strays.extend(core.descriptions.remove_unused(|key| match key {
+            DescriptionKey::Framework(id) => core.frameworks.contains_key(&id),
+            DescriptionKey::Task(framework, id) => core.tasks.contains_key(&(framework, id)),
+            DescriptionKey::Executor(framework, id) => {
+                core.executors.contains_key(&(framework, id))
+            }
+        }));
         if !strays.is_empty() {
             core.persist(strays, false);
         }
@@ -302,7 +318,9 @@ impl Core {
         if let Some(latest) = &record.latest {
             task.note_status(latest);
         }
-        self.insert_task(key.clone(), task, Arc::new(owner));
+        let owner = self.descriptions.framework_or(&key.0, owner);
+        self.statistics.recovery_errors += u64::from(record.summarized);
+        self.insert_task(key.clone(), task, owner);
         let own = updates.remove(&key).unwrap_or_default();
         self.recover_updates(now, &key, record.updates, own);
         self.view_task(&key);

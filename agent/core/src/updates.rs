@@ -52,7 +52,7 @@ impl Core {
         let Some(task) = self.tasks.get(key) else { return };
         let left = task.executor().filter(|_| terminal).cloned();
         if self.add_update(now, key, uuid, status, &mut changes) {
-            changes.extend(self.task_record(key));
+            self.record_task(key, &mut changes);
         }
         self.persist(changes, false);
         self.view_task(key);
@@ -129,7 +129,7 @@ impl Core {
                 let mut changes = Vec::from_iter(number.map(|number| delete_update(&key, number)));
                 // The newest status outlives its acknowledgement in the record of the task.
                 if number.is_none() || self.updates.pending(&key).next().is_none() {
-                    changes.extend(self.task_record(&key));
+                    self.record_task(&key, &mut changes);
                 }
                 self.persist(changes, false);
                 self.tell_owed(now, &key);

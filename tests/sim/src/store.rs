@@ -4,11 +4,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use mezzo_agent_core::{Change, Checkpoint};
+use mezzo_agent_core::{Change, Checkpoint, DescriptionKey};
 use mezzo_proto::internal::v1::LaunchPosition;
 use mezzo_proto::storage::v1::{
-    AgentIdentity, ContainerRecord, DrainRecord, ExecutorRecord, OperationRecord, ResourcesRecord,
-    TaskRecord, UpdateRecord,
+    AgentIdentity, ContainerRecord, DescriptionRecord, DrainRecord, ExecutorRecord,
+    OperationRecord, ResourcesRecord, TaskRecord, UpdateRecord,
 };
 use mezzo_types::Uuid16;
 
@@ -24,6 +24,7 @@ pub struct Records {
     pub updates: BTreeMap<(String, String, u64), UpdateRecord>,
     /// By framework and executor.
     pub executors: BTreeMap<(String, String), ExecutorRecord>,
+    pub descriptions: BTreeMap<DescriptionKey, DescriptionRecord>,
     pub resources: Option<ResourcesRecord>,
     pub operations: BTreeMap<Uuid16, OperationRecord>,
     pub drain: Option<DrainRecord>,
@@ -61,6 +62,12 @@ impl Records {
             }
             Change::DeleteExecutor(framework, executor) => {
                 self.executors.remove(&(framework.to_string(), executor.to_string()));
+            }
+            Change::PutDescription(record) => {
+                self.descriptions.insert(DescriptionKey::of(&record), *record);
+            }
+            Change::DeleteDescription(key) => {
+                self.descriptions.remove(&key);
             }
             Change::PutResources(record) => self.resources = Some(*record),
             Change::PutOperation(uuid, record) => {
@@ -132,6 +139,7 @@ impl Store {
             updates: records.updates.into_values().collect(),
             containers: records.containers.into_values().collect(),
             executors: records.executors.into_values().collect(),
+            descriptions: records.descriptions.into_values().collect(),
             resources: records.resources,
             operations: records.operations.into_values().collect(),
             drain: records.drain,

@@ -166,9 +166,13 @@ impl Core {
             self.end(now, &task, status);
         }
         let gone = Change::DeleteExecutor(key.0.clone(), key.1.clone());
-        self.persist(vec![gone], false);
+        let mut deletions = vec![gone];
+        deletions.extend(self.descriptions.remove_executor(key));
+        self.persist(deletions, false);
         self.tell_executor_exit(key, ending);
-        self.drop_framework_if_idle(&key.0);
+        if let Some(deletion) = self.drop_framework_if_idle(&key.0) {
+            self.persist(vec![deletion], false);
+        }
     }
 
     /// How a task ends with its executor.

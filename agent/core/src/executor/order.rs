@@ -154,7 +154,7 @@ impl Core {
             executor.queue.push_back(Parcel { tasks: ids.clone(), group: order.group, grant });
         }
         for id in &ids {
-            changes.extend(self.task_record(&(key.0.clone(), id.clone())));
+            self.record_task(&(key.0.clone(), id.clone()), &mut changes);
         }
         match (user, container) {
             (Some(user), Some(container)) => {
@@ -214,8 +214,7 @@ impl Core {
         mut changes: Vec<Change>,
     ) {
         changes.extend(self.container_record(&container));
-        changes.extend(self.executor_record(key));
-        self.persist(changes, false);
+        self.persist_executor(key, changes);
         let due = now.plus(self.config.executor_registration_timeout);
         self.set_executor_due(key, Some(due));
         self.statistics.executors_launched += 1;

@@ -67,7 +67,9 @@ impl Core {
             verdict: None,
             limitation: None,
         };
-        self.insert_executor(key, executor, Arc::new(owner));
+        let owner = self.descriptions.framework_or(&key.0, owner);
+        self.statistics.recovery_errors += u64::from(record.summarized);
+        self.insert_executor(key, executor, owner);
     }
 
     /// After its tasks: picks up what the executor was at when the agent stopped.

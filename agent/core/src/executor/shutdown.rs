@@ -103,8 +103,7 @@ impl Core {
         executor.phase = ExecutorPhase::Terminating;
         executor.queue.clear();
         let container = executor.container.clone();
-        let record = self.executor_record(key);
-        self.persist(record.into_iter().collect(), false);
+        self.persist_executor(key, Vec::new());
         self.view_executor(key);
         if never_did {
             // Nobody is there to be asked.
@@ -130,8 +129,7 @@ impl Core {
         executor.queue.clear();
         let container = executor.container.clone();
         self.set_executor_due(key, None);
-        let record = self.executor_record(key);
-        self.persist(record.into_iter().collect(), false);
+        self.persist_executor(key, Vec::new());
         self.view_executor(key);
         self.destroy(Some(container));
     }

@@ -40,8 +40,7 @@ impl Core {
         }
         self.set_executor_due(key, None);
         if changed {
-            let record = self.executor_record(key);
-            self.persist(record.into_iter().collect(), false);
+            self.persist_executor(key, Vec::new());
         }
         self.take_unacknowledged(now, key, subscribe.unacknowledged_updates);
         let named = subscribe.unacknowledged_tasks.iter().map(|task| TaskId::from(&task.task_id));
@@ -136,7 +135,7 @@ impl Core {
                 }
                 tasks.push(task.hand_over());
                 self.recount_task(&task_key, before);
-                changes.extend(self.task_record(&task_key));
+                self.record_task(&task_key, &mut changes);
                 handed_over.push(task_key);
             }
             // Before it is sent: what the executor may have must be asked for after a restart.

@@ -2,6 +2,7 @@
 
 mod backlog;
 mod calls;
+mod descriptions;
 mod endings;
 mod kills;
 mod launches;

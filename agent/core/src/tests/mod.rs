@@ -22,15 +22,15 @@ use mezzo_proto::internal::v1::{
     RunTask, ShutdownFramework, StatusUpdate, agent_to_master, master_to_agent,
 };
 use mezzo_proto::storage::v1::{
-    AgentIdentity, ContainerRecord, DrainRecord, ExecutorRecord, OperationRecord, ResourcesRecord,
-    TaskRecord, UpdateRecord,
+    AgentIdentity, ContainerRecord, DescriptionRecord, DrainRecord, ExecutorRecord,
+    OperationRecord, ResourcesRecord, TaskRecord, UpdateRecord,
 };
 use mezzo_proto::v1;
 use mezzo_proto::v1::framework_info::capability;
 use mezzo_types::{ContainerId, Now, Resources, Uuid16};
 use prost::Message;
 
-use crate::{Change, Checkpoint, Config, Core, Effect, Input, LinkId, Persist};
+use crate::{Change, Checkpoint, Config, Core, DescriptionKey, Effect, Input, LinkId, Persist};
 
 pub(super) const LINK: LinkId = LinkId(1);
 pub(super) const TERM: u64 = 7;
@@ -44,6 +44,7 @@ pub(super) struct Records {
     pub updates: BTreeMap<(String, String, u64), UpdateRecord>,
     pub containers: BTreeMap<String, ContainerRecord>,
     pub executors: BTreeMap<(String, String), ExecutorRecord>,
+    pub descriptions: BTreeMap<DescriptionKey, DescriptionRecord>,
     pub resources: Option<ResourcesRecord>,
     pub operations: BTreeMap<Uuid16, OperationRecord>,
     pub drain: Option<DrainRecord>,
@@ -84,6 +85,12 @@ impl Records {
                 Change::DeleteExecutor(framework, executor) => {
                     self.executors.remove(&(framework.to_string(), executor.to_string()));
                 }
+                Change::PutDescription(record) => {
+                    self.descriptions.insert(DescriptionKey::of(&record), *record);
+                }
+                Change::DeleteDescription(key) => {
+                    self.descriptions.remove(&key);
+                }
                 Change::PutResources(record) => self.resources = Some(*record),
                 Change::PutOperation(uuid, record) => {
                     self.operations.insert(uuid, *record);
@@ -103,6 +110,7 @@ impl Records {
             updates: self.updates.values().cloned().collect(),
             containers: self.containers.values().cloned().collect(),
             executors: self.executors.values().cloned().collect(),
+            descriptions: self.descriptions.values().cloned().collect(),
             resources: self.resources.clone(),
             operations: self.operations.values().cloned().collect(),
             drain: self.drain,
@@ -413,6 +421,8 @@ fn change(change: &Change) -> String {
             let states = record.updates.iter().map(|status| status.state().as_str_name());
             format!("operation [{}]", states.collect::<Vec<_>>().join(" "))
         }
+        Change::PutDescription(_) => "description".to_owned(),
+        Change::DeleteDescription(_) => "no description".to_owned(),
         Change::DeleteOperation(_) => "no operation".to_owned(),
     }
 }

@@ -21,6 +21,9 @@ pub(super) fn written(world: &World) -> usize {
     let bytes = |change: &Change| match change {
         Change::PutTask(_, _, record) => record.encoded_len(),
         Change::PutUpdate(record) => record.encoded_len(),
+        Change::PutExecutor(_, _, record) => record.encoded_len(),
+        Change::PutContainer(record) => record.encoded_len(),
+        Change::PutDescription(record) => record.encoded_len(),
         _ => 0,
     };
     persisted.flatten().map(bytes).sum()
