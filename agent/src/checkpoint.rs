@@ -16,6 +16,8 @@
 //! Values are messages of `mezzo.storage.v1`. Ids hold no zero byte: the master lets none with a control
 //! character pass.
 
+pub(crate) mod marker;
+
 use std::path::{Path, PathBuf};
 
 use mezzo_agent_core::{Change, Checkpoint, DescriptionKey};

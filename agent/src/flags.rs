@@ -1,25 +1,27 @@
 //! What an operator sets. Names are Mesos' where Mesos has the flag; underscores work, too.
 
+pub(crate) mod access;
+
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use mezzo_access::{AclsFlag, ExecutorTokens, IdentityFlags, place_flag, plugin_socket};
 use mezzo_agent_accounting::{CAPACITY, PortPolicy};
+use mezzo_agent_containerizer::ExecutorSettings;
+use mezzo_agent_containerizer::accounts::AccountsOptions;
+use mezzo_agent_containerizer::gpus::{GpuOptions, Gpus};
+use mezzo_agent_containerizer::isolators::{
+    AllowedDevicesError, DEFAULT_CAPABILITIES, DEFAULT_ISOLATION, DEFAULT_PIDS_LIMIT,
+    IsolationOptions, Profiles, allowed_devices, capabilities,
+};
+use mezzo_agent_containerizer::sandbox::{LogLimits, PIECES_MAX, SandboxOptions};
 use mezzo_agent_core::{ReconfigurationPolicy, Retention};
 use mezzo_http_server::{PEER_TIMEOUT_MIN, PageFlags, PageRules};
 use mezzo_proto::v1;
 use mezzo_types::{format_domain, format_duration, parse_domain, parse_duration};
 
-use crate::access_flags::AccessFlags;
-use crate::accounts::AccountsOptions;
-use crate::containerizer::ExecutorSettings;
-use crate::gpus::{GpuOptions, Gpus};
-use crate::isolators::{
-    AllowedDevicesError, DEFAULT_CAPABILITIES, DEFAULT_ISOLATION, DEFAULT_PIDS_LIMIT,
-    IsolationOptions, Profiles, allowed_devices, capabilities,
-};
-use crate::sandbox::{LogLimits, PIECES_MAX, SandboxOptions};
+use crate::flags::access::AccessFlags;
 
 /// More looks at the disk than these would cost more than they tell.
 const DISK_WATCH_MIN: Duration = Duration::from_millis(100);

@@ -1,73 +1,41 @@
-//! The agent of a Mezzo cluster: a machine's containers, and their word to the master.
+//! The agent of a Mezzo cluster: runs the containers of one host and reports on them to the master.
 //!
-//! [`run`] is the whole of it: it starts in order, feeds the core (`mezzo-agent-core`) with what the master
-//! and the containers say, and carries out what the core orders.
+//! This crate is the shell around the state machine (`mezzo-agent-core`) and the containerizer (`mezzo-agent-containerizer`).
+//! [`run`] starts it.
 //!
-//! - `flags`, `access_flags`, `start`, `machine`: what an operator sets, and the way to a running agent.
-//! - `agent`: the loop; `outbox`: what waits for a record; `checkpoint`: the records; `marker`: whose containers these are; `repair`: a
-//!   sound store out of a damaged one; `reset_term`: the way back from an impostor of the master.
-//! - `link`: the stream to the master; `local_masters`: how tasks are kept from taking a master's place. `executors`: those to executors.
-//! - `launch_times`: how long launches take, for `metrics`.
-//! - `api`: HTTP and gRPC on one port, answered from `view` and `metrics`.
-//! - [`cgroups`]: control groups of v1-hybrid and pure v2 machines behind one facade.
-//! - [`accounts`]: what the kernel counts and guards by eBPF.
-//! - [`isolators`]: what a container may use, composed by `--isolation`.
-//! - [`gpus`]: which GPUs there are, and which container has which.
-//! - [`fetcher`]: a task's files, fetched and unpacked into its sandbox.
-//! - [`sandbox`]: a run's directory and its `stdout` and `stderr`, from its making to its removal.
-//! - [`seccomp`]: filters of system calls. `privileges`: what the agent itself gives up.
-//! - `checks`: looks at tasks for their checks, from inside their containers.
-//! - `volumes`: directories of persistent volumes, which outlive all that.
-//! - [`containerizer`]: the road of one container, from its sandbox to its removal.
+//! | Module | Contents |
+//! |---|---|
+//! | `flags` | Command-line flags |
+//! | `start` | The steps of the start: privileges, resources, port, recovery |
+//! | `event_loop` | Feeds the core and carries out its effects |
+//! | `checkpoint` | Records that survive a restart |
+//! | `link` | The connection to the leading master |
+//! | `api` | HTTP and gRPC for operators and executors |
+//! | `view` | A copy of the state, so that reads never wait for the event loop |
+//! | `meter` | Resource usage of running tasks |
+//! | `metrics` | Counters and gauges |
+//! | `offline` | `mezzo agent repair` and `mezzo agent reset-term` |
 
-mod access_flags;
-pub mod accounts;
-mod agent;
 mod api;
-pub mod cgroups;
 mod checkpoint;
-mod checks;
-mod clock;
-pub mod containerizer;
-mod device_node;
-mod dial;
-mod directory_lock;
-mod executors;
-pub mod fetcher;
+mod event_loop;
 mod flags;
-mod framework_places;
-pub mod gpus;
-pub mod isolators;
-mod launch_times;
 mod link;
-mod local_masters;
-mod machine;
-mod marker;
 mod meter;
 mod metrics;
-mod open_directory;
-mod outbox;
-mod port;
-mod privileges;
-mod repair;
-mod reset_term;
-pub mod sandbox;
-pub mod seccomp;
-pub mod secrets;
+mod offline;
 mod start;
 mod view;
-mod volumes;
-mod waiting_memory;
 
-pub use access_flags::{AccessError, AccessFlags};
-pub use agent::Shutdown;
 pub use api::{RoutesError, mode_text};
 pub use checkpoint::CheckpointError;
+pub use checkpoint::marker::MarkerError;
+pub use event_loop::Shutdown;
 pub use flags::Flags;
+pub use flags::access::{AccessError, AccessFlags};
 pub use link::MasterAddressError;
-pub use machine::ResourcesError;
-pub use marker::MarkerError;
-pub use privileges::{PrivilegesError, give_up_privileges};
-pub use repair::repair;
-pub use reset_term::{ResetTermError, reset_term};
+pub use offline::repair::repair;
+pub use offline::reset_term::{ResetTermError, reset_term};
+pub use start::machine::ResourcesError;
+pub use start::privileges::{PrivilegesError, give_up_privileges};
 pub use start::{AgentError, run};

@@ -1,5 +1,8 @@
 //! The stream to the master that leads: dialled again, there or where another one leads, whenever it ends.
 
+mod dial;
+pub(crate) mod local_masters;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,9 +22,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 
-use crate::dial::dial;
-use crate::local_masters::{self, LocalMasters};
-use crate::waiting_memory::{Waiting, WaitingMemory};
+use crate::event_loop::waiting_memory::{Waiting, WaitingMemory};
+use crate::link::dial::dial;
+use crate::link::local_masters::LocalMasters;
 
 /// Messages to the master that wait for the connection. At its return every task sends one update at
 /// once, so this bounds the tasks of one machine; more close the link, which starts anew.

@@ -7,14 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use mezzo_agent_accounting::{self as accounting, Feature, Status};
+use mezzo_agent_containerizer::Containerizer;
+use mezzo_agent_containerizer::accounts::Totals;
+use mezzo_agent_containerizer::cgroups::Usage;
+use mezzo_agent_containerizer::host::clock::Clock;
 use mezzo_proto::v1;
 use mezzo_proto::v1::agent::{Denial, FeatureOff, KernelStatistics};
 use mezzo_types::{ContainerId, FrameworkId, TaskId};
 
-use crate::accounts::Totals;
-use crate::cgroups::Usage;
-use crate::clock::Clock;
-use crate::containerizer::Containerizer;
 use crate::view::View;
 
 /// A task that runs, as far as measuring it goes.
@@ -230,8 +230,9 @@ fn statistics(of: &Metered, usage: &Usage, timestamp: f64) -> v1::ResourceStatis
 
 #[cfg(test)]
 mod tests {
+    use mezzo_agent_containerizer::cgroups::{CpuUsage, MemoryUsage};
+
     use super::*;
-    use crate::cgroups::{CpuUsage, MemoryUsage};
 
     #[test]
     fn figures_are_in_mesos_units() {

@@ -1,10 +1,15 @@
 //! What the agent counts, under the names that Mesos' monitoring documents (`docs/monitoring.md`).
 
 mod kernel;
+pub(crate) mod launch_times;
 mod tasks;
 
 use std::time::Duration;
 
+use mezzo_agent_containerizer::fetcher::Fetches;
+use mezzo_agent_containerizer::host::clock::Clock;
+use mezzo_agent_containerizer::sandbox::Sandboxes;
+use mezzo_agent_containerizer::{Containerizer, DeviceGuard};
 use mezzo_agent_core::Statistics;
 use mezzo_http_server::ConnectionLimiter;
 use mezzo_proto::v1::TaskState;
@@ -13,10 +18,6 @@ use mezzo_telemetry::{Counter, Metrics, Readings};
 use mezzo_types::{Quantities, ResourceName};
 use tokio::sync::watch;
 
-use crate::clock::Clock;
-use crate::containerizer::{Containerizer, DeviceGuard};
-use crate::fetcher::Fetches;
-use crate::sandbox::Sandboxes;
 use crate::view::View;
 
 pub(crate) use tasks::register as register_tasks;

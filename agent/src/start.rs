@@ -2,6 +2,10 @@
 //! [`Ground`] (flags, records, port) → [`Contained`] (containers and what was found of them) →
 //! [`Recovered`] (the core, with its plan) → serving.
 
+pub(crate) mod machine;
+mod port;
+pub(crate) mod privileges;
+
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::net::{IpAddr, SocketAddr};
@@ -12,6 +16,13 @@ use std::time::Duration;
 
 use mezzo_access::{Caller, Identity, IdentityError};
 use mezzo_agent_container::{ContainerEvent, Observed};
+use mezzo_agent_containerizer::gpus::{self, DiscoverError, GpuOptions, Gpus, Inventory};
+use mezzo_agent_containerizer::host::clock::Clock;
+use mezzo_agent_containerizer::host::open_directory::{closed_above, create_open};
+use mezzo_agent_containerizer::isolators::{AllowedDevicesError, Isolators};
+use mezzo_agent_containerizer::secrets::Secrets;
+use mezzo_agent_containerizer::volumes::{VolumeRoot, Volumes};
+use mezzo_agent_containerizer::{Containerizer, ContainerizerConfig, StartError};
 use mezzo_agent_core::{Checkpoint, Config, Core, RecoverError};
 use mezzo_http_server::{
     Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share, connections_beside, raise_open_files,
@@ -28,30 +39,22 @@ use tokio::sync::{mpsc, watch};
 use tokio::task;
 use tokio::time::timeout;
 
-use crate::access_flags::{Access, AccessError, EXECUTOR_KEY};
-use crate::agent::{
+use crate::api::{self, Context, Files, MESOS_VERSION, OpenFiles};
+use crate::checkpoint::marker::{self, MarkerError};
+use crate::checkpoint::{CheckpointError, Records, store_path};
+use crate::event_loop::executors::ExecutorHandle;
+use crate::event_loop::{
     Agent, CONTAINER_EVENTS_MAX, Inbox, LINK_EVENTS_MAX, LoopError, Outcome, Shutdown,
 };
-use crate::api::{self, Context, Files, MESOS_VERSION, OpenFiles};
-use crate::checkpoint::{CheckpointError, Records, store_path};
-use crate::clock::Clock;
-use crate::containerizer::{Containerizer, ContainerizerConfig, StartError};
-use crate::executors::ExecutorHandle;
 use crate::flags::Flags;
-use crate::gpus::{self, DiscoverError, GpuOptions, Gpus, Inventory};
-use crate::isolators::{AllowedDevicesError, Isolators};
-use crate::launch_times::LaunchTimes;
+use crate::flags::access::{Access, AccessError, EXECUTOR_KEY};
+use crate::link::local_masters::LocalMasters;
 use crate::link::{self, MasterAddressError, Masters};
-use crate::local_masters::LocalMasters;
-use crate::machine::{self, ResourcesError};
-use crate::marker::{self, MarkerError};
 use crate::meter::Meter;
 use crate::metrics;
-use crate::open_directory::{closed_above, create_open};
-use crate::port;
-use crate::secrets::Secrets;
+use crate::metrics::launch_times::LaunchTimes;
+use crate::start::machine::ResourcesError;
 use crate::view::View;
-use crate::volumes::{VolumeRoot, Volumes};
 
 /// A driver that answers at all does so within some seconds per GPU.
 const GPUS_FOUND: Duration = Duration::from_secs(120);

@@ -7,6 +7,7 @@ mod seen;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
+use mezzo_agent_containerizer::isolators::memory_bytes;
 use mezzo_agent_core::{ExecutorPhase, ExecutorView, TaskStage, TaskView, ViewChange};
 use mezzo_proto::v1::agent::response::{
     GetExecutors, GetFrameworks, GetTasks, get_executors, get_frameworks,
@@ -19,7 +20,6 @@ use tokio::sync::watch;
 use history::History;
 pub(crate) use overview::{Executor, Overview, WaitingTask};
 
-use crate::isolators::memory_bytes;
 use crate::meter::Metered;
 
 /// Ended and acknowledged tasks that are remembered.

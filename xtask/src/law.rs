@@ -22,6 +22,7 @@ const PURE: &[&str] = &[
     "mezzo-status-updates",
     "mezzo-master-allocator",
     "mezzo-master-core",
+    "mezzo-agent-container",
     "mezzo-agent-core",
 ];
 
@@ -62,8 +63,8 @@ const ONE_IMPORTER: &[(&str, &str)] = &[
     ("raft", "mezzo-replicated-log"),
     ("zookeeper-client", "mezzo-replicated-log-election"),
     ("hickory-resolver", "mezzo-replicated-log-election"),
-    ("cgroups-rs", "mezzo-agent"),
-    ("nvml-wrapper", "mezzo-agent"),
+    ("cgroups-rs", "mezzo-agent-containerizer"),
+    ("nvml-wrapper", "mezzo-agent-containerizer"),
     ("aya", "mezzo-agent-accounting"),
     ("tracing-subscriber", "mezzo-telemetry"),
 ];
@@ -224,7 +225,8 @@ mod tests {
         let mut lawful = workspace(&[
             ("mezzo", &["mezzo-master", "mezzo-agent", "tokio"]),
             ("mezzo-master", &["mezzo-master-core", "mezzo-types", "tokio"]),
-            ("mezzo-agent", &["mezzo-agent-core", "mezzo-types", "cgroups-rs"]),
+            ("mezzo-agent", &["mezzo-agent-core", "mezzo-types"]),
+            ("mezzo-agent-containerizer", &["mezzo-agent-container", "cgroups-rs"]),
             ("mezzo-agent-simulated", &["mezzo-agent-core", "mezzo-types", "tokio"]),
             ("mezzo-store", &["rocksdb"]),
             ("xtask", &["anyhow"]),

@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::{StatusCode, header};
 use mezzo_access::Caller;
+use mezzo_agent_containerizer::sandbox::beneath::{Entry, Refused, list_beneath};
 use mezzo_http_server::{HeavyWork, query_value};
 use mezzo_proto::v1::{FileInfo, TimeInfo};
 use nix::sys::stat::SFlag;
@@ -22,7 +23,6 @@ use super::files::{CHUNK_BYTES, Files, open_run};
 use super::mime;
 use super::source::Source;
 use super::virtual_path::{Named, Place};
-use crate::sandbox::beneath::{Entry, Refused, list_beneath};
 
 /// Lists of directories, which may have thousands of files.
 static LISTS: HeavyWork = HeavyWork::new();
@@ -339,12 +339,12 @@ pub fn mode_text(mode: u32) -> String {
 mod tests {
     use std::time::Duration;
 
+    use mezzo_agent_containerizer::sandbox::log::LogLocks;
     use mezzo_agent_core::ViewChange;
     use mezzo_proto::v1::{AgentId, AgentInfo};
 
     use super::*;
     use crate::api::OpenFiles;
-    use crate::sandbox::log::LogLocks;
     use crate::view::View;
 
     const RUN: &str = "frameworks/f/executors/t/runs/c";

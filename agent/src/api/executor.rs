@@ -15,7 +15,7 @@ use prost::Message;
 
 use super::Context;
 use super::encoding::{Encoding, Refusal};
-use crate::executors::Subscription;
+use crate::event_loop::executors::Subscription;
 
 /// Between HEARTBEAT events (Mesos: `DEFAULT_EXECUTOR_HEARTBEAT_INTERVAL`).
 const HEARTBEAT: Duration = Duration::from_secs(30 * 60);

@@ -16,7 +16,7 @@ use mezzo_proto::v1::executor::{Call, call};
 
 use super::encoding::{Encoding, Refusal};
 use super::{Context, MAX_EXECUTOR_BYTES, executor};
-use crate::executors::{Gone, Subscription};
+use crate::event_loop::executors::{Gone, Subscription};
 
 /// Answers one POST.
 pub(super) async fn handle(context: Context, request: Request) -> Response {

@@ -10,6 +10,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use mezzo_access::Caller;
+use mezzo_agent_containerizer::sandbox::beneath::{Refused, is_beneath};
+use mezzo_agent_containerizer::sandbox::changes::{Changes, Following};
+use mezzo_agent_containerizer::sandbox::log::LogLocks;
+use mezzo_agent_containerizer::sandbox::{SandboxOf, sandbox_path};
 use mezzo_agent_core::TaskStage;
 use mezzo_authorization::Denied;
 use mezzo_proto::v1::agent::{FileChunk, ReadFileRequest};
@@ -20,10 +24,6 @@ use tokio::sync::watch;
 
 use super::open_files::{OpenFile, OpenFiles, TooManyFiles};
 use super::source::Source;
-use crate::sandbox::beneath::{Refused, is_beneath};
-use crate::sandbox::changes::{Changes, Following};
-use crate::sandbox::log::LogLocks;
-use crate::sandbox::{SandboxOf, sandbox_path};
 use crate::view::{Located, View};
 
 /// Bytes per message: large enough to be cheap, small enough to be prompt.

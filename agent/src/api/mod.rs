@@ -31,7 +31,7 @@ pub(crate) use open_files::OpenFiles;
 pub use routes::RoutesError;
 pub(crate) use routes::{GUARDED, endpoint, router, under};
 
-use crate::executors::ExecutorHandle;
+use crate::event_loop::executors::ExecutorHandle;
 use crate::meter::Meter;
 use crate::view::View;
 

@@ -6,10 +6,9 @@ use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileExt;
 
 use bytes::Bytes;
-
-use crate::sandbox::OUTPUTS;
-use crate::sandbox::beneath::{Refused, open_beneath};
-use crate::sandbox::log::{Log, LogLocks, first_data};
+use mezzo_agent_containerizer::sandbox::OUTPUTS;
+use mezzo_agent_containerizer::sandbox::beneath::{Refused, open_beneath};
+use mezzo_agent_containerizer::sandbox::log::{Log, LogLocks, first_data};
 
 #[derive(Debug)]
 pub(super) enum Source {
@@ -68,4 +67,4 @@ impl Source {
     }
 }
 
-pub(super) use crate::sandbox::log::Span;
+pub(super) use mezzo_agent_containerizer::sandbox::log::Span;

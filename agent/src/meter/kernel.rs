@@ -7,11 +7,10 @@ use mezzo_agent_accounting::{
     Counters, DELAY_BUCKETS, Denial, DeviceKind, Feature, Flow, Flows, Happening, Transport, Usage,
     delay_bound_ns,
 };
+use mezzo_agent_containerizer::accounts::Refusal;
 use mezzo_proto::v1;
 use mezzo_proto::v1::agent as told;
 use mezzo_proto::v1::cgroup_info::blkio;
-
-use crate::accounts::Refusal;
 
 /// TCP and UDP as IANA numbers them.
 const TCP: u32 = 6;

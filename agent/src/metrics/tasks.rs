@@ -1,10 +1,10 @@
 //! What each running task uses, for Prometheus, under stable labels.
 
 use mezzo_agent_accounting::Feature;
+use mezzo_agent_containerizer::accounts::Totals;
 use mezzo_telemetry::{Families, Labels, Metrics};
 
 use super::kernel::{self, Whose};
-use crate::accounts::Totals;
 use crate::meter::{Features, Meter, Reading};
 
 /// Has Prometheus see what each running task uses, what all that ever ran have used, and what is not counted.

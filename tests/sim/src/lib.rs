@@ -21,7 +21,7 @@
 //! `docs/simulation.md` tells how to run and replay it, and how to add to it.
 
 mod agent;
-#[path = "../../../agent/src/outbox.rs"]
+#[path = "../../../agent/src/event_loop/outbox.rs"]
 mod agent_outbox;
 mod describe;
 pub mod fact;

@@ -34,9 +34,9 @@ const PARTS: &[Part] = &[
     Part { package: "mezzo-agent-accounting", target: "kernel", names: &[] },
     // Limits, kills and usage where all controllers are in the v2 tree.
     Part {
-        package: "mezzo-agent",
-        target: "mezzo_agent",
-        names: &["accounts::", "cgroups::", "containerizer::", "isolators::"],
+        package: "mezzo-agent-containerizer",
+        target: "mezzo_agent_containerizer",
+        names: &["accounts::", "cgroups::", "isolators::", "kernel_tests::", "launch::"],
     },
     // The whole, as processes; not the crowds, which take minutes where the processor is translated.
     Part {

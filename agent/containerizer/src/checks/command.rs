@@ -1,0 +1,172 @@
+//! A command beside a task's own.
+
+use std::ffi::OsString;
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::sync::Arc;
+use std::time::Duration;
+
+use mezzo_agent_container::CheckOutcome;
+use mezzo_agent_core::signal_name;
+use mezzo_agent_launcher::{
+    CheckReport, ClientError, Enter, LauncherClient, RefusalCode, RunAs, check_socket,
+};
+use mezzo_proto::v1;
+use nix::errno::Errno;
+use nix::sys::socket::{MsgFlags, recv};
+use tokio::io::Interest;
+use tokio::task;
+
+use super::{Checks, Target, context, process, too_late};
+use crate::cgroups::watch_descriptor;
+use crate::{CommandLine, chain, value_of};
+
+/// Why there is nothing to be heard.
+enum Trouble {
+    /// The check cannot be run, here or anywhere.
+    Check(String),
+    /// This time it could not.
+    Agent(String),
+}
+
+impl From<io::Error> for Trouble {
+    fn from(error: io::Error) -> Self {
+        Trouble::Agent(error.to_string())
+    }
+}
+
+pub(super) async fn look(
+    checks: Arc<Checks>,
+    target: Target,
+    command: v1::CommandInfo,
+    timeout: Option<Duration>,
+    launcher: impl FnOnce() -> Option<Arc<LauncherClient>> + Send + 'static,
+) -> CheckOutcome {
+    let entered = {
+        let shared = Arc::clone(&checks);
+        let Ok(_turn) = shared.starts.acquire().await else {
+            return CheckOutcome::Unavailable("the agent is ending".to_owned());
+        };
+        task::spawn_blocking(move || enter(&checks, &target, &command, launcher)).await
+    };
+    let socket = match entered {
+        Ok(Ok(socket)) => socket,
+        Ok(Err(Trouble::Check(why))) => return CheckOutcome::Failed(why),
+        Ok(Err(Trouble::Agent(why))) => return CheckOutcome::Unavailable(why),
+        Err(error) => return CheckOutcome::Unavailable(error.to_string()),
+    };
+    // The command ends when the socket is closed.
+    let outcome = match timeout {
+        None => outcome(socket).await,
+        Some(timeout) => match tokio::time::timeout(timeout, outcome(socket)).await {
+            Ok(outcome) => outcome,
+            Err(_) => return too_late(timeout),
+        },
+    };
+    outcome.unwrap_or_else(|error| CheckOutcome::Unavailable(error.to_string()))
+}
+
+/// Has the launcher start the command. Returns the socket on which the command's ending is reported; closing it ends the command
+/// with all its descendants. Blocks for a moment.
+fn enter(
+    checks: &Checks,
+    target: &Target,
+    command: &v1::CommandInfo,
+    launcher: impl FnOnce() -> Option<Arc<LauncherClient>>,
+) -> Result<OwnedFd, Trouble> {
+    let failed = |error: &dyn std::error::Error| Trouble::Agent(chain(error));
+    let line = CommandLine::of(Some(command)).map_err(|error| Trouble::Check(chain(&error)))?;
+    let pidfd = process::open(target.process)?;
+    let own = variables(command)?;
+    let procs = match &target.cgroup {
+        Some(cgroup) => cgroup.procs_files().map_err(|error| failed(&error))?,
+        None => return Err(Trouble::Agent("the task's control groups are not known".to_owned())),
+    };
+    let client = launcher().ok_or_else(|| Trouble::Agent("there is no launcher".to_owned()))?;
+    let (socket, report) = check_socket()?;
+    let mut enter = Enter {
+        program: line.program,
+        arguments: line.arguments,
+        environment: own.clone(),
+        run_as: RunAs::Container(target.container.to_string()),
+        directory: target.sandbox.clone(),
+        output: Some("stderr".into()),
+        pidfd: pidfd.as_fd(),
+        stdin: checks.null.as_fd(),
+        report: report.as_fd(),
+        cgroup_procs: procs.iter().map(AsFd::as_fd).collect(),
+    };
+    let entered = match client.enter(&enter) {
+        Err(ClientError::Refused { code: RefusalCode::Unknown, .. }) => {
+            enter.run_as = context::run_as(target)?;
+            enter.environment = [context::environment(target, &pidfd)?, own].concat();
+            client.enter(&enter)
+        }
+        entered => entered,
+    };
+    entered.map_err(|error| failed(&error))?;
+    Ok(socket)
+}
+
+/// The variables that the check sets itself, `NAME=value`.
+fn variables(command: &v1::CommandInfo) -> Result<Vec<OsString>, Trouble> {
+    let own = command.environment.iter().flat_map(|own| &own.variables);
+    own.map(|variable| {
+        let value = value_of(variable).map_err(|error| Trouble::Check(chain(&error)))?;
+        Ok(OsString::from(format!("{}={value}", variable.name)))
+    })
+    .collect()
+}
+
+/// Waits for what becomes of the command.
+async fn outcome(socket: OwnedFd) -> io::Result<CheckOutcome> {
+    let socket = watch_descriptor(socket, Interest::READABLE)?;
+    loop {
+        let mut packet = [0; CheckReport::SIZE];
+        let mut ready = socket.readable().await?;
+        let received = ready.try_io(|socket| {
+            recv(socket.as_raw_fd(), &mut packet, MsgFlags::MSG_DONTWAIT).map_err(io::Error::from)
+        });
+        let length = match received {
+            // Not ready after all.
+            Err(_) => continue,
+            Ok(Err(error)) if error.raw_os_error() == Some(Errno::EINTR as i32) => continue,
+            // As an end.
+            Ok(Err(_)) => 0,
+            Ok(Ok(length)) => length,
+        };
+        if length == 0 {
+            break;
+        }
+        match packet.get(..length).and_then(CheckReport::parse) {
+            Some(CheckReport::Started) | None => {}
+            Some(CheckReport::Failed(failure)) => {
+                return Ok(CheckOutcome::Failed(failure.to_string()));
+            }
+            Some(CheckReport::Ended(status)) => return Ok(ended(status)),
+        }
+    }
+    Ok(CheckOutcome::Failed("the command was killed".to_owned()))
+}
+
+fn ended(status: i32) -> CheckOutcome {
+    match status & 0x7f {
+        0 => CheckOutcome::Exited((status >> 8) & 0xff),
+        signal => CheckOutcome::Failed(format!(
+            "the command was terminated by signal {}",
+            signal_name(signal)
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn endings() {
+        assert_eq!(ended(0), CheckOutcome::Exited(0));
+        assert_eq!(ended(3 << 8), CheckOutcome::Exited(3));
+        assert!(matches!(ended(9), CheckOutcome::Failed(why) if why.ends_with("signal Killed")));
+    }
+}

@@ -1,0 +1,71 @@
+//! User and environment of a task whose launch the launcher does not remember: another launcher started it, which was killed
+//! or did not remember launches yet.
+//!
+//! User, groups, capabilities and filter must not come from the container's processes, because a task may change these. The
+//! owner of the sandbox is the task's user, and only root can change that. The environment does come from the first process.
+//! It decides nothing: the check has no more rights than the task itself, whatever the variables are.
+
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::os::unix::ffi::OsStringExt;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use mezzo_agent_launcher::RunAs;
+use mezzo_agent_sys::PidFd;
+
+use super::{Target, process};
+use crate::User;
+use crate::isolators::Demand;
+
+/// Limit for an environment, the same as for a request to the launcher.
+const ENVIRONMENT_MAX: u64 = 1024 * 1024;
+
+/// Returns whom a command of the container has to run as. It gets the capabilities and the filter that tasks usually have.
+pub(super) fn run_as(target: &Target) -> io::Result<RunAs> {
+    let User { uid, gid, groups, .. } = owner(&target.sandbox)?;
+    let usual = target.isolators.prepare(&Demand::default()).map_err(io::Error::other)?.process;
+    Ok(RunAs::User {
+        uid,
+        gid,
+        groups,
+        capabilities: usual.capabilities(),
+        no_new_privileges: usual.no_new_privileges() && uid != 0,
+        system_calls: usual.system_calls,
+    })
+}
+
+fn owner(sandbox: &Path) -> io::Result<User> {
+    let uid = fs::symlink_metadata(sandbox)?.uid();
+    let user = nix::unistd::User::from_uid(uid.into())?;
+    let user = user.ok_or_else(|| io::Error::other(format!("user {uid} has no name")))?;
+    User::find(&user.name).map_err(io::Error::other)
+}
+
+/// Returns the environment of the container's first process as `NAME=value`.
+pub(super) fn environment(target: &Target, pidfd: &PidFd) -> io::Result<Vec<OsString>> {
+    let (pid, _) = target.process;
+    let mut bytes = Vec::new();
+    process::read_of(pidfd, || {
+        File::open(format!("/proc/{pid}/environ"))?.take(ENVIRONMENT_MAX).read_to_end(&mut bytes)
+    })?;
+    let entries = bytes.split(|&byte| byte == 0);
+    // The launcher refuses others.
+    let valid = entries.filter(|entry| entry.iter().skip(1).any(|&byte| byte == b'='));
+    Ok(valid.map(|entry| OsString::from_vec(entry.to_vec())).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sandbox_tells_the_user() {
+        let sandbox = tempfile::tempdir().expect("directory");
+        assert_eq!(owner(sandbox.path()).expect("root").uid, 0);
+        std::os::unix::fs::chown(sandbox.path(), Some(65_534), None).expect("root can");
+        assert_eq!(owner(sandbox.path()).expect("nobody").name, "nobody");
+        owner(Path::new("/no/such/sandbox")).expect_err("missing");
+    }
+}

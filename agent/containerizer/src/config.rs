@@ -1,0 +1,134 @@
+//! Where the containerizer finds and puts things.
+
+use std::io;
+use std::os::fd::OwnedFd;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use mezzo_agent_launcher::{ClientError, SpawnError};
+
+use crate::ExecutorSettings;
+use crate::accounts::AccountsOptions;
+use crate::cgroups::{CgroupError, FactsError};
+use crate::isolators::{DEFAULT_ISOLATION, IsolationError, IsolationOptions, IsolatorError};
+use crate::sandbox::SandboxOptions;
+use crate::secrets::Secrets;
+use crate::volumes::VolumeRoot;
+
+/// Settings of a [`Containerizer`](super::Containerizer).
+#[derive(Clone, Debug)]
+pub struct ContainerizerConfig {
+    /// Sandboxes go below it. Absolute.
+    pub work_dir: PathBuf,
+    /// Exit files and the launcher's socket and log; must not outlive a boot's meaning, so `/run/mezzo/…` is a good place. Absolute.
+    pub runtime_dir: PathBuf,
+    /// The `mezzo-launcher` program.
+    pub launcher: PathBuf,
+    /// Soft and hard limit of open files for tasks. `None` passes on the limits of this process.
+    pub open_files: Option<(u64, u64)>,
+    /// Name of the agent's group in each hierarchy (`--cgroups-root`); one agent each.
+    pub cgroups_root: String,
+    /// `--isolation`.
+    pub isolation: String,
+    pub isolation_options: IsolationOptions,
+    /// What the kernel counts and guards.
+    pub accounts: AccountsOptions,
+    /// User that runs the master on this machine. No container runs as this user, who can take over the master.
+    pub master_user: Option<u32>,
+    /// How long sandboxes stay, and how much of their output.
+    pub sandboxes: SandboxOptions,
+    /// `host:port` of the agent's API, told to tasks as MESOS_AGENT_ENDPOINT.
+    pub agent_endpoint: String,
+    /// Socket that reserves the port of that API. The launcher holds it while the agent is down.
+    pub port_reservation: Option<Arc<OwnedFd>>,
+    /// Variables that every task gets unless it sets them itself.
+    pub task_environment: Vec<(String, String)>,
+    pub executors: ExecutorSettings,
+    /// Those that tasks may name.
+    pub secrets: Secrets,
+    /// Files and directories that confined tasks do not see, such as the agent's records and keys. Absolute.
+    pub hidden: Vec<PathBuf>,
+    /// Where persistent volumes are, of which a confined task sees its own.
+    pub volume_roots: Vec<VolumeRoot>,
+}
+
+impl ContainerizerConfig {
+    /// With the default isolation below the group `mezzo`.
+    pub fn new(
+        work_dir: impl Into<PathBuf>,
+        runtime_dir: impl Into<PathBuf>,
+        launcher: impl Into<PathBuf>,
+    ) -> Self {
+        let work_dir = work_dir.into();
+        ContainerizerConfig {
+            volume_roots: vec![VolumeRoot::own(&work_dir)],
+            work_dir,
+            runtime_dir: runtime_dir.into(),
+            launcher: launcher.into(),
+            open_files: None,
+            cgroups_root: "mezzo".to_owned(),
+            isolation: DEFAULT_ISOLATION.to_owned(),
+            isolation_options: IsolationOptions::default(),
+            accounts: AccountsOptions::default(),
+            master_user: None,
+            sandboxes: SandboxOptions::default(),
+            agent_endpoint: String::new(),
+            port_reservation: None,
+            task_environment: Vec::new(),
+            executors: ExecutorSettings::default(),
+            secrets: Secrets::default(),
+            hidden: Vec::new(),
+        }
+    }
+}
+
+/// Why a containerizer cannot start or recover.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    #[error("{what} '{path}' must be an absolute path")]
+    Relative { what: &'static str, path: PathBuf },
+    #[error("could not create directory {path}")]
+    Directory {
+        path: PathBuf,
+        #[source]
+        source: io::Error,
+    },
+    #[error("could not read directory {path}")]
+    ReadDirectory {
+        path: PathBuf,
+        #[source]
+        source: io::Error,
+    },
+    #[error("could not look after the sandboxes in {path}")]
+    Sandboxes {
+        path: PathBuf,
+        #[source]
+        source: io::Error,
+    },
+    #[error("could not open /dev/null")]
+    Null(#[source] io::Error),
+    #[error("could not find out what control groups this machine has")]
+    Facts(#[source] FactsError),
+    #[error("control groups are not usable")]
+    Cgroups(#[source] CgroupError),
+    #[error("isolation is not usable")]
+    Isolation(#[source] IsolationError),
+    #[error(
+        "could not recover the isolation of running containers; tasks are untouched, start the agent again"
+    )]
+    Recover(#[source] IsolatorError),
+    #[error("could not start or reach mezzo-launcher")]
+    Launcher(#[source] SpawnError),
+    #[error("could not read this boot's id")]
+    BootId(#[source] io::Error),
+    #[error("could not list the containers of mezzo-launcher")]
+    List(#[source] ClientError),
+    #[error("could not inspect container '{container}'")]
+    Inspect {
+        container: String,
+        #[source]
+        source: Box<dyn std::error::Error + Send + Sync>,
+    },
+    #[error("the containerizer is stopping")]
+    Stopping,
+}

@@ -1,0 +1,87 @@
+//! Containers as isolators see them.
+
+use std::collections::HashMap;
+use std::io;
+use std::os::fd::AsFd;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use mezzo_agent_container::Namespaces;
+use mezzo_agent_sys::in_mount_namespace;
+use mezzo_types::ContainerId;
+
+use crate::Process;
+use crate::cgroups::ContainerCgroup;
+use crate::isolators::Demand;
+
+/// Root file system of containers without an image.
+pub(crate) const HOST_ROOTFS: &str = "/";
+
+/// A container, from the creation of its cgroup until the removal of its cgroup.
+#[derive(Clone, Debug)]
+pub struct Container {
+    pub id: ContainerId,
+    /// Resources and limits. After a restart of the agent only resources and GPUs are known.
+    pub demand: Demand,
+    pub cgroup: ContainerCgroup,
+    /// Absolute path on the host. `None` for an orphan: a container that was found without a record.
+    pub sandbox: Option<PathBuf>,
+    /// Path of the root file system on the host.
+    pub rootfs: PathBuf,
+    pub namespaces: Namespaces,
+    /// The first process, with its pid. `None` before the process exists and after it has ended.
+    pub process: Option<Process>,
+}
+
+impl Container {
+    /// Runs `work` as root in the container's mount namespace, and blocks meanwhile.
+    ///
+    /// A task controls the files that its user can write, so `work` must not follow symbolic links there.
+    ///
+    /// # Errors
+    /// Fails if `work` fails, if the container has no process, or if it shares the host's mounts.
+    pub fn in_mount_namespace<T: Send>(
+        &self,
+        work: impl FnOnce() -> io::Result<T> + Send,
+    ) -> io::Result<T> {
+        if !self.namespaces.mount {
+            return Err(io::Error::other(
+                "the container has no mount namespace; add namespaces/mount to --isolation",
+            ));
+        }
+        let process = self.process.map(Process::open).transpose()?.flatten();
+        let process = process.ok_or_else(|| io::Error::other("the container is not running"))?;
+        in_mount_namespace(process.as_fd(), work)
+    }
+}
+
+/// All containers that have a cgroup. Readers get snapshots, so no lock is held while an isolator works.
+#[derive(Debug, Default)]
+pub(crate) struct Containers(Mutex<HashMap<ContainerId, Arc<Container>>>);
+
+impl Containers {
+    /// Adds a container, or replaces the container with the same id.
+    pub(crate) fn insert(&self, container: Container) -> Arc<Container> {
+        let container = Arc::new(container);
+        self.lock().insert(container.id.clone(), Arc::clone(&container));
+        container
+    }
+
+    pub(crate) fn get(&self, id: &ContainerId) -> Option<Arc<Container>> {
+        self.lock().get(id).cloned()
+    }
+
+    pub(crate) fn set_process(&self, id: &ContainerId, process: Option<Process>) {
+        if let Some(container) = self.lock().get_mut(id) {
+            Arc::make_mut(container).process = process;
+        }
+    }
+
+    pub(crate) fn remove(&self, id: &ContainerId) {
+        self.lock().remove(id);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<ContainerId, Arc<Container>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,361 @@
+//! The handle that the agent holds.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use mezzo_agent_accounting::{Devices, Feature, PortPolicy, Status};
+use mezzo_agent_container::{Check, ContainerEvent, ContainerSpec, LaunchStage, Observed};
+use mezzo_proto::storage::v1::ContainerRecord;
+use mezzo_telemetry::Counter;
+use mezzo_types::{AgentId, ContainerId, ExecutorId, FrameworkId, Resources};
+use tokio::sync::mpsc;
+use tokio::task::{self, JoinSet};
+
+use crate::accounts::Accounts;
+use crate::cgroups::Usage;
+use crate::fetcher::Fetches;
+use crate::gpus::TooFew;
+use crate::isolators::Demand;
+use crate::lifecycle::{ContainerTask, Message, State, Update};
+use crate::recover::{Found, recover};
+use crate::sandbox::{SandboxError, SandboxOf, Sandboxes, sandbox_path};
+use crate::shared::Shared;
+use crate::{ContainerPaths, ContainerizerConfig, DeviceGuard, StartError, blocking, chain};
+
+/// Time that the launcher may take to shut down.
+const LAUNCHER_END: Duration = Duration::from_secs(5);
+
+/// All containers of an agent. Cheap to clone; every method returns at once unless it says that it blocks.
+#[derive(Clone, Debug)]
+pub struct Containerizer {
+    shared: Arc<Shared>,
+    /// `None` once stopped.
+    runs: Arc<Mutex<Option<JoinSet<()>>>>,
+}
+
+impl Containerizer {
+    /// Finds out what the machine has, takes the cgroup root and gets a launcher: the one that runs, or a new one. Events go to
+    /// `events`; while it is full, containers wait. Call [`recover`](Self::recover) next.
+    pub async fn start(
+        config: ContainerizerConfig,
+        events: mpsc::Sender<ContainerEvent>,
+    ) -> Result<Self, StartError> {
+        let opened = task::spawn_blocking(move || Shared::open(config, events)).await;
+        let shared = Arc::new(opened.unwrap_or(Err(StartError::Stopping))?);
+        Ok(Containerizer { shared, runs: Arc::new(Mutex::new(Some(JoinSet::new()))) })
+    }
+
+    /// This boot's id, as records keep it.
+    pub fn boot_id(&self) -> &str {
+        &self.shared.boot_id
+    }
+
+    /// Where the parts of a container will be, for its record.
+    pub fn paths(
+        &self,
+        agent: &AgentId,
+        framework: &FrameworkId,
+        executor: &ExecutorId,
+        container: &ContainerId,
+    ) -> Result<ContainerPaths, SandboxError> {
+        let of = SandboxOf {
+            agent: agent.clone(),
+            framework: framework.clone(),
+            executor: executor.clone(),
+            container: container.clone(),
+        };
+        Ok(ContainerPaths {
+            sandbox: sandbox_path(&self.shared.config.work_dir, &of)?,
+            cgroup: self.shared.cgroups.path_of(container.as_str()),
+            exit_file: container.to_string(),
+        })
+    }
+
+    /// Which GPUs a container has, by id: those that its resources ask for are given to it, unless it has some already. To be
+    /// written down before the launch is ordered.
+    pub fn assign_gpus(
+        &self,
+        container: &ContainerId,
+        resources: &Resources,
+    ) -> Result<Vec<String>, TooFew> {
+        // A fraction fails at the launch, with a sentence; this rounds it down.
+        let wanted = usize::try_from(resources.gpus().thousandths() / 1000).unwrap_or(0);
+        self.shared.gpus().assign(container, wanted)
+    }
+
+    /// As [`assign_gpus`](Self::assign_gpus), for a container whose resources change while it runs. One that cannot have
+    /// what it asks for keeps what it has, and its change fails.
+    pub fn reassign_gpus(&self, container: &ContainerId, resources: &Resources) -> Vec<String> {
+        let wanted = usize::try_from(resources.gpus().thousandths() / 1000).unwrap_or(0);
+        self.shared.gpus().resize(container, wanted).unwrap_or_else(|error| {
+            tracing::warn!(%container, %error, "no further GPUs for a container");
+            self.shared.gpus().of(container)
+        })
+    }
+
+    /// Takes up what an earlier run of the agent left: every container that is written down in this boot, known to the launcher or has a
+    /// control group. Those that are not in `records` are nobody's and should be destroyed. From here on events tell what becomes
+    /// of all of them; an ending that is returned here is not told again.
+    pub async fn recover(
+        &self,
+        records: Vec<ContainerRecord>,
+    ) -> Result<BTreeMap<ContainerId, Observed>, StartError> {
+        let recorded: BTreeSet<ContainerId> =
+            records.iter().map(|record| record.container_id.as_str().into()).collect();
+        let found = blocking::run(recover(Arc::clone(&self.shared), records)).await;
+        let found = found.unwrap_or(Err(StartError::Stopping))?;
+        let observed = found.into_iter().map(|found| self.resume(found)).collect();
+        self.shared.mailboxes.settle();
+        // Nothing waits for it: old sandboxes may be many.
+        let sandboxes = self.shared.sandboxes.clone();
+        task::spawn_blocking(move || sandboxes.scan(&recorded));
+        Ok(observed)
+    }
+
+    fn resume(&self, found: Found) -> (ContainerId, Observed) {
+        if let Some(task) =
+            ContainerTask::new(&self.shared, found.id.clone(), found.sandbox.clone())
+        {
+            if !found.has_launcher && matches!(found.state(), State::Running(_)) {
+                self.shared.mailboxes.send(found.id.as_str(), Message::LauncherLost);
+            }
+            self.spawn(task.resume(found.state(), found.has_limitation()));
+        }
+        (found.id, found.observed)
+    }
+
+    /// Starts a container. All outcomes are events.
+    pub fn launch(&self, spec: ContainerSpec) {
+        let id = spec.container_id.clone();
+        let fail = |stage, message| {
+            self.emit(ContainerEvent::LaunchFailed { container: id.clone(), stage, message });
+        };
+        let paths = match self.paths(&spec.agent_id, &spec.framework_id, &spec.executor_id, &id) {
+            Ok(paths) => paths,
+            Err(error) => return fail(LaunchStage::Sandbox, chain(&error)),
+        };
+        match ContainerTask::new(&self.shared, id.clone(), paths.sandbox) {
+            Some(task) => self.spawn(task.launch(spec)),
+            None => fail(LaunchStage::Task, format!("container '{id}' exists already")),
+        }
+    }
+
+    /// Changes what the container of an executor may use. Answered by [`ContainerEvent::Updated`] unless the container ends.
+    pub fn update(
+        &self,
+        container: &ContainerId,
+        framework: &FrameworkId,
+        executor: &ExecutorId,
+        resources: Resources,
+        grant: u64,
+    ) {
+        let update =
+            Update { framework: framework.clone(), executor: executor.clone(), resources, grant };
+        if !self.shared.mailboxes.send(container.as_str(), Message::Update(Box::new(update))) {
+            tracing::debug!(%container, grant, "no such container to change");
+        }
+    }
+
+    /// Sends a signal to the container's command, at once or as soon as it runs. For SIGKILL use [`destroy`](Self::destroy): it cannot be
+    /// passed on, and would hit the container's init.
+    pub fn signal(&self, container: &ContainerId, signal: i32) {
+        if !self.shared.mailboxes.send(container.as_str(), Message::Signal(signal)) {
+            tracing::debug!(%container, signal, "no such container to signal");
+        }
+    }
+
+    /// Looks at a container whose command runs, once; answered by [`ContainerEvent::Checked`]. `false`: there is no such container.
+    pub fn check(&self, container: &ContainerId, check: Check) -> bool {
+        self.shared.mailboxes.send(container.as_str(), Message::Check(Box::new(check)))
+    }
+
+    /// Ends the container in whatever stage it is: cancels its launch, kills its processes, removes its control groups. Answered by
+    /// [`ContainerEvent::Destroyed`], also when there is no such container; before it, if its command ran and had not ended,
+    /// by [`ContainerEvent::Exited`].
+    pub fn destroy(&self, container: &ContainerId) {
+        self.shared.gpus().ending(container);
+        if !self.shared.mailboxes.send(container.as_str(), Message::Destroy) {
+            self.emit(ContainerEvent::Destroyed { container: container.clone() });
+        }
+    }
+
+    /// Drops what is kept of a container that was destroyed and whose record is deleted: its GPUs, its exit file, and its entry in
+    /// the launcher.
+    pub fn forget(&self, container: &ContainerId) {
+        self.shared.gpus().release(container);
+        let (shared, id) = (Arc::clone(&self.shared), container.clone());
+        // Not awaited: nothing depends on it, and a later start would clean up as well.
+        task::spawn_blocking(move || {
+            if Path::new(id.as_str()).file_name() != Some(id.as_str().as_ref()) {
+                return; // no container of ours has such an id
+            }
+            mezzo_fault_points::hit!("agent.forget.exit_file");
+            let path = shared.exit_path(&id);
+            if let Err(e) = fs::remove_file(&path)
+                && e.kind() != io::ErrorKind::NotFound
+            {
+                tracing::warn!(path = %path.display(), error = %e, "could not remove an exit file");
+            }
+            mezzo_fault_points::hit!("agent.forget.launcher");
+            if let Some(client) = shared.link.existing()
+                && let Err(e) = client.forget(id.as_str())
+            {
+                // It may be another launcher than the one that started the container.
+                tracing::debug!(container = %id, error = chain(&e), "the launcher did not forget");
+            }
+        });
+    }
+
+    /// What a container uses now; `None` if it has no control group. Blocks for a few reads of kernel files.
+    pub fn usage(&self, container: &ContainerId) -> Option<Usage> {
+        let container = self.shared.containers.get(container)?;
+        self.shared.isolators.usage(&container).ok()
+    }
+
+    /// Whether a launcher is connected, as far as is known.
+    #[cfg(test)]
+    pub(crate) fn has_launcher(&self) -> bool {
+        self.shared.link.existing().is_some()
+    }
+
+    /// Has the kernel count and guard, from now on by this agent's rules. To be called after [`recover`](Self::recover), by an agent that
+    /// goes on: one that does not leaves all as it was.
+    pub fn account(&self) {
+        let mut recovered =
+            self.shared.recovered_accounts.lock().unwrap_or_else(PoisonError::into_inner);
+        self.shared.accounts.begin(std::mem::take(&mut recovered));
+        // So that it is told without a launch.
+        self.find_device_guard();
+    }
+
+    /// Finds out what guards devices, which can make a control group.
+    fn find_device_guard(&self) -> Option<task::JoinHandle<()>> {
+        let shared = Arc::clone(&self.shared);
+        let is_needed = shared.isolators.names().contains(&"devices");
+        is_needed.then(|| {
+            task::spawn_blocking(move || {
+                shared.device_guard();
+            })
+        })
+    }
+
+    /// What the kernel counts and guards.
+    pub fn accounts(&self) -> &Accounts {
+        &self.shared.accounts
+    }
+
+    /// What is counted and guarded here, and why not. What no isolator asks for is off.
+    pub fn features(&self) -> BTreeMap<Feature, Status> {
+        let mut features = self.shared.accounts.features();
+        let plan = self.shared.isolators.prepare(&Demand::default()).unwrap_or_default();
+        let grant = plan.grant;
+        let unasked = [
+            (
+                Feature::Ports,
+                grant.ports.policy == PortPolicy::Off,
+                "--ports-policy is off, or --isolation has no ports",
+            ),
+            (Feature::Devices, grant.devices == Devices::Unguarded, "--isolation has no devices"),
+        ];
+        for (feature, unasked, reason) in unasked {
+            let status = features.entry(feature).or_insert(Status::On);
+            if unasked && *status == Status::On {
+                *status = Status::Off(reason.to_owned());
+            }
+        }
+        features
+    }
+
+    /// Waits for the accounts to be opened. Why ports are not guarded although they must be; `None` if all is as it should be.
+    pub async fn unguarded(&self) -> Option<String> {
+        let plan = self.shared.isolators.prepare(&Demand::default());
+        let demanded = plan.is_ok_and(|plan| plan.grant.ports.policy == PortPolicy::Enforce);
+        self.shared.accounts.opened().await;
+        match self.shared.accounts.features().remove(&Feature::Ports) {
+            Some(Status::Off(reason)) if demanded => Some(reason),
+            _ => None,
+        }
+    }
+
+    /// What keeps containers to their devices; `None` while that is being found out, and where devices are not isolated.
+    pub fn device_guard(&self) -> Option<DeviceGuard> {
+        self.shared.device_guard.get().cloned()
+    }
+
+    /// How many containers could not be destroyed, or not for long.
+    pub fn destroy_errors(&self) -> &Counter {
+        &self.shared.destroy_errors
+    }
+
+    pub fn fetches(&self) -> &Fetches {
+        self.shared.fetcher.fetches()
+    }
+
+    pub fn sandboxes(&self) -> &Sandboxes {
+        &self.shared.sandboxes
+    }
+
+    pub fn runtime_dir(&self) -> &Path {
+        &self.shared.config.runtime_dir
+    }
+
+    pub fn work_dir(&self) -> &Path {
+        &self.shared.config.work_dir
+    }
+
+    /// Stops looking after containers; they and the launcher go on. The cgroup root is free for another containerizer when the last
+    /// clone of this one is dropped.
+    pub async fn stop(&self) {
+        self.shared.sandboxes.stop();
+        self.shared.accounts.stop();
+        let runs = self.runs.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if let Some(mut runs) = runs {
+            runs.shutdown().await;
+        }
+        let shared = Arc::clone(&self.shared);
+        let closed = task::spawn_blocking(move || shared.link.close());
+        let _ = closed.await;
+    }
+
+    /// Stops, and ends the launcher and removes the agent's empty control groups too, so that nothing is left of an agent without containers.
+    /// The launcher refuses to end while containers run; then they and it go on.
+    pub async fn stop_for_good(&self) {
+        // It may be under way in an agent that has just started, and would leave its control group behind.
+        if let Some(found) = self.find_device_guard() {
+            let _ = found.await;
+        }
+        let shared = Arc::clone(&self.shared);
+        let ended = task::spawn_blocking(move || shared.link.shut_down()).await;
+        let ended = match ended {
+            Ok(Err(e)) => {
+                tracing::warn!(error = chain(&e), "the launcher goes on");
+                false
+            }
+            _ => true,
+        };
+        self.stop().await;
+        if ended && let Ok(group) = self.shared.cgroups.launcher() {
+            let _ = group.wait_empty(LAUNCHER_END).await;
+            self.shared.cgroups.remove_unused();
+            let shared = Arc::clone(&self.shared);
+            let _ = task::spawn_blocking(move || shared.accounts.discard()).await;
+        }
+    }
+
+    fn emit(&self, event: ContainerEvent) {
+        let shared = Arc::clone(&self.shared);
+        self.spawn(async move { shared.emit(event).await });
+    }
+
+    fn spawn(&self, run: impl Future<Output = ()> + Send + 'static) {
+        let mut runs = self.runs.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(runs) = &mut *runs else { return };
+        // Containers that have ended are let go of here, so that the set is as large as what lives.
+        while runs.try_join_next().is_some() {}
+        runs.spawn(run);
+    }
+}

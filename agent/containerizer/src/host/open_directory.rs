@@ -1,0 +1,56 @@
+//! Directories that tasks of all users can pass through.
+
+use std::fs::{self, DirBuilder, Permissions};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+/// Mode of a directory that all users may enter. Only root may list it: it can have names of tasks.
+const MODE: u32 = 0o711;
+
+/// Makes a directory and those above it that do not exist, as `mkdir -p`. All users can pass through them, whatever the umask of the
+/// agent is: otherwise tasks could not open files in their own sandboxes by absolute paths.
+pub fn create_open(path: &Path) -> io::Result<()> {
+    match DirBuilder::new().mode(MODE).create(path) {
+        Ok(()) => fs::set_permissions(path, Permissions::from_mode(MODE)),
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => match path.parent() {
+            Some(parent) => {
+                create_open(parent)?;
+                create_open(path)
+            }
+            None => Err(error),
+        },
+        Err(error) => Err(error),
+    }
+}
+
+/// Returns the first directory on the way to `path` that other users may not pass through.
+pub fn closed_above(path: &Path) -> Option<PathBuf> {
+    let above: Vec<&Path> = path.ancestors().collect();
+    let is_closed = |path: &&&Path| {
+        fs::metadata(path).is_ok_and(|metadata| metadata.permissions().mode() & 0o001 == 0)
+    };
+    above.iter().rev().find(is_closed).map(|path| path.to_path_buf())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn makes_directories_that_are_open_and_finds_closed_ones() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("a/b/c");
+        // As an umask of 077 would leave it.
+        DirBuilder::new().mode(0o700).create(directory.path().join("a")).expect("is made");
+        create_open(&path).expect("is made");
+        create_open(&path).expect("is there");
+        let mode = |path: &Path| fs::metadata(path).expect("exists").permissions().mode() & 0o777;
+        assert_eq!((mode(&path), mode(&directory.path().join("a/b"))), (MODE, MODE));
+        fs::set_permissions(directory.path(), Permissions::from_mode(MODE)).expect("is opened");
+        assert_eq!(closed_above(&path), Some(directory.path().join("a")));
+        fs::write(directory.path().join("file"), "").expect("is written");
+        create_open(&directory.path().join("file")).expect_err("a file is in the way");
+    }
+}

@@ -1,0 +1,58 @@
+//! `cpu`: a weight against others, and a hard share that holds even on an idle machine.
+
+use async_trait::async_trait;
+
+use super::{BoxError, Demand, Isolator, Plan};
+use crate::Container;
+use crate::cgroups::{Controller, CpuLimits, Usage};
+
+/// Weight by `cpus`; quota by the task's limit or, with `hard` on, by `cpus`.
+#[derive(Debug)]
+pub struct CpuIsolator {
+    hard: bool,
+}
+
+impl CpuIsolator {
+    /// With `hard` off only tasks that give a limit of their own are held to one.
+    pub fn new(hard: bool) -> Self {
+        CpuIsolator { hard }
+    }
+
+    fn limits(&self, demand: &Demand) -> CpuLimits {
+        let limit = match demand.cpus {
+            super::Limit::Request if !self.hard => None,
+            _ => demand.cpu_limit_millis(),
+        };
+        CpuLimits::of_millis(demand.cpu_millis(), limit)
+    }
+}
+
+#[async_trait]
+impl Isolator for CpuIsolator {
+    fn name(&self) -> &'static str {
+        "cpu"
+    }
+
+    fn controllers(&self) -> &'static [Controller] {
+        &[Controller::Cpu, Controller::Cpuacct]
+    }
+
+    async fn isolate(&self, container: &Container, plan: &mut Plan) -> Result<(), BoxError> {
+        let limits = self.limits(&container.demand);
+        container.cgroup.set_cpu_share(&limits)?;
+        if let Some(quota) = limits.quota {
+            let (file, text) = container.cgroup.open_cpu_quota(quota)?;
+            plan.late_limit_file = Some(file);
+            plan.process.late_limit = text.into_bytes();
+        }
+        Ok(())
+    }
+
+    async fn update(&self, container: &Container) -> Result<(), BoxError> {
+        Ok(container.cgroup.set_cpu(&self.limits(&container.demand))?)
+    }
+
+    fn usage(&self, container: &Container, usage: &mut Usage) -> Result<(), BoxError> {
+        Ok(container.cgroup.read_cpu(usage)?)
+    }
+}

@@ -1,0 +1,93 @@
+//! The interface of isolators.
+
+use std::error::Error;
+use std::fmt;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use mezzo_agent_container::Limitation;
+
+use super::{Demand, Plan};
+use crate::Container;
+use crate::cgroups::{Controller, Usage};
+
+/// The error of an isolator. The containerizer adds the isolator's name and the step.
+pub type BoxError = Box<dyn Error + Send + Sync>;
+
+/// A future that resolves when a container breaches a limit.
+pub type Breach<E = BoxError> = Pin<Box<dyn Future<Output = Result<Limitation, E>> + Send>>;
+
+/// One concern of isolation. All steps are optional.
+///
+/// ```text
+/// prepare ─▶ isolate ─▶ attach ─▶ watch, update, usage, breached ─▶ cleanup
+///                       recover ─▶
+/// ```
+///
+/// The `async` steps run on threads that may block, so they can call the kernel directly. Longer waits belong in an `.await`,
+/// which delays no other container. If the container is destroyed during `isolate` or `attach`, the future is dropped. The other
+/// steps are never cancelled, so they must bound their own waits.
+#[async_trait]
+pub trait Isolator: fmt::Debug + Send + Sync {
+    /// Returns the name in `--isolation`.
+    fn name(&self) -> &'static str;
+
+    /// Returns the controllers that the container's cgroup must have.
+    fn controllers(&self) -> &'static [Controller] {
+        &[]
+    }
+
+    /// Adds to the plan of a launch. Must have no side effects: updates and recovery call it, too.
+    fn prepare(&self, _demand: &Demand, _plan: &mut Plan) -> Result<(), BoxError> {
+        Ok(())
+    }
+
+    /// Acts on the host. The sandbox and the cgroup exist, but no process does.
+    async fn isolate(&self, _container: &Container, _plan: &mut Plan) -> Result<(), BoxError> {
+        Ok(())
+    }
+
+    /// Acts inside the container. Its first process has all namespaces and mounts, and waits to start the command.
+    ///
+    /// The wait costs a round trip, so this step runs only if an earlier step has set `plan.process.pause`.
+    async fn attach(&self, _container: &Container) -> Result<(), BoxError> {
+        Ok(())
+    }
+
+    /// Starts to watch a limit, after the launch and after each restart of the agent. Must not block.
+    fn watch(&self, _container: &Container) -> Result<Option<Breach>, BoxError> {
+        Ok(None)
+    }
+
+    /// Returns a breach that has happened already. Called when the command has exited and after a restart. Must not block.
+    fn breached(&self, _container: &Container) -> Result<Option<Limitation>, BoxError> {
+        Ok(None)
+    }
+
+    /// Applies the changed [`Container::demand`] of a running container.
+    async fn update(&self, _container: &Container) -> Result<(), BoxError> {
+        Ok(())
+    }
+
+    /// Adds the isolator's counters to `usage`.
+    fn usage(&self, _container: &Container, _usage: &mut Usage) -> Result<(), BoxError> {
+        Ok(())
+    }
+
+    /// Rebuilds the isolator's state when the agent starts. Each of `containers` gets a `cleanup` later. Remove the state of
+    /// all other containers here: it is left from before a reboot.
+    ///
+    /// A failure is retried for some seconds. Then the agent exits with the error, and its tasks keep running.
+    async fn recover(&self, _containers: &[Arc<Container>]) -> Result<(), BoxError> {
+        Ok(())
+    }
+
+    /// Undoes `isolate` and `attach` after all processes have ended. Must be idempotent, and must succeed if those steps ran in
+    /// part or not at all.
+    ///
+    /// A failure is retried for some seconds, and again at the next start of the agent.
+    async fn cleanup(&self, _container: &Container) -> Result<(), BoxError> {
+        Ok(())
+    }
+}

@@ -1,0 +1,127 @@
+//! Runs each step on all isolators of an agent.
+
+use std::future;
+use std::sync::Arc;
+use std::task::Poll;
+
+use futures::TryFutureExt;
+use mezzo_agent_container::Limitation;
+
+use super::{BoxError, Breach, Demand, Isolator, Plan};
+use crate::cgroups::{Controller, Usage};
+use crate::{Container, retry};
+
+/// Failure of one step of one isolator.
+#[derive(Debug, thiserror::Error)]
+#[error("isolator '{isolator}' could not {verb} the container")]
+pub struct IsolatorError {
+    pub isolator: &'static str,
+    pub verb: &'static str,
+    #[source]
+    pub source: BoxError,
+}
+
+fn failed(isolator: &'static str, verb: &'static str) -> impl Fn(BoxError) -> IsolatorError {
+    move |source| IsolatorError { isolator, verb, source }
+}
+
+/// The isolators of an agent, in the order in which they act. Cheap to clone. [`Isolator`] describes the methods.
+#[derive(Clone, Debug)]
+pub struct Isolators(Arc<[Arc<dyn Isolator>]>);
+
+impl Isolators {
+    pub(super) fn new(isolators: Vec<Arc<dyn Isolator>>) -> Self {
+        Isolators(isolators.into())
+    }
+
+    pub(crate) fn controllers(&self) -> Vec<Controller> {
+        self.0.iter().flat_map(|isolator| isolator.controllers()).copied().collect()
+    }
+
+    pub(crate) fn names(&self) -> Vec<&'static str> {
+        self.0.iter().map(|isolator| isolator.name()).collect()
+    }
+
+    pub(crate) fn prepare(&self, demand: &Demand) -> Result<Plan, IsolatorError> {
+        let mut plan = Plan::default();
+        for isolator in &*self.0 {
+            isolator.prepare(demand, &mut plan).map_err(failed(isolator.name(), "prepare"))?;
+        }
+        Ok(plan)
+    }
+
+    pub(crate) async fn isolate(
+        &self,
+        container: &Container,
+        plan: &mut Plan,
+    ) -> Result<(), IsolatorError> {
+        for isolator in &*self.0 {
+            isolator.isolate(container, plan).await.map_err(failed(isolator.name(), "isolate"))?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn attach(&self, container: &Container) -> Result<(), IsolatorError> {
+        for isolator in &*self.0 {
+            isolator.attach(container).await.map_err(failed(isolator.name(), "attach to"))?;
+        }
+        Ok(())
+    }
+
+    /// Resolves at the first breach or failure of any isolator.
+    pub(crate) fn watch(&self, container: &Container) -> Breach<IsolatorError> {
+        let mut breaches = Vec::from_iter(self.0.iter().filter_map(|isolator| {
+            let breach = isolator.watch(container).transpose()?;
+            Some(future::ready(breach).try_flatten().map_err(failed(isolator.name(), "watch")))
+        }));
+        Box::pin(future::poll_fn(move |context| {
+            let mut polls = breaches.iter_mut().map(|breach| breach.try_poll_unpin(context));
+            polls.find(Poll::is_ready).unwrap_or(Poll::Pending)
+        }))
+    }
+
+    /// Returns the first breach that an isolator finds.
+    pub(crate) fn breached(
+        &self,
+        container: &Container,
+    ) -> Result<Option<Limitation>, IsolatorError> {
+        let breach = self.0.iter().find_map(|isolator| {
+            isolator.breached(container).map_err(failed(isolator.name(), "watch")).transpose()
+        });
+        breach.transpose()
+    }
+
+    pub(crate) async fn update(&self, container: &Container) -> Result<(), IsolatorError> {
+        for isolator in &*self.0 {
+            isolator.update(container).await.map_err(failed(isolator.name(), "update"))?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn usage(&self, container: &Container) -> Result<Usage, IsolatorError> {
+        let mut usage = Usage::default();
+        for isolator in &*self.0 {
+            isolator.usage(container, &mut usage).map_err(failed(isolator.name(), "measure"))?;
+        }
+        Ok(usage)
+    }
+
+    pub(crate) async fn recover(&self, containers: &[Arc<Container>]) -> Result<(), IsolatorError> {
+        for isolator in &*self.0 {
+            retry(|| isolator.recover(containers).map_err(failed(isolator.name(), "recover")))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Cleans up in reverse order. Continues after a failure, and returns the first error.
+    pub(crate) async fn cleanup(&self, container: &Container) -> Result<(), IsolatorError> {
+        let mut result = Ok(());
+        for isolator in self.0.iter().rev() {
+            let cleanup =
+                || isolator.cleanup(container).map_err(failed(isolator.name(), "clean up"));
+            result = result.and(retry(cleanup).await);
+        }
+        result
+    }
+}

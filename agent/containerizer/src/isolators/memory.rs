@@ -1,0 +1,168 @@
+//! `memory`: a soft limit at what was asked for, a hard one where the kernel kills; a kill ends the container.
+
+use std::sync::LazyLock;
+
+use async_trait::async_trait;
+use mezzo_agent_container::Limitation;
+use mezzo_proto::v1;
+
+use super::{BoxError, Breach, Demand, Isolator, Plan};
+use crate::Container;
+use crate::cgroups::{Controller, MIN_MEMORY_BYTES, MemoryLimits, OomReport, Usage};
+use crate::host::memory::memory_mb;
+
+#[derive(Debug, Default)]
+pub struct MemoryIsolator;
+
+/// What a container may use beyond what is in use when its limit is lowered.
+const SPARE_BYTES: u64 = 16 << 20;
+
+impl MemoryIsolator {
+    fn limits(demand: &Demand) -> MemoryLimits {
+        MemoryLimits {
+            soft_bytes: demand.memory_bytes().max(MIN_MEMORY_BYTES),
+            hard_bytes: demand.memory_limit_bytes().map(|bytes| bytes.max(MIN_MEMORY_BYTES)),
+        }
+    }
+}
+
+#[async_trait]
+impl Isolator for MemoryIsolator {
+    fn name(&self) -> &'static str {
+        "memory"
+    }
+
+    fn controllers(&self) -> &'static [Controller] {
+        &[Controller::Memory]
+    }
+
+    /// A container that may use more than was booked for it is killed before others: the memory may be promised to them.
+    fn prepare(&self, demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
+        let booked = demand.memory_bytes();
+        if Self::limits(demand).hard_bytes.is_none_or(|limit| limit > booked) {
+            plan.process.oom_score_adj = oom_score_adj(booked, machine_bytes());
+        }
+        Ok(())
+    }
+
+    async fn isolate(&self, container: &Container, _plan: &mut Plan) -> Result<(), BoxError> {
+        Ok(container.cgroup.set_memory(&Self::limits(&container.demand))?)
+    }
+
+    fn watch(&self, container: &Container) -> Result<Option<Breach>, BoxError> {
+        let mut kills = container.cgroup.watch_oom()?;
+        let cgroup = container.cgroup.clone();
+        Ok(Some(Box::pin(async move {
+            kills.next().await?;
+            // Reading the statistics and the kernel's log is a few system calls; kills are rare.
+            let report = cgroup.oom_report()?;
+            Ok(limitation(&report))
+        })))
+    }
+
+    fn breached(&self, container: &Container) -> Result<Option<Limitation>, BoxError> {
+        if container.cgroup.oom_kills()? == 0 {
+            return Ok(None);
+        }
+        let report = container.cgroup.oom_report()?;
+        Ok(Some(limitation(&report)))
+    }
+
+    /// The hard limit follows what is booked, but stays above what is in use: an executor may not have given back yet what its last
+    /// task needed. Until then it is killed before others, because that memory may be promised to them.
+    async fn update(&self, container: &Container) -> Result<(), BoxError> {
+        let Container { demand, cgroup, .. } = container;
+        let mut limits = Self::limits(demand);
+        let now = cgroup.memory_limit()?;
+        limits.hard_bytes = match (limits.hard_bytes, now) {
+            (Some(wanted), Some(now)) if wanted < now => {
+                let in_use = cgroup.memory_in_use()?;
+                Some(wanted.max(now.min(in_use + SPARE_BYTES)))
+            }
+            (Some(wanted), Some(_)) => Some(wanted),
+            _ => None,
+        };
+        let set = cgroup.set_memory(&limits);
+        if set.is_err() && limits.hard_bytes < now {
+            // The container has taken more meanwhile, and the kernel refuses a limit below.
+            limits.hard_bytes = now;
+            cgroup.set_memory(&limits)?;
+        } else {
+            set?;
+        }
+        let booked = demand.memory_bytes().max(MIN_MEMORY_BYTES);
+        let exceeds = limits.hard_bytes.is_none_or(|limit| limit > booked);
+        let score = if exceeds { oom_score_adj(booked, machine_bytes()) } else { 0 };
+        // Nobody loses a task for this.
+        if let Err(error) = cgroup.set_oom_score(score) {
+            tracing::warn!(
+                container = cgroup.id(),
+                %error,
+                "cannot tell the kernel whether to kill an executor before others"
+            );
+        }
+        Ok(())
+    }
+
+    fn usage(&self, container: &Container, usage: &mut Usage) -> Result<(), BoxError> {
+        Ok(container.cgroup.read_memory(usage)?)
+    }
+}
+
+/// Returns the memory of this machine, or nothing where the kernel does not say.
+fn machine_bytes() -> u64 {
+    static BYTES: LazyLock<u64> = LazyLock::new(|| {
+        let mb = std::fs::read_to_string("/proc/meminfo").ok();
+        mb.and_then(|meminfo| memory_mb(&meminfo)).unwrap_or(0) << 20
+    });
+    *BYTES
+}
+
+/// The less was booked, the earlier the kernel kills. Mesos and Kubernetes have the same formula
+/// (`MemorySubsystemProcess`, "burstable" pods); their limits keep a distance from processes that must never be killed, and
+/// from those that were given up.
+fn oom_score_adj(booked_bytes: u64, machine_bytes: u64) -> u32 {
+    let part = booked_bytes.saturating_mul(1000) / machine_bytes.max(1);
+    u32::try_from(1000_u64.saturating_sub(part)).unwrap_or(0).clamp(2, 999)
+}
+
+fn limitation(report: &OomReport) -> Limitation {
+    let used = v1::Resource {
+        name: "mem".to_owned(),
+        r#type: v1::value::Type::Scalar as i32,
+        scalar: Some(v1::value::Scalar { value: (report.peak_bytes >> 20) as f64 }),
+        ..Default::default()
+    };
+    Limitation {
+        reason: v1::task_status::Reason::ContainerLimitationMemory,
+        message: report.to_string(),
+        resources: vec![used],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use mezzo_types::Resources;
+
+    use super::*;
+
+    #[test]
+    fn containers_that_may_exceed_what_was_booked_are_killed_first() {
+        let score = |resources: &str, limit: Option<f64>| {
+            let limits = limit.map(|value| ("mem".to_owned(), v1::value::Scalar { value }));
+            let resources = Resources::parse(resources, "*").expect("valid");
+            let demand = Demand::new(resources, &BTreeMap::from_iter(limits)).expect("valid");
+            let mut plan = Plan::default();
+            MemoryIsolator.prepare(&demand, &mut plan).expect("is planned");
+            plan.process.oom_score_adj
+        };
+        assert_eq!(score("cpus:1;mem:64", None), 0);
+        assert!(score("cpus:1;mem:64", Some(f64::INFINITY)) > 900);
+        // It gets the least that a container needs.
+        assert_eq!(score("disk:1", None), 999);
+        assert_eq!(oom_score_adj(1 << 30, 4 << 30), 750);
+        assert_eq!(oom_score_adj(8 << 30, 4 << 30), 2);
+    }
+}

@@ -1,0 +1,42 @@
+//! `pids`: a limit on processes and threads, so that a fork bomb hurts only itself.
+
+use async_trait::async_trait;
+
+use super::{BoxError, Isolator, Plan};
+use crate::Container;
+use crate::cgroups::{Controller, Usage};
+
+/// Processes and threads of a container unless the operator says otherwise: far more than any sane task, far less than the
+/// machine's own limit (32768 by default), so that several bombs at once still leave room.
+pub const DEFAULT_PIDS_LIMIT: u64 = 4096;
+
+#[derive(Debug)]
+pub struct PidsIsolator {
+    limit: Option<u64>,
+}
+
+impl PidsIsolator {
+    /// `None`: counted, not limited.
+    pub fn new(limit: Option<u64>) -> Self {
+        PidsIsolator { limit }
+    }
+}
+
+#[async_trait]
+impl Isolator for PidsIsolator {
+    fn name(&self) -> &'static str {
+        "pids"
+    }
+
+    fn controllers(&self) -> &'static [Controller] {
+        &[Controller::Pids]
+    }
+
+    async fn isolate(&self, container: &Container, _plan: &mut Plan) -> Result<(), BoxError> {
+        Ok(container.cgroup.set_pids(self.limit)?)
+    }
+
+    fn usage(&self, container: &Container, usage: &mut Usage) -> Result<(), BoxError> {
+        Ok(container.cgroup.read_pids(usage)?)
+    }
+}

@@ -1,0 +1,161 @@
+//! The isolators that `--isolation` names.
+
+use std::sync::Arc;
+
+use mezzo_agent_accounting::{Device, PortPolicy};
+use mezzo_agent_container::Namespaces;
+
+use super::{
+    ConfinementIsolator, CpuIsolator, DEFAULT_CAPABILITIES, DEFAULT_PIDS_LIMIT, DevicesIsolator,
+    GpusIsolator, Isolator, Isolators, MemoryIsolator, NamespacesIsolator, PidsIsolator,
+    PortsIsolator, Profiles, SeccompError, SeccompIsolator, capabilities,
+};
+use crate::gpus::Gpus;
+
+/// What an agent isolates unless told otherwise.
+pub const DEFAULT_ISOLATION: &str = "cpu,memory,pids,namespaces,ports,devices,confinement,seccomp";
+
+/// Names as Mezzo calls them, each with the names that Mesos users know.
+const KNOWN: &str = "cpu (cgroups/cpu), memory (cgroups/mem), pids (cgroups/pids), ports (network/ports), \
+                     devices (cgroups/devices), namespaces, namespaces/pid, namespaces/ipc, namespaces/uts, namespaces/mount, \
+                     gpus (gpu/nvidia), confinement (linux/capabilities), seccomp (linux/seccomp)";
+
+/// The names of the isolator that bounds what containers can do.
+const CONFINEMENT: [&str; 2] = ["confinement", "linux/capabilities"];
+
+/// Settings of the isolators that have any.
+#[derive(Clone, Debug)]
+pub struct IsolationOptions {
+    /// Hold each task to its `cpus` even while processors are idle.
+    pub hard_cpu: bool,
+    /// Processes and threads per container; `None` for no limit.
+    pub pids_limit: Option<u64>,
+    /// What happens when a container binds a port that is not among its resources.
+    pub ports_policy: PortPolicy,
+    /// Whether containers may have ports that the kernel chooses.
+    pub ports_ephemeral: bool,
+    /// Devices for every container, beside what is harmless.
+    pub allowed_devices: Vec<Device>,
+    /// Those that containers are given.
+    pub gpus: Gpus,
+    /// That confined containers can have: bit N for number N.
+    pub capabilities: u64,
+    /// Let confined containers gain privileges by programs such as `sudo`.
+    pub allow_privilege_escalation: bool,
+    /// Of system calls.
+    pub profiles: Profiles,
+    /// Isolators that are defined outside this module. They act after the isolators that `--isolation` names.
+    pub additional: Vec<Arc<dyn Isolator>>,
+}
+
+impl Default for IsolationOptions {
+    fn default() -> Self {
+        IsolationOptions {
+            hard_cpu: true,
+            pids_limit: Some(DEFAULT_PIDS_LIMIT),
+            ports_policy: PortPolicy::Observe,
+            ports_ephemeral: false,
+            allowed_devices: Vec::new(),
+            gpus: Gpus::default(),
+            capabilities: capabilities(DEFAULT_CAPABILITIES).unwrap_or_default(),
+            allow_privilege_escalation: false,
+            profiles: Profiles::default(),
+            additional: Vec::new(),
+        }
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum IsolationError {
+    #[error("--isolation names '{name}', which is unknown; known are {KNOWN}")]
+    Unknown { name: String },
+    #[error("--isolation names '{name}' twice")]
+    Twice { name: &'static str },
+    #[error(
+        "--ports-policy=enforce needs the isolator 'ports', which --isolation does not name; name it as well"
+    )]
+    PortsNotIsolated,
+    #[error(
+        "--isolation names 'gpus', which needs 'devices' to keep containers from one another's GPUs; name both"
+    )]
+    GpusWithoutDevices,
+    #[error(
+        "--isolation names 'confinement', which needs 'namespaces/pid' to keep things out of sight; name both"
+    )]
+    ConfinementWithoutNamespaces,
+    #[error("could not tell which system calls tasks can make")]
+    Seccomp(#[source] SeccompError),
+}
+
+impl Isolators {
+    /// Reads a comma-separated list such as [`DEFAULT_ISOLATION`]; an empty one isolates nothing.
+    pub fn parse(list: &str, options: &IsolationOptions) -> Result<Self, IsolationError> {
+        let mut isolators: Vec<Arc<dyn Isolator>> = Vec::new();
+        let mut namespaces: Option<Namespaces> = None;
+        for name in list.split(',').map(str::trim).filter(|name| !name.is_empty()) {
+            let isolator: Arc<dyn Isolator> = match name {
+                "cpu" | "cgroups/cpu" => Arc::new(CpuIsolator::new(options.hard_cpu)),
+                "memory" | "cgroups/mem" => Arc::new(MemoryIsolator),
+                "pids" | "cgroups/pids" => Arc::new(PidsIsolator::new(options.pids_limit)),
+                "ports" | "network/ports" => {
+                    Arc::new(PortsIsolator::new(options.ports_policy, options.ports_ephemeral))
+                }
+                "devices" | "cgroups/devices" => {
+                    Arc::new(DevicesIsolator::new(options.allowed_devices.clone()))
+                }
+                name if CONFINEMENT.contains(&name) => Arc::new(ConfinementIsolator::new(
+                    options.capabilities,
+                    options.allow_privilege_escalation,
+                )),
+                "seccomp" | "linux/seccomp" => {
+                    let is_confined =
+                        list.split(',').any(|name| CONFINEMENT.contains(&name.trim()));
+                    let capabilities = if is_confined { options.capabilities } else { u64::MAX };
+                    let isolator = SeccompIsolator::new(options.profiles.clone(), capabilities);
+                    Arc::new(isolator.map_err(IsolationError::Seccomp)?)
+                }
+                "gpus" | "gpu/nvidia" => Arc::new(GpusIsolator::new(options.gpus.clone())),
+                name => {
+                    let set = namespaces.get_or_insert_default();
+                    match name {
+                        "namespaces" => {
+                            *set = Namespaces::ALL;
+                        }
+                        "namespaces/pid" => set.pid = true,
+                        "namespaces/mount" => set.mount = true,
+                        "namespaces/ipc" => set.ipc = true,
+                        "namespaces/uts" => set.uts = true,
+                        _ => return Err(IsolationError::Unknown { name: name.to_owned() }),
+                    }
+                    continue;
+                }
+            };
+            if isolators.iter().any(|other| other.name() == isolator.name()) {
+                return Err(IsolationError::Twice { name: isolator.name() });
+            }
+            isolators.push(isolator);
+        }
+        let has = |name| isolators.iter().any(|isolator| isolator.name() == name);
+        if has("gpus") && !has("devices") {
+            return Err(IsolationError::GpusWithoutDevices);
+        }
+        if has("confinement") && !namespaces.is_some_and(|set| set.pid) {
+            return Err(IsolationError::ConfinementWithoutNamespaces);
+        }
+        if options.ports_policy == PortPolicy::Enforce
+            && !isolators.iter().any(|isolator| isolator.name() == "ports")
+        {
+            return Err(IsolationError::PortsNotIsolated);
+        }
+        if let Some(set) = namespaces {
+            isolators.push(Arc::new(NamespacesIsolator::new(set)));
+        }
+        isolators.extend(options.additional.iter().cloned());
+        Ok(Isolators::new(isolators))
+    }
+
+    /// Whether a list names the isolator of GPUs, for which they have to be found first.
+    pub fn with_gpus(list: &str) -> bool {
+        list.split(',').any(|name| matches!(name.trim(), "gpus" | "gpu/nvidia"))
+    }
+}

@@ -1,0 +1,141 @@
+//! The launch pipeline: from a [`ContainerSpec`] to a request to the launcher.
+//!
+//! 1. [`prepare`](prepare::prepare) validates the task, lets the isolators plan, creates the sandbox and fetches URIs.
+//! 2. [`start`](start::start) creates the cgroup, lets the isolators act, and sends the request.
+
+mod command;
+mod environment;
+mod executor;
+mod fetch_turns;
+mod prepare;
+mod secret_files;
+mod start;
+mod support;
+mod user;
+mod visibility;
+
+use std::error::Error;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use mezzo_agent_container::{ContainerSpec, LaunchStage};
+use tokio::sync::{Notify, Semaphore};
+use tokio::task::{self, JoinError};
+
+use crate::framework_permits::FrameworkPermits;
+use crate::shared::Shared;
+use crate::{blocking, chain};
+
+pub(crate) use command::CommandLine;
+pub(crate) use environment::value_of;
+pub use executor::ExecutorSettings;
+use fetch_turns::FetchTurns;
+pub use user::{User, UserError};
+pub(crate) use visibility::private_paths;
+
+/// Launches that create directories and cgroups at the same time. The kernel does most of that under one lock.
+const LAUNCHES_AT_ONCE: usize = 8;
+
+/// Limits on concurrent launches.
+#[derive(Debug)]
+pub(crate) struct LaunchLimits {
+    total: Semaphore,
+    /// Bounds each framework's part of the queue for `total`, so that a thousand launches do not delay other frameworks.
+    per_framework: FrameworkPermits,
+    fetches: FetchTurns,
+}
+
+impl Default for LaunchLimits {
+    fn default() -> Self {
+        LaunchLimits {
+            total: Semaphore::new(LAUNCHES_AT_ONCE),
+            per_framework: FrameworkPermits::new(LAUNCHES_AT_ONCE),
+            fetches: FetchTurns::default(),
+        }
+    }
+}
+
+/// A failed launch, with a message for the framework.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct LaunchError {
+    pub(crate) stage: LaunchStage,
+    pub(crate) message: String,
+}
+
+impl LaunchError {
+    pub(crate) fn at<E: Error>(stage: LaunchStage) -> impl Fn(E) -> LaunchError {
+        move |error| LaunchError { stage, message: chain(&error) }
+    }
+
+    fn cancelled() -> LaunchError {
+        LaunchError { stage: LaunchStage::Launch, message: "the launch was cancelled".to_owned() }
+    }
+}
+
+impl From<JoinError> for LaunchError {
+    fn from(error: JoinError) -> Self {
+        LaunchError { stage: LaunchStage::Task, message: format!("the agent failed: {error}") }
+    }
+}
+
+/// Cancels one launch, whether it blocks or waits.
+#[derive(Debug, Default)]
+pub(crate) struct Cancellation {
+    flag: Arc<AtomicBool>,
+    notify: Notify,
+}
+
+impl Cancellation {
+    pub(crate) fn cancel(&self) {
+        self.flag.store(true, Ordering::Relaxed);
+        self.notify.notify_one();
+    }
+
+    pub(crate) fn is_cancelled(&self) -> bool {
+        self.flag.load(Ordering::Relaxed)
+    }
+
+    /// Runs `future` until it ends or the launch is cancelled.
+    async fn guard<T>(&self, future: impl Future<Output = T>) -> Result<T, LaunchError> {
+        tokio::select! {
+            biased;
+            () = self.notify.notified() => Err(LaunchError::cancelled()),
+            output = future => Ok(output),
+        }
+    }
+}
+
+/// Launches a container. After `Ok` the launcher reports the outcome in messages; after `Err` the command never starts.
+pub(crate) async fn launch(
+    shared: Arc<Shared>,
+    spec: ContainerSpec,
+    cancellation: Arc<Cancellation>,
+) -> Result<(), LaunchError> {
+    // A container that is being destroyed may still hold these GPUs.
+    cancellation.guard(shared.gpus().turn(&spec.container_id)).await?;
+
+    let (limits, spec) = (&shared.launch_limits, Arc::new(spec));
+    let context = || (Arc::clone(&shared), Arc::clone(&spec), Arc::clone(&cancellation));
+    // Downloads and secret resolvers have their own limit, so that slow servers delay only the launches that need them.
+    let mut prepared = None;
+    if !spec.uris().is_empty() || (shared.config.secrets.may_be_slow() && spec.has_secrets()) {
+        let turn = limits.fetches.acquire(&spec.framework_id, spec.framework.principal.as_deref());
+        let _turn = cancellation.guard(turn).await?;
+        let (shared, spec, cancellation) = context();
+        let prepare = move || prepare::prepare(&shared, &spec, &cancellation);
+        prepared = Some(task::spawn_blocking(prepare).await??);
+    }
+
+    let permits = || async {
+        (limits.per_framework.acquire(&spec.framework_id).await, limits.total.acquire().await)
+    };
+    let (shared, spec, cancellation) = context();
+    let start = async move {
+        let prepared = match prepared {
+            Some(prepared) => prepared,
+            None => prepare::prepare(&shared, &spec, &cancellation)?,
+        };
+        cancellation.guard(start::start(&shared, &spec, prepared, &cancellation)).await?
+    };
+    blocking::run_limited(start, permits).await?
+}

@@ -1,0 +1,147 @@
+//! Second step of a launch: the cgroup, the isolators and the request to the launcher.
+
+use std::io;
+use std::os::fd::AsFd;
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+
+use mezzo_agent_container::{ContainerSpec, LaunchStage};
+use mezzo_agent_launcher::{LaunchFiles, create_exit_file};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::oneshot;
+
+use super::prepare::Prepared;
+use super::{Cancellation, LaunchError, visibility};
+use crate::accounts::Holder;
+use crate::container::HOST_ROOTFS;
+use crate::isolators::{Demand, Plan};
+use crate::lifecycle::Message;
+use crate::sandbox::Sandbox;
+use crate::shared::Shared;
+use crate::{Container, Process};
+
+/// Creates the container and has the launcher start its command. Blocks for a moment, and waits if an isolator waits.
+pub(super) async fn start(
+    shared: &Shared,
+    spec: &ContainerSpec,
+    Prepared { demand, mut plan, sandbox }: Prepared,
+    cancellation: &Cancellation,
+) -> Result<(), LaunchError> {
+    let container = isolate(shared, spec, demand, &mut plan, &sandbox).await?;
+    if cancellation.is_cancelled() {
+        return Err(LaunchError::cancelled());
+    }
+    let sockets = plan.process.pause.then(UnixStream::pair).transpose();
+    let (agent_end, container_end) = sockets.map_err(not_isolated)?.unzip();
+    let pid = request(shared, &container, plan, &sandbox, container_end)?;
+    match agent_end {
+        Some(socket) => attach(shared, &container, pid, socket).await,
+        None => Ok(()),
+    }
+}
+
+/// Creates the cgroup and applies all limits that need no process.
+async fn isolate(
+    shared: &Shared,
+    spec: &ContainerSpec,
+    demand: Demand,
+    plan: &mut Plan,
+    sandbox: &Sandbox,
+) -> Result<Arc<Container>, LaunchError> {
+    // The first call may add the hierarchy of the devices controller, in which the cgroup must be created, too.
+    shared.guard_of(&plan.grant.devices);
+    let container = shared.containers.insert(Container {
+        id: spec.container_id.clone(),
+        demand,
+        cgroup: shared.cgroups.create(spec.container_id.as_str()).map_err(not_isolated)?,
+        sandbox: Some(sandbox.path.clone()),
+        rootfs: HOST_ROOTFS.into(),
+        namespaces: plan.process.namespaces(),
+        process: None,
+    });
+    mezzo_fault_points::hit!("agent.launch.grouped");
+    shared.isolators.isolate(&container, plan).await.map_err(not_isolated)?;
+    shared.limit_devices(&container.cgroup, &plan.grant.devices).map_err(not_isolated)?;
+    mezzo_fault_points::hit!("agent.launch.limited");
+    let holder = Holder {
+        framework: spec.framework_id.clone(),
+        task: spec.executor_id.as_str().into(),
+        container: spec.container_id.clone(),
+    };
+    shared.accounts.admit(holder, &container.cgroup, &plan.grant).map_err(not_isolated)?;
+    // `admit` has waited until the bpffs is mounted.
+    if let Some(confinement) = &mut plan.process.confinement {
+        visibility::hide_pins(confinement, &shared.config.accounts.bpffs);
+    }
+    mezzo_fault_points::hit!("agent.launch.admitted");
+    Ok(container)
+}
+
+/// Sends the request. The returned channel gets the pid if the launcher creates the process.
+fn request(
+    shared: &Shared,
+    container: &Container,
+    plan: Plan,
+    sandbox: &Sandbox,
+    pause: Option<UnixStream>,
+) -> Result<oneshot::Receiver<i32>, LaunchError> {
+    let cgroup_procs = container.cgroup.procs_files().map_err(not_isolated)?;
+    let path = shared.exit_path(&container.id);
+    let exit_file = create_exit_file(&path).map_err(|error| LaunchError {
+        stage: LaunchStage::Isolate,
+        message: format!("could not create exit file {}: {error}", path.display()),
+    })?;
+    mezzo_fault_points::hit!("agent.launch.exit_file");
+    let files = LaunchFiles {
+        directory: sandbox.directory.as_fd(),
+        stdio: [shared.null.as_fd(), sandbox.stdout.as_fd(), sandbox.stderr.as_fd()],
+        exit_file: exit_file.as_fd(),
+        cgroup_procs: cgroup_procs.iter().map(AsFd::as_fd).collect(),
+        late_limit: plan.late_limit_file.as_ref().map(AsFd::as_fd),
+        pause: pause.as_ref().map(AsFd::as_fd),
+    };
+    let client = shared.link.client().map_err(LaunchError::at(LaunchStage::Launch))?;
+    let (mailboxes, id) = (shared.mailboxes.clone(), container.id.clone());
+    let (sender, receiver) = oneshot::channel();
+    mezzo_fault_points::hit!("agent.launch.asking");
+    client.launch_then(plan.process, &files, move |answer| match answer {
+        Ok(pid) => {
+            // Only a paused launch waits for the pid.
+            let _ = sender.send(pid);
+        }
+        Err(error) => {
+            mailboxes.send(id.as_str(), Message::RequestFailed(error));
+        }
+    });
+    mezzo_fault_points::hit!("agent.launch.asked");
+    Ok(receiver)
+}
+
+/// Lets the isolators act inside the paused container, then lets it continue. Dropping `socket` earlier ends the process.
+async fn attach(
+    shared: &Shared,
+    container: &Container,
+    pid: oneshot::Receiver<i32>,
+    socket: UnixStream,
+) -> Result<(), LaunchError> {
+    socket.set_nonblocking(true).map_err(not_isolated)?;
+    let mut socket = tokio::net::UnixStream::from_std(socket).map_err(not_isolated)?;
+    // If the process does not get as far as the pause, the launcher reports the reason.
+    let Ok(process) = paused(pid, &mut socket).await else { return Ok(()) };
+    let container = Container { process: Some(process), ..container.clone() };
+    shared.isolators.attach(&container).await.map_err(not_isolated)?;
+    socket.write_u8(0).await.map_err(not_isolated)
+}
+
+async fn paused(
+    pid: oneshot::Receiver<i32>,
+    socket: &mut tokio::net::UnixStream,
+) -> io::Result<Process> {
+    let pid = pid.await.map_err(io::Error::other)?;
+    socket.read_u8().await?;
+    Ok(Process { pid, start_time_ticks: mezzo_agent_sys::start_time(pid)? })
+}
+
+fn not_isolated(error: impl std::error::Error) -> LaunchError {
+    LaunchError::at(LaunchStage::Isolate)(error)
+}

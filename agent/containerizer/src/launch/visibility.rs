@@ -1,0 +1,79 @@
+//! Files of the host that tasks must not see.
+
+use std::path::{Path, PathBuf};
+
+use mezzo_agent_accounting::is_bpffs;
+use mezzo_agent_container::{Confinement, LaunchStage, path_bytes};
+use mezzo_types::Resources;
+
+use super::LaunchError;
+use crate::ContainerizerConfig;
+use crate::sandbox::{REMOVING, SANDBOXES};
+use crate::volumes::Visibility;
+
+/// Returns the files and directories that tasks must not read through the fetcher.
+pub(crate) fn private_paths(config: &ContainerizerConfig) -> Vec<PathBuf> {
+    // A directory in the work directory can be a separate disk that is mounted elsewhere, too.
+    let own =
+        [config.work_dir.clone(), config.work_dir.join(SANDBOXES), config.runtime_dir.clone()];
+    let volumes = config.volume_roots.iter().map(|root| root.path().to_owned());
+    own.into_iter().chain(volumes).chain(config.hidden.iter().cloned()).collect()
+}
+
+/// Protects the kernel's settings, and hides the agent's files and the sandboxes and volumes of other containers.
+pub(super) fn restrict(
+    confinement: &mut Confinement,
+    config: &ContainerizerConfig,
+    resources: &Resources,
+    sandbox: &Path,
+) -> Result<(), LaunchError> {
+    let work_dir = &config.work_dir;
+    let volumes = Visibility::new(work_dir, &config.volume_roots, resources)
+        .map_err(LaunchError::at(LaunchStage::Sandbox))?;
+    // A process that can open a pinned eBPF map can change it, even on a read-only mount.
+    let own = ["/sys/fs/bpf".into(), config.runtime_dir.clone(), work_dir.join(REMOVING)];
+    confinement
+        .hidden
+        .extend(own.iter().chain(&config.hidden).chain(&volumes.hidden).map(path_bytes));
+    confinement.read_only.push(path_bytes("/sys"));
+    confinement.volumes.extend(volumes.visible.iter().map(path_bytes));
+    confinement.sandboxes = path_bytes(work_dir.join(SANDBOXES));
+    confinement.sandbox = path_bytes(sandbox);
+    Ok(())
+}
+
+/// Hides the agent's pinned eBPF programs and maps in the directory that `--bpffs` names.
+pub(super) fn hide_pins(confinement: &mut Confinement, bpffs: &Path) {
+    // Any other file system has no pins, and tasks may need its files.
+    if is_bpffs(bpffs)
+        && let Ok(path) = std::path::absolute(bpffs).map(path_bytes)
+        && !confinement.hidden.contains(&path)
+    {
+        confinement.hidden.push(path);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mezzo_agent_accounting::mount_bpffs;
+    use nix::mount::umount;
+
+    use super::*;
+
+    #[test]
+    fn hides_pins_in_any_bpffs() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let mut confinement = Confinement::default();
+        let mut hide = || {
+            hide_pins(&mut confinement, directory.path());
+            confinement.hidden.clone()
+        };
+        let before = hide();
+        mount_bpffs(directory.path()).expect("a bpffs");
+        let (once, twice) = (hide(), hide());
+        umount(directory.path()).expect("unmounts");
+        assert!(before.is_empty(), "{before:?}");
+        assert_eq!(once, [path_bytes(directory.path())]);
+        assert_eq!(twice, once);
+    }
+}

@@ -1,0 +1,62 @@
+//! Creates, supervises and destroys the containers of an agent. [`Containerizer`] is the entry point.
+//!
+//! ```text
+//!  launch ─▶ preparing ─▶ requested ─▶ running ─▶ ended
+//!                └────────────┴───────────┴─────────┴── destroy ─▶ gone
+//! ```
+//!
+//! The containerizer carries out requests and reports [events](mezzo_agent_container::ContainerEvent); the agent's core makes all
+//! decisions. In particular, a container is destroyed only on request, even after an exit, a failed launch or a breached limit.
+//! `mezzo-launcher` creates the processes and outlives the agent.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `launch` | The pipeline from a specification to a request to the launcher |
+//! | `lifecycle` | One task for each container, until its destruction |
+//! | `recover` | Finds containers after a restart |
+//! | [`isolators`] | Limits, selected by `--isolation` |
+//! | [`cgroups`], [`accounts`], [`seccomp`], [`gpus`] | The mechanisms behind the isolators: cgroups, eBPF, filters, devices |
+//! | [`sandbox`], [`fetcher`], [`volumes`], [`secrets`] | The files of a container |
+//! | `checks` | Health checks |
+//! | [`host`] | Clock, memory and directories of the host |
+
+pub mod accounts;
+mod blocking;
+pub mod cgroups;
+mod checks;
+mod config;
+mod container;
+mod device_guard;
+pub mod fetcher;
+mod framework_permits;
+pub mod gpus;
+mod handle;
+pub mod host;
+pub mod isolators;
+mod launch;
+mod launcher_link;
+mod lifecycle;
+mod paths;
+mod process;
+mod recover;
+mod report;
+mod retry;
+pub mod sandbox;
+pub mod seccomp;
+pub mod secrets;
+mod shared;
+pub mod volumes;
+
+#[cfg(test)]
+mod kernel_tests;
+
+pub use config::{ContainerizerConfig, StartError};
+pub use container::Container;
+pub use device_guard::DeviceGuard;
+pub use handle::Containerizer;
+pub(crate) use launch::{CommandLine, value_of};
+pub use launch::{ExecutorSettings, User, UserError};
+pub use paths::ContainerPaths;
+pub use process::Process;
+pub use report::chain;
+pub(crate) use retry::retry;

@@ -1,0 +1,210 @@
+//! The life of one container, supervised by one task of the runtime.
+//!
+//! This file has the main loop and the running state. `launching` and `ending` have the states before and after it.
+
+mod destroy;
+mod ending;
+mod launching;
+mod mailbox;
+mod update;
+
+use std::future;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use mezzo_agent_container::{Check, CheckOutcome, ContainerEvent, LaunchStage, Limitation};
+use mezzo_agent_launcher::LastOutput;
+use mezzo_types::ContainerId;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+
+use crate::checks::Target;
+use crate::isolators::{Breach, IsolatorError};
+use crate::launch::LaunchError;
+use crate::process::ExitWatch;
+use crate::shared::Shared;
+use crate::{Container, Process, blocking, chain};
+
+pub(crate) use mailbox::{Mailboxes, Message};
+pub(crate) use update::Update;
+
+/// State of a container's command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum State {
+    /// The launcher has no request, or the launch failed.
+    NotStarted,
+    /// The launcher has the request and will report the outcome.
+    Requested,
+    Running(Process),
+    Ended,
+}
+
+/// The supervisor of one container.
+pub(crate) struct ContainerTask {
+    shared: Arc<Shared>,
+    id: ContainerId,
+    sandbox: PathBuf,
+    mailbox: mpsc::Receiver<Message>,
+    state: State,
+    /// Reports the exit if the container's launcher has died.
+    exit: ExitWatch,
+    /// A container reports at most one limitation.
+    limitation_reported: bool,
+    /// Output that is still in the pipes while the command is killed.
+    last_output: Option<LastOutput>,
+    checks: JoinSet<()>,
+    /// Signals and updates that arrived before the container could take them.
+    deferred_signals: Vec<i32>,
+    deferred_updates: Vec<Update>,
+}
+
+impl ContainerTask {
+    /// Returns `None` if the container has a supervisor already.
+    pub(crate) fn new(shared: &Arc<Shared>, id: ContainerId, sandbox: PathBuf) -> Option<Self> {
+        Some(ContainerTask {
+            mailbox: shared.mailboxes.add(id.clone())?,
+            shared: Arc::clone(shared),
+            id,
+            sandbox,
+            state: State::NotStarted,
+            exit: ExitWatch::none(),
+            limitation_reported: false,
+            last_output: None,
+            checks: JoinSet::new(),
+            deferred_signals: Vec::new(),
+            deferred_updates: Vec::new(),
+        })
+    }
+
+    /// Supervises a container that a previous run of the agent launched.
+    pub(crate) async fn resume(self, state: State, limitation_reported: bool) {
+        ContainerTask { state, limitation_reported, ..self }.supervise().await;
+    }
+
+    /// Handles messages and watches limits until the container is destroyed.
+    async fn supervise(mut self) {
+        let mut breach = self.watch_limits();
+        loop {
+            // All branches are cancel-safe.
+            tokio::select! {
+                message = self.mailbox.recv() => match message {
+                    None => return,
+                    Some(Message::Destroy) => break,
+                    Some(message) => self.handle(message).await,
+                },
+                // A command may breach a limit before its start is reported, but the events must keep their order.
+                limitation = &mut breach, if matches!(self.state, State::Running(_)) => {
+                    breach = Box::pin(future::pending());
+                    self.report_limitation(limitation).await;
+                }
+                () = self.exit.ended() => self.exited(self.recorded_ending()).await,
+            }
+        }
+        drop(breach);
+        self.destroy().await;
+    }
+
+    async fn handle(&mut self, message: Message) {
+        use State::{Requested, Running};
+        match (message, self.state) {
+            (Message::Signal(signal), Running(process)) => self.signal(process, signal),
+            (Message::Signal(signal), Requested) => self.defer_signal(signal),
+            (Message::Check(check), Running(process)) => self.check(process, *check),
+            // Volumes are mounted inside the container, which needs its process.
+            (Message::Update(update), Requested) if update.has_volumes() => {
+                self.defer_update(*update)
+            }
+            (Message::Update(update), Requested | Running(_)) => self.update(*update).await,
+            (Message::Started(process), Requested) => self.started(process).await,
+            (Message::Failed(failure), Requested) => {
+                let message = failure.to_string();
+                self.failed(LaunchError { stage: LaunchStage::Launch, message }).await;
+            }
+            (Message::RequestFailed(error), Requested) if !error.is_uncertain() => {
+                self.failed(LaunchError::at(LaunchStage::Launch)(error)).await;
+            }
+            (Message::RequestFailed(_) | Message::LauncherLost, Requested) => {
+                self.find_launch_outcome().await
+            }
+            (Message::Exited(ending), Running(_)) => self.exited(ending).await,
+            (Message::LauncherLost, Running(process)) => self.watch_exit(process).await,
+            // The message is late or repeated.
+            _ => {}
+        }
+    }
+
+    fn container(&self) -> Option<Arc<Container>> {
+        self.shared.containers.get(&self.id)
+    }
+
+    fn may_be_running(&self) -> bool {
+        matches!(self.state, State::Requested | State::Running(_))
+    }
+
+    fn watch_limits(&self) -> Breach<IsolatorError> {
+        match self.container() {
+            Some(container) if self.may_be_running() => self.shared.isolators.watch(&container),
+            _ => Box::pin(future::pending()),
+        }
+    }
+
+    async fn report_limitation(&mut self, limitation: Result<Limitation, IsolatorError>) {
+        match limitation {
+            Ok(_) if self.limitation_reported => {}
+            Ok(limitation) => {
+                self.limitation_reported = true;
+                self.shared
+                    .emit(ContainerEvent::Limited { container: self.id.clone(), limitation })
+                    .await;
+            }
+            Err(error) => {
+                tracing::warn!(container = %self.id, error = chain(&error), "could not check the limits of a container");
+            }
+        }
+    }
+
+    fn signal(&self, process: Process, signal: i32) {
+        if let Err(error) = process.signal(signal) {
+            tracing::warn!(container = %self.id, signal, %error, "could not signal a container");
+        }
+    }
+
+    fn check(&mut self, process: Process, check: Check) {
+        // Drops the results of finished checks.
+        while self.checks.try_join_next().is_some() {}
+        let Check { framework, kind, probe, timeout } = check;
+        let target = Target {
+            container: self.id.clone(),
+            framework,
+            process: (process.pid, process.start_time_ticks),
+            cgroup: self.container().map(|container| container.cgroup.clone()),
+            sandbox: self.sandbox.clone(),
+            isolators: self.shared.isolators.clone(),
+        };
+        let (shared, container) = (Arc::clone(&self.shared), self.id.clone());
+        self.checks.spawn(async move {
+            let launcher = {
+                let shared = Arc::clone(&shared);
+                move || shared.link.client().ok()
+            };
+            let outcome = shared.checks.look(target, probe, timeout, launcher).await;
+            if let CheckOutcome::Unavailable(reason) = &outcome {
+                tracing::warn!(%container, ?kind, reason, "could not run a check");
+            }
+            shared.emit(ContainerEvent::Checked { container, kind, outcome }).await;
+        });
+    }
+
+    async fn update(&self, update: Update) {
+        let grant = update.grant;
+        let applied = blocking::run(update.apply(Arc::clone(&self.shared), self.id.clone())).await;
+        let result =
+            applied.unwrap_or_else(|panic| Err(panic.into())).map_err(|error| chain(&*error));
+        if let Err(error) = &result {
+            tracing::warn!(container = %self.id, error, "could not update the resources of a container");
+        }
+        self.shared
+            .emit(ContainerEvent::Updated { container: self.id.clone(), grant, result })
+            .await;
+    }
+}

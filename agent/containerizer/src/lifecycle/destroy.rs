@@ -1,0 +1,78 @@
+//! Removal of a container from the kernel.
+//!
+//! The cgroup is removed after the isolators have cleaned up. If a step keeps failing or the agent is killed, the next start of
+//! the agent finds the cgroup and destroys the container again.
+
+use std::sync::{Arc, Once};
+
+use mezzo_types::ContainerId;
+
+use crate::cgroups::{CgroupError, ContainerCgroup};
+use crate::isolators::BoxError;
+use crate::shared::Shared;
+use crate::{blocking, chain, retry};
+
+/// Kills the remaining processes, lets the isolators clean up, and removes the cgroup and the eBPF account.
+pub(super) async fn destroy(shared: &Arc<Shared>, id: &ContainerId) {
+    let steps = remove(Arc::clone(shared), id.clone());
+    if let Err(error) = blocking::run_limited(steps, || shared.destroy_permits.acquire()).await {
+        tracing::error!(container = %id, %error, "could not destroy a container");
+    }
+    shared.containers.remove(id);
+}
+
+async fn remove(shared: Arc<Shared>, id: ContainerId) {
+    let counted = Once::new();
+    let count_error = || {
+        counted.call_once(|| {
+            shared.destroy_errors.inc();
+        })
+    };
+    if let Err(error) = remove_cgroup(&shared, &id, &count_error).await {
+        count_error();
+        tracing::error!(
+            container = %id,
+            error = chain(&*error),
+            "could not destroy a container; the next start of the agent tries again"
+        );
+    }
+    shared.accounts.remove(&id);
+    mezzo_fault_points::hit!("agent.destroy.accounted");
+}
+
+async fn remove_cgroup(
+    shared: &Shared,
+    id: &ContainerId,
+    count_error: &impl Fn(),
+) -> Result<(), BoxError> {
+    let container = shared.containers.get(id);
+    let cgroup = container.as_ref().map(|container| container.cgroup.clone());
+    // A failed launch may have created the cgroup in some hierarchies only.
+    let Some(cgroup) = cgroup.or_else(|| shared.cgroups.find(id.as_str()).ok()?) else {
+        return Ok(());
+    };
+    mezzo_fault_points::hit!("agent.destroy.killed");
+    retry(|| empty(&cgroup, count_error)).await?;
+    if let Some(container) = container {
+        shared.isolators.cleanup(&container).await?;
+    }
+    if cgroup.remove().await.is_err() {
+        // A process that was still starting may have joined the cgroup since it was emptied.
+        retry(|| cgroup.destroy()).await?;
+    }
+    mezzo_fault_points::hit!("agent.destroy.removed");
+    Ok(())
+}
+
+/// Waits without limit for processes that are stuck in the kernel, because their resources are not free.
+async fn empty(cgroup: &ContainerCgroup, count_error: &impl Fn()) -> Result<(), CgroupError> {
+    loop {
+        match cgroup.kill_and_wait().await {
+            Err(error @ CgroupError::StillPopulated { .. }) => {
+                count_error();
+                tracing::warn!(container = cgroup.id(), %error, "processes of a container survive SIGKILL");
+            }
+            result => return result,
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! A container whose command ends or is killed.
+
+use std::sync::Arc;
+
+use mezzo_agent_container::{ContainerEvent, Ending};
+use nix::libc::SIGKILL;
+use tokio::task;
+
+use super::{ContainerTask, Message, State, destroy};
+use crate::process::{ExitWatch, recorded_ending};
+use crate::{Process, chain};
+
+impl ContainerTask {
+    pub(super) fn recorded_ending(&self) -> Ending {
+        recorded_ending(&self.shared.exit_path(&self.id))
+    }
+
+    /// Watches the process through a pidfd, because its launcher has died.
+    pub(super) async fn watch_exit(&mut self, process: Process) {
+        match ExitWatch::on(process) {
+            Ok(Some(watch)) => self.exit = watch,
+            Ok(None) => self.exited(self.recorded_ending()).await,
+            Err(error) => {
+                tracing::error!(container = %self.id, %error, "could not watch for the exit of a container");
+                self.exited(Ending::Unknown).await;
+            }
+        }
+    }
+
+    /// Reports the exit of the command. A limitation that caused the exit is reported first.
+    pub(super) async fn exited(&mut self, ending: Ending) {
+        let ending = match ending {
+            Ending::Unknown => self.ending_seen_by_ebpf().await,
+            known => known,
+        };
+        if let Some(output) = self.last_output.take()
+            && let Ok(Err(error)) = task::spawn_blocking(|| output.write_down()).await
+        {
+            tracing::warn!(container = %self.id, %error, "the last output of a container is lost");
+        }
+        self.state = State::Ended;
+        self.exit = ExitWatch::none();
+        self.shared.containers.set_process(&self.id, None);
+        if !self.limitation_reported
+            && let Some(container) = self.container()
+            && let Some(limitation) = self.shared.isolators.breached(&container).transpose()
+        {
+            self.report_limitation(limitation).await;
+        }
+        self.shared.emit(ContainerEvent::Exited { container: self.id.clone(), ending }).await;
+    }
+
+    async fn ending_seen_by_ebpf(&self) -> Ending {
+        let (shared, id) = (Arc::clone(&self.shared), self.id.clone());
+        let status = task::spawn_blocking(move || shared.accounts.ended(&id)).await.ok().flatten();
+        status.map_or(Ending::Unknown, |status| Ending::from_wait_status(status, false))
+    }
+
+    /// Kills the command if it runs, reports its exit, and removes the container.
+    pub(super) async fn destroy(mut self) {
+        // An exit that the kill causes is no limitation.
+        self.limitation_reported = true;
+        self.checks.shutdown().await;
+        self.kill().await;
+        destroy::destroy(&self.shared, &self.id).await;
+        self.shared.sandboxes.ended(&self.id);
+        // The id must be free when the event arrives.
+        self.shared.mailboxes.remove(&self.id);
+        self.shared.emit(ContainerEvent::Destroyed { container: self.id.clone() }).await;
+    }
+
+    /// Kills all processes and waits until the exit of the command is reported.
+    async fn kill(&mut self) {
+        if let State::Running(process) = self.state {
+            self.last_output = process.last_output().ok().flatten();
+        }
+        while self.may_be_running() {
+            if let Some(Err(error)) = self.container().map(|container| container.cgroup.kill()) {
+                tracing::warn!(container = %self.id, error = chain(&error), "could not kill a container");
+            }
+            // The first process may not have joined the cgroup yet.
+            match self.state {
+                State::Running(process) => self.signal(process, SIGKILL),
+                _ => self.kill_through_launcher().await,
+            }
+            // Both branches are cancel-safe.
+            tokio::select! {
+                message = self.mailbox.recv() => match message {
+                    None => return,
+                    Some(Message::Signal(_) | Message::Update(_) | Message::Destroy) => {}
+                    Some(message) => self.handle(message).await,
+                },
+                () = self.exit.ended() => match self.recorded_ending() {
+                    Ending::Unknown => self.exited(Ending::Status(SIGKILL)).await,
+                    ending => self.exited(ending).await,
+                },
+            }
+        }
+    }
+
+    async fn kill_through_launcher(&self) {
+        let (shared, id) = (Arc::clone(&self.shared), self.id.clone());
+        let kill = move || shared.link.existing().map(|client| client.kill(id.as_str()));
+        if let Ok(Some(Err(error))) = task::spawn_blocking(kill).await {
+            // The process may have ended meanwhile; then its report follows.
+            tracing::debug!(container = %self.id, error = chain(&error), "the launcher did not kill a container");
+        }
+    }
+}

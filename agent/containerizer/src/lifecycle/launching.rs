@@ -1,0 +1,109 @@
+//! A container whose command has not started yet.
+
+use std::mem::take;
+use std::pin::pin;
+use std::sync::Arc;
+
+use mezzo_agent_container::{ContainerEvent, ContainerSpec, Ending, LaunchStage};
+
+use super::{ContainerTask, Message, State, Update};
+use crate::Process;
+use crate::launch::{Cancellation, LaunchError, launch};
+
+impl ContainerTask {
+    /// Launches the container and supervises it until it is destroyed.
+    pub(crate) async fn launch(mut self, spec: ContainerSpec) {
+        let cancellation = Arc::new(Cancellation::default());
+        match self.run_pipeline(spec, &cancellation).await {
+            Ok(reports) => {
+                self.state = State::Requested;
+                for report in reports {
+                    self.handle(report).await;
+                }
+                for update in take(&mut self.deferred_updates) {
+                    self.handle(Message::Update(Box::new(update))).await;
+                }
+            }
+            Err(_) if cancellation.is_cancelled() => {}
+            Err(error) => self.failed(error).await,
+        }
+        if cancellation.is_cancelled() {
+            // The request goes behind the reports that have arrived meanwhile.
+            self.shared.mailboxes.send(self.id.as_str(), Message::Destroy);
+        }
+        self.supervise().await;
+    }
+
+    /// Runs the launch pipeline. Returns the launcher's reports that overtook its result.
+    async fn run_pipeline(
+        &mut self,
+        spec: ContainerSpec,
+        cancellation: &Arc<Cancellation>,
+    ) -> Result<Vec<Message>, LaunchError> {
+        let mut pipeline = pin!(launch(Arc::clone(&self.shared), spec, Arc::clone(cancellation)));
+        let mut reports = Vec::new();
+        loop {
+            // Both branches are cancel-safe.
+            tokio::select! {
+                result = &mut pipeline => return result.map(|()| reports),
+                Some(message) = self.mailbox.recv() => match message {
+                    Message::Signal(signal) => self.defer_signal(signal),
+                    Message::Update(update) => self.defer_update(*update),
+                    Message::Destroy => cancellation.cancel(),
+                    report => reports.push(report),
+                },
+            }
+        }
+    }
+
+    /// Pending signals of the same number merge, as in the kernel.
+    pub(super) fn defer_signal(&mut self, signal: i32) {
+        if !self.deferred_signals.contains(&signal) {
+            self.deferred_signals.push(signal);
+        }
+    }
+
+    /// Keeps one update for each grant, because each grant gets an answer.
+    pub(super) fn defer_update(&mut self, update: Update) {
+        self.deferred_updates.retain(|earlier| earlier.grant != update.grant);
+        self.deferred_updates.push(update);
+    }
+
+    pub(super) async fn started(&mut self, process: Process) {
+        self.state = State::Running(process);
+        self.shared.containers.set_process(&self.id, Some(process));
+        let (container, Process { pid, start_time_ticks }) = (self.id.clone(), process);
+        self.shared.emit(ContainerEvent::Started { container, pid, start_time_ticks }).await;
+        for signal in take(&mut self.deferred_signals) {
+            self.signal(process, signal);
+        }
+        for update in take(&mut self.deferred_updates) {
+            self.update(update).await;
+        }
+    }
+
+    pub(super) async fn failed(&mut self, LaunchError { stage, message }: LaunchError) {
+        self.state = State::NotStarted;
+        tracing::info!(container = %self.id, %stage, message, "a launch failed");
+        self.shared
+            .emit(ContainerEvent::LaunchFailed { container: self.id.clone(), stage, message })
+            .await;
+    }
+
+    /// Inspects the cgroup and the exit file after the launcher or its zygote died during the launch. If both are empty, the
+    /// launch counts as failed. The destruction that follows then stops a process that is still starting.
+    pub(super) async fn find_launch_outcome(&mut self) {
+        if let Some(process) = self.container().and_then(|found| Process::first_of(&found.cgroup)) {
+            self.started(process).await;
+            return self.watch_exit(process).await;
+        }
+        match self.recorded_ending() {
+            Ending::Unknown => {
+                let message = "mezzo-launcher was killed while it started the container; try again"
+                    .to_owned();
+                self.failed(LaunchError { stage: LaunchStage::Launch, message }).await;
+            }
+            ending => self.exited(ending).await,
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! Messages to the task that supervises a container.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use mezzo_agent_container::{Check, Ending};
+use mezzo_agent_launcher::{ClientError, Event, Failure};
+use mezzo_types::ContainerId;
+use tokio::sync::mpsc;
+
+use super::Update;
+use crate::Process;
+
+/// A request of the agent or a report of the launcher.
+#[derive(Debug)]
+pub(crate) enum Message {
+    Signal(i32),
+    Check(Box<Check>),
+    Update(Box<Update>),
+    Destroy,
+    /// The launcher refused the launch, or did not answer.
+    RequestFailed(ClientError),
+    Started(Process),
+    /// The process ended before it executed the command.
+    Failed(Failure),
+    Exited(Ending),
+    LauncherLost,
+}
+
+/// Orders that wait for one container. It gets a handful of events from the launcher in its life; a framework may
+/// message as many signals as it likes.
+const MAILBOX_SIZE: usize = 64;
+/// ContainerPaths that signals do not take: the rest is what a container cannot do without.
+const RESERVED_FOR_EVENTS: usize = 32;
+
+/// Where the messages of each container go.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Mailboxes(Arc<Mutex<Table>>);
+
+#[derive(Debug, Default)]
+struct Table {
+    known: HashMap<ContainerId, mpsc::Sender<Message>>,
+    /// Until recovery is over, what the launcher tells of containers that were not taken up yet.
+    early: HashMap<ContainerId, Vec<Message>>,
+    /// The launcher was lost meanwhile: those that are taken up later have to hear of it, too.
+    lost: bool,
+    settled: bool,
+}
+
+impl Mailboxes {
+    /// Creates the mailbox of a container. Returns `None` if it exists already.
+    pub(crate) fn add(&self, id: ContainerId) -> Option<mpsc::Receiver<Message>> {
+        let mut table = self.lock();
+        if table.known.contains_key(&id) {
+            return None;
+        }
+        let (mailbox, receiver) = mpsc::channel(MAILBOX_SIZE);
+        for message in table.early.remove(&id).unwrap_or_default() {
+            push(&mailbox, message);
+        }
+        if table.lost && !table.settled {
+            push(&mailbox, Message::LauncherLost);
+        }
+        table.known.insert(id, mailbox);
+        Some(receiver)
+    }
+
+    /// All containers of before are taken up: events about others are nobody's.
+    pub(crate) fn settle(&self) {
+        let mut table = self.lock();
+        table.settled = true;
+        table.early = HashMap::new();
+    }
+
+    pub(crate) fn remove(&self, id: &ContainerId) {
+        self.lock().known.remove(id);
+    }
+
+    /// `false` if there is no such container, or it is being forgotten.
+    pub(crate) fn send(&self, id: &str, message: Message) -> bool {
+        match self.lock().known.get(id) {
+            Some(mailbox) => push(mailbox, message),
+            None => false,
+        }
+    }
+
+    /// As `send`, but keeps the message for a container that recovery is about to take up.
+    fn tell(&self, id: String, message: Message) {
+        let mut table = self.lock();
+        match table.known.get(id.as_str()) {
+            // A container that does not listen any more has ended.
+            Some(mailbox) => {
+                push(mailbox, message);
+            }
+            None if table.settled => {}
+            None => table.early.entry(id.into()).or_default().push(message),
+        }
+    }
+
+    fn lose(&self) {
+        let mut table = self.lock();
+        table.lost = true;
+        for mailbox in table.known.values() {
+            push(mailbox, Message::LauncherLost);
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Table> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Passes on an event of the launcher. Runs on the client's reading thread.
+    pub(crate) fn deliver(&self, event: Event) {
+        match event {
+            Event::Started { container, pid, start_time_ticks } => {
+                self.tell(container, Message::Started(Process { pid, start_time_ticks }));
+            }
+            Event::LaunchFailed { container, failure } => {
+                self.tell(container, Message::Failed(failure));
+            }
+            Event::Exited { container, status, recorded } => {
+                self.tell(container, Message::Exited(Ending::from_wait_status(status, recorded)));
+            }
+            Event::Disconnected => self.lose(),
+        }
+    }
+}
+
+/// `false` if the container does not listen any more. Signals beyond what waits already are dropped: it has enough to do.
+fn push(mailbox: &mpsc::Sender<Message>, message: Message) -> bool {
+    if matches!(message, Message::Signal(_)) && mailbox.capacity() <= RESERVED_FOR_EVENTS {
+        tracing::warn!(?message, "a container does not keep up with its signals");
+        return !mailbox.is_closed();
+    }
+    // Nobody waits for a look that was not ordered.
+    if matches!(message, Message::Check(_)) && mailbox.capacity() <= RESERVED_FOR_EVENTS {
+        return false;
+    }
+    match mailbox.try_send(message) {
+        Ok(()) => true,
+        Err(mpsc::error::TrySendError::Closed(_)) => false,
+        Err(mpsc::error::TrySendError::Full(message)) => {
+            tracing::error!(?message, "a container does not take its messages");
+            true
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Changes of the resources of a running container.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::sync::Arc;
+
+use mezzo_types::{ContainerId, ExecutorId, FrameworkId, Resources};
+use nix::fcntl::{OFlag, open};
+use nix::sys::stat::Mode;
+
+use crate::accounts::Holder;
+use crate::isolators::{BoxError, Demand};
+use crate::sandbox::Owner;
+use crate::shared::Shared;
+use crate::volumes;
+use crate::{Container, Process, chain};
+
+/// The resources that a container may use from now on.
+#[derive(Clone, Debug)]
+pub(crate) struct Update {
+    pub(crate) framework: FrameworkId,
+    pub(crate) executor: ExecutorId,
+    pub(crate) resources: Resources,
+    /// Number that the answer repeats.
+    pub(crate) grant: u64,
+}
+
+impl Update {
+    pub(super) fn has_volumes(&self) -> bool {
+        !self.resources.persistent_volumes().is_empty()
+    }
+
+    /// Mounts new volumes and sets the new limits. Blocks for a moment, and waits if an isolator waits.
+    pub(super) async fn apply(self, shared: Arc<Shared>, id: ContainerId) -> Result<(), BoxError> {
+        let container = shared.containers.get(&id).ok_or("the container has no cgroup")?;
+        if self.has_volumes() {
+            let sandbox = container.sandbox.as_ref().ok_or("the container has no sandbox")?;
+            link_volumes(&shared, sandbox, &self.resources)?;
+            show_volumes(&shared, container.process, &self.resources)?;
+        }
+        let demand =
+            Demand::new(self.resources, &BTreeMap::new())?.with_gpus(shared.gpus().of(&id))?;
+        let grant = shared.isolators.prepare(&demand)?.grant;
+        let container = Container { demand, ..Arc::unwrap_or_clone(container) };
+        shared.isolators.update(&container).await?;
+        shared.limit_devices(&container.cgroup, &grant.devices)?;
+        let holder = Holder {
+            framework: self.framework,
+            task: self.executor.as_str().into(),
+            container: id,
+        };
+        shared.accounts.admit(holder, &container.cgroup, &grant)?;
+        shared.containers.insert(container);
+        Ok(())
+    }
+}
+
+/// Puts volumes that came with a task into the sandbox; those that are there stay. The sandbox belongs to the executor's user.
+fn link_volumes(shared: &Shared, sandbox: &Path, resources: &Resources) -> Result<(), String> {
+    let failed = |e: &dyn std::error::Error| format!("could not open {}: {e}", sandbox.display());
+    let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
+    let directory = File::from(open(sandbox, flags, Mode::empty()).map_err(|e| failed(&e))?);
+    let facts = directory.metadata().map_err(|e| failed(&e))?;
+    let owner = Owner { uid: facts.uid(), gid: facts.gid() };
+    volumes::link(&shared.config.work_dir, &directory, resources, owner).map_err(|e| chain(&e))
+}
+
+/// Mounts volumes that came with a task, which were hidden from the container when it was made.
+fn show_volumes(
+    shared: &Shared,
+    process: Option<Process>,
+    resources: &Resources,
+) -> Result<(), String> {
+    let failed = |error: std::io::Error| format!("could not mount a persistent volume: {error}");
+    // An ending is told by itself.
+    let Some(process) = process.map(Process::open).transpose().map_err(failed)?.flatten() else {
+        return Ok(());
+    };
+    for volume in resources.persistent_volumes().iter() {
+        let place = volumes::place(&shared.config.work_dir, volume).map_err(|e| chain(&e))?;
+        volumes::show(&place.path, &shared.config.volume_roots, &process).map_err(failed)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,122 @@
+//! The first process of a container, watched without its parent.
+
+use std::fs::{self, File};
+use std::future;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::path::Path;
+use std::time::Duration;
+
+use mezzo_agent_container::{Ending, Namespaces};
+use mezzo_agent_launcher::{LastOutput, read_exit_file};
+use mezzo_agent_sys::PidFd;
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+
+use crate::cgroups::{ContainerCgroup, watch_descriptor};
+
+/// What the kernel calls a container's first process.
+const INIT_NAME: &str = "mezzo-init";
+
+/// Names one process of this boot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Process {
+    pub pid: i32,
+    /// Field 22 of `/proc/PID/stat`. It tells the process from a later process with the same pid.
+    pub start_time_ticks: u64,
+}
+
+impl Process {
+    /// Returns the namespaces that the process does not share with the agent. All are `false` if the process has ended.
+    pub(crate) fn namespaces(self) -> Namespaces {
+        let is_private = |name| {
+            let agent = fs::read_link(format!("/proc/self/ns/{name}")).ok();
+            let process = fs::read_link(format!("/proc/{}/ns/{name}", self.pid)).ok();
+            agent.zip(process).is_some_and(|(agent, process)| agent != process)
+        };
+        let [pid, mount, ipc, uts] = ["pid", "mnt", "ipc", "uts"].map(is_private);
+        Namespaces { pid, mount, ipc, uts }
+    }
+
+    /// Opens a pidfd. Returns `None` if the process has ended, even if it is still a zombie.
+    pub fn open(self) -> io::Result<Option<PidFd>> {
+        let Some(pidfd) = PidFd::open_started(self.pid, self.start_time_ticks)? else {
+            return Ok(None);
+        };
+        Ok((!pidfd.wait(Some(Duration::ZERO))?).then_some(pidfd))
+    }
+
+    /// The first process of a container whose launcher died before it could say what became of the
+    /// launch. `None`: there is none, and none will come, or it is not that far yet.
+    pub(crate) fn first_of(cgroup: &ContainerCgroup) -> Option<Self> {
+        let pids = cgroup.pids().unwrap_or_default();
+        let inits = pids.into_iter().filter(|pid| {
+            let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
+            name.trim_end() == INIT_NAME
+        });
+        // Tasks cannot rename the real one, which they cannot trace. A command may have the same name, but it is younger.
+        inits
+            .filter_map(|pid| {
+                let start_time_ticks = mezzo_agent_sys::start_time(pid).ok()?;
+                Some(Process { pid, start_time_ticks })
+            })
+            .min_by_key(|process| (process.start_time_ticks, process.pid))
+    }
+
+    /// Opens what the command's output is on its way through. `None` when the process has ended.
+    pub(crate) fn last_output(self) -> io::Result<Option<LastOutput>> {
+        let output = LastOutput::of(self.pid);
+        // If it still runs, it had this number all the time.
+        Ok(self.open()?.map(|_| output))
+    }
+
+    /// Sends a signal; the container's init passes it on to the command. Nothing happens when it is gone.
+    pub(crate) fn signal(self, signal: i32) -> io::Result<()> {
+        let Some(pidfd) = self.open()? else { return Ok(()) };
+        match pidfd.signal(signal) {
+            Err(e) if e.raw_os_error() != Some(nix::libc::ESRCH) => Err(e),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// A watch on a process that another parent reaps, or none at all.
+#[derive(Debug)]
+pub(crate) struct ExitWatch(Option<AsyncFd<File>>);
+
+impl ExitWatch {
+    /// Never ends.
+    pub(crate) fn none() -> Self {
+        ExitWatch(None)
+    }
+
+    /// `None` when the process is gone already.
+    pub(crate) fn on(process: Process) -> io::Result<Option<Self>> {
+        let Some(pidfd) = process.open()? else { return Ok(None) };
+        let watch = watch_descriptor(OwnedFd::from(pidfd), Interest::READABLE)?;
+        Ok(Some(ExitWatch(Some(watch))))
+    }
+
+    /// Waits until the process has ended. Cancel-safe.
+    pub(crate) async fn ended(&mut self) {
+        match &self.0 {
+            // Readable means ended, and stays so; an error of the runtime ends the watch likewise.
+            Some(process) => drop(process.readable().await),
+            None => future::pending().await,
+        }
+    }
+}
+
+/// What the container's init wrote down; [`Ending::Unknown`] if it did not get to it.
+pub(crate) fn recorded_ending(exit_file: &Path) -> Ending {
+    match File::open(exit_file).and_then(|file| read_exit_file(&file)) {
+        Ok(Some(status)) => Ending::Status(status),
+        Ok(None) => Ending::Unknown,
+        Err(e) => {
+            if e.kind() != io::ErrorKind::NotFound {
+                tracing::warn!(path = %exit_file.display(), error = %e, "could not read an exit file");
+            }
+            Ending::Unknown
+        }
+    }
+}

@@ -1,0 +1,251 @@
+//! Recovery: finds the containers of the agent's previous run.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, PoisonError};
+
+use mezzo_agent_accounting::Grant;
+use mezzo_agent_container::{Ending, Observed};
+use mezzo_agent_launcher::{self as launcher, ClientError, ContainerState};
+use mezzo_proto::storage::v1::ContainerRecord;
+use mezzo_types::{ContainerId, Resources};
+
+use crate::accounts::Holder;
+use crate::cgroups::ContainerCgroup;
+use crate::container::HOST_ROOTFS;
+use crate::isolators::{BoxError, Demand};
+use crate::lifecycle::State;
+use crate::process::recorded_ending;
+use crate::shared::Shared;
+use crate::{Container, Process, StartError, chain};
+
+/// Number of launchers that may die during one recovery before it fails.
+const LAUNCHERS_LOST: u32 = 3;
+
+/// A container of the previous run.
+pub(crate) struct Found {
+    pub(crate) id: ContainerId,
+    pub(crate) observed: Observed,
+    /// Empty for a container without a record.
+    pub(crate) sandbox: PathBuf,
+    /// The running launcher is the container's parent and will report its exit.
+    pub(crate) has_launcher: bool,
+}
+
+impl Found {
+    pub(crate) fn state(&self) -> State {
+        match self.observed {
+            Observed::NotStarted | Observed::Failed { .. } => State::NotStarted,
+            Observed::Launching => State::Requested,
+            Observed::Running { pid, start_time_ticks, .. } => {
+                State::Running(Process { pid, start_time_ticks })
+            }
+            Observed::Ended { .. } => State::Ended,
+        }
+    }
+
+    pub(crate) fn has_limitation(&self) -> bool {
+        matches!(
+            self.observed,
+            Observed::Running { limitation: Some(_), .. }
+                | Observed::Ended { limitation: Some(_), .. }
+        )
+    }
+}
+
+/// Finds all containers and hands them to the isolators, the GPU allocator and the accounts. Blocks.
+pub(crate) async fn recover(
+    shared: Arc<Shared>,
+    mut records: Vec<ContainerRecord>,
+) -> Result<Vec<Found>, StartError> {
+    // Containers of another boot have ended, and their pids may have been reused.
+    records.retain(|record| record.boot_id == shared.boot_id);
+    let mut all = find_all(&shared, &records)?;
+    let containers =
+        Vec::from_iter(all.iter().filter_map(|found| shared.containers.get(&found.id)));
+    shared.isolators.recover(&containers).await.map_err(StartError::Recover)?;
+
+    let accounts = Vec::from_iter(records.iter().filter_map(|record| account(&shared, record)));
+    // eBPF may have seen an exit that no process recorded. Only then must the accounts be opened this early.
+    if all
+        .iter()
+        .any(|found| matches!(found.observed, Observed::Ended { ending: Ending::Unknown, .. }))
+    {
+        shared.accounts.begin(accounts.clone());
+    }
+    *shared.recovered_accounts.lock().unwrap_or_else(PoisonError::into_inner) = accounts;
+    for found in &mut all {
+        add_kernel_evidence(&shared, found);
+        shared.sandboxes.take_up(&found.id, &found.sandbox);
+    }
+    Ok(all)
+}
+
+/// Combines the records, the launcher's list and the cgroups.
+fn find_all(shared: &Shared, records: &[ContainerRecord]) -> Result<Vec<Found>, StartError> {
+    let listed = list_launcher(shared)?;
+    let listed = BTreeMap::from_iter(listed.iter().map(|entry| (entry.id.as_str(), entry)));
+    let records =
+        BTreeMap::from_iter(records.iter().map(|record| (record.container_id.as_str(), record)));
+    let cgroups = shared.cgroups.list().map_err(StartError::Cgroups)?;
+    let ids: BTreeSet<&str> = listed
+        .keys()
+        .chain(records.keys())
+        .copied()
+        .chain(cgroups.iter().map(String::as_str))
+        .collect();
+    let found = ids.iter().map(|&id| {
+        find(shared, id.into(), records.get(id).copied(), listed.get(id).copied())
+            .map_err(|source| StartError::Inspect { container: id.to_owned(), source })
+    });
+    let found = found.collect::<Result<_, _>>()?;
+    remove_stale_exit_files(shared, &ids);
+    Ok(found)
+}
+
+fn list_launcher(shared: &Shared) -> Result<Vec<launcher::Container>, StartError> {
+    let mut lost = 0;
+    loop {
+        match shared.link.client().map_err(StartError::Launcher)?.list() {
+            // The next launcher has an empty list, which is then the right answer.
+            Err(ClientError::Disconnected) if lost < LAUNCHERS_LOST => lost += 1,
+            listed => return listed.map_err(StartError::List),
+        }
+    }
+}
+
+/// Inspects one container, and registers its cgroup and its GPUs.
+fn find(
+    shared: &Shared,
+    id: ContainerId,
+    record: Option<&ContainerRecord>,
+    listed: Option<&launcher::Container>,
+) -> Result<Found, BoxError> {
+    let cgroup = shared.cgroups.find(id.as_str())?;
+    let observed = match listed {
+        Some(entry) => observed_by_launcher(entry),
+        None => observe_without_launcher(shared, &id, record, cgroup.as_ref())?,
+    };
+    if let Some(record) = record {
+        shared.gpus().recover(&id, &record.gpus, observed != Observed::NotStarted);
+    }
+    let sandbox = record.map(|record| PathBuf::from(&record.sandbox));
+    if let Some(cgroup) = cgroup {
+        let process = match observed {
+            Observed::Running { pid, start_time_ticks, .. } => {
+                Some(Process { pid, start_time_ticks })
+            }
+            _ => None,
+        };
+        shared.containers.insert(Container {
+            id: id.clone(),
+            demand: record.map(demand).unwrap_or_default(),
+            cgroup,
+            sandbox: sandbox.clone(),
+            rootfs: HOST_ROOTFS.into(),
+            namespaces: process.map(Process::namespaces).unwrap_or_default(),
+            process,
+        });
+    }
+    Ok(Found { id, observed, sandbox: sandbox.unwrap_or_default(), has_launcher: listed.is_some() })
+}
+
+fn observed_by_launcher(entry: &launcher::Container) -> Observed {
+    let launcher::Container { pid, start_time_ticks, state, .. } = *entry;
+    match state {
+        ContainerState::Launching => Observed::Launching,
+        ContainerState::Running => Observed::Running { pid, start_time_ticks, limitation: None },
+        ContainerState::Failed(failure) => Observed::Failed { message: failure.to_string() },
+        ContainerState::Exited { status, recorded } => {
+            Observed::Ended { ending: Ending::from_wait_status(status, recorded), limitation: None }
+        }
+    }
+}
+
+fn observe_without_launcher(
+    shared: &Shared,
+    id: &ContainerId,
+    record: Option<&ContainerRecord>,
+    cgroup: Option<&ContainerCgroup>,
+) -> io::Result<Observed> {
+    // A launcher may have started the process and died before it reported the pid.
+    let process = record
+        .filter(|record| record.pid > 0)
+        .map(|record| Process { pid: record.pid, start_time_ticks: record.start_time_ticks })
+        .or_else(|| Process::first_of(cgroup?));
+    if let Some(process @ Process { pid, start_time_ticks }) = process
+        && process.open()?.is_some()
+    {
+        return Ok(Observed::Running { pid, start_time_ticks, limitation: None });
+    }
+    let exit_file = shared.exit_path(id);
+    Ok(match (process, recorded_ending(&exit_file)) {
+        // The exit file is created just before the request to the launcher.
+        (None, Ending::Unknown) if exit_file.exists() => {
+            let message = "the agent and its launcher ended while they started the command, \
+                           which may have run; try again";
+            Observed::Failed { message: message.to_owned() }
+        }
+        (None, Ending::Unknown) => Observed::NotStarted,
+        (_, ending) => Observed::Ended { ending, limitation: None },
+    })
+}
+
+fn demand(record: &ContainerRecord) -> Demand {
+    let resources = Resources::from_proto(&record.resources).unwrap_or_default();
+    Demand { resources, gpu_ids: record.gpus.clone(), ..Demand::default() }
+}
+
+fn account(shared: &Shared, record: &ContainerRecord) -> Option<(Holder, ContainerCgroup, Grant)> {
+    let holder = Holder {
+        framework: record.framework_id.as_str().into(),
+        task: record.executor_id.as_str().into(),
+        container: record.container_id.as_str().into(),
+    };
+    let container = shared.containers.get(&holder.container)?;
+    let grant = shared.isolators.prepare(&container.demand).ok()?.grant;
+    Some((holder, container.cgroup.clone(), grant))
+}
+
+/// Adds the exit status and the breach of a limit that only the kernel saw while the agent was down.
+fn add_kernel_evidence(shared: &Shared, Found { id, observed, .. }: &mut Found) {
+    if let Observed::Ended { ending: ending @ Ending::Unknown, .. } = observed
+        && let Some(status) = shared.accounts.ended(id)
+    {
+        *ending = Ending::from_wait_status(status, false);
+    }
+    if let Observed::Running { limitation, .. } | Observed::Ended { limitation, .. } = observed
+        && let Some(container) = shared.containers.get(id)
+    {
+        *limitation = shared.isolators.breached(&container).unwrap_or_else(|error| {
+            // A cgroup that was half removed has lost its counters.
+            tracing::warn!(container = %id, error = chain(&error), "could not check the limits of a container");
+            None
+        });
+    }
+}
+
+/// Removes the exit files of unknown containers.
+fn remove_stale_exit_files(shared: &Shared, known: &BTreeSet<&str>) {
+    let dir = shared.exit_dir();
+    let entries = match fs::read_dir(&dir) {
+        Ok(entries) => entries,
+        Err(e) => {
+            tracing::warn!(path = %dir.display(), error = %e, "could not look for stale exit files");
+            return;
+        }
+    };
+    for entry in entries.filter_map(Result::ok) {
+        let name = entry.file_name();
+        if name.to_str().is_some_and(|name| known.contains(name)) {
+            continue;
+        }
+        if let Err(e) = fs::remove_file(entry.path())
+            && e.kind() != io::ErrorKind::NotFound
+        {
+            tracing::warn!(path = %entry.path().display(), error = %e, "could not remove a stale exit file");
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! The services that all containers of an agent share.
+
+use std::fs;
+use std::os::fd::OwnedFd;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, OnceLock};
+
+use mezzo_agent_accounting::Grant;
+use mezzo_agent_container::ContainerEvent;
+use mezzo_telemetry::Counter;
+use mezzo_types::ContainerId;
+use tokio::sync::{Semaphore, mpsc};
+
+use crate::accounts::{Accounts, Holder};
+use crate::cgroups::{Cgroups, ContainerCgroup, Facts};
+use crate::checks::Checks;
+use crate::container::Containers;
+use crate::fetcher::{self, Fetcher};
+use crate::gpus::Gpus;
+use crate::isolators::Isolators;
+use crate::launch::{LaunchLimits, private_paths};
+use crate::launcher_link::LauncherLink;
+use crate::lifecycle::Mailboxes;
+use crate::sandbox::Sandboxes;
+use crate::{ContainerizerConfig, DeviceGuard, StartError};
+
+/// Directory of the exit files, in the runtime directory.
+const EXITS: &str = "exits";
+
+/// Threads that remove cgroups at the same time. The kernel does that under one lock.
+const DESTROYS_AT_ONCE: usize = 4;
+
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub(crate) config: ContainerizerConfig,
+    pub(crate) containers: Containers,
+    pub(crate) cgroups: Cgroups,
+    pub(crate) accounts: Accounts,
+    /// Containers that recovery found, until the accounts are opened.
+    pub(crate) recovered_accounts: Mutex<Vec<(Holder, ContainerCgroup, Grant)>>,
+    pub(crate) device_guard: OnceLock<DeviceGuard>,
+    pub(crate) isolators: Isolators,
+    pub(crate) sandboxes: Sandboxes,
+    pub(crate) fetcher: Fetcher,
+    pub(crate) checks: Arc<Checks>,
+    pub(crate) link: LauncherLink,
+    pub(crate) mailboxes: Mailboxes,
+    pub(crate) launch_limits: LaunchLimits,
+    pub(crate) destroy_permits: Semaphore,
+    /// Number of containers whose destruction failed or took too long.
+    pub(crate) destroy_errors: Counter,
+    /// `/dev/null`, the standard input of all commands.
+    pub(crate) null: OwnedFd,
+    pub(crate) boot_id: String,
+    events: mpsc::Sender<ContainerEvent>,
+}
+
+impl Shared {
+    /// Probes the host, locks the cgroup root and connects to the launcher. Blocks.
+    pub(crate) fn open(
+        config: ContainerizerConfig,
+        events: mpsc::Sender<ContainerEvent>,
+    ) -> Result<Shared, StartError> {
+        for (what, path) in
+            [("work directory", &config.work_dir), ("runtime directory", &config.runtime_dir)]
+        {
+            if !path.is_absolute() {
+                return Err(StartError::Relative { what, path: path.clone() });
+            }
+        }
+        let isolators = Isolators::parse(&config.isolation, &config.isolation_options)
+            .map_err(StartError::Isolation)?;
+        let facts = Facts::probe().map_err(StartError::Facts)?;
+        let cgroups = Cgroups::open(&facts, &config.cgroups_root, &isolators.controllers())
+            .map_err(StartError::Cgroups)?;
+        let exits = config.runtime_dir.join(EXITS);
+        for dir in [&config.work_dir, &exits] {
+            fs::create_dir_all(dir)
+                .map_err(|source| StartError::Directory { path: dir.clone(), source })?;
+        }
+        for root in &config.volume_roots {
+            if let Err(error) = root.make() {
+                tracing::warn!(?root, %error, "could not create a directory for volumes");
+            }
+        }
+        let sandboxes = Sandboxes::start(&config.work_dir, config.sandboxes)
+            .map_err(|source| StartError::Sandboxes { path: config.work_dir.clone(), source })?;
+        let null: OwnedFd = fs::File::open("/dev/null").map_err(StartError::Null)?.into();
+        let checks = Arc::new(Checks::new().map_err(StartError::Null)?);
+        let boot_id = mezzo_agent_sys::boot_id().map_err(StartError::BootId)?;
+        let launcher_group = cgroups.launcher().map_err(StartError::Cgroups)?;
+        let mailboxes = Mailboxes::default();
+        let link = LauncherLink::new(&config, &launcher_group, mailboxes.clone());
+        link.client().map_err(StartError::Launcher)?;
+        tracing::info!(
+            layout = ?facts.layout(),
+            isolation = isolators.names().join(","),
+            root = config.cgroups_root,
+            "containers are ready"
+        );
+        Ok(Shared {
+            containers: Containers::default(),
+            accounts: Accounts::new(config.accounts.clone(), &cgroups),
+            recovered_accounts: Mutex::default(),
+            device_guard: OnceLock::new(),
+            fetcher: Fetcher::new(fetcher::Limits::default(), private_paths(&config)),
+            launch_limits: LaunchLimits::default(),
+            destroy_permits: Semaphore::new(DESTROYS_AT_ONCE),
+            destroy_errors: Counter::default(),
+            config,
+            cgroups,
+            isolators,
+            sandboxes,
+            checks,
+            link,
+            mailboxes,
+            null,
+            boot_id,
+            events,
+        })
+    }
+
+    pub(crate) async fn emit(&self, event: ContainerEvent) {
+        // Without a receiver the agent is stopping, and its next start recovers the container.
+        let _ = self.events.send(event).await;
+    }
+
+    pub(crate) fn gpus(&self) -> &Gpus {
+        &self.config.isolation_options.gpus
+    }
+
+    pub(crate) fn exit_dir(&self) -> PathBuf {
+        self.config.runtime_dir.join(EXITS)
+    }
+
+    pub(crate) fn exit_path(&self, container: &ContainerId) -> PathBuf {
+        self.exit_dir().join(container.as_str())
+    }
+}

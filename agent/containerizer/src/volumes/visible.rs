@@ -1,0 +1,117 @@
+//! Which volumes a confined container sees: its own. All others on the agent's disks are hidden from it, because users may be
+//! the same and permissions would not keep them apart.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use mezzo_types::{DiskKind, Resources};
+
+use super::{VolumeError, disk_root, place};
+
+/// A directory with volumes, to be hidden from containers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VolumeRoot {
+    path: PathBuf,
+    /// The directory itself is a volume: the root of a MOUNT disk.
+    is_volume: bool,
+}
+
+impl VolumeRoot {
+    /// The one on the agent's own disk.
+    pub(crate) fn own(work_dir: &Path) -> VolumeRoot {
+        VolumeRoot { path: work_dir.join("volumes"), is_volume: false }
+    }
+
+    /// Those on all disks among the agent's resources.
+    pub fn all(work_dir: &Path, resources: &Resources) -> Vec<VolumeRoot> {
+        let mut all = vec![VolumeRoot::own(work_dir)];
+        for resource in resources.iter() {
+            let root = match disk_root(work_dir, resource) {
+                Ok(Some((path, DiskKind::Mount))) => VolumeRoot { path, is_volume: true },
+                Ok(Some((path, _))) => VolumeRoot { path: path.join("volumes"), is_volume: false },
+                Ok(None) | Err(_) => continue,
+            };
+            // A disk that holds the agent's own files cannot be hidden without the sandboxes.
+            if !all.contains(&root) && !work_dir.starts_with(&root.path) {
+                all.push(root);
+            }
+        }
+        all
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Makes the directory. A container would see one that is made while it runs.
+    pub(crate) fn make(&self) -> io::Result<()> {
+        if self.is_volume { Ok(()) } else { fs::create_dir_all(&self.path) }
+    }
+}
+
+/// Directories to hide from a container, and those at or below them that it sees.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Visibility {
+    pub(crate) hidden: Vec<PathBuf>,
+    pub(crate) visible: Vec<PathBuf>,
+}
+
+impl Visibility {
+    /// A container sees the volumes among its resources. For those that it gets later see [`show`](super::show()).
+    pub(crate) fn new(
+        work_dir: &Path,
+        roots: &[VolumeRoot],
+        resources: &Resources,
+    ) -> Result<Visibility, VolumeError> {
+        let volumes = resources.persistent_volumes();
+        let visible = volumes.iter().map(|volume| Ok(place(work_dir, volume)?.path));
+        let mut visible = visible.collect::<Result<Vec<_>, VolumeError>>()?;
+        visible.sort();
+        visible.dedup();
+        let hidden: Vec<PathBuf> = roots.iter().map(|root| root.path.clone()).collect();
+        visible.retain(|volume| hidden.iter().any(|root| volume.starts_with(root)));
+        Ok(Visibility { hidden, visible })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn resources(source: &str, volume: &str) -> Resources {
+        let json = format!(
+            r#"[{{"name": "disk", "type": "SCALAR", "scalar": {{"value": 64}},
+                "reservations": [{{"type": "DYNAMIC", "role": "web"}}],
+                "disk": {{{source} {volume}}}}}]"#
+        );
+        Resources::parse(&json, "*").expect("resources")
+    }
+
+    const VOLUME: &str =
+        r#""persistence": {"id": "v"}, "volume": {"mode": "RW", "container_path": "data"}"#;
+
+    #[test]
+    fn task_sees_its_own_volumes_only() {
+        let work_dir = Path::new("/work");
+        let mount = r#""source": {"type": "MOUNT", "mount": {"root": "/disk1"}}"#;
+        let path = r#""source": {"type": "PATH", "path": {"root": "/disk2"}}"#;
+        let total = resources(mount, "") + resources(path, "");
+        let roots = VolumeRoot::all(work_dir, &total);
+        let seen = |resources: &Resources| {
+            let visibility = Visibility::new(work_dir, &roots, resources).expect("valid");
+            assert_eq!(visibility.hidden.len(), 3);
+            for root in ["/work/volumes", "/disk1", "/disk2/volumes"] {
+                assert!(visibility.hidden.contains(&root.into()), "{root}: {visibility:?}");
+            }
+            visibility.visible
+        };
+        assert_eq!(seen(&Resources::new()), [""; 0].map(PathBuf::from));
+        let own = |source: &str| {
+            resources(&format!("{source}{}", if source.is_empty() { "" } else { "," }), VOLUME)
+        };
+        assert_eq!(seen(&own("")), [PathBuf::from("/work/volumes/roles/web/v")]);
+        assert_eq!(seen(&own(mount)), [PathBuf::from("/disk1")]);
+        assert_eq!(seen(&own(path)), [PathBuf::from("/disk2/volumes/roles/web/v")]);
+    }
+}

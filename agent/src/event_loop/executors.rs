@@ -1,0 +1,260 @@
+//! How executors' connections talk to the loop: a handle for the API, and the loop's end of their streams.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use mezzo_agent_core::{
+    ExecutorAnswer, ExecutorEvent, ExecutorRefusal, ExecutorStreamId, Input, RequestId,
+};
+use mezzo_proto::v1::executor::{Call, call};
+use mezzo_types::{ContainerId, FrameworkId};
+use tokio::sync::{mpsc, oneshot};
+
+use crate::event_loop::waiting_memory::{Waiting, WaitingMemory};
+
+/// Events that may wait for one executor: more than it is ever given at once. A slower one is cut off, and finds what
+/// it missed by subscribing anew.
+const STREAM_EVENTS_MAX: usize = 1024;
+/// Memory of events that wait for the executors of one framework. An executor that subscribes gets all tasks at once that
+/// have waited for it, which is less.
+const FRAMEWORK_EVENT_BYTES_MAX: usize = 128 << 20;
+/// The same for all frameworks together.
+const EVENT_BYTES_MAX: usize = 256 << 20;
+/// Calls that may wait for the loop; callers beyond that wait on their own connections.
+pub(crate) const CALLS_MAX: usize = 1024;
+
+type Answer = Result<ExecutorAnswer, ExecutorRefusal>;
+
+/// What connections tell the loop.
+#[derive(Debug)]
+pub(crate) enum ExecutorMessage {
+    Call {
+        call: Box<Call>,
+        /// Whose token came with it, see [`Input::ExecutorCall`].
+        container: Option<ContainerId>,
+        answer: oneshot::Sender<Answer>,
+        /// Of SUBSCRIBE.
+        stream: Option<(ExecutorStreamId, mpsc::Sender<Waiting<ExecutorEvent>>)>,
+    },
+    /// The connection of a stream ended.
+    Gone(ExecutorStreamId),
+}
+
+/// The loop is gone: the process is on its way out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the agent is shutting down")]
+pub(crate) struct Gone;
+
+/// A way to the loop. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct ExecutorHandle {
+    inbox: mpsc::Sender<ExecutorMessage>,
+    next_stream: Arc<AtomicU64>,
+}
+
+impl ExecutorHandle {
+    /// A handle, and the loop's end of its channel.
+    pub(crate) fn new() -> (Self, mpsc::Receiver<ExecutorMessage>) {
+        let (inbox, messages) = mpsc::channel(CALLS_MAX);
+        (ExecutorHandle { inbox, next_stream: Arc::new(AtomicU64::new(1)) }, messages)
+    }
+
+    /// Carries out a call other than SUBSCRIBE.
+    pub(crate) async fn call(
+        &self,
+        call: Call,
+        container: Option<ContainerId>,
+    ) -> Result<Answer, Gone> {
+        self.send(call, container, None).await
+    }
+
+    /// Opens a stream. Events come on the receiver until it closes.
+    pub(crate) async fn subscribe(
+        &self,
+        call: Call,
+        container: Option<ContainerId>,
+    ) -> Result<Result<Subscription, ExecutorRefusal>, Gone> {
+        debug_assert!(call.r#type() == call::Type::Subscribe);
+        let stream = ExecutorStreamId(self.next_stream.fetch_add(1, Ordering::Relaxed));
+        let (sender, events) = mpsc::channel(STREAM_EVENTS_MAX);
+        // From here on the loop may know of the stream: whatever happens, it hears of the end.
+        let subscription = Subscription { stream, events, inbox: self.inbox.clone() };
+        let answer = self.send(call, container, Some((stream, sender))).await?;
+        Ok(answer.map(|_| subscription))
+    }
+
+    async fn send(
+        &self,
+        call: Call,
+        container: Option<ContainerId>,
+        stream: Option<(ExecutorStreamId, mpsc::Sender<Waiting<ExecutorEvent>>)>,
+    ) -> Result<Answer, Gone> {
+        let (answer, receiver) = oneshot::channel();
+        let message = ExecutorMessage::Call { call: Box::new(call), container, answer, stream };
+        self.inbox.send(message).await.map_err(|_| Gone)?;
+        receiver.await.map_err(|_| Gone)
+    }
+}
+
+/// An executor's open stream; dropping it ends the subscription.
+#[derive(Debug)]
+pub(crate) struct Subscription {
+    stream: ExecutorStreamId,
+    events: mpsc::Receiver<Waiting<ExecutorEvent>>,
+    inbox: mpsc::Sender<ExecutorMessage>,
+}
+
+impl Subscription {
+    /// Returns the next event, or `None` when the stream has ended. Cancel-safe.
+    pub(crate) async fn next(&mut self) -> Option<ExecutorEvent> {
+        self.events.recv().await.map(Waiting::take)
+    }
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        let (inbox, gone) = (self.inbox.clone(), ExecutorMessage::Gone(self.stream));
+        // A destructor cannot wait for room in the queue itself. The loop may be gone, which is an end, too.
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            runtime.spawn(async move { inbox.send(gone).await.ok() });
+        }
+    }
+}
+
+/// The loop's end of everything.
+#[derive(Debug)]
+pub(crate) struct Executors {
+    streams: HashMap<ExecutorStreamId, (FrameworkId, mpsc::Sender<Waiting<ExecutorEvent>>)>,
+    memory: WaitingMemory,
+    requests: HashMap<RequestId, oneshot::Sender<Answer>>,
+    last_request: u64,
+}
+
+impl Executors {
+    pub(crate) fn new() -> Self {
+        Executors {
+            streams: HashMap::new(),
+            memory: WaitingMemory::new(EVENT_BYTES_MAX, FRAMEWORK_EVENT_BYTES_MAX),
+            requests: HashMap::new(),
+            last_request: 0,
+        }
+    }
+
+    /// What a message is to the core.
+    pub(crate) fn take(&mut self, message: ExecutorMessage) -> Input {
+        match message {
+            ExecutorMessage::Gone(stream) => {
+                self.streams.remove(&stream);
+                Input::ExecutorGone { stream }
+            }
+            ExecutorMessage::Call { call, container, answer, stream } => {
+                self.last_request += 1;
+                let request = RequestId(self.last_request);
+                self.requests.insert(request, answer);
+                let stream = stream.map(|(stream, events)| {
+                    self.streams.insert(stream, ((&call.framework_id).into(), events));
+                    stream
+                });
+                Input::ExecutorCall { request, stream, container, call }
+            }
+        }
+    }
+
+    pub(crate) fn answer(&mut self, request: RequestId, answer: Answer) {
+        // Who asked may have gone meanwhile.
+        if let Some(waiting) = self.requests.remove(&request) {
+            let _ = waiting.send(answer);
+        }
+    }
+
+    /// Hands an event to an executor's connection. `false`: it takes no more, and is cut off.
+    pub(crate) fn send(&mut self, stream: ExecutorStreamId, event: ExecutorEvent) -> bool {
+        let Some((framework, events)) = self.streams.get(&stream) else { return true };
+        let sent = match self.memory.hold(framework, event.bytes(), event) {
+            // If it is closed, its end is on the way to the loop.
+            Some(event) => {
+                !matches!(events.try_send(event), Err(mpsc::error::TrySendError::Full(_)))
+            }
+            None => false,
+        };
+        if !sent {
+            tracing::warn!(
+                framework_id = %framework,
+                stream = stream.0,
+                "disconnecting an executor that does not read its events"
+            );
+            self.streams.remove(&stream);
+        }
+        sent
+    }
+
+    /// The stream ends once what was sent before has been read.
+    pub(crate) fn close(&mut self, stream: ExecutorStreamId) {
+        self.streams.remove(&stream);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mezzo_proto::v1::executor::{Event, event};
+
+    use super::*;
+
+    fn event() -> ExecutorEvent {
+        ExecutorEvent::Other(Event::default())
+    }
+
+    async fn subscribed()
+    -> (Executors, Subscription, ExecutorStreamId, mpsc::Receiver<ExecutorMessage>) {
+        let (handle, mut messages) = ExecutorHandle::new();
+        let call = Call { r#type: Some(call::Type::Subscribe as i32), ..Call::default() };
+        let subscribing = tokio::spawn(async move { handle.subscribe(call, None).await });
+        let mut executors = Executors::new();
+        let input = executors.take(messages.recv().await.unwrap());
+        let Input::ExecutorCall { request, stream: Some(stream), .. } = input else {
+            panic!("a call comes first: {input:?}")
+        };
+        executors.answer(request, Ok(ExecutorAnswer::Subscribed));
+        let subscription = subscribing.await.unwrap().unwrap().unwrap();
+        (executors, subscription, stream, messages)
+    }
+
+    /// The attack: a framework sends large messages to an executor that does not read.
+    #[tokio::test]
+    async fn large_events_that_nobody_reads_are_bounded() {
+        let (mut executors, mut subscription, stream, _messages) = subscribed().await;
+        let message = event::Message { data: vec![7; 4 << 20].into() };
+        let event =
+            || ExecutorEvent::Other(Event { message: Some(message.clone()), ..Event::default() });
+        let sent = (0..100).take_while(|_| executors.send(stream, event())).count();
+        assert_eq!(sent, 31);
+        let mut received = 0;
+        while subscription.next().await.is_some() {
+            received += 1;
+        }
+        assert_eq!(received, sent);
+        let framework = FrameworkId::new("");
+        assert!(executors.memory.hold(&framework, 100 << 20, ()).is_some(), "the memory is free");
+    }
+
+    #[tokio::test]
+    async fn an_executor_that_does_not_read_is_cut_off() {
+        let (mut executors, mut subscription, stream, mut messages) = subscribed().await;
+        for _ in 0..STREAM_EVENTS_MAX {
+            assert!(executors.send(stream, event()));
+        }
+        assert!(!executors.send(stream, event()), "the queue is full");
+        // What was sent before is still there; then the stream ends.
+        let mut received = 0;
+        while subscription.next().await.is_some() {
+            received += 1;
+        }
+        assert_eq!(received, STREAM_EVENTS_MAX);
+        drop(subscription);
+        assert!(matches!(
+            executors.take(messages.recv().await.unwrap()),
+            Input::ExecutorGone { stream: gone } if gone == stream
+        ));
+    }
+}

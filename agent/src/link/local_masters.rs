@@ -1,0 +1,162 @@
+//! Masters on the agent's own machine, and how tasks are kept from taking their place.
+//!
+//! A task could bind a master's port while the master restarts. Two things prevent that the agent obeys such a task: the
+//! kernel refuses the ports of local masters to all tasks (where eBPF works), and without certificates the agent talks
+//! to a local master only if its socket belongs to a trusted user.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use hyper_util::rt::TokioIo;
+use mezzo_access::{Ends, Owner, TrustedUsers};
+use mezzo_agent_containerizer::accounts::Accounts;
+use mezzo_replicated_log_election::{Address, Detector};
+use nix::unistd::{Uid, User};
+use tokio::net::{TcpStream, lookup_host};
+use tonic::transport::{Channel, Endpoint};
+use tower::service_fn;
+
+use crate::link::dial::dial;
+
+/// Time for a local master to accept a connection.
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What the agent knows of the masters on its machine. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct LocalMasters {
+    /// Refuses ports to tasks.
+    accounts: Option<Accounts>,
+    trusted: TrustedUsers,
+    /// Addresses that were looked up already.
+    known: Arc<Mutex<BTreeSet<String>>>,
+}
+
+/// Why a master that answers is not obeyed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DialError {
+    #[error("connect")]
+    Connect(#[source] Box<dyn std::error::Error + Send + Sync>),
+    #[error(
+        "the process at {peer} runs as user {user}, not as root, so it may be a task that took the master's port; end it, or \
+         start the agent with --master-user {user} if that user runs your master and no tasks"
+    )]
+    Untrusted { peer: SocketAddr, user: String },
+    #[error(
+        "the process that listens at {peer} has not accepted the connection for {} s",
+        ACCEPT_TIMEOUT.as_secs()
+    )]
+    NoOwner { peer: SocketAddr },
+}
+
+impl DialError {
+    pub(crate) fn of(error: impl std::error::Error + Send + Sync + 'static) -> Self {
+        DialError::Connect(Box::new(error))
+    }
+
+    /// Whether a process answers that may be an impostor.
+    pub(crate) fn is_distrust(&self) -> bool {
+        matches!(self, DialError::Untrusted { .. })
+    }
+}
+
+impl LocalMasters {
+    /// `master_user` runs the master on this machine, if root does not.
+    pub(crate) fn new(accounts: Option<Accounts>, master_user: Option<u32>) -> Self {
+        let trusted = TrustedUsers::new(master_user);
+        LocalMasters { accounts, trusted, known: Arc::default() }
+    }
+
+    /// Refuses the ports of all masters on this machine to tasks, as far as the detector can name them.
+    pub(crate) async fn protect_all(&self, detector: &Detector) {
+        // An ensemble or a file that cannot be read is reported by the search for the leader, which protects each master
+        // that it finds.
+        for address in detector.candidates().await.unwrap_or_default() {
+            self.protect(&address).await;
+        }
+    }
+
+    /// Refuses a master's port to tasks if it is on this machine.
+    pub(crate) async fn protect(&self, address: &Address) {
+        let Some(accounts) = &self.accounts else { return };
+        if self.known().contains(address.as_str()) {
+            return;
+        }
+        // The connection to a host that cannot be looked up fails, too.
+        let Ok(found) = lookup_host(address.as_str()).await else { return };
+        let mut local = found.filter(|address| is_own(address.ip())).peekable();
+        // The address of a remote master can move to this machine, so it is looked up again.
+        if local.peek().is_some() {
+            self.known().insert(address.as_str().to_owned());
+        }
+        local.for_each(|address| accounts.refuse_to_all(address.port()));
+    }
+
+    /// Connects without encryption. A master on this machine must belong to a trusted user, which is checked before it is
+    /// told anything.
+    pub(crate) async fn connect(
+        &self,
+        endpoint: Endpoint,
+        timeout: Duration,
+    ) -> Result<Channel, DialError> {
+        let stream = dial(endpoint.uri().clone(), timeout)
+            .await
+            .map_err(|error| DialError::Connect(error.into()))?;
+        self.check(&stream).await?;
+        let mut stream = Some(TokioIo::new(stream));
+        // A channel dials again when its connection ends. The next one has to be checked as well, so there is only one.
+        let only = service_fn(move |_| {
+            let stream = stream.take().ok_or(std::io::ErrorKind::NotConnected);
+            std::future::ready(stream.map_err(std::io::Error::from))
+        });
+        let channel = endpoint.connect_with_connector(only).await;
+        channel.map_err(DialError::of)
+    }
+
+    async fn check(&self, stream: &TcpStream) -> Result<(), DialError> {
+        let peer = stream.peer_addr().map_err(DialError::of)?;
+        match Ends::server_owner(stream, ACCEPT_TIMEOUT).await.map_err(DialError::of)? {
+            Owner::Remote => Ok(()),
+            Owner::User(user) if self.trusted.contains(user) => Ok(()),
+            Owner::User(user) => Err(DialError::Untrusted { peer, user: name_of(user) }),
+            Owner::Nobody => Err(DialError::NoOwner { peer }),
+        }
+    }
+
+    fn known(&self) -> std::sync::MutexGuard<'_, BTreeSet<String>> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Returns whether an address belongs to this machine: the kernel then talks to it from the same address. Nothing is sent.
+fn is_own(ip: IpAddr) -> bool {
+    let any: IpAddr = match ip {
+        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+    };
+    let source = || {
+        let socket = UdpSocket::bind((any, 0))?;
+        socket.connect((ip, 9))?;
+        socket.local_addr()
+    };
+    ip.is_loopback() || ip.is_unspecified() || source().is_ok_and(|own| own.ip() == ip)
+}
+
+fn name_of(user: u32) -> String {
+    let found = User::from_uid(Uid::from_raw(user)).ok().flatten();
+    found.map_or_else(|| user.to_string(), |user| user.name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn knows_the_addresses_of_this_machine() {
+        assert!(is_own(IpAddr::from([127, 0, 0, 1])));
+        assert!(is_own("::1".parse().expect("an address")));
+        // Reserved for documentation.
+        assert!(!is_own(IpAddr::from([192, 0, 2, 1])));
+    }
+}

@@ -1,0 +1,4 @@
+//! Commands that change the checkpoint while the agent is stopped.
+
+pub(crate) mod repair;
+pub(crate) mod reset_term;
