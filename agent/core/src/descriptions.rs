@@ -16,8 +16,8 @@ use prost::Message;
 
 pub(crate) use self::summary::merged_resources;
 use crate::effect::Change;
-use crate::executor::ExecutorKey;
-use crate::task::TaskKey;
+use crate::executors::ExecutorKey;
+use crate::tasks::TaskKey;
 
 /// Maximum size of a description inside a task or executor record. Ordinary descriptions fit, and so need no second record.
 pub(crate) const INLINE_BYTES_MAX: usize = 16 << 10;

@@ -14,9 +14,9 @@ use mezzo_types::{ContainerId, ExecutorId, FrameworkId, Position, Resources, Tas
 use prost::Message;
 
 use crate::descriptions::DescriptionKey;
-use crate::executor::{ExecutorPhase, ExecutorRefusal};
+use crate::executors::{ExecutorPhase, ExecutorRefusal};
 use crate::input::{ExecutorStreamId, LinkId, RequestId};
-use crate::task_memory::memory_of_task;
+use crate::tasks::memory_of_task;
 
 /// Carried out in order. What has an `after` waits until that position is durable, and everything
 /// with an `after` behind it waits too: so a container is launched before it is signalled.

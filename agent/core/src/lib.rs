@@ -4,25 +4,26 @@
 //! [`Input`], hands it to [`Core::handle`] with the time, and carries out every [`Effect`] that
 //! [`Core::poll_effect`] returns. Nothing in here reads a clock, draws a random number or waits.
 //!
-//! | module | what lives there |
+//! [`Core`] routes between parts that keep their fields private. Most modules have their part in `table` or `state`, next to the
+//! methods of `Core` that coordinate it with other parts.
+//!
+//! | module | contents |
 //! |---|---|
-//! | `core` | [`Core`]: dispatch, timers, effects |
-//! | `link`, `listing` | registration with the master, fencing by term |
-//! | `launch`, `refusal` | orders to run a task, each taken once or refused |
-//! | `operation`, `waiting` | operations on resources, and orders that wait for one |
-//! | `kill` | kills, their grace period and what follows it; shutdown of a framework |
-//! | `executor` | executors of frameworks, from the first task to their end |
-//! | `leave` | leaving the cluster for good |
-//! | `compatibility` | what an agent may change of itself and still be the same |
-//! | `checks` | health checks and checks of command tasks |
-//! | `container` | what containers report |
-//! | `ending` | how a task ended, in Mesos' states, reasons and sentences |
-//! | `updates`, `backlog` | status updates on their way to the master |
-//! | `task_memory`, `memory_budget` | the memory that frameworks may take |
-//! | `recovery` | the plan of a start: records and what was found on the host |
-//! | `record`, `descriptions` | what is written down |
-//! | `collection` | which sandboxes of ended runs have had their time |
-//! | `invariants` | what must hold after every input |
+//! | `core` | [`Core`]: its parts, and how inputs and timers reach them |
+//! | `identity` | the agent's id, fencing by term, and permitted changes of the configuration |
+//! | `link` | the connection to the master, registration, and dispatch of messages |
+//! | `frameworks` | frameworks, their memory limits and their shutdown |
+//! | `tasks`, `checks` | launches, kills, checks and terminal statuses |
+//! | `executors` | executors, their calls and their task queues |
+//! | `containers` | containers, their events, and orphans |
+//! | `updates` | status updates until they are acknowledged |
+//! | `descriptions` | large descriptions, checkpointed once |
+//! | `operations` | reservations and volumes |
+//! | `drain`, `departure` | draining, and leaving the cluster |
+//! | `output` | the queue of effects, and the positions of writes |
+//! | `recovery` | reconciling the checkpoint with the host at startup |
+//! | `collection` | the schedule for deleting old sandboxes |
+//! | `invariants` | conditions that hold after every input |
 //!
 //! # A task's life
 //!
@@ -34,7 +35,7 @@
 //! ```
 //!
 //! A command task has no executor process: the agent speaks for it (executor id = task id, source
-//! `SOURCE_EXECUTOR`), and by `SOURCE_AGENT` where Mesos' agent would. Tasks of an executor: see `executor`.
+//! `SOURCE_EXECUTOR`), and by `SOURCE_AGENT` where Mesos' agent would. Tasks of an executor: see `executors`.
 //!
 //! # Durability
 //!
@@ -43,37 +44,30 @@
 //! written down before it is launched, an update before it is sent.
 
 mod allocation;
-mod backlog;
 mod checks;
 mod collection;
-mod compatibility;
 mod config;
-mod container;
+mod containers;
 mod core;
+mod departure;
 mod descriptions;
 mod drain;
 mod effect;
-mod ending;
-mod executor;
+mod executors;
+mod frameworks;
+mod identity;
 mod input;
 mod invariants;
-mod kill;
-mod launch;
-mod leave;
 mod link;
-mod listing;
 mod memory_budget;
-mod operation;
-mod record;
+mod operations;
+mod output;
 mod recovery;
-mod refusal;
 mod statistics;
-mod status;
-mod task;
-mod task_memory;
+mod tasks;
+mod time;
 mod timers;
 mod updates;
-mod waiting;
 
 #[cfg(test)]
 mod tests;
@@ -81,7 +75,6 @@ mod tests;
 pub use crate::core::Core;
 pub use allocation::allocate;
 pub use collection::{Collection, Retention};
-pub use compatibility::RecoverError;
 pub use config::{
     Config, DEFAULT_EXECUTOR_REGISTRATION_TIMEOUT, DEFAULT_EXECUTOR_REREGISTRATION_TIMEOUT,
     DEFAULT_EXECUTOR_SHUTDOWN_GRACE, DEFAULT_KILL_GRACE, ReconfigurationPolicy,
@@ -91,10 +84,11 @@ pub use effect::{
     Change, Effect, ExecutorAnswer, ExecutorEvent, ExecutorView, Persist, TaskForExecutor,
     TaskStage, TaskView, ViewChange,
 };
-pub use ending::signal_name;
-pub use executor::{ExecutorPhase, ExecutorRefusal, validate_call};
+pub use executors::{ExecutorPhase, ExecutorRefusal, validate_call};
+pub use identity::compatibility::RecoverError;
 pub use input::{ExecutorStreamId, Input, LinkId, RequestId};
 pub use invariants::Violation;
 pub use memory_budget::MemoryBudget;
 pub use recovery::Checkpoint;
 pub use statistics::Statistics;
+pub use tasks::signal_name;

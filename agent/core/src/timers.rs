@@ -1,56 +1,49 @@
-//! Deadlines, earliest first.
+//! An index of deadlines, earliest first. All times are monotonic nanoseconds.
 
 use std::collections::BTreeSet;
 
-use mezzo_agent_container::CheckKind;
-use mezzo_types::Now;
+#[derive(Debug)]
+pub(crate) struct Timers<T>(BTreeSet<(u64, T)>);
 
-use crate::executor::ExecutorKey;
-use crate::input::LinkId;
-use crate::task::TaskKey;
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Timer {
-    /// The grace period of a kill is over.
-    Kill(TaskKey),
-    /// `max_completion_time` is over.
-    Completion(TaskKey),
-    /// A check of the task is due.
-    Check(TaskKey, CheckKind),
-    /// The master was silent for too long.
-    Silence(LinkId),
-    /// An executor had time enough, to subscribe or to end.
-    Executor(ExecutorKey),
+impl<T> Default for Timers<T> {
+    fn default() -> Self {
+        Timers(BTreeSet::new())
+    }
 }
 
-#[derive(Debug, Default)]
-pub(crate) struct Timers(BTreeSet<(u64, Timer)>);
-
-impl Timers {
-    pub(crate) fn set(&mut self, due_ns: u64, timer: Timer) {
-        self.0.insert((due_ns, timer));
-    }
-
-    pub(crate) fn cancel(&mut self, due_ns: u64, timer: Timer) {
-        self.0.remove(&(due_ns, timer));
+impl<T: Ord> Timers<T> {
+    /// Sets, moves or cancels a timer. Calls `timer` only if the deadline changes.
+    pub(crate) fn reschedule(
+        &mut self,
+        old_ns: Option<u64>,
+        new_ns: Option<u64>,
+        timer: impl Fn() -> T,
+    ) {
+        if old_ns == new_ns {
+            return;
+        }
+        if let Some(due_ns) = old_ns {
+            self.0.remove(&(due_ns, timer()));
+        }
+        if let Some(due_ns) = new_ns {
+            self.0.insert((due_ns, timer()));
+        }
     }
 
     pub(crate) fn next(&self) -> Option<u64> {
         self.0.first().map(|(due, _)| *due)
     }
 
-    pub(crate) fn pop_due(&mut self, now: Now) -> Option<Timer> {
-        if !now.reached(self.next()?) {
+    /// Removes the earliest timer if it is due by `until_ns`.
+    pub(crate) fn pop(&mut self, until_ns: u64) -> Option<T> {
+        if self.next()? > until_ns {
             return None;
         }
         self.0.pop_first().map(|(_, timer)| timer)
     }
 
-    pub(crate) fn contains(&self, due_ns: u64, timer: &Timer) -> bool {
-        self.0.contains(&(due_ns, timer.clone()))
-    }
-
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Timer> {
-        self.0.iter().map(|(_, timer)| timer)
+    /// Returns a timer that `other` lacks, or has with a different deadline.
+    pub(crate) fn first_missing_in<'a>(&'a self, other: &'a Self) -> Option<&'a T> {
+        self.0.difference(&other.0).next().map(|(_, timer)| timer)
     }
 }

@@ -1,22 +1,22 @@
-//! Status updates: written down, then sent, until the framework's acknowledgement has come back.
+//! Status updates of tasks. The agent checkpoints an update, then sends it until the framework acknowledges it.
+
+mod backlog;
 
 use bytes::Bytes;
 use mezzo_proto::internal::v1::{Acknowledge, StatusUpdate, agent_to_master};
 use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::task_status::Source;
-use mezzo_status_updates::{Acknowledged, Effect, Update};
-use mezzo_types::{FrameworkId, Now, TaskId, Uuid16, is_terminal};
+use mezzo_status_updates::Acknowledged;
+use mezzo_types::{Now, Position, Uuid16, is_terminal};
 
-use crate::backlog::{Outgoing, delete_update, put_update};
+pub(crate) use self::backlog::{UpdateRecords, Updates};
 use crate::core::Core;
-use crate::effect::{Change, TaskStage};
-use crate::record::text;
-use crate::task::TaskKey;
+use crate::effect::Change;
+use crate::tasks::TaskKey;
 
 impl Core {
-    /// Makes `status` the task's newest: written down together with `changes`, then sent. A terminal
-    /// one ends the task.
+    /// Checkpoints a new status of a task together with `changes`, then sends it. A terminal status ends the task.
     pub(crate) fn report(
         &mut self,
         now: Now,
@@ -25,22 +25,21 @@ impl Core {
         changes: Vec<Change>,
     ) {
         let uuid = self.ids.next_uuid();
-        self.report_as(now, key, uuid, status, changes);
+        self.report_with_uuid(now, key, uuid, status, changes);
     }
 
-    /// Reports that a command task is starting, and that it runs. Both are true as soon as there is a process, and are written down
-    /// at once.
+    /// Reports `TASK_STARTING` and `TASK_RUNNING` for a command task, in a single write.
     pub(crate) fn report_running(&mut self, now: Now, key: &TaskKey, mut changes: Vec<Change>) {
         let starting = self.status(now, key, TaskState::TaskStarting, Source::Executor);
         let uuid = self.ids.next_uuid();
-        // The record of the task comes with the next update.
+        // The next update writes the task record.
         self.add_update(now, key, uuid, starting, &mut changes);
         let running = self.status(now, key, TaskState::TaskRunning, Source::Executor);
         self.report(now, key, running, changes);
     }
 
-    /// Reports an update that somebody else made, who knows it by `uuid`.
-    pub(crate) fn report_as(
+    /// Like [`Self::report`], for an update whose uuid an executor has chosen.
+    pub(crate) fn report_with_uuid(
         &mut self,
         now: Now,
         key: &TaskKey,
@@ -48,19 +47,25 @@ impl Core {
         status: v1::TaskStatus,
         mut changes: Vec<Change>,
     ) {
-        let terminal = is_terminal(status.state());
         let Some(task) = self.tasks.get(key) else { return };
-        let left = task.executor().filter(|_| terminal).cloned();
+        let mut former_executor = None;
+        if is_terminal(status.state()) {
+            former_executor = task.executor_key(key);
+            *self.statistics.tasks_ended.entry(status.state()).or_default() += 1;
+            // A command task is its own executor.
+            self.statistics.executors_ended += u64::from(former_executor.is_none());
+        }
         if self.add_update(now, key, uuid, status, &mut changes) {
             self.record_task(key, &mut changes);
         }
-        self.persist(changes, false);
-        self.view_task(key);
-        self.leave_executor(key, left.as_ref());
+        self.output.persist(changes);
+        self.publish_task(key);
+        if let Some(executor) = former_executor {
+            self.release_from_executor(&executor, &key.1);
+        }
     }
 
-    /// Makes `status` the newest of a known task, and adds an update that is to be written down next. Returns whether the record of
-    /// the task changes, too.
+    /// Applies a status to its task, and queues it behind the next write. Returns whether the task record needs rewriting.
     fn add_update(
         &mut self,
         now: Now,
@@ -70,97 +75,56 @@ impl Core {
         changes: &mut Vec<Change>,
     ) -> bool {
         status.uuid = Some(Bytes::copy_from_slice(uuid.as_bytes()));
-        // A part of a received message would keep all of it in memory.
+        // A slice would keep the whole received message in memory.
         status.data = status.data.map(|data| Bytes::copy_from_slice(&data));
-        let terminal = is_terminal(status.state());
-        let Some(mut task) = self.tasks.remove(key) else { return false };
-        let before = task.bytes();
-        let same_state = task.latest.as_ref().is_some_and(|latest| latest.state == status.state);
-        task.note_status(&status);
-        if terminal {
-            *self.statistics.tasks_ended.entry(status.state()).or_default() += 1;
-            // A command task is its own executor.
-            self.statistics.executors_ended += u64::from(task.part.is_none());
-            self.cancel_timers(key, &task);
-            task.stage = TaskStage::Ended;
-            task.kill = None;
-            task.completion_due_ns = None;
-            task.checks = None;
-            task.drop_data();
-        }
-        self.tasks.insert(key.clone(), task);
-        self.recount_task(key, before);
-        let after = self.position.next();
-        let number = self.next_record(key, &status);
-        changes.extend(number.map(|number| put_update(key, number, &status)));
-        let body = Outgoing::new(status, after, number);
-        self.update_memory.take(&key.0, body.bytes);
-        let pushed = self.updates.push(now, key.clone(), Update { uuid, terminal, body });
-        debug_assert!(pushed.is_ok(), "an ended task makes no updates");
-        number.is_none() || !same_state
+        let Some(state_changed) = self.update_task(key, |task| task.apply_status(&status)) else {
+            return false;
+        };
+        let own_record = self.updates.push(now, key, status, self.output.position().next());
+        let in_task_record = own_record.is_none();
+        changes.extend(own_record);
+        in_task_record || state_changed
     }
 
-    /// Reports the ending of a task, or just forgets the task if nobody waits for it.
-    pub(crate) fn end(&mut self, now: Now, key: &TaskKey, status: v1::TaskStatus) {
-        if self.tasks.get(key).is_some_and(|task| task.forsaken) {
-            self.forget_task(key);
-        } else {
-            self.report(now, key, status, Vec::new());
-        }
-    }
-
-    pub(crate) fn acknowledge(&mut self, now: Now, message: &Acknowledge) {
-        let key = (
-            FrameworkId::from(message.framework_id.as_str()),
-            TaskId::from(message.task_id.as_str()),
+    /// Sends a status without checkpointing or retrying it.
+    pub(crate) fn send_status_once(
+        &mut self,
+        key: &TaskKey,
+        mut status: v1::TaskStatus,
+        after: Position,
+    ) {
+        let Some(link) = self.link.id() else { return };
+        status.uuid = Some(Bytes::copy_from_slice(self.ids.next_uuid().as_bytes()));
+        let latest_state = status.state;
+        let update =
+            StatusUpdate { framework_id: key.0.to_string(), status: Some(status), latest_state };
+        self.output.send_after(
+            link,
+            agent_to_master::Message::StatusUpdate(Box::new(update)),
+            after,
         );
-        let first = self.updates.pending(&key).next().map(|update| &update.body);
-        let (number, bytes) = first.map_or((None, 0), |first| (first.number, first.bytes));
-        let acknowledged = Uuid16::from_slice(&message.uuid)
-            .and_then(|uuid| self.updates.acknowledge(now, &key, uuid).ok());
-        match acknowledged {
-            None => {
-                self.statistics.acknowledgements_invalid += 1;
-                return;
-            }
-            Some(Acknowledged::Duplicate) => {}
-            Some(Acknowledged::Advanced) => {
-                self.update_memory.give_back(&key.0, bytes);
-                let mut changes = Vec::from_iter(number.map(|number| delete_update(&key, number)));
-                // The newest status outlives its acknowledgement in the record of the task.
-                if number.is_none() || self.updates.pending(&key).next().is_none() {
+    }
+
+    pub(crate) fn acknowledge(&mut self, now: Now, message: Acknowledge) {
+        let key: TaskKey = (message.framework_id.into(), message.task_id.into());
+        let mut changes = Vec::new();
+        let Some(outcome) = self.updates.acknowledge(now, &key, &message.uuid, &mut changes) else {
+            self.statistics.acknowledgements_invalid += 1;
+            return;
+        };
+        self.statistics.acknowledgements_valid += 1;
+        match outcome {
+            Acknowledged::Duplicate => {}
+            Acknowledged::Advanced => {
+                let in_task_record = changes.is_empty();
+                // The task record keeps the latest status after its acknowledgement.
+                if in_task_record || self.updates.pending(&key).next().is_none() {
                     self.record_task(&key, &mut changes);
                 }
-                self.persist(changes, false);
-                self.tell_owed(now, &key);
+                self.output.persist(changes);
+                self.report_postponed_check(now, &key);
             }
-            Some(Acknowledged::Closed) => {
-                self.update_memory.give_back(&key.0, bytes);
-                self.forget_task(&key);
-            }
-        }
-        self.statistics.acknowledgements_valid += 1;
-    }
-
-    /// Hands on what is due, over the link that the master confirmed.
-    pub(crate) fn forward_updates(&mut self) {
-        while let Some(Effect::Send { stream, update }) = self.updates.poll_effect() {
-            let Some(link) = self.link.as_ref().filter(|link| link.registered.is_some()) else {
-                continue;
-            };
-            let latest = self.tasks.get(&stream).and_then(|task| task.latest.as_ref());
-            let latest_state = latest.map_or(update.body.status.state, |latest| latest.state);
-            let message = StatusUpdate {
-                framework_id: text(&stream.0),
-                status: Some(*update.body.status),
-                latest_state,
-            };
-            let id = link.id;
-            self.send(
-                id,
-                agent_to_master::Message::StatusUpdate(Box::new(message)),
-                update.body.after,
-            );
+            Acknowledged::Closed => self.forget_task(&key),
         }
     }
 }

@@ -9,7 +9,7 @@ use mezzo_types::ContainerId;
 use proptest::prelude::*;
 
 use super::{World, config, framework, grace, task};
-use crate::checks::WAITING_MAX;
+use crate::checks::PENDING_UPDATES_MAX;
 use crate::{Effect, Input};
 
 const PASS: CheckOutcome = CheckOutcome::Connected(true);
@@ -356,7 +356,7 @@ fn a_framework_that_does_not_acknowledge_gets_the_newest_in_the_end() {
     }
     next(&mut world, &container, FAIL);
     let waiting = world.records.tasks[&("f".to_owned(), "t".to_owned())].updates.len();
-    assert_eq!(waiting, WAITING_MAX);
+    assert_eq!(waiting, PENDING_UPDATES_MAX);
     assert_eq!(world.latest("t").healthy, Some(true));
     assert_eq!(told(&mut world).last(), Some(&(TaskRunning, Some(false), HEALTH)));
     assert_eq!(world.latest("t").healthy, Some(false));

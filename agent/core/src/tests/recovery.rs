@@ -321,23 +321,26 @@ fn broken_invariants_are_noticed() {
         world.core.check_invariants()
     };
     assert_eq!(broken(|_| {}), Ok(()));
-    let lost = broken(|core| core.containers.clear());
+    let lost = broken(|core| core.containers = Default::default());
     assert!(matches!(lost, Err(Violation::NoContainer(_))));
     let silent = broken(|core| {
-        core.tasks.values_mut().for_each(|task| task.stage = crate::TaskStage::Ended);
+        let key = ("f".into(), "t".into());
+        let status =
+            v1::TaskStatus { state: v1::TaskState::TaskFailed as i32, ..Default::default() };
+        core.update_task(&key, |task| task.apply_status(&status));
+        core.updates.discard(&key);
     });
     assert!(matches!(silent, Err(Violation::SilentEnding(_))));
     let newest = broken(|core| {
-        core.tasks.values_mut().for_each(|task| {
-            task.latest = Some(Box::new(v1::TaskStatus::default()));
-        });
+        let status = v1::TaskStatus::default();
+        core.update_task(&("f".into(), "t".into()), |task| task.apply_status(&status));
     });
     assert!(matches!(newest, Err(Violation::NewestUpdate(_))));
-    let count = broken(|core| core.frameworks.values_mut().for_each(|owner| owner.tasks = 5));
+    let count = broken(|core| core.frameworks.add_member(&"f".into(), 0));
     assert!(matches!(count, Err(Violation::FrameworkCount { .. })));
     let promise = broken(|core| {
-        let after = mezzo_types::Position(core.position.0 + 1);
-        core.effects.push_back(crate::Effect::Left { reason: None, after });
+        let after = core.output.position().next();
+        core.output.push(crate::Effect::Left { reason: None, after });
     });
     assert!(matches!(promise, Err(Violation::Position(_))));
 }

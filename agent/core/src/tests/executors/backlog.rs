@@ -84,7 +84,7 @@ fn frameworks_that_acknowledge_nothing_leave_room_for_others() {
     let mut update = |framework: usize, update: v1::TaskStatus| {
         let framework_id = v1::FrameworkId { value: framework.to_string() };
         let for_framework = |call: Call| Call { framework_id: framework_id.clone(), ..call };
-        if world.core.frameworks.contains_key(&mezzo_types::FrameworkId::from(&framework_id)) {
+        if world.core.frameworks.contains(&mezzo_types::FrameworkId::from(&framework_id)) {
             world.executor_call(None, for_framework(update_call(update)));
         } else {
             let owner = v1::FrameworkInfo { id: Some(framework_id.clone()), ..framework_info(&[]) };
@@ -93,7 +93,7 @@ fn frameworks_that_acknowledge_nothing_leave_room_for_others() {
             world.executor_call(Some(stream), for_framework(subscribe_call(&[], vec![update])));
         }
         let refused = world.transcript().contains("answer 9 503");
-        (refused, world.core.update_memory.of(&(&framework_id).into()))
+        (refused, world.core.updates.backlog_bytes(&(&framework_id).into()))
     };
     let mut held = 0;
     for framework in 1..=FRAMEWORKS {
@@ -122,7 +122,7 @@ fn refusals_of_a_framework_that_acknowledges_nothing_are_told_once() {
     for uuid in 1..=10 {
         world.executor_call(None, update_call(large(TaskState::TaskRunning, uuid)));
     }
-    let left = (32 << 20) - world.core.update_memory.of(&"f".into());
+    let left = (32 << 20) - world.core.updates.backlog_bytes(&"f".into());
     let almost_all = v1::TaskStatus {
         data: Some(vec![11; left - (64 << 10)].into()),
         ..status("t", TaskState::TaskRunning, 11)

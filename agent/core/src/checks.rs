@@ -1,0 +1,235 @@
+//! Health checks and general checks of command tasks, with the behaviour of Mesos' command executor.
+//!
+//! ```text
+//!  TASK_RUNNING ──delay──▶ Effect::Check ──▶ Checked ──interval──▶ Effect::Check …
+//!                                                 │
+//!              health check: healthy? ────────────┴──────────── check: result changed?
+//!              update, eventually a kill                        update
+//! ```
+//!
+//! | | health check (`TaskInfo.health_check`) | check (`TaskInfo.check`) |
+//! |---|---|---|
+//! | reports | the first success, every failure after the grace period, the first success after failures | every change of the result |
+//! | as | `healthy`, `REASON_TASK_HEALTH_CHECK_STATUS_UPDATED` | `check_status`, `REASON_TASK_CHECK_STATUS_UPDATED` |
+//! | kills | after `consecutive_failures` | never |
+//!
+//! Sources: Mesos' `src/checks/health_checker.cpp`, `checker.cpp`, `checker_process.cpp` and `src/launcher/executor.cpp`. Mezzo
+//! differs in two ways:
+//! - Checks queue at most `PENDING_UPDATES_MAX` updates. After that, the next acknowledgement triggers the latest result.
+//! - Two runs of a check are at least `INTERVAL_MIN` apart.
+//!
+//! The shell enforces timeouts, because only the shell knows when a check really began and can stop it.
+
+mod health;
+mod schedule;
+mod status;
+
+use std::time::Duration;
+
+use mezzo_agent_container::{Check, CheckKind, CheckOutcome, Probe};
+use mezzo_proto::v1;
+use mezzo_proto::v1::TaskState;
+use mezzo_proto::v1::task_status::Reason;
+use mezzo_types::{FrameworkId, Now};
+
+use self::health::{Health, Verdict};
+use self::schedule::Schedule;
+pub(crate) use self::status::empty_status;
+use self::status::status_of;
+
+/// Number of unacknowledged updates at which checks stop adding more. Otherwise a flapping task of a disconnected framework would
+/// fill memory and disk.
+pub(crate) const PENDING_UPDATES_MAX: usize = 16;
+
+/// The checks of a running task.
+#[derive(Debug)]
+pub(crate) struct Checks {
+    health: Option<(Schedule, Health)>,
+    check: Option<Schedule>,
+    /// Latest result of the health check, reported or not.
+    healthy: Option<bool>,
+    /// Latest result of the general check, reported or not.
+    check_status: Option<v1::CheckStatusInfo>,
+    /// The check whose result was not reported because too many updates were pending.
+    postponed: Option<CheckKind>,
+}
+
+/// The consequence of a finished check.
+pub(crate) enum Finding {
+    Unchanged,
+    Report { message: Option<String>, kill: bool },
+}
+
+impl Checks {
+    /// Schedules the checks of a command that has run for `elapsed`; returns `None` if it has no checks. `latest` and `failures`
+    /// carry results over a restart of the agent.
+    pub(crate) fn new(
+        now: Now,
+        info: &v1::TaskInfo,
+        elapsed: Duration,
+        latest: Option<&v1::TaskStatus>,
+        failures: u32,
+    ) -> Option<Checks> {
+        let started = Started { now, elapsed };
+        let healthy = latest.and_then(|latest| latest.healthy);
+        let check_status = latest
+            .and_then(|latest| latest.check_status)
+            .or_else(|| info.check.as_ref().and_then(empty_status));
+        let health = info.health_check.as_ref().filter(|check| Probe::of_health(check).is_some());
+        let health = health.map(|check| {
+            let schedule = Schedule::new(
+                started,
+                check.delay_seconds(),
+                check.interval_seconds(),
+                check.timeout_seconds(),
+            );
+            (schedule, Health::new(started, check, healthy, failures))
+        });
+        let check = info.check.as_ref().filter(|check| Probe::of_check(check).is_some());
+        let check = check.map(|check| {
+            Schedule::new(
+                started,
+                check.delay_seconds(),
+                check.interval_seconds(),
+                check.timeout_seconds(),
+            )
+        });
+        let any = health.is_some() || check.is_some();
+        any.then_some(Checks { health, check, healthy, check_status, postponed: None })
+    }
+
+    /// Returns the monotonic time of the check's next run.
+    pub(crate) fn due_ns(&self, kind: CheckKind) -> Option<u64> {
+        match kind {
+            CheckKind::Health => self.health.as_ref()?.0.due_ns(),
+            CheckKind::Check => self.check.as_ref()?.due_ns(),
+        }
+    }
+
+    fn schedule_mut(&mut self, kind: CheckKind) -> Option<&mut Schedule> {
+        match kind {
+            CheckKind::Health => self.health.as_mut().map(|(schedule, _)| schedule),
+            CheckKind::Check => self.check.as_mut(),
+        }
+    }
+
+    /// Returns the number of consecutive health check failures.
+    pub(crate) fn health_failures(&self) -> u32 {
+        self.health.as_ref().map_or(0, |(_, health)| health.failures())
+    }
+
+    pub(crate) fn stop(&mut self) {
+        for kind in CheckKind::ALL {
+            if let Some(schedule) = self.schedule_mut(kind) {
+                schedule.stop();
+            }
+        }
+    }
+
+    pub(crate) fn begin(
+        &mut self,
+        framework: &FrameworkId,
+        info: &v1::TaskInfo,
+        kind: CheckKind,
+    ) -> Option<Check> {
+        let probe = match kind {
+            CheckKind::Health => Probe::of_health(info.health_check.as_ref()?)?,
+            CheckKind::Check => Probe::of_check(info.check.as_ref()?)?,
+        };
+        let timeout = self.schedule_mut(kind)?.begin()?;
+        Some(Check { framework: framework.clone(), kind, probe, timeout })
+    }
+
+    /// Evaluates an outcome and schedules the next run. Returns `None` if the check was not running.
+    pub(crate) fn finish(
+        &mut self,
+        now: Now,
+        info: &v1::TaskInfo,
+        kind: CheckKind,
+        outcome: &CheckOutcome,
+    ) -> Option<Finding> {
+        self.schedule_mut(kind)?.finish(now)?;
+        Some(match kind {
+            CheckKind::Health => self.evaluate_health(now, outcome),
+            CheckKind::Check => self.evaluate_check(info, outcome),
+        })
+    }
+
+    fn evaluate_health(&mut self, now: Now, outcome: &CheckOutcome) -> Finding {
+        let (Some(result), Some((_, health))) = (outcome.verdict(), &mut self.health) else {
+            return Finding::Unchanged;
+        };
+        let verdict = health.judge(now, result.is_ok());
+        if verdict == Verdict::Nothing {
+            return Finding::Unchanged;
+        }
+        self.healthy = Some(result.is_ok());
+        let message = result.err().map(|cause| match health.failures() {
+            1 => format!("The health check failed: {cause}"),
+            failures => format!("The health check failed {failures} times in a row: {cause}"),
+        });
+        Finding::Report { message, kill: verdict == Verdict::Kill }
+    }
+
+    fn evaluate_check(&mut self, info: &v1::TaskInfo, outcome: &CheckOutcome) -> Finding {
+        let status = info.check.as_ref().and_then(|check| status_of(check, outcome));
+        if status.is_none() || status == self.check_status {
+            return Finding::Unchanged;
+        }
+        self.check_status = status;
+        Finding::Report { message: None, kill: false }
+    }
+
+    /// Returns `latest` with the current results. Postpones the update if too many updates are `pending`.
+    pub(crate) fn update(
+        &mut self,
+        now: Now,
+        kind: CheckKind,
+        latest: &v1::TaskStatus,
+        pending: usize,
+    ) -> Option<v1::TaskStatus> {
+        self.postponed = (pending >= PENDING_UPDATES_MAX).then_some(kind);
+        if self.postponed.is_some() || latest.state() != TaskState::TaskRunning {
+            return None;
+        }
+        let reason = match kind {
+            CheckKind::Health => Reason::TaskHealthCheckStatusUpdated,
+            CheckKind::Check => Reason::TaskCheckStatusUpdated,
+        };
+        Some(v1::TaskStatus {
+            reason: Some(reason as i32),
+            timestamp: Some(now.unix_secs_f64()),
+            healthy: self.healthy,
+            check_status: self.check_status,
+            ..latest.clone()
+        })
+    }
+
+    /// Returns the postponed check if the results still differ from `latest`.
+    pub(crate) fn take_postponed(&mut self, latest: &v1::TaskStatus) -> Option<CheckKind> {
+        let differs = latest.healthy != self.healthy || latest.check_status != self.check_status;
+        self.postponed.take().filter(|_| differs)
+    }
+}
+
+/// The start of a command, relative to now. It may precede the origin of the monotonic clock.
+#[derive(Clone, Copy, Debug)]
+struct Started {
+    now: Now,
+    elapsed: Duration,
+}
+
+impl Started {
+    /// Returns the monotonic time `seconds` after the start, or now if that time has passed.
+    fn plus(self, seconds: f64) -> u64 {
+        self.now.plus(seconds_of(seconds).saturating_sub(self.elapsed))
+    }
+}
+
+/// Converts seconds from a message. Negative values and NaN become zero; huge values saturate.
+fn seconds_of(seconds: f64) -> Duration {
+    if seconds.is_nan() || seconds <= 0.0 {
+        return Duration::ZERO;
+    }
+    Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX)
+}

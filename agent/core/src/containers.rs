@@ -1,0 +1,211 @@
+//! Containers: launching them, and routing their events to the task or executor that owns them.
+
+mod orphans;
+mod table;
+
+use std::collections::BTreeMap;
+
+use mezzo_agent_container::{
+    ContainerEvent, ContainerSpec, Ending, Limitation, Observed, Workload,
+};
+use mezzo_proto::storage::v1::ContainerRecord;
+use mezzo_proto::v1::task_status::Reason;
+use mezzo_types::{ContainerId, ExecutorId, Now, Resources};
+
+pub(crate) use self::orphans::Orphans;
+pub(crate) use self::table::{Containers, Owner, Process};
+use crate::core::Core;
+use crate::effect::{Change, Effect};
+use crate::identity::Startup;
+use crate::tasks::Failure;
+
+impl Core {
+    pub(crate) fn add_container(&mut self, owner: Owner) -> ContainerId {
+        let id = ContainerId::from(self.ids.next_uuid().to_string());
+        self.containers.add(id.clone(), owner);
+        id
+    }
+
+    /// Launches a container once its records are durable.
+    pub(crate) fn launch_container(
+        &mut self,
+        id: ContainerId,
+        workload: Workload,
+        user: String,
+        resources: Resources,
+    ) {
+        let (framework_id, executor_id) = match self.containers.owner(&id) {
+            Some(Owner::Task((framework, task))) => {
+                (framework.clone(), ExecutorId::new(task.as_str()))
+            }
+            Some(Owner::Executor(key)) => key.clone(),
+            None => return,
+        };
+        let Some(framework) = self.frameworks.info(&framework_id).cloned() else { return };
+        let agent_id = self.identity.id().cloned().unwrap_or_default().into();
+        let spec = ContainerSpec {
+            container_id: id,
+            agent_id,
+            framework_id,
+            framework,
+            executor_id,
+            workload,
+            user,
+            resources,
+        };
+        self.output.when_durable(|after| Effect::Launch { spec: Box::new(spec), after });
+    }
+
+    pub(crate) fn container_record(&self, id: &ContainerId) -> Option<Change> {
+        let resources = match self.containers.owner(id)? {
+            Owner::Task(key) => self
+                .tasks
+                .get(key)
+                .map(|task| task.spec().resources_for_record())
+                .unwrap_or_default(),
+            Owner::Executor(key) => self.executor_resources(key).to_proto(),
+        };
+        let record = self.containers.record(id, &self.config.boot_id, resources)?;
+        Some(Change::PutContainer(Box::new(record)))
+    }
+
+    pub(crate) fn persist_container(&mut self, id: &ContainerId) {
+        self.output.persist(Vec::from_iter(self.container_record(id)));
+    }
+
+    pub(crate) fn container_event(&mut self, now: Now, event: ContainerEvent) {
+        match event {
+            ContainerEvent::Started { container, pid, start_time_ticks } => {
+                self.container_started(now, &container, Process { pid, start_time_ticks });
+            }
+            ContainerEvent::LaunchFailed { container, stage: _, message } => {
+                self.container_launch_failed(now, &container, &message);
+            }
+            ContainerEvent::Updated { container, grant, result } => {
+                if let Some(Owner::Executor(key)) = self.live_owner(&container) {
+                    self.executor_resized(&key, grant, result);
+                }
+            }
+            ContainerEvent::Limited { container, limitation } => {
+                self.container_limited(&container, limitation);
+            }
+            ContainerEvent::Checked { container, kind, outcome } => {
+                if let Some(Owner::Task(key)) = self.live_owner(&container) {
+                    self.check_finished(now, &key, kind, &outcome);
+                }
+            }
+            ContainerEvent::Exited { container, ending } => {
+                self.container_exited(now, &container, ending)
+            }
+            ContainerEvent::Destroyed { container } => self.container_destroyed(now, &container),
+        }
+    }
+
+    /// Returns the owner of a container, unless that task or executor has ended.
+    fn live_owner(&self, id: &ContainerId) -> Option<Owner> {
+        let owner = self.containers.owner(id)?;
+        (owner.current_container(&self.tasks, &self.executors) == Some(id)).then(|| owner.clone())
+    }
+
+    pub(crate) fn container_started(&mut self, now: Now, id: &ContainerId, process: Process) {
+        self.containers.set_started(id, process);
+        let Some(record) = self.container_record(id) else { return };
+        match self.live_owner(id) {
+            Some(Owner::Task(key)) => self.command_started(now, &key, process.pid, vec![record]),
+            Some(Owner::Executor(key)) => {
+                self.output.persist(vec![record]);
+                self.executor_started(&key, process.pid);
+            }
+            None => self.output.persist(vec![record]),
+        }
+    }
+
+    pub(crate) fn container_launch_failed(&mut self, now: Now, id: &ContainerId, cause: &str) {
+        if self.containers.contains(id) {
+            self.statistics.container_launch_errors += 1;
+            self.end_unstarted_owner(now, id, cause);
+            self.containers.destroy(id, &mut self.output);
+        }
+    }
+
+    pub(crate) fn container_limited(&mut self, id: &ContainerId, limitation: Limitation) {
+        match self.live_owner(id) {
+            Some(Owner::Task(key)) => {
+                self.update_task(&key, |task| task.note_limitation(limitation));
+            }
+            Some(Owner::Executor(key)) => {
+                self.executors.update(&key, |executor| executor.note_limitation(limitation));
+            }
+            None => {}
+        }
+        self.containers.destroy(id, &mut self.output);
+    }
+
+    pub(crate) fn container_exited(&mut self, now: Now, id: &ContainerId, ending: Ending) {
+        self.end_owner(now, id, ending);
+        // Leftover processes and the cgroups still need cleaning up.
+        self.containers.destroy(id, &mut self.output);
+    }
+
+    fn container_destroyed(&mut self, now: Now, id: &ContainerId) {
+        if !self.containers.contains(id) {
+            self.orphans.remove(id, &mut self.output);
+            return self.register_if_ready();
+        }
+        // No further event will arrive, so an owner that is still live must end now.
+        if self.containers.pid(id).is_some() {
+            self.end_owner(now, id, Ending::Unknown);
+        } else {
+            self.end_unstarted_owner(now, id, "the launch was given up");
+        }
+        self.containers.remove(id, &mut self.output);
+        self.finish_departure_if_idle();
+    }
+
+    fn end_owner(&mut self, now: Now, id: &ContainerId, ending: Ending) {
+        match self.live_owner(id) {
+            Some(Owner::Task(key)) => self.command_exited(now, &key, ending),
+            Some(Owner::Executor(key)) => self.executor_exited(now, &key, ending),
+            None => {}
+        }
+    }
+
+    fn end_unstarted_owner(&mut self, now: Now, id: &ContainerId, cause: &str) {
+        let failure = Failure::failed(
+            Reason::ContainerLaunchFailed,
+            format!("Failed to launch container: {cause}"),
+        );
+        match self.live_owner(id) {
+            Some(Owner::Task(key)) => self.command_launch_failed(now, &key, &failure),
+            Some(Owner::Executor(key)) => {
+                self.executors.update(&key, |executor| executor.fail(failure));
+                self.executor_exited(now, &key, Ending::Unknown);
+            }
+            None => {}
+        }
+    }
+
+    /// Recovers a container of this boot and this membership. Any other container that still exists becomes an orphan.
+    pub(crate) fn recover_container(
+        &mut self,
+        record: ContainerRecord,
+        startup: Startup,
+        observed: &BTreeMap<ContainerId, Observed>,
+    ) {
+        if startup == Startup::Restart && record.boot_id == self.config.boot_id {
+            return self.containers.recover(record);
+        }
+        let id = ContainerId::from(record.container_id);
+        if !observed.contains_key(&id) {
+            self.output.persist(vec![Change::DeleteContainer(id)]);
+        }
+    }
+
+    /// Destroys the recorded and the observed containers that no live task or executor uses.
+    pub(crate) fn destroy_orphans(&mut self, observed: &BTreeMap<ContainerId, Observed>) {
+        self.containers.destroy_unused(&self.tasks, &self.executors, &mut self.output);
+        for id in observed.keys().filter(|id| !self.containers.contains(id)) {
+            self.orphans.destroy(id, &mut self.output);
+        }
+    }
+}

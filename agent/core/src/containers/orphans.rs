@@ -1,0 +1,29 @@
+//! [`Orphans`]: containers that recovery found on the host without a valid record.
+
+use std::collections::BTreeSet;
+
+use mezzo_types::ContainerId;
+
+use crate::effect::{Change, Effect};
+use crate::output::Output;
+
+/// The orphans that are still being destroyed.
+#[derive(Debug, Default)]
+pub(crate) struct Orphans(BTreeSet<ContainerId>);
+
+impl Orphans {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn destroy(&mut self, id: &ContainerId, output: &mut Output) {
+        self.0.insert(id.clone());
+        output.when_durable(|after| Effect::Destroy { container: id.clone(), after });
+    }
+
+    /// Forgets a destroyed orphan, and lets the shell forget it too.
+    pub(super) fn remove(&mut self, id: &ContainerId, output: &mut Output) {
+        self.0.remove(id);
+        output.persist(vec![Change::DeleteContainer(id.clone())]);
+    }
+}

@@ -1,0 +1,173 @@
+//! [`Containers`]: every container from its launch until its cleanup is complete.
+
+use std::collections::BTreeMap;
+
+use mezzo_proto::storage::v1::ContainerRecord;
+use mezzo_proto::v1;
+use mezzo_types::ContainerId;
+use mezzo_types::deliberate_bug::{Bug, is_on};
+
+use crate::effect::{Change, Effect};
+use crate::executors::{Executor, ExecutorKey, Executors};
+use crate::invariants::Violation;
+use crate::output::Output;
+use crate::tasks::{TaskKey, Tasks};
+
+/// The command task or the executor that a container was created for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Owner {
+    Task(TaskKey),
+    Executor(ExecutorKey),
+}
+
+/// The first process of a container.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Process {
+    pub(crate) pid: i32,
+    pub(crate) start_time_ticks: u64,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Containers {
+    by_id: BTreeMap<ContainerId, Container>,
+}
+
+#[derive(Debug)]
+struct Container {
+    owner: Owner,
+    process: Option<Process>,
+    destroying: bool,
+}
+
+impl Containers {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_id.is_empty()
+    }
+
+    pub(crate) fn contains(&self, id: &ContainerId) -> bool {
+        self.by_id.contains_key(id)
+    }
+
+    pub(crate) fn owner(&self, id: &ContainerId) -> Option<&Owner> {
+        Some(&self.by_id.get(id)?.owner)
+    }
+
+    /// Returns the pid of the container's first process, once it has started.
+    pub(crate) fn pid(&self, id: &ContainerId) -> Option<i32> {
+        Some(self.by_id.get(id)?.process?.pid)
+    }
+
+    /// Adds a container, unless it is known already.
+    pub(crate) fn add(&mut self, id: ContainerId, owner: Owner) {
+        self.by_id.entry(id).or_insert(Container { owner, process: None, destroying: false });
+    }
+
+    /// Adds a checkpointed container. It belongs to a command task until an executor claims it.
+    pub(super) fn recover(&mut self, record: ContainerRecord) {
+        let ContainerRecord { pid, start_time_ticks, .. } = record;
+        let process = (pid != 0).then_some(Process { pid, start_time_ticks });
+        let owner = Owner::Task((record.framework_id.into(), record.executor_id.into()));
+        self.by_id
+            .insert(record.container_id.into(), Container { owner, process, destroying: false });
+    }
+
+    /// Assigns a container to a recovered executor, even if the container's record is lost. Returns `false` if another executor
+    /// has claimed the container.
+    pub(crate) fn claim(&mut self, id: &ContainerId, key: &ExecutorKey) -> bool {
+        match self.by_id.get_mut(id).map(|container| &mut container.owner) {
+            Some(Owner::Executor(current)) => return current == key,
+            Some(owner) => *owner = Owner::Executor(key.clone()),
+            None => self.add(id.clone(), Owner::Executor(key.clone())),
+        }
+        true
+    }
+
+    pub(crate) fn set_started(&mut self, id: &ContainerId, process: Process) {
+        if let Some(container) = self.by_id.get_mut(id) {
+            container.process = Some(process);
+        }
+    }
+
+    /// Asks the shell to destroy a container, at most once.
+    pub(crate) fn destroy(&mut self, id: &ContainerId, output: &mut Output) {
+        let Some(container) = self.by_id.get_mut(id) else { return };
+        if !std::mem::replace(&mut container.destroying, true) {
+            output.when_durable(|after| Effect::Destroy { container: id.clone(), after });
+        }
+    }
+
+    /// Destroys the containers that no live task or executor uses.
+    pub(super) fn destroy_unused(
+        &mut self,
+        tasks: &Tasks,
+        executors: &Executors,
+        output: &mut Output,
+    ) {
+        let unused = self.by_id.iter().filter(|(id, container)| {
+            container.owner.current_container(tasks, executors) != Some(id)
+                || is_on(Bug::AgentDestroysStrangers)
+        });
+        let unused: Vec<ContainerId> = unused.map(|(id, _)| id.clone()).collect();
+        for id in unused {
+            self.destroy(&id, output);
+        }
+    }
+
+    pub(super) fn remove(&mut self, id: &ContainerId, output: &mut Output) {
+        self.by_id.remove(id);
+        output.persist(vec![Change::DeleteContainer(id.clone())]);
+    }
+
+    pub(super) fn record(
+        &self,
+        id: &ContainerId,
+        boot_id: &str,
+        resources: Vec<v1::Resource>,
+    ) -> Option<ContainerRecord> {
+        let container = self.by_id.get(id)?;
+        let Process { pid, start_time_ticks } = container.process.unwrap_or_default();
+        let (framework_id, executor_id) = match &container.owner {
+            Owner::Task((framework, task)) => (framework.to_string(), task.to_string()),
+            Owner::Executor((framework, executor)) => (framework.to_string(), executor.to_string()),
+        };
+        Some(ContainerRecord {
+            container_id: id.to_string(),
+            framework_id,
+            executor_id,
+            boot_id: boot_id.to_owned(),
+            pid,
+            start_time_ticks,
+            resources,
+            ..ContainerRecord::default()
+        })
+    }
+
+    pub(crate) fn check_invariants(
+        &self,
+        tasks: &Tasks,
+        executors: &Executors,
+    ) -> Result<(), Violation> {
+        for (id, Container { owner, destroying, .. }) in &self.by_id {
+            match owner.current_container(tasks, executors) {
+                current if *destroying || current == Some(id) => {}
+                Some(_) => return Err(Violation::TwoContainers(id.clone(), format!("{owner:?}"))),
+                None => return Err(Violation::Orphan(id.clone())),
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Owner {
+    /// Returns the container of the live task or executor with this key. Ids can be reused while an old container still exists.
+    pub(super) fn current_container<'a>(
+        &self,
+        tasks: &'a Tasks,
+        executors: &'a Executors,
+    ) -> Option<&'a ContainerId> {
+        match self {
+            Owner::Task(key) => tasks.live(key)?.container(),
+            Owner::Executor(key) => executors.get(key).map(Executor::container),
+        }
+    }
+}

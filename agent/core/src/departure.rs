@@ -1,0 +1,74 @@
+//! Leaving the cluster permanently: the agent unregisters, ends every task, and exits.
+//!
+//! The agent unregisters first, as a Mesos agent does on SIGUSR1, so frameworks need not wait for tasks that are lost anyway. If
+//! the agent is killed after that, its next start finds no identity, destroys the remaining containers and joins as a new agent.
+//! A disconnected agent keeps its identity until it reaches a master or all tasks have ended.
+
+mod state;
+
+use mezzo_proto::internal::v1::{Unregister, agent_to_master};
+use mezzo_types::Now;
+
+pub(crate) use self::state::Departure;
+use crate::core::Core;
+
+impl Core {
+    /// Begins to leave. `refusal` is the master's message if the master shut the agent down.
+    pub(crate) fn leave(&mut self, now: Now, refusal: Option<String>) {
+        if self.departure.has_begun() {
+            return;
+        }
+        let refused = refusal.is_some();
+        self.departure.begin_unregistering(refusal);
+        if refused {
+            self.departure.end_membership(&mut self.identity, &mut self.output);
+        } else {
+            self.unregister();
+        }
+        self.end_all_tasks(now);
+    }
+
+    /// Leaves when all tasks have ended. Until then the agent stays registered and rejects new tasks.
+    pub(crate) fn end_tasks_and_leave(&mut self, now: Now) {
+        if !self.departure.has_begun() {
+            self.departure.begin_ending_tasks();
+            self.end_all_tasks(now);
+        }
+    }
+
+    fn end_all_tasks(&mut self, now: Now) {
+        self.shut_down_executors(now, |_| true);
+        for key in self.tasks.keys_where(|_, _| true) {
+            self.kill_abandoned(now, &key);
+        }
+        self.finish_departure_if_idle();
+    }
+
+    /// Sends `Unregister` if it is due and a master is connected. The master removes the agent and closes the link.
+    pub(crate) fn unregister(&mut self) {
+        let Some(link) = self.link.registered_id() else { return };
+        if self.departure.end_membership(&mut self.identity, &mut self.output) {
+            self.updates.pause();
+            self.operations.pause_updates();
+            self.output.send(link, agent_to_master::Message::Unregister(Unregister {}));
+        }
+    }
+
+    /// Completes a departure once no container and no live task is left.
+    pub(crate) fn finish_departure_if_idle(&mut self) {
+        if !self.departure.has_begun() || self.departure.has_left() {
+            return;
+        }
+        if !self.containers.is_empty() || self.tasks.iter().any(|(_, task)| !task.has_ended()) {
+            return;
+        }
+        self.departure.begin_unregistering(None);
+        self.unregister();
+        // A disconnected agent leaves without notifying the master.
+        self.departure.end_membership(&mut self.identity, &mut self.output);
+        let keys = self.tasks.keys_where(|_, _| true);
+        let deletions = keys.iter().flat_map(|key| self.remove_task(key)).collect();
+        self.output.persist_if_any(deletions);
+        self.departure.finish(&mut self.output);
+    }
+}

@@ -1,0 +1,61 @@
+//! [`DrainState`]: the drain in force, kept in step with its record and its view.
+
+use std::time::Duration;
+
+use mezzo_proto::storage::v1::DrainRecord;
+use mezzo_proto::v1;
+use mezzo_types::Now;
+
+use crate::effect::{Change, ViewChange};
+use crate::output::Output;
+use crate::time::duration;
+
+#[derive(Debug, Default)]
+pub(crate) struct DrainState {
+    active: Option<ActiveDrain>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct ActiveDrain {
+    config: v1::DrainConfig,
+    /// Time at which the drain was first requested, or recovered.
+    since_unix_ns: i64,
+}
+
+impl DrainState {
+    pub(crate) fn is_active(&self) -> bool {
+        self.active.is_some()
+    }
+
+    /// Returns whether the agent will be marked gone after the drain.
+    pub(super) fn marks_gone(&self) -> bool {
+        self.active.is_some_and(|drain| drain.config.mark_gone())
+    }
+
+    /// Shortens a grace period to the drain's maximum.
+    pub(super) fn limit_grace(&self, grace: Duration) -> Duration {
+        let max = self.active.and_then(|drain| drain.config.max_grace_period);
+        max.map_or(grace, |max| duration(&max).min(grace))
+    }
+
+    /// Starts a drain, or replaces the configuration of the current drain.
+    pub(super) fn start(&mut self, now: Now, config: v1::DrainConfig, output: &mut Output) {
+        output.persist_synced(vec![Change::PutDrain(Some(DrainRecord { config: Some(config) }))]);
+        self.resume(now, config, output);
+    }
+
+    /// Continues a drain that is checkpointed already.
+    pub(super) fn resume(&mut self, now: Now, config: v1::DrainConfig, output: &mut Output) {
+        let since_unix_ns = self.active.map_or(now.unix_ns, |drain| drain.since_unix_ns);
+        self.active = Some(ActiveDrain { config, since_unix_ns });
+        output.view(ViewChange::Drain(Some((config, since_unix_ns))));
+    }
+
+    /// Returns the agent to service. Kills in progress continue.
+    pub(crate) fn stop(&mut self, output: &mut Output) {
+        if self.active.take().is_some() {
+            output.persist_synced(vec![Change::PutDrain(None)]);
+            output.view(ViewChange::Drain(None));
+        }
+    }
+}

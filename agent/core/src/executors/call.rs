@@ -1,0 +1,159 @@
+//! Calls of executors, and messages between executors and their frameworks.
+
+use bytes::Bytes;
+use mezzo_proto::internal::v1::{ExecutorMessage, agent_to_master};
+use mezzo_proto::v1::executor::{Call, call, event};
+use mezzo_types::{ContainerId, Now, Position};
+
+use super::{Executor, ExecutorKey};
+use crate::core::Core;
+use crate::effect::{Effect, ExecutorAnswer};
+use crate::input::{ExecutorStreamId, RequestId};
+
+/// The reason for refusing a call of an executor.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ExecutorRefusal {
+    /// HTTP 400.
+    #[error("{0}")]
+    BadRequest(String),
+    /// HTTP 403.
+    #[error("Executor is not subscribed")]
+    NotSubscribed,
+    /// HTTP 403.
+    #[error(
+        "this is the token of an earlier run of the executor, in container '{0}', which has ended"
+    )]
+    Earlier(ContainerId),
+    /// HTTP 503.
+    #[error(
+        "the framework has not acknowledged {} KiB of status updates: keep this one, and send it again with the next SUBSCRIBE",
+        .bytes >> 10
+    )]
+    FullBacklog { bytes: usize },
+    /// HTTP 501.
+    #[error("call type {0} is unknown")]
+    Unknown(i32),
+}
+
+impl ExecutorRefusal {
+    /// Returns the status code for the HTTP API.
+    pub fn http_code(&self) -> u16 {
+        match self {
+            Self::BadRequest(_) => 400,
+            Self::NotSubscribed | Self::Earlier(_) => 403,
+            Self::Unknown(_) => 501,
+            Self::FullBacklog { .. } => 503,
+        }
+    }
+}
+
+impl Core {
+    /// Answers a call. The order of the checks and their messages follow Mesos 1.11, `src/slave/http.cpp`.
+    pub(crate) fn executor_call(
+        &mut self,
+        now: Now,
+        request: RequestId,
+        stream: Option<ExecutorStreamId>,
+        container: Option<ContainerId>,
+        call: Call,
+    ) {
+        let key = match self.caller(&call, container) {
+            Ok(Some(key)) => key,
+            Ok(None) => return self.answer(request, Ok(ExecutorAnswer::Accepted)),
+            Err(refusal) => return self.answer(request, Err(refusal)),
+        };
+        match call.r#type() {
+            call::Type::Subscribe => {
+                let Some(stream) = stream else {
+                    let refusal = "SUBSCRIBE is the first call of a stream".to_owned();
+                    return self.answer(request, Err(ExecutorRefusal::BadRequest(refusal)));
+                };
+                // The answer must precede the first event.
+                self.answer(request, Ok(ExecutorAnswer::Subscribed));
+                let subscribe = call.subscribe.unwrap_or_default();
+                self.subscribe_executor(now, &key, stream, subscribe);
+            }
+            call::Type::Update => {
+                let update = call.update.unwrap_or_default();
+                let result = self.executor_update(now, &key, update.status);
+                self.answer(request, result.map(|()| ExecutorAnswer::Accepted));
+            }
+            call::Type::Message => {
+                let data = call.message.unwrap_or_default().data;
+                self.message_to_framework(&key, data);
+                self.answer(request, Ok(ExecutorAnswer::Accepted));
+            }
+            call::Type::Heartbeat | call::Type::Unknown => {}
+        }
+    }
+
+    /// Identifies the calling executor. Returns `None` for HEARTBEAT, which may carry any ids.
+    fn caller(
+        &self,
+        call: &Call,
+        container: Option<ContainerId>,
+    ) -> Result<Option<ExecutorKey>, ExecutorRefusal> {
+        let number = call.r#type.unwrap_or_default();
+        let kind = call::Type::try_from(number).unwrap_or(call::Type::Unknown);
+        if kind == call::Type::Heartbeat {
+            return Ok(None);
+        }
+        let bad = |message: &str| Err(ExecutorRefusal::BadRequest(message.to_owned()));
+        let key: ExecutorKey = ((&call.framework_id).into(), (&call.executor_id).into());
+        if !self.frameworks.contains(&key.0) {
+            return bad("Framework cannot be found");
+        }
+        let Some(executor) = self.executors.get(&key) else {
+            return bad("Executor cannot be found");
+        };
+        // Processes that an earlier run left behind still have its token.
+        if let Some(container) = container.filter(|id| id != executor.container()) {
+            return Err(ExecutorRefusal::Earlier(container));
+        }
+        if executor.must_subscribe() && kind != call::Type::Subscribe {
+            return Err(ExecutorRefusal::NotSubscribed);
+        }
+        match kind {
+            call::Type::Unknown => Err(ExecutorRefusal::Unknown(number)),
+            _ => Ok(Some(key)),
+        }
+    }
+
+    fn answer(&mut self, request: RequestId, result: Result<ExecutorAnswer, ExecutorRefusal>) {
+        self.output.when_durable(|after| Effect::ExecutorAnswer { request, result, after });
+    }
+
+    /// Forwards a message if the agent is registered. Delivery is best effort, as in Mesos.
+    fn message_to_framework(&mut self, key: &ExecutorKey, data: Bytes) {
+        let Some(link) = self.link.registered_id() else {
+            self.statistics.messages_invalid += 1;
+            return;
+        };
+        self.statistics.messages_valid += 1;
+        let message = ExecutorMessage {
+            framework_id: key.0.to_string(),
+            executor_id: key.1.to_string(),
+            data,
+        };
+        self.output.send_after(
+            link,
+            agent_to_master::Message::ExecutorMessage(message),
+            Position::NONE,
+        );
+    }
+
+    /// Forwards a message if the executor is subscribed and connected.
+    pub(crate) fn message_to_executor(&mut self, message: ExecutorMessage) {
+        let key: ExecutorKey = (message.framework_id.into(), message.executor_id.into());
+        if !self.executors.get(&key).is_some_and(Executor::is_ready) {
+            self.statistics.messages_invalid += 1;
+            return;
+        }
+        self.statistics.messages_valid += 1;
+        // A slice would keep the whole received message in memory.
+        let data = Bytes::copy_from_slice(&message.data);
+        self.send_event(&key, event::Type::Message, |event| {
+            event.message = Some(event::Message { data })
+        });
+    }
+}

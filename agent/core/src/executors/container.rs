@@ -1,0 +1,95 @@
+//! The start, resizing and exit of an executor's container.
+
+use mezzo_agent_container::Ending;
+use mezzo_proto::internal::v1::{ExecutorExited, agent_to_master};
+use mezzo_proto::v1::task_status::Reason;
+use mezzo_types::{Now, TaskId};
+
+use super::executor::ExitCause;
+use super::{Executor, ExecutorKey};
+use crate::core::Core;
+use crate::effect::{Change, ViewChange};
+use crate::tasks::Failure;
+
+impl Core {
+    pub(crate) fn executor_started(&mut self, key: &ExecutorKey, pid: i32) {
+        let Some(container) = self.executors.get(key).map(Executor::container).cloned() else {
+            return;
+        };
+        for task in self.executors.task_keys(key) {
+            self.update_task(&task, |task| task.place_in(container.clone(), Some(pid)));
+        }
+        self.publish_executor(key);
+    }
+
+    /// Resizes the container to the current resources of the executor and its tasks.
+    pub(super) fn resize_executor(&mut self, key: &ExecutorKey) {
+        let executor = self.executors.get(key).filter(|executor| !executor.is_terminating());
+        let Some(container) = executor.map(Executor::container).cloned() else { return };
+        self.persist_container(&container);
+        self.executors.update(key, |executor| executor.resize(key, &self.tasks, &mut self.output));
+        self.publish_executor(key);
+    }
+
+    pub(crate) fn executor_resized(
+        &mut self,
+        key: &ExecutorKey,
+        grant: u64,
+        result: Result<(), String>,
+    ) {
+        if let Err(cause) = result {
+            let message = format!("Failed to update resources for container: {cause}");
+            return self.fail_executor(key, Failure::gone(Reason::ContainerUpdateFailed, message));
+        }
+        self.executors.update(key, |executor| executor.confirm_resize(grant));
+        self.deliver_tasks(key);
+        self.executors.update(key, |executor| {
+            executor.run_pending_resize(key, &self.tasks, &mut self.output)
+        });
+    }
+
+    /// Removes an ended task from its executor, and shrinks the container.
+    pub(crate) fn release_from_executor(&mut self, key: &ExecutorKey, task: &TaskId) {
+        if self.executors.update(key, |executor| executor.release(task)) == Some(true) {
+            self.resize_executor(key);
+        }
+    }
+
+    /// Removes an executor, ends its tasks, and notifies the master.
+    pub(crate) fn executor_exited(&mut self, now: Now, key: &ExecutorKey, ending: Ending) {
+        let Some(mut executor) = self.executors.remove(key, &mut self.frameworks) else { return };
+        self.output.view(ViewChange::ExecutorGone(key.0.clone(), key.1.clone()));
+        self.statistics.executors_ended += 1;
+        executor.close_stream("the executor ended", &mut self.output);
+        let cause = executor.exit_cause(ending);
+        for task in executor.task_keys(key) {
+            let status = match &cause {
+                ExitCause::Limitation(limitation) => self.limitation_status(now, &task, limitation),
+                ExitCause::Failure(failure) => self.failure_status(now, &task, failure),
+            };
+            self.end_task(now, &task, status);
+        }
+        let mut deletions = vec![Change::DeleteExecutor(key.0.clone(), key.1.clone())];
+        deletions.extend(self.descriptions.remove_executor(key));
+        self.output.persist(deletions);
+        self.send_executor_exited(key, ending);
+        if let Some(deletion) = self.remove_framework_if_idle(&key.0) {
+            self.output.persist(vec![deletion]);
+        }
+    }
+
+    /// Notifies the master without retries, as Mesos does. The next registration lists the remaining executors.
+    pub(super) fn send_executor_exited(&mut self, key: &ExecutorKey, ending: Ending) {
+        let Some(link) = self.link.registered_id() else { return };
+        let wait_status = match ending {
+            Ending::Status(status) => status,
+            Ending::Unknown => -1,
+        };
+        let exited = ExecutorExited {
+            framework_id: key.0.to_string(),
+            executor_id: key.1.to_string(),
+            wait_status,
+        };
+        self.output.send(link, agent_to_master::Message::ExecutorExited(exited));
+    }
+}

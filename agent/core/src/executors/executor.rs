@@ -1,0 +1,312 @@
+//! [`Executor`]: the state of a single executor, and its transitions.
+
+mod tasks;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use mezzo_agent_container::{Ending, Limitation};
+use mezzo_proto::storage::v1::{ExecutorRecord, executor_record};
+use mezzo_proto::v1::task_status::Reason;
+use mezzo_proto::{memory_of, v1};
+use mezzo_types::{ContainerId, Now, TaskId};
+
+use super::ExecutorKey;
+use super::queue::{Batch, Queue};
+use crate::config::Config;
+use crate::containers::Containers;
+use crate::descriptions::Descriptions;
+use crate::effect::{Change, Effect, ExecutorEvent, ExecutorView};
+use crate::input::ExecutorStreamId;
+use crate::invariants::Violation;
+use crate::output::Output;
+use crate::tasks::{Failure, Task, Tasks, exit_message};
+use crate::time::duration;
+
+/// The lifecycle phase of an executor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExecutorPhase {
+    /// The executor has not subscribed yet; its tasks are queued.
+    Registering,
+    /// The executor was subscribed before the agent restarted, and must subscribe again.
+    Recovering,
+    Subscribed,
+    /// The executor was asked to shut down, or its container is being destroyed.
+    Terminating,
+}
+
+#[derive(Debug)]
+pub(crate) struct Executor {
+    /// The description, with `framework_id` and without secrets.
+    info: Arc<v1::ExecutorInfo>,
+    info_bytes: usize,
+    /// Allocation role of the executor and its tasks; empty if the master sent no role.
+    role: String,
+    container: ContainerId,
+    phase: ExecutorPhase,
+    stream: Option<ExecutorStreamId>,
+    /// Monotonic deadline for subscribing or for exiting.
+    due_ns: Option<u64>,
+    /// The live tasks, including the queued tasks.
+    tasks: BTreeSet<TaskId>,
+    queue: Queue,
+    /// The executor has been sent a task.
+    used: bool,
+    /// The agent's reason for destroying the container.
+    failure: Option<Failure>,
+    limitation: Option<Limitation>,
+}
+
+impl Executor {
+    fn new(info: Arc<v1::ExecutorInfo>, role: String, container: ContainerId) -> Self {
+        Executor {
+            info_bytes: memory_of(&*info),
+            info,
+            role,
+            container,
+            phase: ExecutorPhase::Registering,
+            stream: None,
+            due_ns: None,
+            tasks: BTreeSet::new(),
+            queue: Queue::default(),
+            used: false,
+            failure: None,
+            limitation: None,
+        }
+    }
+
+    /// Creates an executor whose container is launched with the resources of its `first` tasks.
+    pub(super) fn with_tasks(
+        info: Arc<v1::ExecutorInfo>,
+        role: String,
+        container: ContainerId,
+        first: Batch,
+    ) -> Self {
+        Executor {
+            tasks: first.tasks.iter().cloned().collect(),
+            queue: Queue::with_first(first),
+            ..Self::new(info, role, container)
+        }
+    }
+
+    /// Restores an executor without its tasks. Returns `None` if the record has no description.
+    pub(super) fn from_record(record: ExecutorRecord) -> Option<Self> {
+        let phase = match record.phase() {
+            executor_record::Phase::Registering => ExecutorPhase::Registering,
+            executor_record::Phase::Subscribed => ExecutorPhase::Recovering,
+            executor_record::Phase::Terminating => ExecutorPhase::Terminating,
+        };
+        let new =
+            Self::new(Arc::new(record.executor_info?), record.role, record.container_id.into());
+        Some(Executor { phase, used: phase != ExecutorPhase::Registering, ..new })
+    }
+
+    /// Returns the executor's record, without its framework. Adds a large description to `changes` if needed.
+    pub(super) fn record(
+        &self,
+        key: &ExecutorKey,
+        descriptions: &mut Descriptions,
+        changes: &mut Vec<Change>,
+    ) -> ExecutorRecord {
+        let summary = descriptions.store_executor(key, &self.info, self.info_bytes, changes);
+        let phase = match self.phase {
+            ExecutorPhase::Registering => executor_record::Phase::Registering,
+            ExecutorPhase::Recovering | ExecutorPhase::Subscribed => {
+                executor_record::Phase::Subscribed
+            }
+            ExecutorPhase::Terminating => executor_record::Phase::Terminating,
+        };
+        ExecutorRecord {
+            framework_info: None,
+            summarized: summary.is_some(),
+            executor_info: Some(summary.unwrap_or_else(|| self.info().clone())),
+            container_id: self.container.to_string(),
+            phase: phase as i32,
+            role: self.role.clone(),
+        }
+    }
+
+    pub(super) fn view(
+        &self,
+        key: &ExecutorKey,
+        tasks: &Tasks,
+        containers: &Containers,
+    ) -> ExecutorView {
+        ExecutorView {
+            framework_id: key.0.clone(),
+            executor_id: key.1.clone(),
+            info: self.info.clone(),
+            role: self.role.clone(),
+            container: self.container.clone(),
+            pid: containers.pid(&self.container),
+            phase: self.phase,
+            resources: self.resources(key, tasks),
+        }
+    }
+
+    pub(crate) fn info(&self) -> &v1::ExecutorInfo {
+        &self.info
+    }
+
+    /// Returns the memory that the executor uses.
+    pub(crate) fn bytes(&self) -> usize {
+        self.info_bytes
+    }
+
+    pub(crate) fn container(&self) -> &ContainerId {
+        &self.container
+    }
+
+    pub(super) fn phase(&self) -> ExecutorPhase {
+        self.phase
+    }
+
+    pub(super) fn is_terminating(&self) -> bool {
+        self.phase == ExecutorPhase::Terminating
+    }
+
+    pub(super) fn must_subscribe(&self) -> bool {
+        matches!(self.phase, ExecutorPhase::Registering | ExecutorPhase::Recovering)
+    }
+
+    /// Returns whether the executor can receive tasks and framework messages.
+    pub(super) fn is_ready(&self) -> bool {
+        self.phase == ExecutorPhase::Subscribed && self.stream.is_some()
+    }
+
+    /// Returns whether all tasks ended before any was delivered. Such an executor might wait forever.
+    pub(super) fn is_unneeded(&self) -> bool {
+        !self.used && self.tasks.is_empty()
+    }
+
+    /// Replaces the event stream.
+    pub(super) fn connect(&mut self, stream: ExecutorStreamId, output: &mut Output) {
+        self.close_stream("the executor subscribed anew", output);
+        self.stream = Some(stream);
+    }
+
+    pub(super) fn close_stream(&mut self, reason: &str, output: &mut Output) {
+        if let Some(stream) = self.stream.take() {
+            output.when_durable(|after| Effect::CloseExecutor {
+                stream,
+                reason: reason.to_owned(),
+                after,
+            });
+        }
+    }
+
+    pub(super) fn forget_stream(&mut self, closed: ExecutorStreamId) {
+        self.stream.take_if(|stream| *stream == closed);
+    }
+
+    /// Sends an event if the executor is connected.
+    pub(super) fn send(&self, event: ExecutorEvent, output: &mut Output) {
+        if let Some(stream) = self.stream {
+            output.when_durable(|after| Effect::ExecutorEvent {
+                stream,
+                event: Box::new(event),
+                after,
+            });
+        }
+    }
+
+    pub(super) fn subscribe(&mut self) {
+        self.phase = ExecutorPhase::Subscribed;
+        self.due_ns = None;
+    }
+
+    pub(super) fn due_ns(&self) -> Option<u64> {
+        self.due_ns
+    }
+
+    /// Starts the timeout of the current phase.
+    pub(super) fn start_timeout(&mut self, now: Now, config: &Config) {
+        let timeout = match self.phase {
+            ExecutorPhase::Registering => config.executor_registration_timeout,
+            ExecutorPhase::Recovering => config.executor_reregistration_timeout,
+            ExecutorPhase::Subscribed => return,
+            ExecutorPhase::Terminating => {
+                let own = self.info.shutdown_grace_period.as_ref();
+                own.map_or(config.executor_shutdown_grace, duration)
+            }
+        };
+        self.due_ns = Some(now.plus(timeout));
+    }
+
+    pub(super) fn limit_deadline(&mut self, latest_ns: u64) {
+        self.due_ns = self.due_ns.map(|due_ns| due_ns.min(latest_ns));
+    }
+
+    pub(super) fn clear_deadline(&mut self) {
+        self.due_ns = None;
+    }
+
+    /// Begins a shutdown. Returns whether it is graceful, which requires an executor that has connected before.
+    pub(super) fn shut_down(&mut self, now: Now, config: &Config) -> bool {
+        let graceful = self.phase != ExecutorPhase::Registering || self.stream.is_some();
+        self.terminate();
+        if graceful {
+            self.start_timeout(now, config);
+        }
+        graceful
+    }
+
+    /// Terminates the executor without a grace period. Its tasks will end with the first such `failure`.
+    pub(crate) fn fail(&mut self, failure: Failure) {
+        self.failure.get_or_insert(failure);
+        self.terminate();
+    }
+
+    fn terminate(&mut self) {
+        self.phase = ExecutorPhase::Terminating;
+        self.due_ns = None;
+        self.queue.clear();
+    }
+
+    /// Remembers the first limit that the container exceeded.
+    pub(crate) fn note_limitation(&mut self, limitation: Limitation) {
+        self.limitation.get_or_insert(limitation);
+    }
+
+    /// Returns the cause of the executor's exit. An exceeded limit takes precedence.
+    pub(super) fn exit_cause(&self, ending: Ending) -> ExitCause {
+        let terminated =
+            |message| ExitCause::Failure(Failure::failed(Reason::ExecutorTerminated, message));
+        match (&self.limitation, &self.failure, ending) {
+            (Some(limitation), _, _) => ExitCause::Limitation(limitation.clone()),
+            (None, Some(failure), _) => ExitCause::Failure(failure.clone()),
+            (None, None, Ending::Status(status)) => {
+                terminated(format!("Executor terminated: {}", exit_message(status)))
+            }
+            (None, None, Ending::Unknown) => terminated("Executor terminated".to_owned()),
+        }
+    }
+
+    pub(super) fn check_invariants(
+        &self,
+        key: &ExecutorKey,
+        tasks: &Tasks,
+    ) -> Result<(), Violation> {
+        for task in self.task_keys(key) {
+            let Some(assignment) = tasks.live(&task).and_then(Task::assignment) else {
+                return Err(Violation::Stranger(key.clone(), task));
+            };
+            let queued = self.queue.batches().flat_map(|batch| &batch.tasks);
+            let queued = queued.filter(|id| **id == task.1).count();
+            let consistent = self.is_terminating() || queued == usize::from(!assignment.delivered);
+            if assignment.executor != key.1 || !consistent {
+                return Err(Violation::Queue(key.clone(), task));
+            }
+        }
+        if self.must_subscribe() && self.due_ns.is_none() {
+            return Err(Violation::NoExecutorTimer(key.clone()));
+        }
+        Ok(())
+    }
+}
+
+/// The cause with which the tasks of an exited executor end.
+pub(super) enum ExitCause {
+    Limitation(Limitation),
+    Failure(Failure),
+}

@@ -1,0 +1,255 @@
+//! Launching tasks in an executor. The first launch also starts the executor.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use mezzo_agent_container::{Ending, Workload};
+use mezzo_proto::internal::v1::{LaunchPosition, RunTaskGroup};
+use mezzo_proto::v1;
+use mezzo_proto::v1::executor_info;
+use mezzo_proto::v1::task_status::Reason;
+use mezzo_types::{ContainerId, FrameworkId, HasSecrets, Now, Resources, TaskId};
+
+use super::queue::Batch;
+use super::{Executor, ExecutorKey};
+use crate::allocation::{allocate, with_framework};
+use crate::containers::Owner;
+use crate::core::Core;
+use crate::effect::Change;
+use crate::input::LinkId;
+use crate::tasks::{Assignment, Failure, ReceivedTask, Task, TaskKey, command_user};
+
+/// The fields that the launch of a single task and the launch of a task group share.
+pub(crate) struct ExecutorLaunch {
+    pub(crate) framework: Arc<v1::FrameworkInfo>,
+    pub(crate) framework_id: FrameworkId,
+    pub(crate) executor: v1::ExecutorInfo,
+    pub(crate) position: LaunchPosition,
+    pub(crate) group: bool,
+    /// The master expects a new executor, and has accounted for its resources.
+    pub(crate) launch_executor: bool,
+    /// Allocation role of all resources.
+    pub(crate) role: String,
+}
+
+/// The executor that receives the tasks.
+enum Target {
+    Running { container: ContainerId },
+    New { user: String },
+}
+
+impl ExecutorLaunch {
+    fn task(&self, ReceivedTask { mut info, raw }: ReceivedTask) -> (TaskKey, Task) {
+        let raw = with_framework(&info, raw, &self.framework_id);
+        if let Some(executor) = &mut info.executor {
+            executor.framework_id.get_or_insert_with(|| (&self.framework_id).into());
+        }
+        allocate(&mut info.resources, &self.role);
+        let key = (self.framework_id.clone(), TaskId::from(&info.task_id));
+        let assignment = Assignment {
+            executor: (&self.executor.executor_id).into(),
+            position: self.position,
+            group: self.group,
+            delivered: false,
+        };
+        (key, Task::new(ReceivedTask { info, raw }, Some(assignment)))
+    }
+
+    fn invalid(&self, rule: &str) -> Failure {
+        let reason = if self.group { Reason::TaskGroupInvalid } else { Reason::TaskInvalid };
+        Failure::error(reason, format!("executor '{}': {rule}", self.executor.executor_id.value))
+    }
+}
+
+impl Core {
+    pub(crate) fn run_task_group(&mut self, now: Now, link: LinkId, run: RunTaskGroup) {
+        let position = run.position.unwrap_or_default();
+        if !self.accept_position(link, position, "a launch", |all| &mut all.launches_repeated) {
+            return;
+        }
+        let tasks: Option<Vec<_>> =
+            run.task_infos.iter().map(|raw| ReceivedTask::decode(raw)).collect();
+        let framework = Arc::new(run.framework_info.unwrap_or_default());
+        let framework_id = framework.id.as_ref().map(FrameworkId::from);
+        let (Some(tasks), Some(framework_id), Some(executor)) =
+            (tasks, framework_id, run.executor_info)
+        else {
+            return self
+                .skip_malformed(link, "a launch of a task group arrived that cannot be read");
+        };
+        let ids: BTreeSet<_> = tasks.iter().map(|task| &task.info.task_id.value).collect();
+        if ids.len() < tasks.len() {
+            return self.skip_malformed(
+                link,
+                "a launch of a task group arrived that has two tasks of one id",
+            );
+        }
+        let launch = ExecutorLaunch {
+            framework,
+            framework_id,
+            executor,
+            position,
+            group: true,
+            launch_executor: run.launch_executor,
+            role: run.role,
+        };
+        self.run_in_executor(now, launch, tasks);
+    }
+
+    pub(crate) fn run_in_executor(
+        &mut self,
+        now: Now,
+        launch: ExecutorLaunch,
+        tasks: Vec<ReceivedTask>,
+    ) {
+        let key: ExecutorKey = (launch.framework_id.clone(), (&launch.executor.executor_id).into());
+        let ids: Vec<TaskId> = tasks.iter().map(|task| (&task.info.task_id).into()).collect();
+        if ids.iter().any(|id| self.tasks.contains(&(key.0.clone(), id.clone()))) {
+            self.statistics.launches_repeated += ids.len() as u64;
+            return self.output.persist(vec![self.identity.last_launch_record()]);
+        }
+        self.statistics.launches += ids.len() as u64;
+        let target =
+            self.validate_launch(&launch, &tasks).and_then(|()| self.choose_target(&key, &launch));
+        let tasks: Vec<_> = tasks.into_iter().map(|task| launch.task(task)).collect();
+        let bytes = tasks.iter().map(|(_, task)| task.bytes()).sum();
+        let batch = Batch { tasks: ids.clone(), group: launch.group };
+        match target.and_then(|target| self.check_task_memory(&key.0, bytes).map(|()| target)) {
+            Ok(Target::New { user }) => self.start_executor(now, &key, launch, user, batch, tasks),
+            Ok(Target::Running { container }) => {
+                self.executors.update(&key, |executor| executor.enqueue(batch));
+                let changes = self.insert_executor_tasks(tasks, &container, &launch.framework);
+                self.output.persist(changes);
+                self.resize_executor(&key);
+            }
+            Err(failure) => return self.reject_launch(now, &key, &launch, tasks, &failure),
+        }
+        for id in ids {
+            self.publish_task(&(key.0.clone(), id));
+        }
+    }
+
+    /// Inserts the tasks of a launch. Returns the changes that checkpoint the launch.
+    fn insert_executor_tasks(
+        &mut self,
+        tasks: Vec<(TaskKey, Task)>,
+        container: &ContainerId,
+        framework: &Arc<v1::FrameworkInfo>,
+    ) -> Vec<Change> {
+        let mut changes = vec![self.identity.last_launch_record()];
+        for (key, mut task) in tasks {
+            task.place_in(container.clone(), self.containers.pid(container));
+            self.insert_task(key.clone(), task, framework.clone());
+            self.record_task(&key, &mut changes);
+        }
+        changes
+    }
+
+    fn start_executor(
+        &mut self,
+        now: Now,
+        key: &ExecutorKey,
+        launch: ExecutorLaunch,
+        user: String,
+        batch: Batch,
+        tasks: Vec<(TaskKey, Task)>,
+    ) {
+        let mut info = launch.executor;
+        // As in Mesos, frameworks may omit their own id.
+        info.framework_id = Some((&key.0).into());
+        // A slice would keep the whole received message in memory.
+        info.data = info.data.map(|data| Bytes::copy_from_slice(&data));
+        let redacted = info.without_secrets();
+        let original = Arc::new(info);
+        let redacted = redacted.map_or_else(|| original.clone(), Arc::new);
+
+        let container = self.add_container(Owner::Executor(key.clone()));
+        let mut executor = Executor::with_tasks(redacted, launch.role, container.clone(), batch);
+        executor.start_timeout(now, &self.config);
+        self.insert_executor(key.clone(), executor, launch.framework.clone());
+        let mut changes = self.insert_executor_tasks(tasks, &container, &launch.framework);
+        changes.extend(self.container_record(&container));
+        self.persist_executor(key, changes);
+
+        self.statistics.executors_launched += 1;
+        let resources = self.executor_resources(key);
+        self.launch_container(container, Workload::Executor(original), user, resources);
+        self.publish_executor(key);
+    }
+
+    fn validate_launch(
+        &self,
+        launch: &ExecutorLaunch,
+        tasks: &[ReceivedTask],
+    ) -> Result<(), Failure> {
+        self.check_accepting_tasks()?;
+        if launch.executor.r#type() == executor_info::Type::Default {
+            return Err(launch.invalid(
+                "type is DEFAULT, which this agent does not run; set type to CUSTOM and command to \
+                 that of an executor",
+            ));
+        }
+        let check = |field: &str, resources: &[v1::Resource]| {
+            let resources = Resources::from_proto(resources)
+                .map_err(|error| launch.invalid(&format!("{field}: {error}")))?;
+            let Some(unknown) = self.operations.unknown_resources(&resources) else {
+                return Ok(());
+            };
+            let message = format!(
+                "executor '{}': {field} name {unknown}, which the agent does not have: the operation \
+                 that was to make it failed, or never arrived",
+                launch.executor.executor_id.value
+            );
+            Err(Failure::dropped(Reason::ResourcesUnknown, message))
+        };
+        check("resources", &launch.executor.resources)?;
+        tasks.iter().try_for_each(|ReceivedTask { info, .. }| {
+            check(&format!("resources of task '{}'", info.task_id.value), &info.resources)
+        })
+    }
+
+    fn choose_target(&self, key: &ExecutorKey, launch: &ExecutorLaunch) -> Result<Target, Failure> {
+        let dropped = |message| Err(Failure::dropped(Reason::ExecutorTerminated, message));
+        match self.executors.get(key) {
+            Some(_) if launch.launch_executor => dropped(
+                "The master wants the executor to be launched, but it runs already: it is ended, try again",
+            ),
+            Some(executor) if executor.is_terminating() => dropped("The executor is being ended"),
+            Some(executor) => Ok(Target::Running { container: executor.container().clone() }),
+            None if !launch.launch_executor => {
+                dropped("The executor ended before the task reached it: launch the task again")
+            }
+            None => {
+                let command = launch.executor.command.as_ref().ok_or("command must be set");
+                let user = command.and_then(|command| command_user(command, &launch.framework));
+                Ok(Target::New { user: user.map_err(|rule| launch.invalid(rule))? })
+            }
+        }
+    }
+
+    fn reject_launch(
+        &mut self,
+        now: Now,
+        key: &ExecutorKey,
+        launch: &ExecutorLaunch,
+        tasks: Vec<(TaskKey, Task)>,
+        failure: &Failure,
+    ) {
+        let mut changes = vec![self.identity.last_launch_record()];
+        for (task_key, task) in tasks {
+            let changes = std::mem::take(&mut changes);
+            self.reject_task(now, &task_key, task, launch.framework.clone(), failure, changes);
+        }
+        if !launch.launch_executor {
+            return;
+        }
+        // The master accounts for the new executor until it hears of an exit. As in Mesos, a running executor with the same id is
+        // shut down, because the master cannot tell the two apart.
+        if self.executors.contains(key) {
+            self.shut_down_executor(now, key);
+        } else {
+            self.send_executor_exited(key, Ending::Unknown);
+        }
+    }
+}

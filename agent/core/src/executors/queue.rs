@@ -1,0 +1,72 @@
+//! [`Queue`]: the undelivered tasks of an executor, and the container resizes that they wait for.
+
+use std::collections::VecDeque;
+
+use mezzo_types::TaskId;
+
+/// Tasks that are delivered together: a task group or a single task.
+#[derive(Debug)]
+pub(crate) struct Batch {
+    pub(super) tasks: Vec<TaskId>,
+    pub(super) group: bool,
+}
+
+/// Resizes are numbered from 1; the shell knows the number as `grant`. Number 0 is the size at the container's launch.
+#[derive(Debug, Default)]
+pub(super) struct Queue {
+    /// Batches in the order of their arrival, each with the resize that adds its resources.
+    batches: VecDeque<(Batch, u64)>,
+    requested: u64,
+    confirmed: u64,
+    resizing: bool,
+}
+
+impl Queue {
+    /// Creates the queue of a container that is launched with the resources of `first`.
+    pub(super) fn with_first(first: Batch) -> Self {
+        Queue { batches: [(first, 0)].into(), ..Queue::default() }
+    }
+
+    pub(super) fn batches(&self) -> impl Iterator<Item = &Batch> {
+        self.batches.iter().map(|(batch, _)| batch)
+    }
+
+    /// Queues a batch behind the next resize.
+    pub(super) fn push(&mut self, batch: Batch) {
+        self.batches.push_back((batch, self.requested + 1));
+    }
+
+    /// Removes the first batch if the container has its resources.
+    pub(super) fn pop_ready(&mut self) -> Option<Batch> {
+        self.batches.pop_front_if(|(_, resize)| *resize <= self.confirmed).map(|(batch, _)| batch)
+    }
+
+    pub(super) fn remove(&mut self, task: &TaskId) {
+        self.batches.retain_mut(|(batch, _)| {
+            batch.tasks.retain(|queued| queued != task);
+            !batch.tasks.is_empty()
+        });
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.batches.clear();
+    }
+
+    pub(super) fn request_resize(&mut self) {
+        self.requested += 1;
+    }
+
+    /// Returns the number of the resize to run now. Requests that arrive during a resize are merged into the next resize.
+    pub(super) fn begin_resize(&mut self) -> Option<u64> {
+        if self.resizing || self.confirmed >= self.requested {
+            return None;
+        }
+        self.resizing = true;
+        Some(self.requested)
+    }
+
+    pub(super) fn confirm_resize(&mut self, number: u64) {
+        self.confirmed = self.confirmed.max(number);
+        self.resizing = false;
+    }
+}

@@ -1,0 +1,130 @@
+//! Executors after a restart of the agent.
+//!
+//! | checkpoint | container | outcome |
+//! |---|---|---|
+//! | never started | missing | tasks end with `TASK_DROPPED` (`TASK_LOST`), `REASON_AGENT_RESTARTED` |
+//! | registering | launching or running | the registration timeout restarts; tasks stay queued |
+//! | subscribed | running | tasks end with `TASK_GONE` (`TASK_LOST`) unless the executor resubscribes in time |
+//! | terminating | running | the grace period restarts; SUBSCRIBE is answered with SHUTDOWN |
+//! | any | ended | tasks end with `TASK_FAILED`, and `REASON_EXECUTOR_TERMINATED` or the exceeded limit |
+//!
+//! Queued tasks are delivered after the restart. A delivered task that has no update and is missing from SUBSCRIBE never reached
+//! the executor; it ends with `TASK_DROPPED`, as in Mesos.
+
+use std::collections::BTreeMap;
+
+use mezzo_agent_container::{Ending, Observed};
+use mezzo_proto::storage::v1::ExecutorRecord;
+use mezzo_proto::v1::task_status::Reason;
+use mezzo_types::{ContainerId, Now};
+
+use super::{Executor, ExecutorKey};
+use crate::containers::Process;
+use crate::core::Core;
+use crate::effect::Change;
+use crate::identity::Startup;
+use crate::tasks::{Failure, TaskKey};
+
+impl Core {
+    /// Restores an executor. This runs before the tasks are recovered.
+    pub(crate) fn recover_executor(&mut self, mut record: ExecutorRecord, startup: Startup) {
+        let framework = record.framework_info.take().unwrap_or_default();
+        let lost_description = record.summarized;
+        let (Some(framework_id), Some(executor)) = (&framework.id, Executor::from_record(record))
+        else {
+            self.statistics.recovery_errors += 1;
+            return;
+        };
+        let key: ExecutorKey = (framework_id.into(), (&executor.info().executor_id).into());
+        if startup != Startup::Restart {
+            return self.output.persist(vec![Change::DeleteExecutor(key.0, key.1)]);
+        }
+        let container = executor.container();
+        if container.as_str().is_empty()
+            || self.executors.contains(&key)
+            || !self.containers.claim(container, &key)
+        {
+            self.statistics.recovery_errors += 1;
+            return;
+        }
+        self.statistics.recovery_errors += u64::from(lost_description);
+        let framework = self.descriptions.framework_or(&key.0, framework);
+        self.insert_executor(key, executor, framework);
+    }
+
+    /// Attaches a recovered live task to its executor.
+    pub(crate) fn rejoin_executor(&mut self, now: Now, key: &ExecutorKey, task: &TaskKey) {
+        let Some(container) = self.executors.get(key).map(Executor::container).cloned() else {
+            self.statistics.recovery_errors += 1;
+            let message = "The record of its executor is lost";
+            return self.fail_task(
+                now,
+                task,
+                &Failure::failed(Reason::ExecutorTerminated, message),
+            );
+        };
+        self.executors.update(key, |executor| executor.adopt(task.1.clone()));
+        let pid = self.containers.pid(&container);
+        self.update_task(task, |task| task.place_in(container, pid));
+    }
+
+    /// Reconciles the executors with the host. This runs after the tasks are recovered.
+    pub(crate) fn resume_executors(
+        &mut self,
+        now: Now,
+        observed: &BTreeMap<ContainerId, Observed>,
+    ) {
+        for key in self.executors.keys() {
+            self.executors.update(&key, |executor| executor.rebuild_queue(&key, &self.tasks));
+            self.publish_executor(&key);
+            if let Some(id) = self.executors.get(&key).map(Executor::container).cloned() {
+                let found = observed.get(&id).cloned().unwrap_or(Observed::NotStarted);
+                self.resume_executor(now, &key, &id, found);
+            }
+        }
+    }
+
+    fn resume_executor(&mut self, now: Now, key: &ExecutorKey, id: &ContainerId, found: Observed) {
+        let was_started = self.containers.pid(id).is_some();
+        match found {
+            Observed::NotStarted | Observed::Failed { .. } if was_started => {
+                self.container_exited(now, id, Ending::Unknown);
+            }
+            Observed::NotStarted => {
+                let message = "The agent was restarted before it started the executor";
+                let failure = Failure::dropped(Reason::AgentRestarted, message);
+                for task in self.executors.task_keys(key) {
+                    self.fail_task(now, &task, &failure);
+                }
+                self.container_exited(now, id, Ending::Unknown);
+            }
+            Observed::Failed { message } => self.container_launch_failed(now, id, &message),
+            Observed::Launching => self.await_executor(now, key),
+            Observed::Running { pid, start_time_ticks, limitation } => {
+                if !was_started {
+                    self.container_started(now, id, Process { pid, start_time_ticks });
+                }
+                self.await_executor(now, key);
+                if let Some(limitation) = limitation {
+                    self.container_limited(id, limitation);
+                }
+            }
+            Observed::Ended { ending, limitation } => {
+                if let Some(limitation) = limitation {
+                    self.container_limited(id, limitation);
+                }
+                self.container_exited(now, id, ending);
+            }
+        }
+    }
+
+    /// Restarts the executor's timeout for subscribing or for exiting.
+    fn await_executor(&mut self, now: Now, key: &ExecutorKey) {
+        if self.executors.get(key).is_some_and(Executor::is_unneeded) {
+            return self.shut_down_executor(now, key);
+        }
+        self.executors.update(key, |executor| executor.start_timeout(now, &self.config));
+        // The restart may have interrupted a resize. Queued tasks wait until it is repeated.
+        self.resize_executor(key);
+    }
+}

@@ -1,0 +1,116 @@
+//! Ending executors and their tasks: KILL, SHUTDOWN and timeouts.
+
+use std::time::Duration;
+
+use mezzo_proto::v1::executor::event;
+use mezzo_proto::v1::task_status::Reason;
+use mezzo_types::{Now, TaskId, format_duration};
+
+use super::{Executor, ExecutorKey, ExecutorPhase};
+use crate::core::Core;
+use crate::tasks::{Failure, KillCause, Task, TaskKey};
+
+impl Core {
+    /// Asks an executor to kill a task. The agent ends a queued task itself.
+    pub(crate) fn kill_in_executor(
+        &mut self,
+        now: Now,
+        key: &ExecutorKey,
+        task: &TaskKey,
+        grace: Option<Duration>,
+        cause: KillCause,
+    ) {
+        if self.executors.get(key).is_none_or(Executor::is_terminating) {
+            // The task ends with its executor.
+            return;
+        }
+        if self.tasks.get(task).is_some_and(Task::is_undelivered) {
+            return self.kill_queued(now, key, &task.1, cause);
+        }
+        self.update_task(task, |task| task.delegate_kill(now, grace, cause));
+        self.persist_task(task, Vec::new());
+        self.publish_task(task);
+        self.send_pending_kill(key, task);
+    }
+
+    /// Kills a queued task together with its task group.
+    fn kill_queued(&mut self, now: Now, key: &ExecutorKey, id: &TaskId, cause: KillCause) {
+        let Some(executor) = self.executors.get(key) else { return };
+        for task in executor.queued_with(key, |queued| queued == id) {
+            let mut status = self.killed_during_launch(now, &task);
+            if cause == KillCause::Draining {
+                status.reason = Some(Reason::AgentDraining as i32);
+            }
+            status.message = Some("Killed before it was handed to its executor".to_owned());
+            self.end_task(now, &task, status);
+        }
+        if self.executors.get(key).is_some_and(Executor::is_unneeded) {
+            self.shut_down_executor(now, key);
+        }
+    }
+
+    /// Sends KILL if the task is being killed.
+    pub(super) fn send_pending_kill(&mut self, key: &ExecutorKey, task: &TaskKey) {
+        if let Some(kill) = self.tasks.get(task).and_then(Task::kill_event) {
+            self.send_event(key, event::Type::Kill, |event| event.kill = Some(kill));
+        }
+    }
+
+    /// Shuts executors down because their framework was removed or the agent is leaving. The agent's default grace period is the
+    /// maximum, even for a shutdown in progress.
+    pub(crate) fn shut_down_executors(&mut self, now: Now, include: impl Fn(&ExecutorKey) -> bool) {
+        let latest_ns = now.plus(self.config.executor_shutdown_grace);
+        for key in self.executors.keys().into_iter().filter(include) {
+            self.shut_down_executor(now, &key);
+            self.executors.update(&key, |executor| executor.limit_deadline(latest_ns));
+        }
+    }
+
+    /// Asks an executor to exit, and destroys its container after the grace period.
+    pub(crate) fn shut_down_executor(&mut self, now: Now, key: &ExecutorKey) {
+        if self.executors.get(key).is_none_or(Executor::is_terminating) {
+            return;
+        }
+        let graceful = self.executors.update(key, |executor| executor.shut_down(now, &self.config));
+        self.persist_executor(key, Vec::new());
+        self.publish_executor(key);
+        if graceful == Some(true) {
+            self.send_event(key, event::Type::Shutdown, |_| {});
+        } else {
+            self.destroy_executor_container(key);
+        }
+    }
+
+    /// Destroys an executor's container at once. The tasks end with `failure`.
+    pub(super) fn fail_executor(&mut self, key: &ExecutorKey, failure: Failure) {
+        self.executors.update(key, |executor| executor.fail(failure));
+        self.persist_executor(key, Vec::new());
+        self.publish_executor(key);
+        self.destroy_executor_container(key);
+    }
+
+    pub(crate) fn executor_timeout(&mut self, key: &ExecutorKey) {
+        let Some(executor) = self.executors.get(key) else { return };
+        let failure = match executor.phase() {
+            ExecutorPhase::Registering => {
+                let timeout = format_duration(self.config.executor_registration_timeout);
+                let message = format!("Executor did not register within {timeout}");
+                Failure::failed(Reason::ExecutorRegistrationTimeout, message)
+            }
+            ExecutorPhase::Recovering => {
+                let timeout = format_duration(self.config.executor_reregistration_timeout);
+                let message = format!("Executor did not reregister within {timeout}");
+                Failure::gone(Reason::ExecutorReregistrationTimeout, message)
+            }
+            ExecutorPhase::Subscribed => return,
+            ExecutorPhase::Terminating => return self.destroy_executor_container(key),
+        };
+        self.fail_executor(key, failure);
+    }
+
+    fn destroy_executor_container(&mut self, key: &ExecutorKey) {
+        if let Some(executor) = self.executors.get(key) {
+            self.containers.destroy(executor.container(), &mut self.output);
+        }
+    }
+}

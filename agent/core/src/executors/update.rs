@@ -1,0 +1,135 @@
+//! Status updates from executors. The agent checkpoints an update, then acknowledges it to the executor and forwards it.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use mezzo_proto::v1;
+use mezzo_proto::v1::TaskState;
+use mezzo_proto::v1::executor::{call, event};
+use mezzo_proto::v1::task_status::{Reason, Source};
+use mezzo_types::{FrameworkId, Now, TaskId, Uuid16, essential_status, is_terminal};
+
+use super::{ExecutorKey, ExecutorRefusal};
+use crate::core::Core;
+use crate::tasks::{KillCause, Task, TaskKey};
+
+impl Core {
+    /// Accepts an update. Duplicates and updates of ended, unknown or abandoned tasks are acknowledged without being forwarded.
+    ///
+    /// # Errors
+    /// The framework's backlog is full, so the executor must keep the update. A terminal update is always accepted, because the
+    /// framework has no other way to learn how the task ended.
+    pub(super) fn executor_update(
+        &mut self,
+        now: Now,
+        key: &ExecutorKey,
+        status: v1::TaskStatus,
+    ) -> Result<(), ExecutorRefusal> {
+        let task_key: TaskKey = (key.0.clone(), TaskId::from(&status.task_id));
+        let Some(uuid) = status.uuid.as_deref().and_then(Uuid16::from_slice) else {
+            self.statistics.updates_invalid += 1;
+            return Ok(());
+        };
+        if let Some(task) = self.tasks.get(&task_key).filter(|task| task.executor() == Some(&key.1))
+        {
+            self.statistics.updates_valid += 1;
+            let is_new = !task.has_ended() && !self.updates.is_duplicate(&task_key, uuid);
+            if is_new && !task.is_abandoned() {
+                let mut status = self.fit_into_backlog(&key.0, status)?;
+                self.complete_status(now, &task_key, &mut status);
+                self.report_with_uuid(now, &task_key, uuid, status, Vec::new());
+            } else if is_new && is_terminal(status.state()) {
+                self.forget_task(&task_key);
+            }
+        } else {
+            self.statistics.updates_invalid += 1;
+        }
+        self.acknowledge_to_executor(key, &task_key.1, uuid);
+        Ok(())
+    }
+
+    /// Returns the status to keep. If the backlog is full, a terminal status is shortened and any other status is refused.
+    fn fit_into_backlog(
+        &self,
+        framework: &FrameworkId,
+        status: v1::TaskStatus,
+    ) -> Result<v1::TaskStatus, ExecutorRefusal> {
+        if self.updates.fits(framework, &status) {
+            return Ok(status);
+        }
+        let bytes = self.updates.backlog_bytes(framework);
+        if !is_terminal(status.state()) {
+            return Err(ExecutorRefusal::FullBacklog { bytes });
+        }
+        let message = format!(
+            "The agent left out message, data and labels of this update: the framework has not acknowledged {} KiB of earlier ones",
+            bytes >> 10
+        );
+        Ok(v1::TaskStatus { message: Some(message), ..essential_status(&status) })
+    }
+
+    /// Overwrites the fields that the agent is responsible for, and fills in the fields that the executor omitted.
+    fn complete_status(&self, now: Now, key: &TaskKey, status: &mut v1::TaskStatus) {
+        let own = self.status(now, key, status.state(), Source::Executor);
+        status.source = own.source;
+        status.agent_id = own.agent_id;
+        status.executor_id = own.executor_id;
+        status.timestamp = status.timestamp.or(own.timestamp);
+        let container = own.container_status.unwrap_or_default();
+        let reported = status.container_status.get_or_insert_default();
+        reported.container_id = reported.container_id.take().or(container.container_id);
+        reported.executor_pid = reported.executor_pid.or(container.executor_pid);
+        if reported.network_infos.is_empty() {
+            reported.network_infos = container.network_infos;
+        }
+        let cause = self.tasks.get(key).and_then(Task::kill_cause);
+        if cause == Some(KillCause::Draining)
+            && matches!(status.state(), TaskState::TaskKilling | TaskState::TaskKilled)
+        {
+            status.reason = Some(Reason::AgentDraining as i32);
+        }
+    }
+
+    /// Handles the unacknowledged updates of a SUBSCRIBE. Updates up to a task's latest status were accepted before, even if the
+    /// agent no longer remembers their uuids.
+    pub(super) fn replay_updates(
+        &mut self,
+        now: Now,
+        key: &ExecutorKey,
+        updates: Vec<call::Update>,
+    ) {
+        let mut known: BTreeMap<TaskId, usize> = BTreeMap::new();
+        for (at, update) in updates.iter().enumerate() {
+            let id = TaskId::from(&update.status.task_id);
+            let task = self.tasks.get(&(key.0.clone(), id.clone()));
+            let newest = task.and_then(Task::latest);
+            if newest.is_some_and(|newest| newest.uuid == update.status.uuid) {
+                known.insert(id, at);
+            }
+        }
+        for (at, update) in updates.into_iter().enumerate() {
+            let id = TaskId::from(&update.status.task_id);
+            let uuid = update.status.uuid.as_deref().and_then(Uuid16::from_slice);
+            match (known.get(&id), uuid) {
+                (Some(last), Some(uuid)) if at <= *last => {
+                    self.acknowledge_to_executor(key, &id, uuid);
+                }
+                // Mesos skips invalid updates here instead of refusing the call.
+                _ if super::validation::update(&update.status, &key.1).is_err() => {
+                    self.statistics.updates_invalid += 1;
+                }
+                // The executor keeps a refused update, and sends it again with its next SUBSCRIBE.
+                _ => drop(self.executor_update(now, key, update.status)),
+            }
+        }
+    }
+
+    fn acknowledge_to_executor(&mut self, key: &ExecutorKey, task: &TaskId, uuid: Uuid16) {
+        self.send_event(key, event::Type::Acknowledged, |event| {
+            event.acknowledged = Some(event::Acknowledged {
+                task_id: task.into(),
+                uuid: Bytes::copy_from_slice(uuid.as_bytes()),
+            });
+        });
+    }
+}

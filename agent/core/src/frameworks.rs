@@ -1,0 +1,72 @@
+//! Frameworks. The agent knows a framework for as long as it has a task or an executor here.
+
+mod table;
+
+use std::sync::Arc;
+
+use mezzo_proto::internal::v1::{FrameworkEnded, agent_to_master};
+use mezzo_proto::v1;
+use mezzo_types::{FrameworkId, Now};
+
+pub(crate) use self::table::Frameworks;
+use crate::core::Core;
+use crate::effect::Change;
+use crate::tasks::Task;
+
+impl Core {
+    /// Replaces the description of a known framework.
+    pub(crate) fn update_framework(&mut self, info: v1::FrameworkInfo) {
+        let Some(id) = info.id.as_ref().map(FrameworkId::from) else { return };
+        if !self.frameworks.contains(&id)
+            || !self.frameworks.put(&id, Arc::new(info), &mut self.output)
+        {
+            return;
+        }
+        // Records of undelivered tasks can be large, and a framework can change at any rate. If the agent recovers an outdated
+        // description from such a record, the master sends the current description again.
+        let mut changes = Vec::new();
+        for key in self.tasks.keys_where(|key, task| key.0 == id && !task.is_undelivered()) {
+            self.record_task(&key, &mut changes);
+        }
+        self.output.persist(changes);
+    }
+
+    /// Ends every task of a removed framework and discards its updates. The master offers the resources again when all these
+    /// tasks have ended.
+    pub(crate) fn shut_down_framework(&mut self, now: Now, id: &FrameworkId) {
+        if !self.frameworks.contains(id) {
+            return self.send_framework_ended(id);
+        }
+        self.frameworks.begin_shutdown(id);
+        self.shut_down_executors(now, |key| key.0 == *id);
+        for key in self.tasks.keys_where(|key, _| key.0 == *id) {
+            if self.tasks.live(&key).is_none() {
+                self.forget_task(&key);
+                continue;
+            }
+            self.update_task(&key, Task::abandon);
+            let deletions = self.updates.discard(&key);
+            self.persist_task(&key, deletions);
+            self.kill_abandoned(now, &key);
+        }
+    }
+
+    /// Removes a framework that has no tasks and no executors. Returns the deletion of its description record.
+    pub(crate) fn remove_framework_if_idle(&mut self, id: &FrameworkId) -> Option<Change> {
+        let master_waits = self.frameworks.is_shutting_down(id);
+        if !self.frameworks.remove_if_idle(id, &mut self.output) {
+            return None;
+        }
+        if master_waits {
+            self.send_framework_ended(id);
+        }
+        self.descriptions.remove_framework(id)
+    }
+
+    /// Reports the end of a removed framework. A disconnected master learns it from the next registration.
+    fn send_framework_ended(&mut self, id: &FrameworkId) {
+        let Some(link) = self.link.registered_id() else { return };
+        let ended = FrameworkEnded { framework_id: id.to_string() };
+        self.output.send(link, agent_to_master::Message::FrameworkEnded(ended));
+    }
+}

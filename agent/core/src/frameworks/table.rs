@@ -1,0 +1,196 @@
+//! [`Frameworks`]: the frameworks on this agent, and the memory that their tasks and executors use.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use mezzo_proto::v1::TaskState;
+use mezzo_proto::v1::framework_info::capability;
+use mezzo_proto::{memory_of, v1};
+use mezzo_types::FrameworkId;
+
+use crate::descriptions::Descriptions;
+use crate::effect::{Change, ViewChange};
+use crate::executors::Executors;
+use crate::invariants::Violation;
+use crate::memory_budget::MemoryBudget;
+use crate::output::Output;
+use crate::tasks::Tasks;
+
+/// Memory limit for the tasks and executors of all frameworks. A typical task description takes about 5 KiB.
+const ALL_BYTES_MAX: usize = 192 << 20;
+/// Memory limit for the tasks and executors of a single framework.
+const FRAMEWORK_BYTES_MAX: usize = 96 << 20;
+
+#[derive(Debug)]
+pub(crate) struct Frameworks {
+    by_id: BTreeMap<FrameworkId, Framework>,
+    memory: MemoryBudget<FrameworkId>,
+}
+
+#[derive(Debug)]
+struct Framework {
+    info: Arc<v1::FrameworkInfo>,
+    info_bytes: usize,
+    /// Number of tasks and executors.
+    members: usize,
+    /// The master has removed the framework, and waits for the end of its tasks and executors.
+    shutting_down: bool,
+}
+
+impl Frameworks {
+    pub(crate) fn new() -> Self {
+        Frameworks {
+            by_id: BTreeMap::new(),
+            memory: MemoryBudget::new(ALL_BYTES_MAX, FRAMEWORK_BYTES_MAX),
+        }
+    }
+
+    pub(crate) fn contains(&self, id: &FrameworkId) -> bool {
+        self.by_id.contains_key(id)
+    }
+
+    pub(crate) fn info(&self, id: &FrameworkId) -> Option<&Arc<v1::FrameworkInfo>> {
+        Some(&self.by_id.get(id)?.info)
+    }
+
+    pub(crate) fn infos(&self) -> impl Iterator<Item = &v1::FrameworkInfo> {
+        self.by_id.values().map(|framework| &*framework.info)
+    }
+
+    pub(crate) fn has_capability(&self, id: &FrameworkId, wanted: capability::Type) -> bool {
+        self.info(id).is_some_and(|info| info.capabilities.iter().any(|has| has.r#type() == wanted))
+    }
+
+    /// Returns `precise` for a partition-aware framework, and `TASK_LOST` for any other or unknown framework.
+    pub(crate) fn lost_or(&self, id: &FrameworkId, precise: TaskState) -> TaskState {
+        if self.has_capability(id, capability::Type::PartitionAware) {
+            precise
+        } else {
+            TaskState::TaskLost
+        }
+    }
+
+    /// Adds a framework or replaces its description. Returns whether anything changed.
+    pub(crate) fn put(
+        &mut self,
+        id: &FrameworkId,
+        info: Arc<v1::FrameworkInfo>,
+        output: &mut Output,
+    ) -> bool {
+        if self.info(id) == Some(&info) {
+            return false;
+        }
+        output.view(ViewChange::Framework(id.clone(), info.clone()));
+        let info_bytes = memory_of(&*info);
+        self.memory.take(id, info_bytes);
+        if let Some(framework) = self.by_id.get_mut(id) {
+            self.memory.give_back(id, framework.info_bytes);
+            framework.info = info;
+            framework.info_bytes = info_bytes;
+        } else {
+            self.by_id.insert(
+                id.clone(),
+                Framework { info, info_bytes, members: 0, shutting_down: false },
+            );
+        }
+        true
+    }
+
+    /// Counts a new task or executor that uses `bytes` of memory.
+    pub(crate) fn add_member(&mut self, id: &FrameworkId, bytes: usize) {
+        let Some(framework) = self.by_id.get_mut(id) else { return };
+        framework.members += 1;
+        self.memory.take(id, bytes);
+    }
+
+    pub(crate) fn resize_member(&mut self, id: &FrameworkId, old_bytes: usize, new_bytes: usize) {
+        if old_bytes != new_bytes {
+            self.memory.give_back(id, old_bytes);
+            self.memory.take(id, new_bytes);
+        }
+    }
+
+    pub(crate) fn remove_member(&mut self, id: &FrameworkId, bytes: usize) {
+        let Some(framework) = self.by_id.get_mut(id) else { return };
+        framework.members -= 1;
+        self.memory.give_back(id, bytes);
+    }
+
+    /// Checks that new tasks of this size fit into the framework's share of the memory.
+    pub(crate) fn check_memory(&self, id: &FrameworkId, bytes: usize) -> Result<(), String> {
+        if self.memory.fits(id, bytes) {
+            return Ok(());
+        }
+        Err(format!(
+            "the tasks of the framework take {} MiB of the agent's memory, and there is no room for {} KiB more: launch the \
+             task again when others have ended or have reached their executors",
+            self.memory.of(id) >> 20,
+            bytes.div_ceil(1024)
+        ))
+    }
+
+    pub(super) fn begin_shutdown(&mut self, id: &FrameworkId) {
+        if let Some(framework) = self.by_id.get_mut(id) {
+            framework.shutting_down = true;
+        }
+    }
+
+    pub(super) fn is_shutting_down(&self, id: &FrameworkId) -> bool {
+        self.by_id.get(id).is_some_and(|framework| framework.shutting_down)
+    }
+
+    /// Removes a framework that has no tasks and no executors. Returns whether it was removed.
+    pub(super) fn remove_if_idle(&mut self, id: &FrameworkId, output: &mut Output) -> bool {
+        let Some(idle) = self.by_id.get(id).filter(|framework| framework.members == 0) else {
+            return false;
+        };
+        self.memory.give_back(id, idle.info_bytes);
+        self.by_id.remove(id);
+        output.view(ViewChange::FrameworkGone(id.clone()));
+        true
+    }
+
+    /// Returns the framework's description for a task or executor record. Adds a large description to `changes` if needed.
+    pub(crate) fn info_for_record(
+        &self,
+        id: &FrameworkId,
+        descriptions: &mut Descriptions,
+        changes: &mut Vec<Change>,
+    ) -> Option<v1::FrameworkInfo> {
+        let Framework { info, info_bytes, .. } = self.by_id.get(id)?;
+        let summary = descriptions.store_framework(id, info, *info_bytes, changes);
+        Some(summary.unwrap_or_else(|| (**info).clone()))
+    }
+
+    pub(crate) fn check_invariants(
+        &self,
+        tasks: &Tasks,
+        executors: &Executors,
+    ) -> Result<(), Violation> {
+        for (id, entry) in &self.by_id {
+            let tasks = tasks.iter().filter(|(key, _)| key.0 == *id).map(|(_, task)| task.bytes());
+            let executors = executors.iter().filter(|(key, _)| key.0 == *id);
+            let sizes: Vec<usize> =
+                tasks.chain(executors.map(|(_, executor)| executor.bytes())).collect();
+            let framework = id.to_string();
+            if sizes.is_empty() || sizes.len() != entry.members {
+                return Err(Violation::FrameworkCount {
+                    framework,
+                    counted: entry.members,
+                    tasks: sizes.len(),
+                });
+            }
+            let counted = self.memory.of(id);
+            let bytes = entry.info_bytes + sizes.iter().sum::<usize>();
+            if counted != bytes {
+                return Err(Violation::Memory {
+                    what: "tasks and executors",
+                    framework,
+                    counted,
+                    bytes,
+                });
+            }
+        }
+        Ok(())
+    }
+}

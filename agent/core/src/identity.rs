@@ -1,0 +1,171 @@
+//! The agent's membership in the cluster: its id, and the counters that fence off stale masters and repeated launches.
+
+pub(crate) mod compatibility;
+
+use mezzo_proto::internal::v1::{LaunchPosition, Register, Registered};
+use mezzo_proto::storage::v1::AgentIdentity;
+use mezzo_proto::v1;
+use mezzo_types::deliberate_bug::{Bug, is_on};
+
+use self::compatibility::RecoverError;
+use crate::config::Config;
+use crate::effect::{Change, ViewChange};
+use crate::output::Output;
+
+#[derive(Debug)]
+pub(crate) struct Identity {
+    /// The agent's description; `id` is set once a master has admitted the agent.
+    info: v1::AgentInfo,
+    boot_id: String,
+    highest_term: u64,
+    last_launch: LaunchPosition,
+}
+
+/// The relation between this run of the agent and the run that wrote the checkpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Startup {
+    /// The agent joins under a new id. Any task records are left over from an earlier membership.
+    NewAgent,
+    /// The agent keeps its id, but no process has survived.
+    Reboot,
+    /// The agent keeps its id, and its containers may still run.
+    Restart,
+}
+
+impl Identity {
+    /// Decides whether the agent keeps its checkpointed id, and checkpoints the result.
+    pub(crate) fn recover(
+        config: &Config,
+        record: Option<AgentIdentity>,
+        last_launch: LaunchPosition,
+        output: &mut Output,
+    ) -> Result<(Self, Startup), RecoverError> {
+        let record = record.filter(|old| old.info.as_ref().is_some_and(|info| info.id.is_some()));
+        let mut identity = Identity {
+            info: config.info.clone(),
+            boot_id: config.boot_id.clone(),
+            highest_term: record.as_ref().map_or(0, |old| old.highest_term),
+            last_launch,
+        };
+        let startup = match record {
+            Some(old) if keeps_id(config, &old)? => {
+                identity.info.id = old.info.as_ref().and_then(|info| info.id.clone());
+                if old != identity.record() {
+                    identity.persist(output);
+                }
+                let same_boot = old.boot_id == config.boot_id || is_on(Bug::AgentIgnoresReboots);
+                if same_boot { Startup::Restart } else { Startup::Reboot }
+            }
+            _ => {
+                if identity.highest_term > 0 || last_launch != LaunchPosition::default() {
+                    identity.delete(output);
+                }
+                Startup::NewAgent
+            }
+        };
+        identity.publish(output);
+        Ok((identity, startup))
+    }
+
+    pub(crate) fn info(&self) -> &v1::AgentInfo {
+        &self.info
+    }
+
+    pub(crate) fn id(&self) -> Option<&v1::AgentId> {
+        self.info.id.as_ref()
+    }
+
+    /// Returns a registration with only the agent's identity filled in.
+    pub(crate) fn registration(&self) -> Register {
+        Register {
+            agent_info: Some(self.info.clone()),
+            boot_id: self.boot_id.clone(),
+            highest_term: self.highest_term,
+            last_launch: Some(self.last_launch),
+            ..Register::default()
+        }
+    }
+
+    /// Checks that a confirmation comes from a current leader and is meant for this agent.
+    pub(crate) fn verify(&self, message: &Registered) -> Result<(), String> {
+        let (term, highest) = (message.term, self.highest_term);
+        if term < highest {
+            return Err(format!(
+                "the master leads in term {term} but term {highest} was seen: it is not the leader any more"
+            ));
+        }
+        match self.id() {
+            Some(own) if own.value != message.agent_id => Err(format!(
+                "the master takes this agent for '{}' but it is '{}'",
+                message.agent_id, own.value
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Adopts the id and the term of a verified confirmation.
+    pub(crate) fn confirm(&mut self, message: &Registered, output: &mut Output) {
+        if message.term > self.highest_term || self.id().is_none() {
+            self.highest_term = message.term;
+            self.info.id = Some(v1::AgentId { value: message.agent_id.clone() });
+            self.persist(output);
+            self.publish(output);
+        }
+    }
+
+    /// Moves on to the position of a launch or an operation. Returns `false` if the agent has passed that position already.
+    pub(crate) fn advance(&mut self, position: LaunchPosition) -> bool {
+        let is_new = launch_order(position) > launch_order(self.last_launch);
+        if is_new {
+            self.last_launch = position;
+        }
+        is_new
+    }
+
+    pub(crate) fn last_launch_record(&self) -> Change {
+        Change::PutLastLaunch(self.last_launch)
+    }
+
+    /// Deletes the identity from the checkpoint. The next agent in this work directory counts launches from zero.
+    pub(crate) fn delete(&mut self, output: &mut Output) {
+        self.last_launch = LaunchPosition::default();
+        output.persist_synced(vec![Change::DeleteIdentity, self.last_launch_record()]);
+    }
+
+    fn record(&self) -> AgentIdentity {
+        AgentIdentity {
+            info: Some(self.info.clone()),
+            boot_id: self.boot_id.clone(),
+            highest_term: self.highest_term,
+        }
+    }
+
+    fn persist(&self, output: &mut Output) {
+        output.persist_synced(vec![Change::PutIdentity(Box::new(self.record()))]);
+    }
+
+    fn publish(&self, output: &mut Output) {
+        output.view(ViewChange::Agent(Box::new(self.info.clone())));
+    }
+}
+
+/// Returns the sort key of a launch position.
+pub(crate) fn launch_order(position: LaunchPosition) -> (u64, u64) {
+    (position.term, position.sequence)
+}
+
+fn keeps_id(config: &Config, record: &AgentIdentity) -> Result<bool, RecoverError> {
+    let Some(old) = &record.info else { return Ok(false) };
+    let mut new = config.info.clone();
+    if config.any_port {
+        new.port = old.port;
+    }
+    match compatibility::check(config.reconfiguration_policy, old, &new) {
+        Ok(()) => Ok(true),
+        // A repaired identity holds only the id.
+        Err(_) if old.hostname.is_empty() => Ok(true),
+        // No task survives a reboot. As in Mesos, the host joins as a new agent and the old agent becomes unreachable.
+        Err(_) if record.boot_id != config.boot_id => Ok(false),
+        Err(error) => Err(error),
+    }
+}

@@ -1,0 +1,90 @@
+//! Registration with the master.
+
+use mezzo_proto::internal::v1::{Refused, Register, Registered, TaskList, agent_to_master};
+use mezzo_types::{Now, TaskDigest};
+
+use super::listing;
+use crate::core::Core;
+use crate::input::LinkId;
+use crate::tasks::Task;
+
+impl Core {
+    /// Registers over a new link, unless the agent's resources are about to change.
+    pub(crate) fn register_if_ready(&mut self) {
+        // A new agent offers all resources of its host, so the containers of its predecessor must be gone first.
+        let awaits_orphans = self.identity.id().is_none() && !self.orphans.is_empty();
+        if awaits_orphans || self.operations.is_creating_volumes() {
+            return;
+        }
+        let Some(id) = self.link.begin_registration() else { return };
+        let digest = self.link.takes_digests().then(|| self.task_digest()).flatten();
+        self.send_register(id, digest);
+    }
+
+    /// Returns `None` if the master needs the full list: a digest cannot show which tasks have ended or are abandoned.
+    fn task_digest(&self) -> Option<TaskDigest> {
+        if self.tasks.iter().any(|(_, task)| task.has_ended() || task.is_abandoned()) {
+            return None;
+        }
+        let tasks = self.tasks.iter().map(|((framework, task), _)| (framework, task));
+        Some(TaskDigest::new(self.frameworks.infos(), tasks))
+    }
+
+    /// Sends `Register` with the digest, or else with the lists of tasks and frameworks.
+    fn send_register(&mut self, id: LinkId, digest: Option<TaskDigest>) {
+        let mut register = Register {
+            version: self.config.version.clone(),
+            ip: self.config.ip.clone(),
+            executors: listing::executors(&self.executors),
+            total_resources: self.operations.total_if_changed(),
+            operations: self.operations.list(),
+            ending_tasks: listing::tasks(&self.tasks, Task::is_abandoned),
+            reports_ended_frameworks: true,
+            ..self.identity.registration()
+        };
+        if let Some(digest) = digest {
+            register.task_digest = digest.as_bytes().to_vec().into();
+        } else {
+            register.tasks = listing::tasks(&self.tasks, |task| !task.is_abandoned());
+            register.frameworks = self.frameworks.infos().cloned().collect();
+        }
+        self.output.send(id, agent_to_master::Message::Register(Box::new(register)));
+    }
+
+    /// Sends the tasks behind a digest. The master may ask before or after it confirms the registration.
+    pub(super) fn list_tasks(&mut self, id: LinkId) {
+        if self.link.registered_id().is_some() {
+            let tasks = listing::tasks(&self.tasks, |task| !task.is_abandoned());
+            self.output.send(id, agent_to_master::Message::TaskList(TaskList { tasks }));
+        } else if self.link.has_sent_register() {
+            self.send_register(id, None);
+        }
+    }
+
+    pub(super) fn registered(&mut self, now: Now, id: LinkId, message: Registered) {
+        if let Err(reason) = self.identity.verify(&message) {
+            return self.close_link(id, reason);
+        }
+        let stays = self.departure.stays_registered();
+        if stays {
+            self.identity.confirm(&message, &mut self.output);
+        }
+        // If the drain is still in force, the master repeats it next.
+        self.drain.stop(&mut self.output);
+        self.link.confirm_registration(now, message, &mut self.output);
+        self.statistics.registrations += 1;
+        if stays {
+            self.updates.resume(now);
+            self.operations.resume_updates(now);
+        } else {
+            self.unregister();
+        }
+    }
+
+    pub(super) fn refused(&mut self, now: Now, id: LinkId, refused: Refused) {
+        self.close_link(id, format!("the master refused: {}", refused.message));
+        if refused.shutdown {
+            self.leave(now, Some(refused.message));
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! [`Link`]: the connection to the master, its timeout, and its deferred messages.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use mezzo_proto::internal::v1::{MasterToAgent, Registered};
+use mezzo_types::Now;
+
+use crate::effect::ViewChange;
+use crate::input::LinkId;
+use crate::invariants::Violation;
+use crate::operations::Operations;
+use crate::output::Output;
+
+/// Time that a master has to confirm a registration. That normally takes milliseconds, so a slower master is stopped or
+/// partitioned, and a new connection may reach a working master.
+const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Maximum number of deferred messages. Creating a volume takes milliseconds; beyond this limit the agent reconnects.
+const DEFERRED_MAX: usize = 4096;
+
+#[derive(Debug, Default)]
+pub(crate) struct Link {
+    connection: Option<Connection>,
+    /// The last master accepted a digest in place of the task list. This flag is not checkpointed.
+    takes_digests: bool,
+}
+
+#[derive(Debug)]
+struct Connection {
+    id: LinkId,
+    register_sent: bool,
+    /// The master's term, once it has confirmed the registration.
+    term: Option<u64>,
+    /// Longest silence before the master is considered dead.
+    timeout: Duration,
+    /// Monotonic time of the latest message.
+    last_message_ns: u64,
+    /// Monotonic time of the next check for silence. Messages do not move this deadline.
+    due_ns: Option<u64>,
+    /// Messages that wait for a volume operation, in the order of their arrival.
+    deferred: VecDeque<MasterToAgent>,
+}
+
+impl Link {
+    pub(crate) fn id(&self) -> Option<LinkId> {
+        Some(self.connection.as_ref()?.id)
+    }
+
+    /// Returns the id of the link if the master has confirmed the registration.
+    pub(crate) fn registered_id(&self) -> Option<LinkId> {
+        self.term().and(self.id())
+    }
+
+    pub(super) fn term(&self) -> Option<u64> {
+        self.connection.as_ref()?.term
+    }
+
+    pub(super) fn takes_digests(&self) -> bool {
+        self.takes_digests
+    }
+
+    pub(super) fn has_sent_register(&self) -> bool {
+        self.connection.as_ref().is_some_and(|connection| connection.register_sent)
+    }
+
+    pub(super) fn connect(&mut self, now: Now, id: LinkId) {
+        self.connection = Some(Connection {
+            id,
+            register_sent: false,
+            term: None,
+            timeout: REGISTRATION_TIMEOUT,
+            last_message_ns: now.mono_ns,
+            due_ns: Some(now.plus(REGISTRATION_TIMEOUT)),
+            deferred: VecDeque::new(),
+        });
+    }
+
+    pub(super) fn disconnect(&mut self, output: &mut Output) {
+        if self.connection.take().is_some_and(|connection| connection.term.is_some()) {
+            output.view(ViewChange::Registered(None));
+        }
+    }
+
+    /// Returns the link on which to send `Register`, once per connection.
+    pub(super) fn begin_registration(&mut self) -> Option<LinkId> {
+        let connection = self.connection.as_mut().filter(|connection| !connection.register_sent)?;
+        connection.register_sent = true;
+        Some(connection.id)
+    }
+
+    pub(super) fn confirm_registration(
+        &mut self,
+        now: Now,
+        message: Registered,
+        output: &mut Output,
+    ) {
+        let Some(connection) = &mut self.connection else { return };
+        let timeout = Duration::from_millis(message.ping_timeout_ms);
+        connection.term = Some(message.term);
+        connection.timeout = timeout;
+        connection.due_ns = (!timeout.is_zero()).then(|| now.plus(timeout));
+        self.takes_digests = message.takes_digests;
+        output.view(ViewChange::Registered(Some(message.term)));
+        output.view(ViewChange::TokenKey(message.token_key));
+    }
+
+    pub(super) fn note_message(&mut self, now: Now) {
+        if let Some(connection) = &mut self.connection {
+            connection.last_message_ns = now.mono_ns;
+        }
+    }
+
+    /// Queues a message for later. Fails with the reason for closing the link if the queue is full.
+    pub(super) fn defer(&mut self, message: MasterToAgent) -> Result<(), &'static str> {
+        let Some(connection) = &mut self.connection else { return Ok(()) };
+        if connection.deferred.len() >= DEFERRED_MAX {
+            return Err("too many orders arrived while a volume was being made");
+        }
+        connection.deferred.push_back(message);
+        Ok(())
+    }
+
+    pub(super) fn pop_deferred(&mut self) -> Option<(LinkId, MasterToAgent)> {
+        let connection = self.connection.as_mut()?;
+        Some((connection.id, connection.deferred.pop_front()?))
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<u64> {
+        self.connection.as_ref()?.due_ns
+    }
+
+    /// Returns the link and its timeout if the master was silent for that long. Otherwise schedules the next check.
+    pub(super) fn check_silence(&mut self, now: Now) -> Option<(LinkId, Duration)> {
+        let connection = self.connection.as_mut()?;
+        let due_ns = Now { mono_ns: connection.last_message_ns, ..now }.plus(connection.timeout);
+        let expired = now.reached(due_ns);
+        connection.due_ns = (!expired).then_some(due_ns);
+        expired.then_some((connection.id, connection.timeout))
+    }
+
+    pub(crate) fn check_invariants(&self, operations: &Operations) -> Result<(), Violation> {
+        let deferred = self.connection.as_ref().map_or(0, |connection| connection.deferred.len());
+        if deferred > 0 && !operations.is_creating_volumes() {
+            return Err(Violation::Waiting(deferred));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,142 @@
+//! Operations on the agent's resources: reservations and volumes.
+//!
+//! Reservations and volumes outlive tasks, frameworks, reboots and even the agent's membership. The agent applies an operation in
+//! these steps:
+//!
+//! 1. Validate the operation against the total, and drop it if the resources are missing.
+//! 2. Create the directories of new volumes. Later messages from the master wait meanwhile.
+//! 3. Sync the new total, the operation and its update to disk in a single write.
+//! 4. Move the directories of destroyed volumes away. Recovery repeats this step for unacknowledged operations, so that a later
+//!    volume with the same name never finds old data.
+//! 5. Send the update until it is acknowledged.
+
+mod table;
+
+use bytes::Bytes;
+use mezzo_proto::internal::v1::{AcknowledgeOperation, ApplyOperation};
+use mezzo_proto::v1;
+use mezzo_proto::v1::OperationState;
+use mezzo_types::{Now, Resource, ResourceOperation, Resources, Uuid16};
+
+pub(crate) use self::table::Operations;
+use self::table::{Plan, Request};
+use crate::core::Core;
+use crate::effect::Effect;
+use crate::input::LinkId;
+
+/// The terminal state and the message of an unsuccessful operation.
+type OperationFailure = (OperationState, String);
+
+impl Core {
+    /// Applies an operation, unless it is a duplicate.
+    pub(crate) fn apply_operation(&mut self, now: Now, link: LinkId, apply: ApplyOperation) {
+        let position = apply.position.unwrap_or_default();
+        if !self.accept_position(link, position, "an operation", |all| &mut all.operations_repeated)
+        {
+            return;
+        }
+        let (Some(uuid), Some(info)) = (Uuid16::from_slice(&apply.operation_uuid), apply.info)
+        else {
+            return self.skip_malformed(link, "an operation arrived that cannot be read");
+        };
+        if self.operations.contains(uuid) {
+            self.statistics.operations_repeated += 1;
+            return self.output.persist(vec![self.identity.last_launch_record()]);
+        }
+        let request = Request { uuid, framework_id: apply.framework_id, info };
+        let plan = match self.plan_operation(&request.info) {
+            Ok(plan) => plan,
+            Err(failure) => return self.complete_operation(now, request, Err(failure)),
+        };
+        if let ResourceOperation::Create { volumes } = &plan.operation {
+            let volumes = volumes.clone();
+            self.output.when_durable(|after| Effect::MakeVolumes {
+                operation: uuid,
+                volumes,
+                after,
+            });
+            self.operations.begin_creating(request, plan);
+        } else {
+            self.complete_operation(now, request, Ok(plan));
+        }
+    }
+
+    fn plan_operation(&self, info: &v1::offer::Operation) -> Result<Plan, OperationFailure> {
+        if self.departure.has_begun() {
+            let message = "the agent is leaving the cluster".to_owned();
+            return Err((OperationState::OperationDropped, message));
+        }
+        let operation = ResourceOperation::from_proto(info)
+            .map_err(|fault| (OperationState::OperationError, fault.to_string()))?
+            .unallocated();
+        // Destroying a volume frees disk space.
+        if let Some(shortage) = &self.shortage
+            && !matches!(operation, ResourceOperation::Destroy { .. })
+        {
+            return Err((OperationState::OperationFailed, shortage.clone()));
+        }
+        let total = self.operations.total().convert(&operation.conversions()).map_err(|error| {
+            let message = format!("the agent's resources do not allow it: {error}");
+            (OperationState::OperationDropped, message)
+        })?;
+        if let ResourceOperation::Destroy { volumes } = &operation {
+            let used = volumes.iter().find_map(|volume| Some((volume, self.volume_user(volume)?)));
+            if let Some((volume, task)) = used {
+                let message = format!("task '{task}' uses the persistent volume {volume}");
+                return Err((OperationState::OperationFailed, message));
+            }
+        }
+        Ok(Plan { operation, total })
+    }
+
+    /// Returns the id of a live task or an executor that uses the volume.
+    fn volume_user(&self, volume: &Resource) -> Option<&str> {
+        let tasks = self.tasks.iter().filter(|(_, task)| !task.has_ended());
+        let tasks = tasks.map(|(key, task)| (key.1.as_str(), &task.info().resources));
+        let executors = self
+            .executors
+            .iter()
+            .map(|(key, executor)| (key.1.as_str(), &executor.info().resources));
+        tasks.chain(executors).find_map(|(id, resources)| {
+            let resources = Resources::from_proto(resources).unwrap_or_default();
+            resources.unallocated().contains_resource(volume).then_some(id)
+        })
+    }
+
+    pub(crate) fn volumes_made(&mut self, now: Now, uuid: Uuid16, outcome: Result<(), String>) {
+        let Some((request, plan)) = self.operations.finish_creating(uuid) else { return };
+        let outcome = outcome.map_err(|message| (OperationState::OperationFailed, message));
+        self.complete_operation(now, request, outcome.map(|()| plan));
+        self.register_if_ready();
+        self.dispatch_deferred(now);
+    }
+
+    fn complete_operation(
+        &mut self,
+        now: Now,
+        request: Request,
+        outcome: Result<Plan, OperationFailure>,
+    ) {
+        let (state, message, plan) = match outcome {
+            Ok(plan) => (OperationState::OperationFinished, None, Some(plan)),
+            Err((state, message)) => (state, Some(message), None),
+        };
+        *self.statistics.operations_ended.entry(state).or_default() += 1;
+        let status = v1::OperationStatus {
+            operation_id: request.info.id.clone(),
+            state: state as i32,
+            message,
+            uuid: Some(v1::Uuid { value: Bytes::copy_from_slice(self.ids.next_uuid().as_bytes()) }),
+            agent_id: self.identity.id().cloned(),
+            ..v1::OperationStatus::default()
+        };
+        self.operations.complete(now, request, status, plan, &self.identity, &mut self.output);
+    }
+
+    pub(crate) fn acknowledge_operation(&mut self, now: Now, message: &AcknowledgeOperation) {
+        match self.operations.acknowledge(now, message, &mut self.output) {
+            Some(_) => self.statistics.operation_acknowledgements_valid += 1,
+            None => self.statistics.operation_acknowledgements_invalid += 1,
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Recovery of the total resources and of unacknowledged operations.
+
+use mezzo_proto::storage::v1::OperationRecord;
+use mezzo_proto::v1::OperationState;
+use mezzo_types::{Now, Resource, ResourceOperation, Resources, Uuid16};
+
+use super::{Operation, Operations, Request};
+use crate::effect::{Change, Effect, ViewChange};
+use crate::identity::{Identity, Startup};
+use crate::output::Output;
+
+impl Operations {
+    /// Syncs and publishes the recovered total. The previous run may have been killed before its records reached the disk, and
+    /// the agent must not act on records that a power loss can undo.
+    pub(crate) fn recover_total(&self, has_records: bool, output: &mut Output) {
+        if has_records || !self.total_if_changed().is_empty() {
+            output.persist_synced(vec![self.resources_record()]);
+        }
+        output.view(ViewChange::Total(Box::new(self.total.clone())));
+    }
+
+    /// Recovers an operation, after [`Self::recover_total`]. Returns the number of errors in the record.
+    pub(crate) fn recover(
+        &mut self,
+        now: Now,
+        record: OperationRecord,
+        startup: Startup,
+        identity: &Identity,
+        output: &mut Output,
+    ) -> u64 {
+        let uuid = Uuid16::from_slice(&record.operation_uuid);
+        let (Some(uuid), Some(info), Some(latest)) = (uuid, record.info, record.latest) else {
+            return 1;
+        };
+        if latest.state() == OperationState::OperationFinished
+            && let Ok(ResourceOperation::Destroy { volumes }) = ResourceOperation::from_proto(&info)
+        {
+            self.repeat_removal(&volumes, output);
+        }
+        if startup == Startup::NewAgent {
+            output.persist(vec![Change::DeleteOperation(uuid)]);
+            return 0;
+        }
+        let request = Request { uuid, framework_id: record.framework_id, info };
+        let mut errors = 0;
+        for status in record.updates {
+            errors += u64::from(!self.enqueue(now, &request, status, output.position()));
+        }
+        self.insert(Operation { request, latest }, identity, output);
+        errors
+    }
+
+    /// Removes destroyed volumes again: the agent may have stopped before it moved their data away.
+    fn repeat_removal(&self, destroyed: &Resources, output: &mut Output) {
+        let is_recreated =
+            |volume: &Resource| self.total.iter().any(|current| same_directory(current, volume));
+        let volumes = destroyed.unallocated().filter(|volume| !is_recreated(volume));
+        if !volumes.is_empty() {
+            output.when_durable(|after| Effect::RemoveVolumes { volumes, after });
+        }
+    }
+}
+
+fn same_directory(a: &Resource, b: &Resource) -> bool {
+    a.persistence_id() == b.persistence_id()
+        && a.reservation_role() == b.reservation_role()
+        && a.disk.as_ref().map(|disk| &disk.source) == b.disk.as_ref().map(|disk| &disk.source)
+}

@@ -1,0 +1,119 @@
+//! The queue of effects, and the positions of checkpoint writes.
+
+use std::collections::VecDeque;
+
+use mezzo_proto::internal::v1::{AgentToMaster, agent_to_master};
+use mezzo_types::Position;
+
+use crate::effect::{Change, Effect, Persist, ViewChange};
+use crate::input::LinkId;
+use crate::invariants::Violation;
+
+#[derive(Debug)]
+pub(crate) struct Output {
+    effects: VecDeque<Effect>,
+    /// Position of the latest [`Effect::Persist`].
+    position: Position,
+}
+
+impl Output {
+    pub(crate) fn new() -> Self {
+        Output { effects: VecDeque::new(), position: Position::NONE }
+    }
+
+    pub(crate) fn position(&self) -> Position {
+        self.position
+    }
+
+    /// Writes changes atomically, so that they survive a crash of the agent.
+    pub(crate) fn persist(&mut self, changes: Vec<Change>) {
+        self.push(Effect::Persist(Persist { changes, synced: false }));
+    }
+
+    /// Like [`Self::persist`], but skips an empty batch.
+    pub(crate) fn persist_if_any(&mut self, changes: Vec<Change>) {
+        if !changes.is_empty() {
+            self.persist(changes);
+        }
+    }
+
+    /// Writes changes atomically, so that they survive a power loss.
+    pub(crate) fn persist_synced(&mut self, changes: Vec<Change>) {
+        self.push(Effect::Persist(Persist { changes, synced: true }));
+    }
+
+    /// Sends a message once all earlier writes are durable.
+    pub(crate) fn send(&mut self, link: LinkId, message: agent_to_master::Message) {
+        self.send_after(link, message, self.position);
+    }
+
+    pub(crate) fn send_after(
+        &mut self,
+        link: LinkId,
+        message: agent_to_master::Message,
+        after: Position,
+    ) {
+        let message = Box::new(AgentToMaster { message: Some(message) });
+        self.push(Effect::Send { link, message, after });
+    }
+
+    pub(crate) fn view(&mut self, change: ViewChange) {
+        self.push(Effect::View(change));
+    }
+
+    /// Queues an effect that waits until all earlier writes are durable.
+    pub(crate) fn when_durable(&mut self, effect: impl FnOnce(Position) -> Effect) {
+        self.push(effect(self.position));
+    }
+
+    pub(crate) fn push(&mut self, effect: Effect) {
+        if matches!(effect, Effect::Persist(_)) {
+            self.position = self.position.next();
+        }
+        self.effects.push_back(effect);
+    }
+
+    pub(crate) fn pop(&mut self) -> Option<Effect> {
+        self.effects.pop_front()
+    }
+
+    pub(crate) fn take_views(&mut self) -> Vec<ViewChange> {
+        let mut views = Vec::new();
+        for effect in std::mem::take(&mut self.effects) {
+            match effect {
+                Effect::View(change) => views.push(change),
+                effect => self.effects.push_back(effect),
+            }
+        }
+        views
+    }
+
+    /// Checks that no effect waits for a write that is queued behind it.
+    pub(crate) fn check_invariants(&self) -> Result<(), Violation> {
+        let persists = |effect: &&Effect| matches!(effect, Effect::Persist(_));
+        let ahead = self.effects.iter().filter(persists).count() as u64;
+        let mut position = Position(self.position.0 - ahead);
+        for effect in &self.effects {
+            match effect {
+                Effect::Persist(_) => position = position.next(),
+                Effect::Send { after, .. }
+                | Effect::Launch { after, .. }
+                | Effect::Update { after, .. }
+                | Effect::ExecutorAnswer { after, .. }
+                | Effect::ExecutorEvent { after, .. }
+                | Effect::CloseExecutor { after, .. }
+                | Effect::Signal { after, .. }
+                | Effect::Destroy { after, .. }
+                | Effect::MakeVolumes { after, .. }
+                | Effect::RemoveVolumes { after, .. }
+                | Effect::Left { after, .. }
+                    if *after > position =>
+                {
+                    return Err(Violation::Position(*after));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}

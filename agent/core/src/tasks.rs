@@ -1,0 +1,138 @@
+//! Tasks, from their launch until their terminal update is acknowledged.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `table`, `task`, `spec` | the state: all tasks, a single task, and its description |
+//! | `launch` | accepting and rejecting launches |
+//! | `command` | the start, the checks and the end of a command task |
+//! | `kill` | kills and their grace periods |
+//! | `status`, `ending` | the statuses that the agent generates |
+//! | `recovery` | tasks after a restart of the agent |
+
+mod command;
+mod ending;
+mod kill;
+mod launch;
+mod recovery;
+mod spec;
+mod status;
+mod table;
+mod task;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use mezzo_proto::storage::v1::TaskRecord;
+use mezzo_proto::v1;
+use mezzo_types::{FrameworkId, Now, TaskId};
+
+pub(crate) use self::ending::exit_message;
+pub use self::ending::signal_name;
+pub(crate) use self::launch::command_user;
+pub(crate) use self::spec::{ReceivedTask, TaskSpec, memory_of_task};
+pub(crate) use self::status::Failure;
+pub(crate) use self::table::{TaskTimer, Tasks};
+pub(crate) use self::task::{Assignment, KillCause, Task};
+use crate::core::Core;
+use crate::effect::{Change, ViewChange};
+
+pub(crate) type TaskKey = (FrameworkId, TaskId);
+
+impl Core {
+    pub(crate) fn insert_task(
+        &mut self,
+        key: TaskKey,
+        task: Task,
+        framework: Arc<v1::FrameworkInfo>,
+    ) {
+        self.frameworks.put(&key.0, framework, &mut self.output);
+        self.tasks.insert(key, task, &mut self.frameworks);
+    }
+
+    /// Shorthand for [`Tasks::update`].
+    pub(crate) fn update_task<R>(
+        &mut self,
+        key: &TaskKey,
+        change: impl FnOnce(&mut Task) -> R,
+    ) -> Option<R> {
+        self.tasks.update(key, &mut self.frameworks, change)
+    }
+
+    pub(crate) fn task_timeout(&mut self, now: Now, timer: TaskTimer) {
+        match timer {
+            TaskTimer::Kill(key) => {
+                self.update_task(&key, Task::end_grace_period);
+                self.destroy_task_container(&key);
+            }
+            TaskTimer::Completion(key) => {
+                self.kill_task(now, &key, Some(Duration::ZERO), KillCause::CompletionTime);
+            }
+            TaskTimer::Check(key, kind) => self.run_check(&key, kind),
+        }
+    }
+
+    /// Adds the task's record to `changes`, and any large description that is not stored yet.
+    pub(crate) fn record_task(&mut self, key: &TaskKey, changes: &mut Vec<Change>) {
+        let Some(task) = self.tasks.get(key) else { return };
+        let record = TaskRecord {
+            framework_info: self.frameworks.info_for_record(
+                &key.0,
+                &mut self.descriptions,
+                changes,
+            ),
+            updates: self.updates.for_task_record(key),
+            ..task.record(key, &mut self.descriptions, changes)
+        };
+        changes.push(Change::PutTask(key.0.clone(), key.1.clone(), Box::new(record)));
+    }
+
+    /// Checkpoints a task together with `changes`.
+    pub(crate) fn persist_task(&mut self, key: &TaskKey, mut changes: Vec<Change>) {
+        self.record_task(key, &mut changes);
+        self.output.persist(changes);
+    }
+
+    pub(crate) fn publish_task(&mut self, key: &TaskKey) {
+        if let Some(task) = self.tasks.get(key) {
+            self.output.view(ViewChange::Task(Box::new(task.view(key))));
+        }
+    }
+
+    /// Reports a terminal status. An abandoned task is forgotten instead.
+    pub(crate) fn end_task(&mut self, now: Now, key: &TaskKey, status: v1::TaskStatus) {
+        if self.tasks.get(key).is_some_and(Task::is_abandoned) {
+            self.forget_task(key);
+        } else {
+            self.report(now, key, status, Vec::new());
+        }
+    }
+
+    pub(crate) fn fail_task(&mut self, now: Now, key: &TaskKey, failure: &Failure) {
+        self.end_task(now, key, self.failure_status(now, key, failure));
+    }
+
+    /// Removes a task from memory and from the checkpoint.
+    pub(crate) fn forget_task(&mut self, key: &TaskKey) {
+        let deletions = self.remove_task(key);
+        if !deletions.is_empty() {
+            self.output.persist(deletions);
+            self.finish_departure_if_idle();
+        }
+    }
+
+    /// Removes a task from memory. Returns the deletions of its records.
+    pub(crate) fn remove_task(&mut self, key: &TaskKey) -> Vec<Change> {
+        let Some(task) = self.tasks.remove(key, &mut self.frameworks) else { return Vec::new() };
+        self.output.view(ViewChange::TaskGone(key.0.clone(), key.1.clone()));
+        if !task.has_ended()
+            && let Some(executor) = task.executor_key(key)
+        {
+            self.release_from_executor(&executor, &key.1);
+        }
+        let mut deletions = self.updates.discard(key);
+        deletions.push(Change::DeleteTask(key.0.clone(), key.1.clone()));
+        deletions.extend(self.descriptions.remove_task(key));
+        deletions.extend(self.remove_framework_if_idle(&key.0));
+        deletions
+    }
+}

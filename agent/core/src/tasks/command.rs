@@ -1,0 +1,87 @@
+//! The start, the checks and the end of a command task. The agent acts as the task's executor.
+
+use mezzo_agent_container::{CheckKind, CheckOutcome, Ending};
+use mezzo_proto::v1;
+use mezzo_types::Now;
+
+use super::{Failure, KillCause, Task, TaskKey};
+use crate::checks::Finding;
+use crate::core::Core;
+use crate::effect::Change;
+
+impl Core {
+    /// Handles the start of a live task's container, and checkpoints `changes` with it.
+    pub(crate) fn command_started(
+        &mut self,
+        now: Now,
+        key: &TaskKey,
+        pid: i32,
+        changes: Vec<Change>,
+    ) {
+        let Some(task) = self.tasks.get(key).filter(|task| !task.is_running()) else {
+            return self.output.persist(changes);
+        };
+        let killed = task.is_being_killed();
+        self.update_task(key, |task| task.start_command(now, pid));
+        if killed {
+            // The container is already being destroyed, so the start is not reported.
+            self.persist_task(key, changes);
+            return self.publish_task(key);
+        }
+        self.report_running(now, key, changes);
+        self.update_task(key, |task| task.supervise(now, Some(now.unix_ns)));
+    }
+
+    pub(crate) fn command_launch_failed(&mut self, now: Now, key: &TaskKey, failure: &Failure) {
+        let status = match self.tasks.get(key).and_then(Task::kill_cause) {
+            Some(KillCause::Requested | KillCause::Draining) => self.killed_during_launch(now, key),
+            Some(KillCause::CompletionTime | KillCause::Unhealthy) | None => {
+                self.failure_status(now, key, failure)
+            }
+        };
+        self.end_task(now, key, status);
+    }
+
+    pub(crate) fn command_exited(&mut self, now: Now, key: &TaskKey, ending: Ending) {
+        self.end_task(now, key, self.ending_status(now, key, ending));
+    }
+
+    pub(super) fn run_check(&mut self, key: &TaskKey, kind: CheckKind) {
+        if let Some(effect) = self.update_task(key, |task| task.begin_check(&key.0, kind)).flatten()
+        {
+            self.output.push(effect);
+        }
+    }
+
+    pub(crate) fn check_finished(
+        &mut self,
+        now: Now,
+        key: &TaskKey,
+        kind: CheckKind,
+        outcome: &CheckOutcome,
+    ) {
+        let finding = self.update_task(key, |task| task.finish_check(now, kind, outcome));
+        let Some(finding) = finding.flatten() else { return };
+        self.statistics.count_check(kind, outcome);
+        let Finding::Report { message, kill } = finding else { return };
+        self.report_check(now, key, kind, message);
+        if kill {
+            self.kill_task(now, key, None, KillCause::Unhealthy);
+        }
+    }
+
+    /// Reports a check result that was postponed because too many updates were pending.
+    pub(crate) fn report_postponed_check(&mut self, now: Now, key: &TaskKey) {
+        if let Some(kind) = self.update_task(key, Task::take_postponed_check).flatten() {
+            self.report_check(now, key, kind, None);
+        }
+    }
+
+    fn report_check(&mut self, now: Now, key: &TaskKey, kind: CheckKind, message: Option<String>) {
+        let pending = self.updates.pending(key).count();
+        let status = self.update_task(key, |task| task.check_update(now, kind, pending));
+        if let Some(status) = status.flatten() {
+            self.report(now, key, v1::TaskStatus { message, ..status }, Vec::new());
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! Translates the exit of a command into Mesos' states, reasons and messages.
+
+use std::borrow::Cow;
+
+use mezzo_agent_container::Ending;
+use mezzo_proto::v1;
+use mezzo_proto::v1::TaskState;
+use mezzo_proto::v1::task_status::{Reason, Source, Termination};
+use mezzo_types::Now;
+
+use super::{Failure, KillCause, Task, TaskKey};
+use crate::core::Core;
+
+/// A decoded wait status.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Exit {
+    Code(i32),
+    Signal { signal: i32, core_dumped: bool },
+}
+
+impl Exit {
+    /// Decodes a status of `wait(2)` on Linux: bits 0 to 6 are the signal, bit 7 marks a core dump, and bits 8 to 15 are the exit
+    /// code.
+    fn from_wait_status(status: i32) -> Exit {
+        let signal = status & 0x7f;
+        if signal == 0 {
+            Exit::Code((status >> 8) & 0xff)
+        } else {
+            Exit::Signal { signal, core_dumped: status & 0x80 != 0 }
+        }
+    }
+
+    fn message(self) -> String {
+        match self {
+            Exit::Code(code) => format!("Command exited with status {code}"),
+            Exit::Signal { signal, core_dumped } => {
+                let dumped = if core_dumped { " (core dumped)" } else { "" };
+                format!("Command terminated with signal {}{dumped}", signal_name(signal))
+            }
+        }
+    }
+}
+
+pub(crate) fn exit_message(status: i32) -> String {
+    Exit::from_wait_status(status).message()
+}
+
+impl Core {
+    /// Returns the terminal status of a task whose command ran.
+    pub(super) fn ending_status(&self, now: Now, key: &TaskKey, ending: Ending) -> v1::TaskStatus {
+        let exit = match ending {
+            Ending::Status(status) => Some(Exit::from_wait_status(status)),
+            Ending::Unknown => None,
+        };
+        let limitation = self.tasks.get(key).and_then(Task::limitation);
+        let mut status = match limitation {
+            // An exceeded limit is the cause of the exit, even if a kill was requested meanwhile.
+            Some(limitation) => self.limitation_status(now, key, limitation),
+            None => self.exit_status(now, key, exit),
+        };
+        let oom = limitation.is_some_and(|limit| limit.reason == Reason::ContainerLimitationMemory);
+        let (exit_code, signal) = match exit {
+            Some(Exit::Code(code)) => (Some(code), None),
+            Some(Exit::Signal { signal, .. }) => (None, Some(signal)),
+            None => (None, None),
+        };
+        if exit.is_some() || oom {
+            status.termination = Some(Termination { exit_code, signal, oom: oom.then_some(true) });
+        }
+        status
+    }
+
+    fn exit_status(&self, now: Now, key: &TaskKey, exit: Option<Exit>) -> v1::TaskStatus {
+        let cause = self.tasks.get(key).and_then(Task::kill_cause);
+        let unknown =
+            "The command ended but its exit status is unknown: its init process was killed";
+        let message = match cause {
+            Some(KillCause::CompletionTime) => {
+                "Killed because it ran longer than max_completion_time".to_owned()
+            }
+            _ => exit.map_or_else(|| unknown.to_owned(), Exit::message),
+        };
+        let (state, reason) = match (cause, exit) {
+            (Some(KillCause::CompletionTime), _) => {
+                (TaskState::TaskFailed, Some(Reason::MaxCompletionTimeReached))
+            }
+            (Some(KillCause::Draining), _) => {
+                (self.drained_state(&key.0), Some(Reason::AgentDraining))
+            }
+            (Some(KillCause::Requested | KillCause::Unhealthy), _) => (TaskState::TaskKilled, None),
+            (None, Some(Exit::Code(0))) => (TaskState::TaskFinished, None),
+            (None, Some(_)) => (TaskState::TaskFailed, None),
+            (None, None) => {
+                let failure = Failure::failed(Reason::ExecutorTerminated, message);
+                return self.failure_status(now, key, &failure);
+            }
+        };
+        v1::TaskStatus {
+            reason: reason.map(i32::from),
+            message: Some(message),
+            healthy: (cause == Some(KillCause::Unhealthy)).then_some(false),
+            ..self.status(now, key, state, Source::Executor)
+        }
+    }
+}
+
+/// Returns the name of a signal as `strsignal(3)` does. Mesos' messages use these names.
+pub fn signal_name(signal: i32) -> Cow<'static, str> {
+    let name = match signal {
+        1 => "Hangup",
+        2 => "Interrupt",
+        3 => "Quit",
+        4 => "Illegal instruction",
+        5 => "Trace/breakpoint trap",
+        6 => "Aborted",
+        7 => "Bus error",
+        8 => "Floating point exception",
+        9 => "Killed",
+        10 => "User defined signal 1",
+        11 => "Segmentation fault",
+        12 => "User defined signal 2",
+        13 => "Broken pipe",
+        14 => "Alarm clock",
+        15 => "Terminated",
+        16 => "Stack fault",
+        17 => "Child exited",
+        18 => "Continued",
+        19 => "Stopped (signal)",
+        20 => "Stopped",
+        21 => "Stopped (tty input)",
+        22 => "Stopped (tty output)",
+        23 => "Urgent I/O condition",
+        24 => "CPU time limit exceeded",
+        25 => "File size limit exceeded",
+        26 => "Virtual timer expired",
+        27 => "Profiling timer expired",
+        28 => "Window changed",
+        29 => "I/O possible",
+        30 => "Power failure",
+        31 => "Bad system call",
+        34..=64 => return Cow::Owned(format!("Real-time signal {}", signal - 34)),
+        _ => return Cow::Owned(format!("Unknown signal {signal}")),
+    };
+    Cow::Borrowed(name)
+}

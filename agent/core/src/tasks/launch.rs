@@ -1,0 +1,174 @@
+//! Accepting and rejecting launches.
+
+use std::sync::Arc;
+
+use mezzo_agent_container::Workload;
+use mezzo_proto::internal::v1::RunTask;
+use mezzo_proto::v1;
+use mezzo_proto::v1::task_status::Reason;
+use mezzo_types::deliberate_bug::{Bug, is_on};
+use mezzo_types::{FrameworkId, Now, Resources, TaskId};
+
+use super::{Failure, ReceivedTask, Task, TaskKey};
+use crate::allocation::allocate;
+use crate::containers::Owner;
+use crate::core::Core;
+use crate::effect::Change;
+use crate::executors::ExecutorLaunch;
+use crate::input::LinkId;
+
+impl Core {
+    /// Launches a task, unless the launch is a duplicate.
+    pub(crate) fn run_task(&mut self, now: Now, link: LinkId, run: RunTask) {
+        let position = run.position.unwrap_or_default();
+        if !self.accept_position(link, position, "a launch", |all| &mut all.launches_repeated) {
+            return;
+        }
+        let framework = Arc::new(run.framework_info.unwrap_or_default());
+        let framework_id = framework.id.as_ref().map(FrameworkId::from);
+        let (Some(mut task), Some(framework_id)) =
+            (ReceivedTask::decode(&run.task_info), framework_id)
+        else {
+            return self.skip_malformed(link, "a launch arrived that cannot be read");
+        };
+        if let (Some(executor), None) = (&task.info.executor, &task.info.command) {
+            let launch = ExecutorLaunch {
+                framework,
+                framework_id,
+                executor: executor.clone(),
+                position,
+                group: false,
+                launch_executor: run.launch_executor,
+                role: run.role,
+            };
+            return self.run_in_executor(now, launch, vec![task]);
+        }
+        allocate(&mut task.info.resources, &run.role);
+        self.run_command(now, (framework_id, TaskId::from(&task.info.task_id)), task, framework);
+    }
+
+    fn run_command(
+        &mut self,
+        now: Now,
+        key: TaskKey,
+        mut received: ReceivedTask,
+        framework: Arc<v1::FrameworkInfo>,
+    ) {
+        let mut changes = vec![self.identity.last_launch_record()];
+        if self.tasks.contains(&key) {
+            self.statistics.launches_repeated += 1;
+            return self.output.persist(changes);
+        }
+        self.statistics.launches += 1;
+        let validated = self.validate_command(&key.1, &received.info, &framework);
+        // A command cannot read the data of its task.
+        received.drop_data();
+        let mut task = Task::new(received, None);
+        let workload = Workload::Task(task.deliver().info);
+        let (user, resources) = match (validated, self.check_task_memory(&key.0, task.bytes())) {
+            (Ok(valid), Ok(())) => valid,
+            (Err(failure), _) | (_, Err(failure)) => {
+                return self.reject_task(now, &key, task, framework, &failure, changes);
+            }
+        };
+        let container = self.add_container(Owner::Task(key.clone()));
+        task.place_in(container.clone(), None);
+        self.insert_task(key.clone(), task, framework);
+        if !is_on(Bug::AgentLaunchesUnwritten) {
+            changes.extend(self.container_record(&container));
+        }
+        // As in Mesos, the task is staging until its process exists, including while its files are fetched.
+        self.persist_task(&key, changes);
+        self.publish_task(&key);
+        self.launch_container(container, workload, user, resources);
+    }
+
+    /// Returns the user and the resources of a command task that can run.
+    fn validate_command(
+        &self,
+        id: &TaskId,
+        info: &v1::TaskInfo,
+        framework: &v1::FrameworkInfo,
+    ) -> Result<(String, Resources), Failure> {
+        self.check_accepting_tasks()?;
+        let invalid =
+            |rule: &str| Failure::error(Reason::TaskInvalid, format!("task '{id}': {rule}"));
+        if info.executor.is_some() {
+            return Err(invalid("both command and executor are set; set one of them"));
+        }
+        let command = info.command.as_ref().ok_or_else(|| invalid("command must be set"))?;
+        let resources = Resources::from_proto(&info.resources)
+            .map_err(|error| invalid(&format!("resources: {error}")))?;
+        if let Some(unknown) = self.operations.unknown_resources(&resources) {
+            let message = format!(
+                "task '{id}' is to use {unknown}, which the agent does not have: the operation that was \
+                 to make it failed, or never arrived"
+            );
+            return Err(Failure::dropped(Reason::ResourcesUnknown, message));
+        }
+        Ok((command_user(command, framework).map_err(invalid)?, resources))
+    }
+
+    pub(crate) fn check_accepting_tasks(&self) -> Result<(), Failure> {
+        if self.departure.has_begun() {
+            let message = "the agent is leaving the cluster";
+            return Err(Failure::dropped(Reason::AgentRemoved, message));
+        }
+        if self.drain.is_active() {
+            let message = "the task arrived while the agent was drained";
+            return Err(Failure::dropped(Reason::AgentDraining, message));
+        }
+        match &self.shortage {
+            Some(shortage) => {
+                Err(Failure::dropped(Reason::ContainerLaunchFailed, shortage.clone()))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that new tasks of this size, and their updates, fit into the framework's share of the memory.
+    pub(crate) fn check_task_memory(
+        &self,
+        framework: &FrameworkId,
+        bytes: usize,
+    ) -> Result<(), Failure> {
+        self.updates
+            .check_capacity(framework)
+            .and_then(|()| self.frameworks.check_memory(framework, bytes))
+            .map_err(|message| Failure::dropped(Reason::ContainerLaunchFailed, message))
+    }
+
+    /// Ends a task that cannot run, and checkpoints `changes` with it.
+    pub(crate) fn reject_task(
+        &mut self,
+        now: Now,
+        key: &TaskKey,
+        mut task: Task,
+        framework: Arc<v1::FrameworkInfo>,
+        failure: &Failure,
+        mut changes: Vec<Change>,
+    ) {
+        task.shrink(|bytes| self.frameworks.check_memory(&key.0, bytes).is_ok());
+        self.insert_task(key.clone(), task, framework);
+        let status = self.failure_status(now, key, failure);
+        if self.updates.check_capacity(&key.0).is_ok() {
+            return self.report(now, key, status, changes);
+        }
+        // A framework that never acknowledges could pile up rejections without limit. If this update is lost, the master ends the
+        // task when the agent registers without it.
+        changes.extend(self.remove_task(key));
+        self.output.persist(changes);
+        self.send_status_once(key, status, self.output.position());
+    }
+}
+
+/// Returns the user that a command runs as.
+pub(crate) fn command_user(
+    command: &v1::CommandInfo,
+    framework: &v1::FrameworkInfo,
+) -> Result<String, &'static str> {
+    match command.user.as_deref().unwrap_or(&framework.user) {
+        "" => Err("no user to run as; set command.user or the framework's user"),
+        user => Ok(user.to_owned()),
+    }
+}

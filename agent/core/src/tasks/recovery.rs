@@ -1,0 +1,143 @@
+//! Tasks after a restart of the agent. A task with an executor follows that executor; for a command task:
+//!
+//! | checkpoint | container | outcome |
+//! |---|---|---|
+//! | ended | any | the updates are resent |
+//! | launching | not started | `TASK_DROPPED` (`TASK_LOST`), `REASON_AGENT_RESTARTED` |
+//! | launching | launching | the launch continues |
+//! | launching | failed or unknown | `TASK_FAILED`, `REASON_CONTAINER_LAUNCH_FAILED`: the command may have run |
+//! | launching | running | `TASK_RUNNING` |
+//! | running | running | the task continues undisturbed |
+//! | being killed | running | another SIGTERM, and the rest of the grace period |
+//! | being killed | not started | `TASK_KILLED`, `REASON_TASK_KILLED_DURING_LAUNCH` |
+//! | not ended | ended | the status that matches the exit |
+
+use std::collections::BTreeMap;
+
+use mezzo_agent_container::{Ending, Observed};
+use mezzo_proto::storage::v1::TaskRecord;
+use mezzo_proto::v1::TaskState;
+use mezzo_proto::v1::task_status::{Reason, Source};
+use mezzo_types::{ContainerId, Now};
+
+use super::{Failure, Task, TaskKey};
+use crate::containers::{Owner, Process};
+use crate::core::Core;
+use crate::effect::Change;
+use crate::identity::Startup;
+use crate::updates::UpdateRecords;
+
+impl Core {
+    pub(crate) fn recover_task(
+        &mut self,
+        now: Now,
+        record: TaskRecord,
+        updates: &mut UpdateRecords,
+        startup: Startup,
+        observed: &BTreeMap<ContainerId, Observed>,
+    ) {
+        let task = Task::from_record(now, &record, &self.containers);
+        let framework = record.framework_info.unwrap_or_default();
+        let (Some(framework_id), Some(task)) = (&framework.id, task) else {
+            self.statistics.recovery_errors += 1;
+            return;
+        };
+        let key: TaskKey = (framework_id.into(), (&task.info().task_id).into());
+        if self.tasks.contains(&key) {
+            // Two records describe the same task, so a record contradicts its key in the store.
+            self.statistics.recovery_errors += 1;
+            return;
+        }
+        if startup == Startup::NewAgent || (startup == Startup::Reboot && !task.has_ended()) {
+            return self.output.persist(vec![Change::DeleteTask(key.0, key.1)]);
+        }
+        self.insert_task(key.clone(), task, self.descriptions.framework_or(&key.0, framework));
+        let invalid_updates = self.updates.recover(now, &key, record.updates, updates);
+        let lost_description = record.summarized;
+        self.statistics.recovery_errors += invalid_updates + u64::from(lost_description);
+        // Not every update rewrites the task record, so its latest status may be outdated.
+        if let Some(last) = self.updates.pending(&key).last() {
+            self.tasks.update(&key, &mut self.frameworks, |task| task.remember_status(last));
+        }
+        self.publish_task(&key);
+        let Some(task) = self.tasks.live(&key) else { return };
+        if let Some(executor) = task.executor_key(&key) {
+            self.rejoin_executor(now, &executor, &key);
+        } else if let Some(container) = task.container().cloned() {
+            // The container's own record may be lost.
+            self.containers.add(container.clone(), Owner::Task(key.clone()));
+            let found = observed.get(&container).cloned().unwrap_or(Observed::NotStarted);
+            self.resume_command(now, &key, &container, found);
+        }
+    }
+
+    fn resume_command(&mut self, now: Now, key: &TaskKey, id: &ContainerId, found: Observed) {
+        let Some(task) = self.tasks.get(key) else { return };
+        let (was_running, killed) = (task.is_running(), task.is_being_killed());
+        match found {
+            Observed::NotStarted | Observed::Failed { .. } if was_running => {
+                self.container_exited(now, id, Ending::Unknown);
+            }
+            Observed::NotStarted => {
+                self.end_interrupted_launch(
+                    now,
+                    key,
+                    "The agent was restarted before it started the command",
+                );
+                self.containers.destroy(id, &mut self.output);
+            }
+            Observed::Failed { message } => self.container_launch_failed(now, id, &message),
+            Observed::Launching if killed => self.containers.destroy(id, &mut self.output),
+            Observed::Launching => {}
+            Observed::Running { pid, start_time_ticks, limitation } => {
+                let process = Process { pid, start_time_ticks };
+                if was_running {
+                    self.resume_running(now, key, id, process);
+                } else {
+                    self.container_started(now, id, process);
+                    if killed {
+                        self.containers.destroy(id, &mut self.output);
+                    }
+                }
+                if let Some(limitation) = limitation {
+                    self.container_limited(id, limitation);
+                }
+            }
+            Observed::Ended { ending, limitation } => {
+                if let Some(limitation) = limitation {
+                    self.container_limited(id, limitation);
+                }
+                self.container_exited(now, id, ending);
+            }
+        }
+    }
+
+    fn resume_running(&mut self, now: Now, key: &TaskKey, id: &ContainerId, process: Process) {
+        if self.containers.pid(id).is_none() {
+            // Replace the container's lost record.
+            self.containers.set_started(id, process);
+            self.update_task(key, |task| task.place_in(id.clone(), Some(process.pid)));
+            self.persist_container(id);
+        }
+        let Some(task) = self.tasks.get(key) else { return };
+        if task.is_being_killed() {
+            // The agent may have stopped before it sent the signal.
+            return self.send_sigterm(key);
+        }
+        let started_unix_ns = task.start_time_unix_ns();
+        if task.latest().is_none() {
+            let status = self.status(now, key, TaskState::TaskRunning, Source::Executor);
+            self.report(now, key, status, Vec::new());
+        }
+        self.update_task(key, |task| task.supervise(now, started_unix_ns));
+    }
+
+    /// Ends a task that never reached its container or its executor.
+    pub(crate) fn end_interrupted_launch(&mut self, now: Now, key: &TaskKey, message: &str) {
+        if self.tasks.get(key).is_some_and(Task::is_being_killed) {
+            self.end_task(now, key, self.killed_during_launch(now, key));
+        } else {
+            self.fail_task(now, key, &Failure::dropped(Reason::AgentRestarted, message));
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! [`Task`]: the state of a single task, and its transitions.
+
+mod command;
+mod kill;
+mod record;
+
+use mezzo_agent_container::{CheckKind, Limitation};
+use mezzo_proto::internal::v1::LaunchPosition;
+use mezzo_proto::v1::TaskState;
+use mezzo_proto::v1::network_info::IpAddress;
+use mezzo_proto::{memory_of, v1};
+use mezzo_types::{ContainerId, ExecutorId, essential_status, is_terminal};
+
+use self::kill::Kill;
+pub(crate) use self::kill::KillCause;
+use super::{ReceivedTask, TaskKey, TaskSpec};
+use crate::checks::Checks;
+use crate::effect::{TaskForExecutor, TaskStage, TaskView};
+use crate::executors::ExecutorKey;
+
+/// Memory limit for the latest status, which the agent keeps as long as the task.
+const STATUS_BYTES_MAX: usize = 64 << 10;
+
+#[derive(Debug)]
+pub(crate) struct Task {
+    spec: TaskSpec,
+    /// The task's executor; `None` for a command task.
+    assignment: Option<Assignment>,
+    /// The task's container; `None` for a rejected task.
+    container: Option<ContainerId>,
+    /// Pid of the container's first process.
+    pid: Option<i32>,
+    stage: TaskStage,
+    /// The latest status, without its data.
+    latest: Option<Box<v1::TaskStatus>>,
+    latest_bytes: usize,
+    kill: Option<Kill>,
+    limitation: Option<Limitation>,
+    /// Start time of the command.
+    started_unix_ns: Option<i64>,
+    checks: Option<Box<Checks>>,
+    /// Consecutive health check failures that the previous run of the agent counted.
+    recovered_health_failures: u32,
+    /// Monotonic time at which `max_completion_time` expires.
+    completion_due_ns: Option<u64>,
+    /// The framework was removed, so the task's updates are discarded.
+    abandoned: bool,
+}
+
+/// The relation between a task and its executor.
+#[derive(Clone, Debug)]
+pub(crate) struct Assignment {
+    pub(crate) executor: ExecutorId,
+    /// Position of the launch that brought the task.
+    pub(crate) position: LaunchPosition,
+    /// The tasks of that launch form a task group.
+    pub(crate) group: bool,
+    /// The task was sent to the executor, which may not have received it.
+    pub(crate) delivered: bool,
+}
+
+/// The monotonic deadlines of a task.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Deadlines {
+    pub(super) kill_ns: Option<u64>,
+    pub(super) completion_ns: Option<u64>,
+    pub(super) health_ns: Option<u64>,
+    pub(super) check_ns: Option<u64>,
+}
+
+impl Task {
+    pub(crate) fn new(received: ReceivedTask, assignment: Option<Assignment>) -> Self {
+        Task {
+            spec: TaskSpec::new(received),
+            assignment,
+            container: None,
+            pid: None,
+            stage: TaskStage::Launching,
+            latest: None,
+            latest_bytes: 0,
+            kill: None,
+            limitation: None,
+            started_unix_ns: None,
+            checks: None,
+            recovered_health_failures: 0,
+            completion_due_ns: None,
+            abandoned: false,
+        }
+    }
+
+    pub(crate) fn spec(&self) -> &TaskSpec {
+        &self.spec
+    }
+
+    pub(crate) fn info(&self) -> &v1::TaskInfo {
+        self.spec.info()
+    }
+
+    pub(crate) fn assignment(&self) -> Option<&Assignment> {
+        self.assignment.as_ref()
+    }
+
+    pub(crate) fn executor(&self) -> Option<&ExecutorId> {
+        Some(&self.assignment()?.executor)
+    }
+
+    pub(crate) fn executor_key(&self, key: &TaskKey) -> Option<ExecutorKey> {
+        self.executor().map(|executor| (key.0.clone(), executor.clone()))
+    }
+
+    pub(crate) fn container(&self) -> Option<&ContainerId> {
+        self.container.as_ref()
+    }
+
+    pub(crate) fn latest(&self) -> Option<&v1::TaskStatus> {
+        self.latest.as_deref()
+    }
+
+    pub(super) fn limitation(&self) -> Option<&Limitation> {
+        self.limitation.as_ref()
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.stage == TaskStage::Running
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        self.stage == TaskStage::Ended
+    }
+
+    pub(crate) fn is_abandoned(&self) -> bool {
+        self.abandoned
+    }
+
+    /// Returns whether the task has an executor and was not sent to it.
+    pub(crate) fn is_undelivered(&self) -> bool {
+        self.assignment().is_some_and(|assignment| !assignment.delivered)
+    }
+
+    /// Returns the memory that the task uses.
+    pub(crate) fn bytes(&self) -> usize {
+        self.spec.bytes() + self.latest_bytes
+    }
+
+    pub(super) fn deadlines(&self) -> Deadlines {
+        let check = |kind| self.checks.as_ref()?.due_ns(kind);
+        Deadlines {
+            kill_ns: self.kill.and_then(|kill| kill.due_ns),
+            completion_ns: self.completion_due_ns,
+            health_ns: check(CheckKind::Health),
+            check_ns: check(CheckKind::Check),
+        }
+    }
+
+    pub(crate) fn place_in(&mut self, container: ContainerId, pid: Option<i32>) {
+        self.container = Some(container);
+        self.pid = pid;
+    }
+
+    /// Returns the task for its executor or its container, and drops its data and secrets.
+    pub(crate) fn deliver(&mut self) -> TaskForExecutor {
+        if let Some(assignment) = &mut self.assignment {
+            assignment.delivered = true;
+        }
+        self.spec.take_original()
+    }
+
+    /// Shrinks a rejected task. Only its ids and its user remain unless its size `fits`.
+    pub(super) fn shrink(&mut self, fits: impl FnOnce(usize) -> bool) {
+        self.spec.drop_data_and_secrets();
+        if !fits(self.bytes()) {
+            self.spec.reduce_to_identification();
+        }
+    }
+
+    pub(crate) fn abandon(&mut self) {
+        self.abandoned = true;
+    }
+
+    /// Remembers the first limit that the container exceeded.
+    pub(crate) fn note_limitation(&mut self, limitation: Limitation) {
+        self.limitation.get_or_insert(limitation);
+    }
+
+    /// Moves the task to a new status. Returns whether the state differs from the previous status.
+    pub(crate) fn apply_status(&mut self, status: &v1::TaskStatus) -> bool {
+        let changed = self.latest().is_none_or(|latest| latest.state != status.state);
+        self.remember_status(status);
+        if is_terminal(status.state()) {
+            self.stage = TaskStage::Ended;
+            self.kill = None;
+            self.completion_due_ns = None;
+            self.checks = None;
+            self.spec.drop_data_and_secrets();
+        } else if implies_running(status) {
+            self.stage = TaskStage::Running;
+        }
+        changed
+    }
+
+    /// Keeps a status without its data, which only the framework needs.
+    pub(super) fn remember_status(&mut self, status: &v1::TaskStatus) {
+        let mut latest = v1::TaskStatus { data: None, ..status.clone() };
+        self.latest_bytes = memory_of(&latest);
+        if self.latest_bytes > STATUS_BYTES_MAX {
+            latest = essential_status(&latest);
+            self.latest_bytes = memory_of(&latest);
+        }
+        self.latest = Some(Box::new(latest));
+    }
+
+    pub(super) fn container_status(&self, ip: &str) -> Option<v1::ContainerStatus> {
+        let address = IpAddress { ip_address: Some(ip.to_owned()), ..IpAddress::default() };
+        let network = v1::NetworkInfo { ip_addresses: vec![address], ..v1::NetworkInfo::default() };
+        Some(v1::ContainerStatus {
+            container_id: Some(self.container()?.to_proto()),
+            network_infos: vec![network],
+            executor_pid: self.pid.and_then(|pid| u32::try_from(pid).ok()),
+            ..v1::ContainerStatus::default()
+        })
+    }
+
+    pub(super) fn view(&self, key: &TaskKey) -> TaskView {
+        TaskView {
+            framework_id: key.0.clone(),
+            task_id: key.1.clone(),
+            executor_id: self.executor().cloned(),
+            info: self.spec.info().clone(),
+            container: self.container.clone(),
+            pid: self.pid,
+            stage: self.stage,
+            waiting: self.is_undelivered(),
+            status: self.latest.clone(),
+        }
+    }
+}
+
+fn implies_running(status: &v1::TaskStatus) -> bool {
+    matches!(status.state(), TaskState::TaskRunning | TaskState::TaskKilling)
+}

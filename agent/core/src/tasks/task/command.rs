@@ -1,0 +1,80 @@
+//! Transitions that only command tasks have. For other tasks, the executor runs the checks and enforces the time limit.
+
+use mezzo_agent_container::{CheckKind, CheckOutcome};
+use mezzo_proto::v1;
+use mezzo_proto::v1::TaskState;
+use mezzo_types::{FrameworkId, Now};
+
+use crate::checks::{Checks, Finding};
+use crate::effect::{Effect, TaskStage};
+use crate::tasks::Task;
+use crate::time::{duration, elapsed_since};
+
+impl Task {
+    pub(crate) fn start_command(&mut self, now: Now, pid: i32) {
+        self.stage = TaskStage::Running;
+        self.pid = Some(pid);
+        self.started_unix_ns = Some(now.unix_ns);
+    }
+
+    /// Returns the start time of the command.
+    pub(crate) fn start_time_unix_ns(&self) -> Option<i64> {
+        // Records of older agents lack the start time. These agents sent TASK_RUNNING only once, at the start.
+        let running = self.latest().filter(|latest| latest.state() == TaskState::TaskRunning);
+        self.started_unix_ns.or_else(|| Some((running?.timestamp? * 1e9) as i64))
+    }
+
+    /// Schedules the checks and the `max_completion_time`, both counted from the start of the command.
+    pub(crate) fn supervise(&mut self, now: Now, started_unix_ns: Option<i64>) {
+        if self.is_being_killed() {
+            return;
+        }
+        let elapsed = started_unix_ns.map(|started| elapsed_since(now, started));
+        // As in Mesos, zero means no limit.
+        let limit =
+            self.info().max_completion_time.as_ref().map(duration).filter(|limit| !limit.is_zero());
+        self.completion_due_ns =
+            limit.zip(elapsed).map(|(limit, elapsed)| now.plus(limit.saturating_sub(elapsed)));
+        let failures = self.recovered_health_failures;
+        let checks =
+            Checks::new(now, self.info(), elapsed.unwrap_or_default(), self.latest(), failures);
+        self.checks = checks.map(Box::new);
+    }
+
+    /// Starts a check that is due, and returns the effect that runs it.
+    pub(crate) fn begin_check(
+        &mut self,
+        framework: &FrameworkId,
+        kind: CheckKind,
+    ) -> Option<Effect> {
+        let container = self.container.clone()?;
+        let check = self.checks.as_mut()?.begin(framework, self.spec.info(), kind)?;
+        Some(Effect::Check { container, check: Box::new(check) })
+    }
+
+    /// Evaluates the outcome of a check. Returns `None` if that check was not running.
+    pub(crate) fn finish_check(
+        &mut self,
+        now: Now,
+        kind: CheckKind,
+        outcome: &CheckOutcome,
+    ) -> Option<Finding> {
+        self.checks.as_mut()?.finish(now, self.spec.info(), kind, outcome)
+    }
+
+    /// Returns a status with the current check results, unless too many updates are `pending`.
+    pub(crate) fn check_update(
+        &mut self,
+        now: Now,
+        kind: CheckKind,
+        pending: usize,
+    ) -> Option<v1::TaskStatus> {
+        self.checks.as_mut()?.update(now, kind, self.latest.as_deref()?, pending)
+    }
+
+    /// Returns the check whose update was postponed, if that update is still needed.
+    pub(crate) fn take_postponed_check(&mut self) -> Option<CheckKind> {
+        let kind = self.checks.as_mut()?.take_postponed(self.latest.as_deref()?)?;
+        (!self.is_being_killed()).then_some(kind)
+    }
+}

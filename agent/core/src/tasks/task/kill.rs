@@ -1,0 +1,102 @@
+//! The state of a kill in progress.
+
+use std::time::Duration;
+
+use mezzo_proto::v1;
+use mezzo_proto::v1::executor::event;
+use mezzo_types::Now;
+
+use crate::tasks::Task;
+use crate::time::nanos;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum KillCause {
+    /// A framework or an operator requested the kill, directly or through a shutdown.
+    Requested,
+    /// The task exceeded its `max_completion_time`.
+    CompletionTime,
+    /// The task's health check failed too often.
+    Unhealthy,
+    Draining,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Kill {
+    /// Time of the first request. After a restart the monotonic part saturates at zero.
+    pub(super) requested: Now,
+    pub(super) grace: Duration,
+    /// The grace period that overrides the task's kill policy in the executor's KILL event.
+    pub(super) executor_grace: Option<Duration>,
+    /// Monotonic time at which the agent destroys the container, while the grace period of a command runs.
+    pub(super) due_ns: Option<u64>,
+    pub(super) cause: KillCause,
+}
+
+impl Task {
+    pub(crate) fn is_being_killed(&self) -> bool {
+        self.kill.is_some()
+    }
+
+    pub(crate) fn kill_cause(&self) -> Option<KillCause> {
+        Some(self.kill?.cause)
+    }
+
+    /// Begins to kill a command task, and stops its checks. Only a running command gets its grace period.
+    pub(crate) fn begin_kill(&mut self, now: Now, grace: Duration, cause: KillCause) {
+        let due_ns = self.is_running().then(|| now.plus(grace));
+        self.kill = Some(Kill { requested: now, grace, executor_grace: None, due_ns, cause });
+        self.completion_due_ns = None;
+        if let Some(checks) = &mut self.checks {
+            checks.stop();
+        }
+    }
+
+    /// Shortens a running grace period, which counts from the first request. Returns whether the deadline moved.
+    pub(crate) fn shorten_grace_period(&mut self, grace: Duration) -> bool {
+        let Some(kill) = &mut self.kill else { return false };
+        let new_ns = kill.requested.plus(grace);
+        let sooner = kill.due_ns.is_some_and(|due_ns| new_ns < due_ns);
+        if sooner {
+            kill.grace = grace;
+            kill.due_ns = Some(new_ns);
+        }
+        sooner
+    }
+
+    pub(crate) fn end_grace_period(&mut self) {
+        if let Some(kill) = &mut self.kill {
+            kill.due_ns = None;
+        }
+    }
+
+    /// Notes a kill that the executor carries out. The executor also times the grace period.
+    pub(crate) fn delegate_kill(&mut self, now: Now, grace: Option<Duration>, cause: KillCause) {
+        let kill = self.kill.get_or_insert(Kill {
+            requested: now,
+            grace: grace.unwrap_or_default(),
+            executor_grace: None,
+            due_ns: None,
+            cause,
+        });
+        kill.executor_grace = grace.or(kill.executor_grace);
+    }
+
+    /// Returns the KILL event for the task's executor if the task is being killed.
+    pub(crate) fn kill_event(&self) -> Option<event::Kill> {
+        let policy = |grace| v1::KillPolicy {
+            grace_period: Some(v1::DurationInfo { nanoseconds: nanos(grace) }),
+        };
+        let kill_policy = self.kill?.executor_grace.map(policy);
+        Some(event::Kill { task_id: self.info().task_id.clone(), kill_policy })
+    }
+
+    /// Makes a requested kill part of the drain, as Mesos does. Returns whether there was such a kill.
+    pub(crate) fn attribute_kill_to_drain(&mut self) -> bool {
+        let Some(kill) = self.kill.as_mut().filter(|kill| kill.cause == KillCause::Requested)
+        else {
+            return false;
+        };
+        kill.cause = KillCause::Draining;
+        true
+    }
+}

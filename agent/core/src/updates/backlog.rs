@@ -1,0 +1,293 @@
+//! [`Updates`]: the unacknowledged status updates of tasks, their memory limits and their records.
+//!
+//! The task record holds the first updates and the terminal update. That record is rewritten with every change, so each further
+//! update gets its own record; otherwise the cost of an update would grow with the backlog. Earlier releases read only the task
+//! record, and still find the terminal update there.
+
+use std::collections::BTreeMap;
+
+use mezzo_proto::internal::v1::{StatusUpdate, agent_to_master};
+use mezzo_proto::storage::v1::UpdateRecord;
+use mezzo_proto::{memory_of, v1};
+use mezzo_status_updates::{
+    Acknowledged, Backoff, Effect as StreamEffect, Pushed, Update, UpdateStreams,
+};
+use mezzo_types::deliberate_bug::{Bug, is_on};
+use mezzo_types::{FrameworkId, Now, Position, TaskId, Uuid16, is_terminal};
+use prost::Message;
+
+use crate::effect::Change;
+use crate::input::LinkId;
+use crate::invariants::Violation;
+use crate::memory_budget::MemoryBudget;
+use crate::output::Output;
+use crate::tasks::{Task, TaskKey, Tasks};
+
+/// Memory limit for the updates of a single framework. It holds about 20,000 typical updates, so an executor can report for days
+/// while its framework is disconnected.
+const FRAMEWORK_BYTES_MAX: usize = 32 << 20;
+/// Memory limit for the updates of all frameworks. Beyond it, the frameworks with the largest backlogs are refused first.
+const ALL_BYTES_MAX: usize = 128 << 20;
+/// Estimated memory of the updates that the agent itself generates for a task.
+const TASK_BYTES: usize = 16 << 10;
+/// Maximum size of the non-terminal updates in a task record.
+const TASK_RECORD_BYTES_MAX: usize = 64 << 10;
+
+#[derive(Debug)]
+pub(crate) struct Updates {
+    streams: UpdateStreams<TaskKey, Pending>,
+    memory: MemoryBudget<FrameworkId>,
+}
+
+#[derive(Clone, Debug)]
+struct Pending {
+    status: Box<v1::TaskStatus>,
+    /// Position of the write that makes the update durable.
+    after: Position,
+    /// Number of the update's own record; `None` if the task record holds the update.
+    number: Option<u64>,
+    /// Memory that the update uses.
+    bytes: usize,
+}
+
+impl Updates {
+    pub(crate) fn new(backoff: Backoff) -> Self {
+        Updates {
+            streams: UpdateStreams::new(backoff),
+            memory: MemoryBudget::new(ALL_BYTES_MAX, FRAMEWORK_BYTES_MAX),
+        }
+    }
+
+    /// Returns the unacknowledged updates of a task, oldest first.
+    pub(crate) fn pending(&self, key: &TaskKey) -> impl Iterator<Item = &v1::TaskStatus> {
+        self.streams.pending(key).map(|update| &*update.body.status)
+    }
+
+    pub(crate) fn is_duplicate(&self, key: &TaskKey, uuid: Uuid16) -> bool {
+        self.streams.knows(key, uuid)
+    }
+
+    pub(crate) fn backlog_bytes(&self, framework: &FrameworkId) -> usize {
+        self.memory.of(framework)
+    }
+
+    pub(crate) fn fits(&self, framework: &FrameworkId, status: &v1::TaskStatus) -> bool {
+        self.memory.fits(framework, memory_of(status))
+    }
+
+    /// Checks that the updates of another task would fit into the framework's backlog.
+    pub(crate) fn check_capacity(&self, framework: &FrameworkId) -> Result<(), String> {
+        if self.memory.fits(framework, TASK_BYTES) {
+            return Ok(());
+        }
+        Err(format!(
+            "the framework has not acknowledged {} KiB of status updates: acknowledge them, and launch the task again",
+            self.backlog_bytes(framework) >> 10
+        ))
+    }
+
+    /// Returns the updates that have no record of their own.
+    pub(crate) fn for_task_record(&self, key: &TaskKey) -> Vec<v1::TaskStatus> {
+        let inline = self.streams.pending(key).filter(|update| update.body.number.is_none());
+        inline.map(|update| (*update.body.status).clone()).collect()
+    }
+
+    /// Queues an update that becomes durable at `after`. Returns its own record, or `None` if it belongs in the task record.
+    pub(super) fn push(
+        &mut self,
+        now: Now,
+        key: &TaskKey,
+        status: v1::TaskStatus,
+        after: Position,
+    ) -> Option<Change> {
+        let number = self.next_record_number(key, &status);
+        let record = number.map(|number| UpdateRecord {
+            framework_id: key.0.to_string(),
+            number,
+            status: Some(status.clone()),
+        });
+        let queued = self.enqueue(now, key, status, after, number);
+        debug_assert!(queued, "updates have unique uuids and never follow a terminal update");
+        record.map(|record| Change::PutUpdate(Box::new(record)))
+    }
+
+    fn next_record_number(&self, key: &TaskKey, status: &v1::TaskStatus) -> Option<u64> {
+        if is_terminal(status.state()) {
+            return None;
+        }
+        let (mut bytes, mut newest) = (status.encoded_len(), None);
+        for update in self.streams.pending(key) {
+            bytes += update.body.bytes;
+            newest = update.body.number;
+        }
+        match newest {
+            Some(number) => Some(number + 1),
+            None => (bytes > TASK_RECORD_BYTES_MAX).then_some(0),
+        }
+    }
+
+    /// Returns `false` if the update has no valid uuid, is a duplicate, or follows a terminal update.
+    fn enqueue(
+        &mut self,
+        now: Now,
+        key: &TaskKey,
+        status: v1::TaskStatus,
+        after: Position,
+        number: Option<u64>,
+    ) -> bool {
+        let Some(uuid) = status.uuid.as_deref().and_then(Uuid16::from_slice) else { return false };
+        let (terminal, bytes) = (is_terminal(status.state()), memory_of(&status));
+        let body = Pending { status: Box::new(status), after, number, bytes };
+        let queued = self.streams.push(now, key.clone(), Update { uuid, terminal, body })
+            == Ok(Pushed::Queued);
+        if queued {
+            self.memory.take(&key.0, bytes);
+        }
+        queued
+    }
+
+    /// Queues the checkpointed updates of a task in their original order. Returns the number of invalid updates.
+    pub(crate) fn recover(
+        &mut self,
+        now: Now,
+        key: &TaskKey,
+        inline: Vec<v1::TaskStatus>,
+        records: &mut UpdateRecords,
+    ) -> u64 {
+        let separate = records.0.remove(key).unwrap_or_default();
+        if is_on(Bug::AgentForgetsUpdates) {
+            return 0;
+        }
+        let separate = separate.into_iter().map(|(number, status)| (Some(number), status));
+        let inline = inline.into_iter().map(|status| (None, status));
+        let (terminal, first): (Vec<_>, Vec<_>) =
+            inline.partition(|(_, status)| is_terminal(status.state()));
+        let mut invalid = 0;
+        for (number, status) in first.into_iter().chain(separate).chain(terminal) {
+            invalid += u64::from(!self.enqueue(now, key, status, Position::NONE, number));
+        }
+        invalid
+    }
+
+    /// Removes the update in flight, and adds the deletion of its own record to `changes`. Returns `None` for a wrong uuid.
+    pub(super) fn acknowledge(
+        &mut self,
+        now: Now,
+        key: &TaskKey,
+        uuid: &[u8],
+        changes: &mut Vec<Change>,
+    ) -> Option<Acknowledged> {
+        let first = self.streams.pending(key).next().map(|update| &update.body);
+        let (number, bytes) = first.map_or((None, 0), |first| (first.number, first.bytes));
+        let outcome = self.streams.acknowledge(now, key, Uuid16::from_slice(uuid)?).ok()?;
+        if outcome != Acknowledged::Duplicate {
+            self.memory.give_back(&key.0, bytes);
+            changes.extend(number.map(|number| delete_update(key, number)));
+        }
+        Some(outcome)
+    }
+
+    /// Discards the updates of a task. Returns the deletions of their own records.
+    pub(crate) fn discard(&mut self, key: &TaskKey) -> Vec<Change> {
+        let mut bytes = 0;
+        let mut changes = Vec::new();
+        for update in self.streams.pending(key) {
+            bytes += update.body.bytes;
+            changes.extend(update.body.number.map(|number| delete_update(key, number)));
+        }
+        self.streams.forget(key);
+        self.memory.give_back(&key.0, bytes);
+        changes
+    }
+
+    pub(crate) fn pause(&mut self) {
+        self.streams.disconnected();
+    }
+
+    /// Resends every update in flight.
+    pub(crate) fn resume(&mut self, now: Now) {
+        self.streams.connected(now);
+    }
+
+    pub(crate) fn handle_timeout(&mut self, now: Now) {
+        self.streams.handle_timeout(now);
+    }
+
+    pub(crate) fn next_retry(&self) -> Option<u64> {
+        self.streams.poll_timeout()
+    }
+
+    /// Sends the updates that are due, each with the latest state of its task.
+    pub(crate) fn forward(&mut self, link: Option<LinkId>, tasks: &Tasks, output: &mut Output) {
+        while let Some(StreamEffect::Send { stream, update }) = self.streams.poll_effect() {
+            let Some(link) = link else { continue };
+            let Pending { status, after, .. } = update.body;
+            let latest_state = tasks.get(&stream).and_then(Task::latest).unwrap_or(&status).state;
+            let update = StatusUpdate {
+                framework_id: stream.0.to_string(),
+                status: Some(*status),
+                latest_state,
+            };
+            output.send_after(
+                link,
+                agent_to_master::Message::StatusUpdate(Box::new(update)),
+                after,
+            );
+        }
+    }
+
+    pub(crate) fn check_invariants(&self, tasks: &Tasks) -> Result<(), Violation> {
+        self.streams.check_invariants()?;
+        let mut used: BTreeMap<&FrameworkId, usize> = BTreeMap::new();
+        for (key, task) in tasks.iter() {
+            match self.pending(key).last() {
+                None if task.has_ended() => return Err(Violation::SilentEnding(key.clone())),
+                Some(last) if task.latest().is_none_or(|latest| latest.uuid != last.uuid) => {
+                    return Err(Violation::NewestUpdate(key.clone()));
+                }
+                _ => {}
+            }
+            let bytes: usize = self.streams.pending(key).map(|update| update.body.bytes).sum();
+            *used.entry(&key.0).or_default() += bytes;
+        }
+        for (id, bytes) in used {
+            let counted = self.memory.of(id);
+            if counted != bytes {
+                return Err(Violation::Memory {
+                    what: "updates",
+                    framework: id.to_string(),
+                    counted,
+                    bytes,
+                });
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The update records of a checkpoint, by task and number.
+pub(crate) struct UpdateRecords(BTreeMap<TaskKey, BTreeMap<u64, v1::TaskStatus>>);
+
+impl UpdateRecords {
+    pub(crate) fn new(records: Vec<UpdateRecord>) -> Self {
+        let mut by_task: BTreeMap<TaskKey, BTreeMap<_, _>> = BTreeMap::new();
+        for UpdateRecord { framework_id, number, status } in records {
+            let status = status.unwrap_or_default();
+            let key = (framework_id.into(), TaskId::from(&status.task_id));
+            by_task.entry(key).or_default().insert(number, status);
+        }
+        UpdateRecords(by_task)
+    }
+
+    /// Returns the deletions of the records that no recovered task has claimed.
+    pub(crate) fn into_deletions(self) -> Vec<Change> {
+        let tasks = self.0.iter();
+        tasks
+            .flat_map(|(key, updates)| updates.keys().map(|number| delete_update(key, *number)))
+            .collect()
+    }
+}
+
+fn delete_update(key: &TaskKey, number: u64) -> Change {
+    Change::DeleteUpdate(key.0.clone(), key.1.clone(), number)
+}
