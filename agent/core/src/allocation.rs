@@ -1,13 +1,13 @@
-//! Roles that the resources of tasks and executors are allocated to. Frameworks may leave them out, and the master tells them.
+//! Fills in fields that frameworks may omit: allocation roles, and the framework id of an executor.
 
 use bytes::Bytes;
 use mezzo_proto::v1;
 use mezzo_types::FrameworkId;
 use prost::encoding;
 
-/// Says to which role resources are allocated where they do not say so themselves.
+/// Sets the allocation role of the resources that have no allocation yet.
 pub fn allocate(resources: &mut [v1::Resource], role: &str) {
-    // Masters of earlier releases do not tell it.
+    // Masters of earlier releases send no role.
     if role.is_empty() {
         return;
     }
@@ -17,18 +17,18 @@ pub fn allocate(resources: &mut [v1::Resource], role: &str) {
     }
 }
 
-/// The role that resources say they are allocated to; empty if they do not.
+/// Returns the allocation role of the resources, or an empty string.
 pub(crate) fn role_of(resources: &[v1::Resource]) -> &str {
     let allocated = resources.iter().find_map(|resource| resource.allocation_info.as_ref());
     allocated.and_then(|info| info.role.as_deref()).unwrap_or_default()
 }
 
-/// Numbers of `TaskInfo.executor` and `ExecutorInfo.framework_id`.
+/// Field numbers of `TaskInfo.executor` and `ExecutorInfo.framework_id`.
 const EXECUTOR: u32 = 5;
 const FRAMEWORK_ID: u32 = 8;
 
-/// Returns an encoded task whose executor names its framework, as Mesos' master sees to. What the framework sent stays as it is: of
-/// a message that comes twice, protobuf takes the fields of both.
+/// Adds the framework id to the executor of an encoded task, as Mesos' master does. The id is appended to the original bytes,
+/// because protobuf merges repeated occurrences of a message field.
 pub(crate) fn with_framework(info: &v1::TaskInfo, raw: Bytes, framework: &FrameworkId) -> Bytes {
     if info.executor.as_ref().is_none_or(|executor| executor.framework_id.is_some()) {
         return raw;
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_executor_that_names_no_framework_gets_its_own() {
+    fn adds_missing_framework_id_to_executor() {
         let executor = v1::ExecutorInfo {
             executor_id: v1::ExecutorId { value: "e".to_owned() },
             name: Some("name".to_owned()),

@@ -159,7 +159,7 @@ impl Checks {
         let (Some(result), Some((_, health))) = (outcome.verdict(), &mut self.health) else {
             return Finding::Unchanged;
         };
-        let verdict = health.judge(now, result.is_ok());
+        let verdict = health.evaluate(now, result.is_ok());
         if verdict == Verdict::Nothing {
             return Finding::Unchanged;
         }

@@ -1,6 +1,6 @@
-//! Which runs' directories have had their time.
+//! The schedule for garbage collection of sandboxes.
 //!
-//! A directory may stay for a time after its run has ended, and the fuller the disk is, the shorter.
+//! A sandbox is kept for some time after its run has ended. That time shrinks as the disk fills.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,19 +9,19 @@ use mezzo_types::Now;
 
 use crate::time::nanos;
 
-/// How long directories of ended runs stay.
+/// The retention policy for sandboxes of ended runs.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Retention {
-    /// On an empty disk, without headroom.
+    /// Retention time on an empty disk without headroom.
     pub delay: Duration,
-    /// Part of the disk, 0 to 1, that is to stay free.
+    /// Fraction of the disk to keep free, from 0 to 1.
     pub headroom: f64,
 }
 
 impl Retention {
-    /// The greatest age that a directory may have while `disk_usage`, 0 to 1, of the disk is in use:
-    /// `delay · max(0, 1 − headroom − disk_usage)` (Mesos, `docs/sandbox.md`). A usage that is no
-    /// number is taken for an empty disk: what cannot be measured is no reason to delete.
+    /// Returns the maximum age of a sandbox: `delay · max(0, 1 − headroom − disk_usage)` (Mesos, `docs/sandbox.md`).
+    /// `disk_usage` ranges from 0 to 1. A non-finite value counts as an empty disk, so a failed measurement deletes nothing
+    /// early.
     pub fn allowed_age(&self, disk_usage: f64) -> Duration {
         let usage = if disk_usage.is_finite() { disk_usage.clamp(0.0, 1.0) } else { 0.0 };
         let part = (1.0 - self.headroom - usage).clamp(0.0, 1.0);
@@ -29,11 +29,11 @@ impl Retention {
     }
 }
 
-/// Ended runs by the time of their ending. As large as the set of directories that are there.
+/// Ended runs, ordered by their end time. The collection has an entry for each sandbox on disk.
 #[derive(Clone, Debug)]
 pub struct Collection<K> {
-    /// Monotonic nanoseconds; runs that ended before this process began have negative ones. So a
-    /// wall clock that is set makes nothing old.
+    /// End times in monotonic nanoseconds, so that setting the wall clock does not age a sandbox. Runs that ended before this
+    /// process started have negative times.
     ended: BTreeMap<K, i64>,
     by_time: BTreeSet<(i64, K)>,
 }
@@ -45,8 +45,8 @@ impl<K> Default for Collection<K> {
 }
 
 impl<K: Ord + Clone> Collection<K> {
-    /// Notes a run that ended at `ended_unix_ns`; an ending in the future is one now. Of two endings
-    /// of one run the later one counts.
+    /// Adds a run that ended at `ended_unix_ns`. A time in the future counts as now. If a run is added twice, the later time
+    /// wins.
     pub fn add(&mut self, now: Now, run: K, ended_unix_ns: i64) {
         let age = now.unix_ns.saturating_sub(ended_unix_ns).max(0);
         let mut at = monotonic(now).saturating_sub(age);
@@ -58,7 +58,7 @@ impl<K: Ord + Clone> Collection<K> {
         self.ended.insert(run, at);
     }
 
-    /// Number of directories that wait.
+    /// Returns the number of sandboxes awaiting collection.
     pub fn len(&self) -> usize {
         self.ended.len()
     }
@@ -67,7 +67,7 @@ impl<K: Ord + Clone> Collection<K> {
         self.ended.is_empty()
     }
 
-    /// Takes out the oldest run that is older than `allowed`, if there is one.
+    /// Removes and returns the oldest run if it is older than `allowed`.
     pub fn take_older(&mut self, now: Now, allowed: Duration) -> Option<K> {
         let (ended, _) = self.by_time.first()?;
         if monotonic(now) < ended.saturating_add(nanos(allowed)) {
@@ -78,7 +78,7 @@ impl<K: Ord + Clone> Collection<K> {
         Some(run)
     }
 
-    /// Monotonic time, in nanoseconds, at which [`Self::take_older`] has something to give.
+    /// Returns the monotonic time, in nanoseconds, at which [`Self::take_older`] next returns a run.
     pub fn poll_timeout(&self, allowed: Duration) -> Option<u64> {
         let (ended, _) = self.by_time.first()?;
         Some(u64::try_from(ended.saturating_add(nanos(allowed))).unwrap_or(0))
@@ -103,19 +103,19 @@ mod tests {
     }
 
     #[test]
-    fn the_fuller_the_disk_the_shorter_the_stay() {
+    fn allowed_age_shrinks_as_disk_fills() {
         let share = |usage| MESOS.allowed_age(usage).as_secs_f64() / WEEK.as_secs_f64();
         for (usage, expected) in [(0.0, 0.9), (0.5, 0.4), (0.89, 0.01), (0.9, 0.0), (1.0, 0.0)] {
             assert!((share(usage) - expected).abs() < 1e-9, "{usage}: {}", share(usage));
         }
-        // What cannot be measured deletes nothing early.
+        // A failed measurement deletes nothing early.
         assert!((share(f64::NAN) - 0.9).abs() < 1e-9);
         let forever = Retention { delay: Duration::MAX, headroom: 0.0 };
         assert_eq!(forever.allowed_age(0.0), Duration::MAX);
     }
 
     #[test]
-    fn the_oldest_goes_first_and_only_when_it_is_old() {
+    fn takes_oldest_run_once_it_expires() {
         let mut runs = Collection::default();
         // The process began when the wall clock was at 1000 s.
         runs.add(at(10, 1010), "new", 1_005_000_000_000);
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_is_noted_once_with_its_last_ending() {
+    fn keeps_latest_end_time_of_run_added_twice() {
         let mut runs = Collection::default();
         runs.add(at(10, 1010), "run", 500_000_000_000);
         runs.add(at(10, 1010), "run", 1_010_000_000_000);
@@ -143,9 +143,9 @@ mod tests {
     }
 
     proptest! {
-        /// The formula, and that a fuller disk or a larger headroom never lengthens the stay.
+        /// A fuller disk or a larger headroom never increases the allowed age.
         #[test]
-        fn the_allowed_age_is_mesos(
+        fn allowed_age_follows_mesos_formula(
             delay_s in 0u64..100_000_000,
             headroom in 0.0f64..=1.0,
             usage in 0.0f64..=1.0,
@@ -161,9 +161,9 @@ mod tests {
             prop_assert!(fuller <= age && roomier <= age);
         }
 
-        /// What is taken is exactly what is old enough, oldest first, each once.
+        /// Each expired run is taken once, oldest first.
         #[test]
-        fn exactly_the_old_ones_are_taken(
+        fn takes_exactly_the_expired_runs(
             ends in proptest::collection::vec(0i64..1000, 0..40),
             later in 0u64..2000,
             allowed_s in 0u64..1500,

@@ -1,50 +1,50 @@
-//! What an agent is told at its start.
+//! The agent's configuration.
 
 use std::time::Duration;
 
 use mezzo_proto::v1;
 use mezzo_status_updates::Backoff;
 
-/// Time between SIGTERM and SIGKILL where neither kill nor task says otherwise (Mesos' value).
+/// Time between SIGTERM and SIGKILL unless a kill policy overrides it (Mesos' value).
 pub const DEFAULT_KILL_GRACE: Duration = Duration::from_secs(3);
 
-/// Mesos' values of what an executor's life is bounded by.
+/// Default timeouts for executors (Mesos' values).
 pub const DEFAULT_EXECUTOR_REGISTRATION_TIMEOUT: Duration = Duration::from_secs(60);
 pub const DEFAULT_EXECUTOR_REREGISTRATION_TIMEOUT: Duration = Duration::from_secs(2);
 pub const DEFAULT_EXECUTOR_SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 
-/// The agent as its flags and its host describe it.
+/// Settings from the agent's flags and its host.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Without `id`: that comes from the record, or from the master at the first registration.
+    /// The agent's description without `id`, which comes from the checkpoint or from the first registration.
     pub info: v1::AgentInfo,
-    /// Version that the master shows of this agent.
+    /// Version that the agent reports to the master.
     pub version: String,
     /// The kernel's boot id.
     pub boot_id: String,
-    /// Address under which the tasks' ports are reached; goes into every status.
+    /// IP address of the tasks, reported in every status.
     pub ip: String,
     pub kill_grace: Duration,
-    /// How long an executor may take to subscribe after its launch was ordered.
+    /// Time that an executor has to subscribe after its launch.
     pub executor_registration_timeout: Duration,
-    /// How long an executor may take to subscribe again after the agent's start.
+    /// Time that an executor has to subscribe again after a restart of the agent.
     pub executor_reregistration_timeout: Duration,
-    /// How long an executor may take to end after SHUTDOWN, where it does not say otherwise.
+    /// Default time that an executor has to exit after SHUTDOWN.
     pub executor_shutdown_grace: Duration,
     pub backoff: Backoff,
-    /// What may have changed since the agent joined the cluster.
+    /// Permitted changes since the agent joined the cluster.
     pub reconfiguration_policy: ReconfigurationPolicy,
-    /// The operator does not care which port it is: another one is no change.
+    /// The agent listens on any free port (`--port=0`), so a different port is not a reconfiguration.
     pub any_port: bool,
 }
 
-/// What an agent that joined the cluster may change of itself (Mesos' `--reconfiguration_policy`).
+/// Permitted changes to the configuration of a registered agent (Mesos' `--reconfiguration_policy`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ReconfigurationPolicy {
-    /// Nothing.
+    /// The configuration must not change.
     #[default]
     Equal,
-    /// Resources and attributes may grow and be added, and a domain be added.
+    /// Resources and attributes may grow or be added, and a domain may be added.
     Additive,
 }
 

@@ -156,7 +156,7 @@ impl Core {
         if self.containers.pid(id).is_some() {
             self.end_owner(now, id, Ending::Unknown);
         } else {
-            self.end_unstarted_owner(now, id, "the launch was given up");
+            self.end_unstarted_owner(now, id, "the launch was aborted");
         }
         self.containers.remove(id, &mut self.output);
         self.finish_departure_if_idle();

@@ -1,4 +1,4 @@
-//! What the core tells the shell.
+//! Effects that the core returns to the shell.
 
 use std::sync::Arc;
 
@@ -18,18 +18,18 @@ use crate::executors::{ExecutorPhase, ExecutorRefusal};
 use crate::input::{ExecutorStreamId, LinkId, RequestId};
 use crate::tasks::memory_of_task;
 
-/// Carried out in order. What has an `after` waits until that position is durable, and everything
-/// with an `after` behind it waits too: so a container is launched before it is signalled.
+/// An action for the shell. The shell carries out effects in order. An effect with `after` waits until that position is durable,
+/// and holds back later effects with `after`; a container is therefore launched before it is signalled.
 #[derive(Clone, Debug)]
 pub enum Effect {
-    /// The nth one has position n.
+    /// Writes to the checkpoint. The nth write has position n.
     Persist(Persist),
     Send {
         link: LinkId,
         message: Box<AgentToMaster>,
         after: Position,
     },
-    /// The core is done with the link; the shell closes it and may open another.
+    /// Closes the link. The shell may then reconnect.
     CloseLink {
         link: LinkId,
         reason: String,
@@ -38,7 +38,7 @@ pub enum Effect {
         spec: Box<ContainerSpec>,
         after: Position,
     },
-    /// The container's resources changed to these. Answered by `Updated` with the same `grant`, unless the container ends.
+    /// Resizes a container. Answered by `Updated` with the same `grant`, unless the container exits.
     Update {
         container: ContainerId,
         of: (FrameworkId, ExecutorId),
@@ -46,25 +46,25 @@ pub enum Effect {
         grant: u64,
         after: Position,
     },
-    /// To the command, by way of the container's init.
+    /// Signals the command through the container's init.
     Signal {
         container: ContainerId,
         signal: i32,
         after: Position,
     },
-    /// Kill what is left of the container, or stop its launch, and clean up. Answered by
-    /// `Destroyed` always, by `Exited` before it if a command ran.
+    /// Kills the container's processes or aborts its launch, then cleans up. Always answered by `Destroyed`, preceded by
+    /// `Exited` if a command ran.
     Destroy {
         container: ContainerId,
         after: Position,
     },
-    /// Look at the task once, from inside its container; for `timeout` at most, if there is one. A container is
-    /// looked at by one check of each kind at a time.
+    /// Runs a check once inside the container, within its `timeout`. At most one check of each kind runs in a container at a
+    /// time.
     Check {
         container: ContainerId,
         check: Box<Check>,
     },
-    /// The answer to a call of an executor. Of SUBSCRIBE it comes before the events.
+    /// Answers a call of an executor. The answer to SUBSCRIBE precedes the events.
     ExecutorAnswer {
         request: RequestId,
         result: Result<ExecutorAnswer, ExecutorRefusal>,
@@ -75,52 +75,52 @@ pub enum Effect {
         event: Box<ExecutorEvent>,
         after: Position,
     },
-    /// The core is done with the stream: it ends once what was sent before has left.
+    /// Closes the stream after the earlier events have been sent.
     CloseExecutor {
         stream: ExecutorStreamId,
         reason: String,
         after: Position,
     },
-    /// Make the directories of new volumes. Answered by `VolumesMade`.
+    /// Creates the directories of new volumes. Answered by `VolumesMade`.
     MakeVolumes {
         operation: Uuid16,
         volumes: Resources,
         after: Position,
     },
-    /// Move the directories of destroyed volumes away, at once, and delete them when there is time. Those
-    /// that are not there were moved away before.
+    /// Moves the directories of destroyed volumes away at once, and deletes them in the background. A missing directory was
+    /// moved earlier.
     RemoveVolumes {
         volumes: Resources,
         after: Position,
     },
     View(ViewChange),
-    /// The agent left the cluster (or was barred from it, and why): the process may end.
+    /// The agent has left the cluster, and the process may exit. `reason` is set if the master shut the agent down.
     Left {
         reason: Option<String>,
         after: Position,
     },
 }
 
-/// Records that change together.
+/// An atomic write to the checkpoint.
 #[derive(Clone, Debug, Default)]
 pub struct Persist {
     pub changes: Vec<Change>,
-    /// The records outlive a boot: they must reach the disk, not only the kernel.
+    /// The changes must survive a reboot, so the shell syncs them to disk.
     pub synced: bool,
 }
 
 #[derive(Clone, Debug)]
 pub enum Change {
     PutIdentity(Box<AgentIdentity>),
-    /// The agent is no member of a cluster any more.
+    /// The agent is no longer a member of a cluster.
     DeleteIdentity,
     PutLastLaunch(LaunchPosition),
     PutTask(FrameworkId, TaskId, Box<TaskRecord>),
     DeleteTask(FrameworkId, TaskId),
     PutUpdate(Box<UpdateRecord>),
-    /// The update of this number of a task.
+    /// Deletes the task's update with this number.
     DeleteUpdate(FrameworkId, TaskId, u64),
-    /// `sandbox`, `cgroup` and `exit_file` are the shell's to fill in: it chooses them.
+    /// The shell chooses and fills in `sandbox`, `cgroup` and `exit_file`.
     PutContainer(Box<ContainerRecord>),
     DeleteContainer(ContainerId),
     PutExecutor(FrameworkId, ExecutorId, Box<ExecutorRecord>),
@@ -130,21 +130,21 @@ pub enum Change {
     PutResources(Box<ResourcesRecord>),
     PutOperation(Uuid16, Box<OperationRecord>),
     DeleteOperation(Uuid16),
-    /// The agent is drained, or is not any more.
+    /// Stores or deletes the drain record.
     PutDrain(Option<DrainRecord>),
 }
 
-/// A call of an executor that was taken.
+/// The answer to an accepted call of an executor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExecutorAnswer {
     /// The stream is open (HTTP 200).
     Subscribed,
-    /// Taken (HTTP 202).
+    /// The call was accepted (HTTP 202).
     Accepted,
 }
 
-/// What an executor is told. Its tasks go as the framework sent them: what this release does not know of them
-/// must reach the executor.
+/// An event for an executor. Tasks keep the framework's original bytes, so that fields unknown to this release reach the
+/// executor.
 #[derive(Clone, Debug)]
 pub enum ExecutorEvent {
     Launch(TaskForExecutor),
@@ -153,7 +153,7 @@ pub enum ExecutorEvent {
     Other(v1::executor::Event),
 }
 
-/// A task as received, and as understood.
+/// A task in its original bytes and in decoded form.
 #[derive(Clone, Debug)]
 pub struct TaskForExecutor {
     pub raw: Bytes,
@@ -172,63 +172,63 @@ impl ExecutorEvent {
     }
 }
 
-/// A change of what readers see.
+/// A change to the state that the agent's API shows.
 #[derive(Clone, Debug)]
 pub enum ViewChange {
     Agent(Box<v1::AgentInfo>),
     /// The term of the master that the agent is registered with.
     Registered(Option<u64>),
-    /// Key of the tokens that this master issues to the agent's callers; empty from masters that issue none.
+    /// Key of the tokens that this master issues to the agent's callers; empty if the master issues no tokens.
     TokenKey(Bytes),
-    /// The agent is drained, by which order and since when; or is not any more.
+    /// The configuration and the start time of the drain; `None` when the drain ends.
     Drain(Option<(v1::DrainConfig, i64)>),
     Framework(FrameworkId, Arc<v1::FrameworkInfo>),
     FrameworkGone(FrameworkId),
     Task(Box<TaskView>),
-    /// Ended and acknowledged (or forsaken): history.
+    /// The task moves to the history: its terminal update was acknowledged, or its framework was removed.
     TaskGone(FrameworkId, TaskId),
     Executor(Box<ExecutorView>),
-    /// Ended: history.
+    /// The executor has exited and moves to the history.
     ExecutorGone(FrameworkId, ExecutorId),
-    /// What the agent has, as operations left it.
+    /// The agent's resources, including reservations and volumes.
     Total(Box<Resources>),
-    /// An operation that was carried out, or was not.
+    /// An operation has succeeded or failed.
     Operation(Box<v1::Operation>),
-    /// Its ending was acknowledged.
+    /// The operation's terminal update was acknowledged.
     OperationGone(Uuid16),
 }
 
-/// An executor as readers see it. Command tasks have none.
+/// An executor as the API shows it. Command tasks have no executor.
 #[derive(Clone, Debug)]
 pub struct ExecutorView {
     pub framework_id: FrameworkId,
     pub executor_id: ExecutorId,
     pub info: Arc<v1::ExecutorInfo>,
-    /// Role that the resources are allocated to; empty if nobody named one.
+    /// Allocation role of the resources; empty if the master sent no role.
     pub role: String,
     pub container: ContainerId,
-    /// Of the container's first process, once it was started.
+    /// Pid of the container's first process, once it has started.
     pub pid: Option<i32>,
     pub phase: ExecutorPhase,
-    /// What the container may use: the executor's resources and those of its tasks.
+    /// Resources of the executor and its tasks.
     pub resources: Resources,
 }
 
-/// A task as readers see it.
+/// A task as the API shows it.
 #[derive(Clone, Debug)]
 pub struct TaskView {
     pub framework_id: FrameworkId,
     pub task_id: TaskId,
-    /// `None` for a command task, which is its own executor.
+    /// The task's executor, unless it is a command task.
     pub executor_id: Option<ExecutorId>,
     pub info: Arc<v1::TaskInfo>,
     pub container: Option<ContainerId>,
-    /// Of the container's first process, once it was started.
+    /// Pid of the container's first process, once it has started.
     pub pid: Option<i32>,
     pub stage: TaskStage,
-    /// It was not handed to its executor yet; never of a command task.
+    /// The task was not delivered to its executor yet. Always `false` for a command task.
     pub waiting: bool,
-    /// The newest status.
+    /// The latest status.
     pub status: Option<Box<v1::TaskStatus>>,
 }
 
@@ -236,6 +236,6 @@ pub struct TaskView {
 pub enum TaskStage {
     Launching,
     Running,
-    /// Its ending waits for the acknowledgement.
+    /// The terminal update waits for its acknowledgement.
     Ended,
 }

@@ -91,12 +91,12 @@ impl Identity {
         let (term, highest) = (message.term, self.highest_term);
         if term < highest {
             return Err(format!(
-                "the master leads in term {term} but term {highest} was seen: it is not the leader any more"
+                "the master's term {term} is stale: the agent has seen term {highest}"
             ));
         }
         match self.id() {
             Some(own) if own.value != message.agent_id => Err(format!(
-                "the master takes this agent for '{}' but it is '{}'",
+                "the master assigned the agent id '{}', but this agent's id is '{}'",
                 message.agent_id, own.value
             )),
             _ => Ok(()),

@@ -1,19 +1,19 @@
-//! What the shell tells the core.
+//! Inputs that the shell passes to the core.
 
 use mezzo_agent_container::ContainerEvent;
 use mezzo_proto::internal::v1::MasterToAgent;
 use mezzo_proto::v1;
 use mezzo_types::{ContainerId, Uuid16};
 
-/// One stream to a master; never reused in a process.
+/// Id of a stream to a master; unique within the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LinkId(pub u64);
 
-/// One stream of events to an executor; never reused in a process.
+/// Id of an event stream to an executor; unique within the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ExecutorStreamId(pub u64);
 
-/// One call of an executor that waits for its answer; never reused in a process.
+/// Id of an executor's call; unique within the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);
 
@@ -23,7 +23,7 @@ pub enum Input {
     LinkUp {
         link: LinkId,
     },
-    /// It ended, whoever ended it.
+    /// The agent or the master closed the stream.
     LinkDown {
         link: LinkId,
     },
@@ -33,29 +33,29 @@ pub enum Input {
     },
     /// An event of a container.
     Container(ContainerEvent),
-    /// A call of an executor, of which [`validate_call`](crate::validate_call) found nothing wrong. `stream` is the one that SUBSCRIBE opens.
-    /// `container` is the one whose token the caller showed, where executors have to show any.
+    /// A call of an executor that has passed [`validate_call`](crate::validate_call). `stream` is the event stream that
+    /// SUBSCRIBE opens. `container` comes from the caller's token, if executors must authenticate.
     ExecutorCall {
         request: RequestId,
         stream: Option<ExecutorStreamId>,
         container: Option<ContainerId>,
         call: Box<v1::executor::Call>,
     },
-    /// The stream is gone: the executor closed it, or was too slow to be kept.
+    /// An event stream ended, because the executor closed it or read too slowly.
     ExecutorGone {
         stream: ExecutorStreamId,
     },
-    /// Answers `MakeVolumes`: the directories are there, or why they are not.
+    /// The result of `MakeVolumes`.
     VolumesMade {
         operation: Uuid16,
         outcome: Result<(), String>,
     },
-    /// Whether the disk has room for new promises: the sentence for those who want some, or nothing.
+    /// Free disk space changed. While the disk is full, `shortage` is the message for rejected launches and operations.
     Room {
         shortage: Option<String>,
     },
-    /// Leave the cluster for good: end every task, then tell the master.
+    /// Leaves the cluster permanently: the agent unregisters and ends every task.
     Leave,
-    /// Leave the cluster as with `Leave`, but tell the master last: if the agent is killed meanwhile, its next start goes on with the tasks.
+    /// Leaves like `Leave`, but unregisters last. If the agent is killed meanwhile, its next start recovers the tasks.
     EndTasksAndLeave,
 }

@@ -9,9 +9,9 @@ use crate::tasks::TaskKey;
 /// A broken invariant, which is always a bug. The messages name the invariants of `ARCHITECTURE.md`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
-    #[error("no-task-lost: task {0:?} lives but has no container")]
+    #[error("no-task-lost: task {0:?} is live but has no container")]
     NoContainer(TaskKey),
-    #[error("no-task-lost: task {0:?} ended, but no update says so")]
+    #[error("no-task-lost: task {0:?} has ended without a terminal update")]
     SilentEnding(TaskKey),
     #[error("updates-in-order: the newest status of task {0:?} is not the last of its updates")]
     NewestUpdate(TaskKey),
@@ -19,31 +19,31 @@ pub enum Violation {
     StrayUpdates(TaskKey),
     #[error("updates-in-order: {0}")]
     Updates(#[from] mezzo_status_updates::Violation),
-    #[error("tasks-outlive-us: container {0} belongs to {1}, which has another")]
+    #[error("tasks-outlive-us: container {0} belongs to {1}, which uses a different container")]
     TwoContainers(ContainerId, String),
     #[error("no-task-lost: executor {0:?} has not ended but has no container")]
     NoExecutorContainer(ExecutorKey),
-    #[error("no-task-lost: executor {0:?} and task {1:?} do not know each other")]
+    #[error("no-task-lost: executor {0:?} and task {1:?} do not refer to each other")]
     Stranger(ExecutorKey, TaskKey),
     #[error(
-        "no-task-lost: task {1:?} waits for executor {0:?} without being in its queue, or twice"
+        "no-task-lost: task {1:?} has the wrong number of entries in the queue of executor {0:?}"
     )]
     Queue(ExecutorKey, TaskKey),
     #[error("the timer of executor {0:?} is not set")]
     NoExecutorTimer(ExecutorKey),
-    #[error("no-operation-lost: operation {0} ended, but no update says so")]
+    #[error("no-operation-lost: operation {0} has ended without a terminal update")]
     SilentOperation(Uuid16),
     #[error("no-operation-lost: there are updates of an operation that is not known")]
     StrayOperation,
-    #[error("no-operation-lost: the agent has {0}, which is not as much as it is configured with")]
+    #[error("no-operation-lost: the agent has {0}, which differs from the configured quantities")]
     Total(String),
-    #[error("no-operation-lost: {0} orders wait for nothing")]
+    #[error("no-operation-lost: {0} messages are deferred without a pending operation")]
     Waiting(usize),
-    #[error("tasks-outlive-us: container {0} is of no living task and nothing ends it")]
+    #[error("tasks-outlive-us: container {0} has no live owner and is not being destroyed")]
     Orphan(ContainerId),
     #[error("persist-before-promise: an effect waits for position {0}, which comes later")]
     Position(Position),
-    #[error("bounded: timer {0} waits for nothing")]
+    #[error("bounded: timer {0} matches no deadline")]
     StrayTimer(String),
     #[error("the timer of task {0:?} is not set")]
     NoTimer(TaskKey),

@@ -1,8 +1,8 @@
 //! The agent's state machine, without I/O.
 //!
-//! The shell (`mezzo-agent`) turns what arrives from the master and from the containers into an
+//! The shell (`mezzo-agent`) turns each message, executor call and container event into an
 //! [`Input`], hands it to [`Core::handle`] with the time, and carries out every [`Effect`] that
-//! [`Core::poll_effect`] returns. Nothing in here reads a clock, draws a random number or waits.
+//! [`Core::poll_effect`] returns. The core never reads a clock, draws a random number or waits.
 //!
 //! [`Core`] routes between parts that keep their fields private. Most modules have their part in `table` or `state`, next to the
 //! methods of `Core` that coordinate it with other parts.
@@ -25,7 +25,7 @@
 //! | `collection` | the schedule for deleting old sandboxes |
 //! | `invariants` | conditions that hold after every input |
 //!
-//! # A task's life
+//! # Task lifecycle
 //!
 //! ```text
 //!  RunTask ─► Launching ──Started──► Running ──Exited──► Ended ──acknowledged──► forgotten
@@ -34,14 +34,14 @@
 //!                 └─KillTask─► Destroy  └─KillTask─► Signal, grace period, Destroy
 //! ```
 //!
-//! A command task has no executor process: the agent speaks for it (executor id = task id, source
-//! `SOURCE_EXECUTOR`), and by `SOURCE_AGENT` where Mesos' agent would. Tasks of an executor: see `executors`.
+//! A command task has no executor process. The agent acts as its executor: the executor id is the task id, and updates have
+//! `SOURCE_EXECUTOR` unless Mesos' agent would generate them. For other tasks, see `executors`.
 //!
 //! # Durability
 //!
-//! Every [`Effect::Persist`] has a [`Position`](mezzo_types::Position), counted from 1. What depends
-//! on it carries that position as `after` and is carried out once it is durable, in order: a task is
-//! written down before it is launched, an update before it is sent.
+//! Every [`Effect::Persist`] has a [`Position`](mezzo_types::Position), counted from 1. An effect that depends on a write
+//! carries its position as `after`, and the shell holds the effect back until that position is durable. A task is therefore
+//! checkpointed before it is launched, and an update before it is sent.
 
 mod allocation;
 mod checks;

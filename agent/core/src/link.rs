@@ -80,7 +80,10 @@ impl Core {
             Some(Message::Refused(refused)) => self.refused(now, id, refused),
             Some(Message::ListTasks(_)) => self.list_tasks(id),
             _ if !registered => {
-                self.close_link(id, "the master sent orders before it confirmed the registration");
+                self.close_link(
+                    id,
+                    "the master sent a request before it confirmed the registration",
+                );
             }
             Some(Message::RunTask(run)) => self.run_task(now, id, *run),
             Some(Message::RunTaskGroup(run)) => self.run_task_group(now, id, *run),

@@ -2,33 +2,33 @@
 
 use std::collections::BTreeMap;
 
-/// Memory that several holders share. When all of it is taken, only holders with less than an equal share get more: so those
-/// that have the most are refused first, and a new holder always finds memory.
+/// Memory that several holders share. When the budget is exhausted, only holders below an equal share get more. The largest
+/// holders are therefore refused first, and a new holder always finds memory.
 ///
-/// Many greedy holders exceed the limit by that: a hundred of them take about four times as much.
+/// The total can exceed the limit: a hundred greedy holders use about four times as much.
 #[derive(Debug)]
 pub struct MemoryBudget<K> {
     max: usize,
-    max_of_one: usize,
+    max_per_holder: usize,
     taken: usize,
     by_holder: BTreeMap<K, usize>,
 }
 
 impl<K: Ord + Clone> MemoryBudget<K> {
-    /// Creates a budget of `max` bytes for all holders together, and `max_of_one` for each.
-    pub fn new(max: usize, max_of_one: usize) -> Self {
-        MemoryBudget { max, max_of_one, taken: 0, by_holder: BTreeMap::new() }
+    /// Creates a budget of `max` bytes for all holders together, and `max_per_holder` for each.
+    pub fn new(max: usize, max_per_holder: usize) -> Self {
+        MemoryBudget { max, max_per_holder, taken: 0, by_holder: BTreeMap::new() }
     }
 
     /// Returns whether the holder may take `bytes` more.
     pub fn fits(&self, holder: &K, bytes: usize) -> bool {
         let own = self.of(holder).saturating_add(bytes);
         let holders = self.by_holder.len() + usize::from(!self.by_holder.contains_key(holder));
-        own <= self.max_of_one
+        own <= self.max_per_holder
             && (self.taken.saturating_add(bytes) <= self.max || own <= self.max / holders)
     }
 
-    /// Counts memory that a holder takes, also where it does not fit: what has to be kept is counted as well.
+    /// Charges memory to a holder, even beyond the limit: some data must be kept regardless.
     pub fn take(&mut self, holder: &K, bytes: usize) {
         if bytes > 0 {
             *self.by_holder.entry(holder.clone()).or_default() += bytes;
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn greedy_holders_leave_an_equal_share_to_a_new_one() {
+    fn new_holder_gets_equal_share_despite_greedy_holders() {
         let mut budget = MemoryBudget::new(1000, 400);
         for holder in 0..100 {
             while budget.fits(&holder, 1) {
@@ -67,7 +67,7 @@ mod tests {
         assert_eq!([0, 1, 2, 3, 99].map(|holder| budget.of(&holder)), [400, 400, 333, 250, 10]);
         assert!(budget.taken < 5 * 1000);
         budget.give_back(&0, 400);
-        assert!(!budget.fits(&1, 1), "others have less than this holder");
+        assert!(!budget.fits(&1, 1), "other holders use less");
         assert!(budget.fits(&0, 10) && !budget.fits(&0, 11));
     }
 }

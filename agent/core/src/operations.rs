@@ -37,7 +37,7 @@ impl Core {
         }
         let (Some(uuid), Some(info)) = (Uuid16::from_slice(&apply.operation_uuid), apply.info)
         else {
-            return self.skip_malformed(link, "an operation arrived that cannot be read");
+            return self.skip_malformed(link, "received a malformed operation");
         };
         if self.operations.contains(uuid) {
             self.statistics.operations_repeated += 1;

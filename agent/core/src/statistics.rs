@@ -5,44 +5,45 @@ use std::collections::BTreeMap;
 use mezzo_agent_container::{CheckKind, CheckOutcome};
 use mezzo_proto::v1::{OperationState, TaskState};
 
-/// What the agent counted. `/metrics` shows it.
+/// Counters for `/metrics`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Statistics {
-    /// Terminal updates made, by state.
+    /// Terminal updates, by state.
     pub tasks_ended: BTreeMap<TaskState, u64>,
-    /// Launch orders taken.
+    /// Tasks received, including rejected tasks.
     pub launches: u64,
-    /// Launch orders that had been taken before.
+    /// Duplicate launches.
     pub launches_repeated: u64,
     pub container_launch_errors: u64,
     pub acknowledgements_valid: u64,
     pub acknowledgements_invalid: u64,
-    /// Executors that were started, and that ended: among the latter command tasks, which are their own.
+    /// Executors launched and ended. Command tasks count as ended executors only.
     pub executors_launched: u64,
     pub executors_ended: u64,
-    /// Messages between frameworks and executors, either way: handed on, or dropped for want of a listener.
+    /// Messages between frameworks and executors in both directions: forwarded, or dropped because the receiver was
+    /// disconnected.
     pub messages_valid: u64,
     pub messages_invalid: u64,
-    /// Updates of executors that were taken, and those of unknown tasks.
+    /// Updates from executors. An update is invalid if it is malformed or names an unknown task.
     pub updates_valid: u64,
     pub updates_invalid: u64,
-    /// Operations on resources that were ordered, by how they ended.
+    /// Operations, by terminal state.
     pub operations_ended: BTreeMap<OperationState, u64>,
-    /// Orders of operations that had been taken before.
+    /// Duplicate operations.
     pub operations_repeated: u64,
     pub operation_acknowledgements_valid: u64,
     pub operation_acknowledgements_invalid: u64,
     /// Registrations that a master confirmed.
     pub registrations: u64,
-    /// Records that could not be read at the start.
+    /// Records that could not be recovered.
     pub recovery_errors: u64,
-    /// Health checks that came to an end, and those of them that the task did not pass.
+    /// Finished health checks, and the failures among them.
     pub health_checks: u64,
     pub health_checks_failed: u64,
-    /// Checks that came to an end, and those of them without a result.
+    /// Finished general checks, and the runs among them without a result.
     pub checks: u64,
     pub checks_failed: u64,
-    /// Checks of either kind that the agent could not carry out.
+    /// Checks of either kind that the agent could not run.
     pub checks_unavailable: u64,
 }
 

@@ -1,48 +1,48 @@
-//! What the results of a health check come to.
+//! Evaluation of health check results.
 
 use mezzo_proto::v1;
 use mezzo_types::Now;
 
 use super::Started;
 
-/// The judge of one task's health.
+/// The health of a task.
 #[derive(Debug)]
 pub(crate) struct Health {
-    /// It has passed before: failures in the grace period count from then on.
+    /// The check has passed before, so failures count even during the grace period.
     passed: bool,
     failures: u32,
-    /// Failures in a row that lead to the kill; at least 1.
+    /// Number of consecutive failures that kills the task; at least 1.
     limit: u32,
-    /// Monotonic end of the grace period; `None` without one.
+    /// Monotonic end of the grace period, if the check has a grace period.
     grace_over_ns: Option<u64>,
 }
 
-/// What is to be done.
+/// The action that follows a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Nothing,
-    /// Tell that it is well.
+    /// Report the task as healthy.
     Healthy,
-    /// Tell that it is not.
+    /// Report the task as unhealthy.
     Unhealthy,
-    /// Tell that it is not, and end it.
+    /// Report the task as unhealthy, and kill it.
     Kill,
 }
 
 impl Health {
-    /// `told`: the last health that was told of the task, if any was.
+    /// Creates the state; `reported` is the health in the task's latest status.
     pub(super) fn new(
         started: Started,
         check: &v1::HealthCheck,
-        told: Option<bool>,
+        reported: Option<bool>,
         failures: u32,
     ) -> Health {
         let grace = check.grace_period_seconds();
         Health {
-            // A task that is known as unhealthy failed after its grace period, so that it does not matter
-            // whether it ever passed; a success then is told because of the failures.
-            passed: told.is_some(),
-            failures: if told == Some(false) { failures.max(1) } else { 0 },
+            // A task that was reported unhealthy is past its grace period, so an earlier success is irrelevant. The failure
+            // count ensures that its next success is reported.
+            passed: reported.is_some(),
+            failures: if reported == Some(false) { failures.max(1) } else { 0 },
             limit: check.consecutive_failures().max(1),
             grace_over_ns: (grace > 0.0).then(|| started.plus(grace)),
         }
@@ -52,12 +52,12 @@ impl Health {
         self.failures
     }
 
-    pub(super) fn judge(&mut self, now: Now, well: bool) -> Verdict {
-        if well {
-            let told = self.passed && self.failures == 0;
+    pub(super) fn evaluate(&mut self, now: Now, passed: bool) -> Verdict {
+        if passed {
+            let reported = self.passed && self.failures == 0;
             self.passed = true;
             self.failures = 0;
-            return if told { Verdict::Nothing } else { Verdict::Healthy };
+            return if reported { Verdict::Nothing } else { Verdict::Healthy };
         }
         let in_grace = self.grace_over_ns.is_some_and(|over| now.mono_ns <= over);
         if !self.passed && in_grace {

@@ -1,4 +1,4 @@
-//! When a check is due: a delay after the start, then an interval after each result.
+//! The schedule of a check: a delay after the start, then an interval after each result.
 
 use std::time::Duration;
 
@@ -6,25 +6,25 @@ use mezzo_types::Now;
 
 use super::{Started, seconds_of};
 
-/// An interval of nothing would be a loop that keeps a core busy.
+/// Minimum interval between runs. A zero interval would be a busy loop.
 pub(crate) const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
-/// One check's clock.
+/// The timing of a single check.
 #[derive(Debug)]
 pub(crate) struct Schedule {
     interval: Duration,
-    /// `None`: a run may take for ever, which is what zero means.
+    /// Time limit of a run; `None` if the task specifies zero, which means no limit.
     timeout: Option<Duration>,
     phase: Phase,
 }
 
 #[derive(Debug, PartialEq)]
 enum Phase {
-    /// At this monotonic time, in nanoseconds.
+    /// The next run starts at this monotonic time, in nanoseconds.
     Due(u64),
-    /// The shell was asked and has not answered.
+    /// The shell is running the check.
     Running,
-    /// For good.
+    /// The check never runs again.
     Stopped,
 }
 
@@ -45,7 +45,7 @@ impl Schedule {
         }
     }
 
-    /// It is time; the limit for this run. `None`: not that check, not now.
+    /// Starts a run and returns its time limit. Returns `None` if no run is scheduled.
     pub(super) fn begin(&mut self) -> Option<Option<Duration>> {
         if !matches!(self.phase, Phase::Due(_)) {
             return None;
@@ -54,7 +54,7 @@ impl Schedule {
         Some(self.timeout)
     }
 
-    /// The run is over; when the next one is due. `None`: nobody asked, or it does not matter any more.
+    /// Finishes a run and returns the time of the next run. Returns `None` if the check was not running.
     pub(super) fn finish(&mut self, now: Now) -> Option<u64> {
         if self.phase != Phase::Running {
             return None;

@@ -1,11 +1,11 @@
-//! Results of checks as statuses carry them.
+//! Conversion of check results into `CheckStatusInfo`.
 
 use mezzo_agent_container::CheckOutcome;
 use mezzo_proto::v1;
 use mezzo_proto::v1::check_status_info::{Command, Http, Tcp};
 use v1::check_info::Type;
 
-/// What every status of a task with a check carries while there is no result: the type, and an empty result of that type.
+/// Returns the status of a check without a result: its type, and an empty result of that type.
 pub(crate) fn empty_status(check: &v1::CheckInfo) -> Option<v1::CheckStatusInfo> {
     let mut status = v1::CheckStatusInfo { r#type: check.r#type, ..Default::default() };
     match check.r#type() {
@@ -17,7 +17,7 @@ pub(crate) fn empty_status(check: &v1::CheckInfo) -> Option<v1::CheckStatusInfo>
     Some(status)
 }
 
-/// The result, empty where there is none; `None` where nothing can be said at all.
+/// Returns the status for an outcome; the result is empty if the check failed. Returns `None` if the check could not run.
 pub(crate) fn status_of(
     check: &v1::CheckInfo,
     outcome: &CheckOutcome,

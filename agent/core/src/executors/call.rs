@@ -26,7 +26,7 @@ pub enum ExecutorRefusal {
     Earlier(ContainerId),
     /// HTTP 503.
     #[error(
-        "the framework has not acknowledged {} KiB of status updates: keep this one, and send it again with the next SUBSCRIBE",
+        "the framework has not acknowledged {} KiB of status updates: keep this update, and send it again with the next SUBSCRIBE",
         .bytes >> 10
     )]
     FullBacklog { bytes: usize },

@@ -181,7 +181,7 @@ impl Executor {
 
     /// Replaces the event stream.
     pub(super) fn connect(&mut self, stream: ExecutorStreamId, output: &mut Output) {
-        self.close_stream("the executor subscribed anew", output);
+        self.close_stream("the executor subscribed again", output);
         self.stream = Some(stream);
     }
 

@@ -75,15 +75,11 @@ impl Core {
         let (Some(tasks), Some(framework_id), Some(executor)) =
             (tasks, framework_id, run.executor_info)
         else {
-            return self
-                .skip_malformed(link, "a launch of a task group arrived that cannot be read");
+            return self.skip_malformed(link, "received a malformed task group launch");
         };
         let ids: BTreeSet<_> = tasks.iter().map(|task| &task.info.task_id.value).collect();
         if ids.len() < tasks.len() {
-            return self.skip_malformed(
-                link,
-                "a launch of a task group arrived that has two tasks of one id",
-            );
+            return self.skip_malformed(link, "received a task group with duplicate task ids");
         }
         let launch = ExecutorLaunch {
             framework,
@@ -197,8 +193,8 @@ impl Core {
                 return Ok(());
             };
             let message = format!(
-                "executor '{}': {field} name {unknown}, which the agent does not have: the operation \
-                 that was to make it failed, or never arrived",
+                "executor '{}': {field} include {unknown}, which the agent does not have: the operation \
+                 that creates it failed or never arrived",
                 launch.executor.executor_id.value
             );
             Err(Failure::dropped(Reason::ResourcesUnknown, message))
@@ -213,9 +209,9 @@ impl Core {
         let dropped = |message| Err(Failure::dropped(Reason::ExecutorTerminated, message));
         match self.executors.get(key) {
             Some(_) if launch.launch_executor => dropped(
-                "The master wants the executor to be launched, but it runs already: it is ended, try again",
+                "The master requested a new executor, but the executor is already running and will be shut down: launch the task again",
             ),
-            Some(executor) if executor.is_terminating() => dropped("The executor is being ended"),
+            Some(executor) if executor.is_terminating() => dropped("The executor is terminating"),
             Some(executor) => Ok(Target::Running { container: executor.container().clone() }),
             None if !launch.launch_executor => {
                 dropped("The executor ended before the task reached it: launch the task again")

@@ -56,7 +56,7 @@ impl Core {
     pub(crate) fn rejoin_executor(&mut self, now: Now, key: &ExecutorKey, task: &TaskKey) {
         let Some(container) = self.executors.get(key).map(Executor::container).cloned() else {
             self.statistics.recovery_errors += 1;
-            let message = "The record of its executor is lost";
+            let message = "The checkpoint record of the task's executor is lost";
             return self.fail_task(
                 now,
                 task,

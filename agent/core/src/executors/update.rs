@@ -62,7 +62,7 @@ impl Core {
             return Err(ExecutorRefusal::FullBacklog { bytes });
         }
         let message = format!(
-            "The agent left out message, data and labels of this update: the framework has not acknowledged {} KiB of earlier ones",
+            "The agent left out message, data and labels of this update: the framework has not acknowledged {} KiB of earlier updates",
             bytes >> 10
         );
         Ok(v1::TaskStatus { message: Some(message), ..essential_status(&status) })

@@ -1,4 +1,4 @@
-//! The shape of an executor's call, checked before anything is looked up.
+//! Stateless validation of executor calls.
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState;
@@ -6,13 +6,12 @@ use mezzo_proto::v1::executor::{Call, call};
 use mezzo_proto::v1::task_status::Source;
 use mezzo_types::{ExecutorId, Uuid16};
 
-/// Checks what can be said of a call without knowing the agent's state. The text completes
-/// "Failed to validate Executor::Call: …".
+/// Validates a call without the agent's state. The error completes "Failed to validate Executor::Call: …".
 ///
-/// Checks and their order: Mesos 1.11, `src/common/validation.cpp`.
+/// The checks and their order follow Mesos 1.11, `src/common/validation.cpp`.
 ///
 /// # Errors
-/// One sentence that names field and rule.
+/// Returns a message that names the field and the rule.
 pub fn validate_call(call: &Call) -> Result<(), String> {
     let Some(number) = call.r#type else {
         return Err("Expecting 'type' to be present".to_owned());
@@ -45,7 +44,7 @@ pub(super) fn update(status: &v1::TaskStatus, executor: &ExecutorId) -> Result<(
             named.value
         ));
     }
-    // Unset, it is read as SOURCE_MASTER.
+    // An unset source means SOURCE_MASTER.
     if status.source != Some(Source::Executor as i32) {
         return Err(format!(
             "Received Call from executor {executor} with invalid source, expecting 'SOURCE_EXECUTOR'"

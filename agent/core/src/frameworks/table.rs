@@ -122,8 +122,8 @@ impl Frameworks {
             return Ok(());
         }
         Err(format!(
-            "the tasks of the framework take {} MiB of the agent's memory, and there is no room for {} KiB more: launch the \
-             task again when others have ended or have reached their executors",
+            "the tasks of the framework take {} MiB of the agent's memory, and another {} KiB would exceed the limit: launch the \
+             task again when other tasks have ended or have reached their executors",
             self.memory.of(id) >> 20,
             bytes.div_ceil(1024)
         ))

@@ -1,7 +1,6 @@
-//! What an agent may change of itself and still be the agent that the cluster knows: tasks and offers
-//! rest on what it said when it joined.
+//! Checks whether a changed configuration lets the agent keep its id. Tasks and offers depend on the registered configuration.
 //!
-//! The rules are Mesos' (`src/slave/compatibility.cpp`).
+//! The rules follow Mesos (`src/slave/compatibility.cpp`).
 
 use mezzo_proto::storage::v1::ResourcesRecord;
 use mezzo_proto::v1;
@@ -9,7 +8,7 @@ use mezzo_types::{Attribute, AttributeValue, Attributes, Resource, Resources, fo
 
 use crate::config::ReconfigurationPolicy;
 
-/// Why an agent cannot start as the one it was.
+/// The reason why an agent cannot start with its checkpointed identity.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecoverError {
     #[error(
@@ -17,29 +16,27 @@ pub enum RecoverError {
          value, {or}remove the work directory to join as a new agent (its tasks are lost then)"
     )]
     Incompatible {
-        /// What changed: `hostname`, `port`, `domain`, `resources`, `attributes`, or one of the last two
-        /// by name.
+        /// The changed field: `hostname`, `port`, `domain`, `resources`, `attributes`, or a named resource or attribute.
         field: String,
         was: String,
         is: String,
-        /// Another way out, if there is one.
+        /// Text that introduces the last remedy, and may name a further remedy.
         or: &'static str,
     },
-    /// What operations made of the resources cannot be made of those that are configured now.
+    /// A checkpointed reservation or volume does not fit into the configured resources.
     #[error(
-        "the agent has {kept}, made by an operation of {wanted}, which is not in the resources that it is \
-         configured with now (what the other operations leave of them is {left}); restore the old \
-         resources, destroy and unreserve what is in the way first, or remove the work directory to join \
+        "the agent has {kept}, which an operation created from {wanted}; that is missing from the resources \
+         configured now (remaining after other operations: {left}); restore the old \
+         resources, first destroy the volume or release the reservation, or remove the work directory to join \
          as a new agent (its tasks and volumes are lost then)"
     )]
     Reservations { kept: String, wanted: String, left: String },
-    /// Nothing is guessed: volumes may hold data.
+    /// The resources record is invalid. The agent does not guess, because volumes may hold data.
     #[error("the record of the agent's resources cannot be read: {0}")]
     Record(String),
 }
 
-/// The configured resources with the reservations and volumes that operations made of earlier ones (as
-/// Mesos' `applyCheckpointedResources`).
+/// Applies checkpointed reservations and volumes to the configured resources, like Mesos' `applyCheckpointedResources`.
 pub(crate) fn reapply(
     configured: &[v1::Resource],
     record: Option<&ResourcesRecord>,
@@ -59,13 +56,13 @@ pub(crate) fn reapply(
             total.convert(std::slice::from_ref(&step)).map_err(|_| RecoverError::Reservations {
                 kept: kept.to_string(),
                 wanted: step.consumed.to_string(),
-                left: told(&total),
+                left: resources_text(&total),
             })?;
     }
     Ok(total)
 }
 
-/// Holds what the agent is against what it was.
+/// Checks the current configuration against the registered configuration.
 pub(crate) fn check(
     policy: ReconfigurationPolicy,
     was: &v1::AgentInfo,
@@ -95,7 +92,7 @@ fn differs(field: impl Into<String>, was: String, is: String) -> RecoverError {
     RecoverError::Incompatible { field: field.into(), was, is, or: OR_ELSE }
 }
 
-/// What may change under no policy.
+/// Checks the hostname and the port, which no policy allows to change.
 fn check_address(was: &v1::AgentInfo, is: &v1::AgentInfo) -> Result<(), RecoverError> {
     if was.hostname != is.hostname {
         return Err(differs("hostname", was.hostname.clone(), is.hostname.clone()));
@@ -118,7 +115,7 @@ fn check_equal(was: &v1::AgentInfo, is: &v1::AgentInfo) -> Result<(), RecoverErr
     same("attributes", attributes(was).to_string(), attributes(is).to_string())
 }
 
-/// A domain, resources and attributes may be added; what was there may grow and keeps its type.
+/// Allows a new domain, new resources and new attributes. Existing values may grow, but must keep their type.
 fn check_additive(was: &v1::AgentInfo, is: &v1::AgentInfo) -> Result<(), RecoverError> {
     check_address(was, is)?;
     if was.domain.is_some() && was.domain != is.domain {
@@ -132,7 +129,11 @@ fn check_additive(was: &v1::AgentInfo, is: &v1::AgentInfo) -> Result<(), Recover
             };
             let field = format!("resource {}", resource.name.as_str());
             let now = new.filter(alike);
-            return Err(differs(field, Resources::from(resource.clone()).to_string(), told(&now)));
+            return Err(differs(
+                field,
+                Resources::from(resource.clone()).to_string(),
+                resources_text(&now),
+            ));
         }
     }
     let (old, new) = (attributes(was), attributes(is));
@@ -156,7 +157,7 @@ fn grew(was: &Attribute, is: &Attribute) -> bool {
     }
 }
 
-/// The records were made from valid ones.
+/// Parses resources that were validated before they were checkpointed.
 fn resources(info: &v1::AgentInfo) -> Resources {
     Resources::from_proto(&info.resources).unwrap_or_default()
 }
@@ -165,7 +166,7 @@ fn attributes(info: &v1::AgentInfo) -> Attributes {
     Attributes::from_proto(&info.attributes).unwrap_or_default()
 }
 
-fn told(resources: &Resources) -> String {
+fn resources_text(resources: &Resources) -> String {
     if resources.is_empty() { or_none(String::new()) } else { resources.to_string() }
 }
 
@@ -173,7 +174,7 @@ fn or_none(text: String) -> String {
     if text.is_empty() { "none".to_owned() } else { text }
 }
 
-/// `region/zone`.
+/// Formats the domain as `region/zone`.
 fn domain_text(info: &v1::AgentInfo) -> String {
     or_none(info.domain.as_ref().map(format_domain).unwrap_or_default())
 }
@@ -191,8 +192,8 @@ mod tests {
         }
     }
 
-    /// What each policy says of a change: the field that it does not like, if any.
-    fn judged(was: &v1::AgentInfo, is: &v1::AgentInfo) -> [Option<String>; 2] {
+    /// Returns the field that each policy rejects, if any.
+    fn rejected_fields(was: &v1::AgentInfo, is: &v1::AgentInfo) -> [Option<String>; 2] {
         [ReconfigurationPolicy::Equal, ReconfigurationPolicy::Additive].map(|policy| {
             check(policy, was, is).err().map(|error| match error {
                 RecoverError::Incompatible { field, .. } => field,
@@ -203,8 +204,8 @@ mod tests {
 
     #[track_caller]
     fn check_change(was: [&str; 2], is: [&str; 2], equal: Option<&str>, additive: Option<&str>) {
-        let judged = judged(&info(was[0], was[1]), &info(is[0], is[1]));
-        assert_eq!(judged, [equal, additive].map(|field| field.map(str::to_owned)));
+        let rejected_fields = rejected_fields(&info(was[0], was[1]), &info(is[0], is[1]));
+        assert_eq!(rejected_fields, [equal, additive].map(|field| field.map(str::to_owned)));
     }
 
     /// Earlier releases did not limit the length of roles.
@@ -264,22 +265,28 @@ mod tests {
     }
 
     #[test]
-    fn the_address_stays_and_a_domain_may_come() {
+    fn address_is_fixed_and_domain_may_be_added() {
         let old = info("cpus:1", "");
         let moved = v1::AgentInfo { hostname: "other".to_owned(), ..old.clone() };
         assert_eq!(
-            judged(&old, &moved),
+            rejected_fields(&old, &moved),
             [Some("hostname".to_owned()), Some("hostname".to_owned())]
         );
         let port = v1::AgentInfo { port: Some(6000), ..old.clone() };
-        assert_eq!(judged(&old, &port), [Some("port".to_owned()), Some("port".to_owned())]);
+        assert_eq!(
+            rejected_fields(&old, &port),
+            [Some("port".to_owned()), Some("port".to_owned())]
+        );
         let domain = v1::AgentInfo { domain: Some(v1::DomainInfo::default()), ..old.clone() };
-        assert_eq!(judged(&old, &domain), [Some("domain".to_owned()), None]);
-        assert_eq!(judged(&domain, &old), [Some("domain".to_owned()), Some("domain".to_owned())]);
+        assert_eq!(rejected_fields(&old, &domain), [Some("domain".to_owned()), None]);
+        assert_eq!(
+            rejected_fields(&domain, &old),
+            [Some("domain".to_owned()), Some("domain".to_owned())]
+        );
     }
 
     #[test]
-    fn the_sentence_names_the_change_and_the_next_step() {
+    fn error_names_change_and_next_step() {
         let (old, more) = (info("cpus:4", ""), info("cpus:8", ""));
         let refused = check(ReconfigurationPolicy::Equal, &old, &more).expect_err("grew");
         assert_eq!(

@@ -115,7 +115,7 @@ impl Link {
     pub(super) fn defer(&mut self, message: MasterToAgent) -> Result<(), &'static str> {
         let Some(connection) = &mut self.connection else { return Ok(()) };
         if connection.deferred.len() >= DEFERRED_MAX {
-            return Err("too many orders arrived while a volume was being made");
+            return Err("too many messages arrived while a volume was being created");
         }
         connection.deferred.push_back(message);
         Ok(())

@@ -27,7 +27,7 @@ impl Core {
             );
         }
         let message = format!(
-            "task '{}' cannot be killed: the agent does not know it; its ending was acknowledged before, \
+            "task '{}' cannot be killed: the agent does not know it; its terminal update was already acknowledged, \
              or its launch never arrived",
             key.1
         );

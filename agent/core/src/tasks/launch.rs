@@ -29,7 +29,7 @@ impl Core {
         let (Some(mut task), Some(framework_id)) =
             (ReceivedTask::decode(&run.task_info), framework_id)
         else {
-            return self.skip_malformed(link, "a launch arrived that cannot be read");
+            return self.skip_malformed(link, "received a malformed launch");
         };
         if let (Some(executor), None) = (&task.info.executor, &task.info.command) {
             let launch = ExecutorLaunch {
@@ -101,8 +101,8 @@ impl Core {
             .map_err(|error| invalid(&format!("resources: {error}")))?;
         if let Some(unknown) = self.operations.unknown_resources(&resources) {
             let message = format!(
-                "task '{id}' is to use {unknown}, which the agent does not have: the operation that was \
-                 to make it failed, or never arrived"
+                "task '{id}' requires {unknown}, which the agent does not have: the operation that \
+                 creates it failed or never arrived"
             );
             return Err(Failure::dropped(Reason::ResourcesUnknown, message));
         }
@@ -115,7 +115,7 @@ impl Core {
             return Err(Failure::dropped(Reason::AgentRemoved, message));
         }
         if self.drain.is_active() {
-            let message = "the task arrived while the agent was drained";
+            let message = "the task arrived while the agent was draining";
             return Err(Failure::dropped(Reason::AgentDraining, message));
         }
         match &self.shortage {

@@ -24,9 +24,9 @@ const STATUS_BYTES_MAX: usize = 64 << 10;
 #[derive(Debug)]
 pub(crate) struct Task {
     spec: TaskSpec,
-    /// The task's executor; `None` for a command task.
+    /// The task's executor, unless it is a command task.
     assignment: Option<Assignment>,
-    /// The task's container; `None` for a rejected task.
+    /// The task's container, unless the task was rejected.
     container: Option<ContainerId>,
     /// Pid of the container's first process.
     pid: Option<i32>,

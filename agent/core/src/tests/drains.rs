@@ -1,4 +1,4 @@
-//! The agent is drained: its tasks end for that reason, and it goes on over links and restarts.
+//! Draining, also across reconnections and restarts.
 
 use mezzo_agent_container::Observed;
 use mezzo_proto::internal::v1::{Drain, UpdateFramework, master_to_agent};
@@ -17,7 +17,7 @@ fn drain(world: &mut World, longest: Option<f64>, mark_gone: bool) {
 }
 
 #[test]
-fn every_task_is_killed_for_that_reason() {
+fn drain_kills_every_task_with_draining_reason() {
     let mut world = World::registered();
     let (running, launched) = (world.running("t"), world.launched("u"));
     world.transcript();
@@ -39,7 +39,7 @@ fn every_task_is_killed_for_that_reason() {
     }
 }
 
-/// Drains with `longest`; after how long is the task ended by force?
+/// Drains with the maximum grace period `longest`, and checks when the container is destroyed.
 fn check_grace(own: Option<f64>, longest: Option<f64>, expected: f64) {
     let mut world = World::registered();
     let mut info = task("t");
@@ -56,7 +56,7 @@ fn check_grace(own: Option<f64>, longest: Option<f64>, expected: f64) {
 }
 
 #[test]
-fn a_task_has_its_own_grace_period_or_what_the_order_leaves_of_it() {
+fn drain_caps_grace_period() {
     check_grace(None, None, 3.0);
     check_grace(Some(8.0), None, 8.0);
     check_grace(Some(8.0), Some(5.0), 5.0);
@@ -65,7 +65,7 @@ fn a_task_has_its_own_grace_period_or_what_the_order_leaves_of_it() {
 }
 
 #[test]
-fn a_kill_under_way_becomes_part_of_the_drain() {
+fn kill_in_progress_becomes_part_of_drain() {
     let mut world = World::registered();
     let container = world.running("t");
     world.kill("t", Some(grace(60.0)));
@@ -78,7 +78,7 @@ fn a_kill_under_way_becomes_part_of_the_drain() {
 }
 
 #[test]
-fn who_can_tell_hears_why_and_that_the_agent_will_be_gone() {
+fn capable_framework_gets_drain_reason_and_gone_state() {
     let mut world = World::registered();
     let tells = [capability::Type::TaskKillingState, capability::Type::PartitionAware];
     world.run(&task("t"), framework(&tells));
@@ -97,7 +97,7 @@ fn who_can_tell_hears_why_and_that_the_agent_will_be_gone() {
 }
 
 #[test]
-fn what_arrives_during_a_drain_is_dropped() {
+fn drops_launch_during_drain() {
     let mut world = World::registered();
     drain(&mut world, None, false);
     world.run(&task("t"), framework(&[capability::Type::PartitionAware]));
@@ -110,7 +110,7 @@ fn what_arrives_during_a_drain_is_dropped() {
 }
 
 #[test]
-fn a_drain_survives_the_agent_and_ends_with_a_registration_that_does_not_repeat_it() {
+fn drain_survives_restart_and_ends_at_registration() {
     let mut world = World::registered();
     let container = world.running("t");
     drain(&mut world, Some(60.0), true);
@@ -118,14 +118,14 @@ fn a_drain_survives_the_agent_and_ends_with_a_registration_that_does_not_repeat_
     world.restart(config(), &[(&container, found)]);
     assert!(world.records.drain.is_some());
     world.register(LinkId(2), TERM);
-    assert_eq!(world.records.drain, None, "the master says next whether it goes on");
-    // What it ordered stays ordered.
+    assert_eq!(world.records.drain, None, "the master must repeat the drain");
+    // Kills in progress continue.
     world.exited(&container, 15);
     assert_eq!(world.latest("t").reason(), Reason::AgentDraining);
 }
 
 #[test]
-fn what_a_framework_says_of_itself_is_taken_over_and_written_down() {
+fn applies_and_checkpoints_framework_update() {
     let mut world = World::registered();
     world.running("t");
     world.transcript();
@@ -140,7 +140,7 @@ fn what_a_framework_says_of_itself_is_taken_over_and_written_down() {
     assert_eq!(record.framework_info.as_ref(), Some(&renamed));
     world.master(update(&renamed));
     assert_eq!(world.transcript(), "", "nothing is new");
-    let stranger = v1::FrameworkInfo { id: None, ..renamed };
-    world.master(update(&stranger));
+    let unknown = v1::FrameworkInfo { id: None, ..renamed };
+    world.master(update(&unknown));
     assert_eq!(world.transcript(), "");
 }

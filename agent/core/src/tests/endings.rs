@@ -1,4 +1,4 @@
-//! How endings are told.
+//! Terminal statuses of command tasks.
 
 use mezzo_agent_container::{ContainerEvent, Ending, Limitation};
 use mezzo_proto::v1;
@@ -16,7 +16,7 @@ struct Story {
     wait_status: i32,
 }
 
-/// State, source, reason, message and (exit code, signal, oom) of a task's ending.
+/// State, source, reason, message and (exit code, signal, oom) of a terminal status.
 fn check(story: Story, expected: (&str, Source, Option<Reason>, &str, [i32; 3])) {
     let mut world = World::registered();
     let container = world.running("t");
@@ -42,13 +42,14 @@ fn check(story: Story, expected: (&str, Source, Option<Reason>, &str, [i32; 3]))
         termination.oom.map_or(-1, i32::from),
     ];
     let reason = status.reason.is_some().then(|| status.reason());
-    let told = (status.state().as_str_name(), status.source(), reason, status.message(), numbers);
-    assert_eq!(told, expected);
+    let reported =
+        (status.state().as_str_name(), status.source(), reason, status.message(), numbers);
+    assert_eq!(reported, expected);
     assert_eq!(status.limitation.is_some(), story.limited.is_some());
 }
 
 #[test]
-fn endings_are_told_as_mesos_tells_them() {
+fn terminal_statuses_match_mesos() {
     use Source::{Agent, Executor};
     let story = Story::default;
     check(story(), ("TASK_FINISHED", Executor, None, "Command exited with status 0", [0, -1, -1]));
@@ -117,7 +118,7 @@ fn signals_have_the_names_of_the_c_library() {
 }
 
 #[test]
-fn a_limit_ends_the_container_at_once() {
+fn exceeded_limit_destroys_container_immediately() {
     let mut world = World::registered();
     let container = world.running("t");
     world.transcript();
@@ -131,7 +132,7 @@ fn a_limit_ends_the_container_at_once() {
 }
 
 #[test]
-fn a_task_that_outlives_its_completion_time_fails() {
+fn task_fails_after_max_completion_time() {
     let mut world = World::registered();
     let mut info = task("t");
     info.max_completion_time = Some(v1::DurationInfo { nanoseconds: 5_000_000_000 });
@@ -141,7 +142,7 @@ fn a_task_that_outlives_its_completion_time_fails() {
     world.pass(4.9);
     world.transcript();
     world.pass(0.1);
-    // Without a grace period: it has had its time.
+    // An expired task gets no grace period.
     assert_eq!(
         world.transcript(),
         "persist t KILLING [STARTING RUNNING]\nsignal 15 after 4\ndestroy after 4"
@@ -152,9 +153,9 @@ fn a_task_that_outlives_its_completion_time_fails() {
     assert_eq!(status.reason(), Reason::MaxCompletionTimeReached);
 }
 
-/// As Mesos' command executor has it.
+/// Mesos' command executor behaves the same way.
 #[test]
-fn completion_times_are_not_told_of_and_none_is_none() {
+fn completion_time_skips_task_killing_and_zero_is_unlimited() {
     let mut world = World::registered();
     let mut info = task("t");
     info.kill_policy = Some(super::grace(100.0));
@@ -176,9 +177,9 @@ fn completion_times_are_not_told_of_and_none_is_none() {
     assert_eq!(world.latest("u").state(), v1::TaskState::TaskRunning, "nothing of TASK_KILLING");
 }
 
-/// Its time is over while it is being killed for another reason: that stands.
+/// The completion time expires during another kill, which takes precedence.
 #[test]
-fn a_kill_that_was_ordered_before_has_its_grace_period() {
+fn earlier_kill_keeps_its_grace_period() {
     let mut world = World::registered();
     let mut info = task("t");
     info.max_completion_time = Some(v1::DurationInfo { nanoseconds: 5_000_000_000 });
@@ -195,7 +196,7 @@ fn a_kill_that_was_ordered_before_has_its_grace_period() {
 }
 
 #[test]
-fn a_container_that_vanishes_ends_its_task() {
+fn vanished_container_ends_its_task() {
     let mut world = World::registered();
     let container = world.running("t");
     world.destroyed(&container);

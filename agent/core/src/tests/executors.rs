@@ -1,4 +1,4 @@
-//! Executors: how their tasks reach them, and how both end.
+//! Helpers for the tests of executors.
 
 mod backlog;
 mod calls;
@@ -156,7 +156,7 @@ impl World {
         self.executor_call(Some(stream), subscribe_call(&[], Vec::new()));
     }
 
-    /// An executor `e` that has subscribed and was handed task `t`.
+    /// Returns a world whose executor `e` has subscribed and received task `t`.
     fn with_executor() -> (World, ContainerId) {
         let mut world = World::registered();
         let container = world.run_first("t");
@@ -195,11 +195,11 @@ impl World {
 }
 
 /// The lines of a transcript that are events or answers.
-fn told(world: &mut World) -> Vec<String> {
+fn executor_lines(world: &mut World) -> Vec<String> {
     let transcript = world.transcript();
-    let told = |line: &&str| {
+    let executor_lines = |line: &&str| {
         line.starts_with("event") || line.starts_with("answer") || line.starts_with("close")
     };
     let line = |line: &str| line.split(" after").next().unwrap_or_default().to_owned();
-    transcript.lines().filter(told).map(line).collect()
+    transcript.lines().filter(executor_lines).map(line).collect()
 }

@@ -1,4 +1,4 @@
-//! Kills and everything that ends tasks from outside.
+//! Kills, framework removal, and the agent's departure.
 
 use mezzo_agent_container::Observed;
 use mezzo_proto::v1;
@@ -9,7 +9,7 @@ use super::{LINK, World, framework, grace, task};
 use crate::{Input, LinkId};
 
 #[test]
-fn a_kill_is_sigterm_then_three_seconds_then_the_end() {
+fn kill_sends_sigterm_and_destroys_after_three_seconds() {
     let mut world = World::registered();
     let container = world.running("t");
     world.transcript();
@@ -25,7 +25,7 @@ fn a_kill_is_sigterm_then_three_seconds_then_the_end() {
 }
 
 #[test]
-fn who_can_tell_hears_of_the_kill() {
+fn capable_framework_gets_task_killing() {
     let mut world = World::registered();
     world.run(&task("t"), framework(&[capability::Type::TaskKillingState]));
     let container = world.container_of("t");
@@ -40,7 +40,7 @@ fn who_can_tell_hears_of_the_kill() {
     );
 }
 
-/// Kills at 0 s and again 1 s later; when does SIGKILL follow?
+/// Kills at 0 s and again at 1 s, and checks when SIGKILL follows.
 fn check_grace(own: Option<f64>, first: Option<f64>, second: Option<f64>, expected: f64) {
     let mut world = World::registered();
     let mut info = task("t");
@@ -51,7 +51,7 @@ fn check_grace(own: Option<f64>, first: Option<f64>, second: Option<f64>, expect
     world.kill("t", first.map(grace));
     world.pass(1.0);
     world.kill("t", second.map(grace));
-    // A timer in the past means at once.
+    // A timer in the past fires immediately.
     let mut passed: f64 = 1.0;
     world.transcript();
     while world.transcript() != "destroy after 4" && world.transcript() != "destroy after 5" {
@@ -69,7 +69,7 @@ fn check_grace(own: Option<f64>, first: Option<f64>, second: Option<f64>, expect
 }
 
 #[test]
-fn the_grace_period_is_the_orders_or_the_tasks_and_can_only_shrink() {
+fn kill_overrides_grace_period_and_repeats_only_shorten_it() {
     check_grace(None, None, None, 3.0);
     check_grace(Some(8.0), None, None, 8.0);
     check_grace(Some(8.0), Some(5.0), None, 5.0);
@@ -79,7 +79,7 @@ fn the_grace_period_is_the_orders_or_the_tasks_and_can_only_shrink() {
 }
 
 #[test]
-fn a_kill_during_the_launch_stops_it() {
+fn kill_aborts_launch() {
     let mut world = World::registered();
     let container = world.launched("t");
     world.transcript();
@@ -96,7 +96,7 @@ fn a_kill_during_the_launch_stops_it() {
 }
 
 #[test]
-fn a_kill_that_the_start_overtook_ends_the_task_as_killed() {
+fn kill_racing_with_start_ends_task_as_killed() {
     let mut world = World::registered();
     let container = world.launched("t");
     world.kill("t", None);
@@ -108,7 +108,7 @@ fn a_kill_that_the_start_overtook_ends_the_task_as_killed() {
 }
 
 #[test]
-fn killing_what_ended_or_is_unknown_changes_nothing_here() {
+fn kill_of_ended_or_unknown_task_changes_no_state() {
     let mut world = World::registered();
     let container = world.running("t");
     world.exited(&container, 0);
@@ -117,7 +117,7 @@ fn killing_what_ended_or_is_unknown_changes_nothing_here() {
     assert_eq!(world.transcript(), "");
     world.kill("other", None);
     assert_eq!(world.transcript(), "send other LOST (LOST) after 0");
-    // A framework that tells losses apart hears the precise word.
+    // A partition-aware framework gets the precise state.
     world.run(&task("u"), framework(&[capability::Type::PartitionAware]));
     world.transcript();
     world.kill("other", None);
@@ -125,7 +125,7 @@ fn killing_what_ended_or_is_unknown_changes_nothing_here() {
 }
 
 #[test]
-fn a_framework_that_is_shut_down_leaves_nothing() {
+fn framework_shutdown_leaves_no_records() {
     let mut world = World::registered();
     let running = world.running("t");
     let launching = world.launched("u");
@@ -148,9 +148,9 @@ fn a_framework_that_is_shut_down_leaves_nothing() {
     assert_eq!(world.sent(), [] as [&str; 0]);
 }
 
-/// The master offers their resources again when it hears that.
+/// The master offers the resources again after this report.
 #[test]
-fn the_end_of_a_removed_framework_is_reported_when_its_last_task_has_ended() {
+fn reports_framework_ended_after_its_last_task() {
     let mut world = World::registered();
     let containers = ["t", "u"].map(|name| world.running(name));
     world.shutdown_framework();
@@ -159,13 +159,13 @@ fn the_end_of_a_removed_framework_is_reported_when_its_last_task_has_ended() {
         world.exited(container, 15);
     }
     assert!(world.transcript().contains("framework f ended"));
-    // The master may order it again after a registration.
+    // The master may repeat the shutdown after a registration.
     world.shutdown_framework();
     assert!(world.transcript().contains("framework f ended"));
 }
 
 #[test]
-fn an_agent_that_leaves_says_so_and_ends_its_tasks() {
+fn leaving_agent_unregisters_and_kills_tasks() {
     let mut world = World::registered();
     let container = world.running("t");
     world.acknowledge("t");
@@ -179,7 +179,7 @@ fn an_agent_that_leaves_says_so_and_ends_its_tasks() {
          persist t KILLING []\nsignal 15 after 7"
     );
     assert_eq!(world.records.identity, None);
-    // The master closes the link; it is not wanted again.
+    // The master closes the link, and the agent does not register again.
     world.handle(Input::LinkDown { link: LINK });
     world.handle(Input::LinkUp { link: LinkId(2) });
     assert_eq!(world.transcript(), "close link 2: the agent left the cluster");
@@ -194,7 +194,7 @@ fn an_agent_that_leaves_says_so_and_ends_its_tasks() {
 }
 
 #[test]
-fn a_launch_on_its_way_to_an_agent_that_leaves_is_not_run() {
+fn leaving_agent_rejects_launch() {
     let mut world = World::registered();
     world.running("t");
     world.handle(Input::Leave);
@@ -203,7 +203,7 @@ fn a_launch_on_its_way_to_an_agent_that_leaves_is_not_run() {
 }
 
 #[test]
-fn an_agent_that_left_can_join_again() {
+fn agent_can_rejoin_after_leaving() {
     let mut world = World::registered();
     let container = world.running("t");
     world.handle(Input::Leave);
@@ -217,7 +217,7 @@ fn an_agent_that_left_can_join_again() {
 }
 
 #[test]
-fn an_agent_killed_while_it_leaves_ends_the_rest_and_joins_anew() {
+fn agent_killed_while_leaving_destroys_orphans_and_rejoins() {
     let mut world = World::registered();
     let container = world.running("t");
     world.handle(Input::Leave);
@@ -225,7 +225,7 @@ fn an_agent_killed_while_it_leaves_ends_the_rest_and_joins_anew() {
     world.restart(super::config(), &[(&container, alive)]);
     assert!(world.records.tasks.is_empty());
     assert!(world.transcript().contains("destroy"), "the container is nobody's");
-    // It joins when nothing of before is left on the host.
+    // The agent registers when the orphans are gone.
     world.handle(Input::LinkUp { link: LINK });
     assert_eq!(world.transcript(), "");
     world.destroyed(&container);
@@ -234,9 +234,9 @@ fn an_agent_killed_while_it_leaves_ends_the_rest_and_joins_anew() {
     assert!(world.core.info().is_some_and(|info| info.id.is_none()));
 }
 
-/// `mezzo dev` ends so after one Ctrl-C, and is killed by a second one while a task ignores SIGTERM.
+/// The first Ctrl-C makes `mezzo dev` leave this way. A second Ctrl-C kills it while a task ignores SIGTERM.
 #[test]
-fn an_agent_that_ends_its_tasks_first_may_be_killed_meanwhile() {
+fn agent_killed_while_ending_tasks_recovers_them() {
     let mut world = World::registered();
     let container = world.running("t");
     world.transcript();
@@ -258,7 +258,7 @@ fn an_agent_that_ends_its_tasks_first_may_be_killed_meanwhile() {
 
 /// The master may come back while the last tasks end.
 #[test]
-fn an_agent_without_a_master_leaves_all_the_same() {
+fn disconnected_agent_still_leaves() {
     let mut world = World::registered();
     let container = world.running("t");
     world.handle(Input::LinkDown { link: LINK });
@@ -273,9 +273,9 @@ fn an_agent_without_a_master_leaves_all_the_same() {
     assert!(world.transcript().contains("left None"));
 }
 
-/// A task cannot outlive its framework by its own kill policy, nor by a kill that gave it for ever.
+/// Neither a kill policy nor an earlier kill with an unlimited grace period lets a task outlive its framework.
 #[test]
-fn a_task_of_a_removed_framework_has_the_grace_period_of_the_agent_at_most() {
+fn framework_removal_caps_task_grace_period() {
     let for_ever =
         || v1::KillPolicy { grace_period: Some(v1::DurationInfo { nanoseconds: i64::MAX }) };
     for killed_before in [false, true] {
@@ -295,7 +295,7 @@ fn a_task_of_a_removed_framework_has_the_grace_period_of_the_agent_at_most() {
 }
 
 #[test]
-fn an_agent_that_leaves_does_not_wait_for_ever_for_its_tasks() {
+fn departure_caps_task_grace_period() {
     let mut world = World::registered();
     let grace_period = Some(v1::DurationInfo { nanoseconds: i64::MAX });
     let kill_policy = Some(v1::KillPolicy { grace_period });

@@ -11,7 +11,7 @@ use crate::{Effect, Input, LinkId};
 const SECOND: LinkId = LinkId(2);
 
 #[test]
-fn an_agent_is_admitted_and_remembers_it() {
+fn checkpoints_identity_after_admission() {
     let mut world = World::new();
     world.handle(Input::LinkUp { link: LINK });
     let Some(Effect::Send { message, .. }) = world.effects.first() else {
@@ -37,7 +37,7 @@ fn an_agent_is_admitted_and_remembers_it() {
 }
 
 #[test]
-fn a_return_tells_everything_and_repeats_what_waits() {
+fn reregistration_lists_tasks_and_resends_updates() {
     let mut world = World::registered();
     world.running("t");
     world.handle(Input::LinkDown { link: LINK });
@@ -49,9 +49,9 @@ fn a_return_tells_everything_and_repeats_what_waits() {
     );
 }
 
-/// To masters that all take it; with a list again once a task has ended, or when the master asks.
+/// The agent falls back to the list once a task has ended, or when the master asks.
 #[test]
-fn a_return_is_short_if_the_masters_know_digests() {
+fn reregistration_uses_digest_if_master_accepts_it() {
     let mut world = World::registered();
     world.running("t");
     let registered = Registered {
@@ -98,7 +98,7 @@ fn older_terms_are_refused() {
         world.transcript(),
         "close link 1: a newer link to the master is in use\n\
          send register of term 7 [] after 1\n\
-         close link 2: the master leads in term 6 but term 7 was seen: it is not the leader any more"
+         close link 2: the master's term 6 is stale: the agent has seen term 7"
     );
     world.register(LinkId(3), TERM + 1);
     assert_eq!(
@@ -124,7 +124,7 @@ fn older_terms_are_refused() {
 }
 
 #[test]
-fn orders_before_the_registration_and_from_old_links_are_not_taken() {
+fn rejects_messages_before_registration_and_from_old_links() {
     let mut world = World::registered();
     world.handle(Input::LinkUp { link: SECOND });
     world.transcript();
@@ -133,12 +133,12 @@ fn orders_before_the_registration_and_from_old_links_are_not_taken() {
     world.master_on(SECOND, master_to_agent::Message::Ping(Ping {}));
     assert_eq!(
         world.transcript(),
-        "close link 2: the master sent orders before it confirmed the registration"
+        "close link 2: the master sent a request before it confirmed the registration"
     );
 }
 
 #[test]
-fn an_agent_is_who_it_is() {
+fn closes_link_on_wrong_agent_id() {
     let mut world = World::registered();
     world.handle(Input::LinkUp { link: SECOND });
     world.transcript();
@@ -151,12 +151,12 @@ fn an_agent_is_who_it_is() {
     world.master_on(SECOND, master_to_agent::Message::Registered(registered));
     assert_eq!(
         world.transcript(),
-        "close link 2: the master takes this agent for 'S9' but it is 'S0'"
+        "close link 2: the master assigned the agent id 'S9', but this agent's id is 'S0'"
     );
 }
 
 #[test]
-fn a_silent_master_is_given_up() {
+fn closes_link_to_silent_master() {
     let mut world = World::registered();
     world.pass(60.0);
     world.master(master_to_agent::Message::Ping(Ping {}));
@@ -168,9 +168,9 @@ fn a_silent_master_is_given_up() {
     assert_eq!(world.core.poll_timeout(), None);
 }
 
-/// A master that was stopped, or is cut off, may have opened the stream and say nothing.
+/// A stopped or partitioned master may have opened the stream without ever answering.
 #[test]
-fn a_master_that_does_not_confirm_is_given_up() {
+fn closes_link_after_registration_timeout() {
     let mut world = World::new();
     world.handle(Input::LinkUp { link: LINK });
     world.transcript();
@@ -184,7 +184,7 @@ fn a_master_that_does_not_confirm_is_given_up() {
 }
 
 #[test]
-fn a_barred_agent_ends_its_tasks_and_goes() {
+fn refused_agent_kills_tasks_and_leaves() {
     let mut world = World::registered();
     let container = world.running("t");
     world.transcript();
@@ -202,7 +202,7 @@ fn a_barred_agent_ends_its_tasks_and_goes() {
 }
 
 #[test]
-fn an_agent_that_left_registers_no_more() {
+fn agent_does_not_register_after_leaving() {
     let mut world = World::registered();
     world.handle(Input::Leave);
     world.handle(Input::LinkDown { link: LINK });

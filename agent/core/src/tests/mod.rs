@@ -1,16 +1,16 @@
 //! A core with a model of its shell around it: records, links, and effects as one line of text each.
 
 mod checks;
+mod disk_space;
 mod drains;
 mod endings;
 mod executors;
 mod kills;
-mod life;
+mod lifecycle;
 mod links;
 mod operations;
 mod property;
 mod recovery;
-mod room;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,7 +35,7 @@ use crate::{Change, Checkpoint, Config, Core, DescriptionKey, Effect, Input, Lin
 pub(super) const LINK: LinkId = LinkId(1);
 pub(super) const TERM: u64 = 7;
 
-/// What the records say, and what a crash would leave of them.
+/// The checkpoint that a crash would leave behind.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Records {
     pub identity: Option<AgentIdentity>,
@@ -124,9 +124,9 @@ pub(super) struct World {
     pub now: Now,
     pub records: Records,
     pub sequence: u64,
-    /// How often the agent started: each start makes other ids.
+    /// Number of starts; each start uses a different seed for ids.
     pub starts: u64,
-    /// Effects since the last look.
+    /// Effects that the test has not consumed yet.
     pub effects: Vec<Effect>,
 }
 
@@ -181,7 +181,7 @@ impl World {
         world
     }
 
-    /// One that a master of term 7 has admitted as `S0`.
+    /// Returns an agent that a master of term 7 has admitted as `S0`.
     pub fn registered() -> Self {
         let mut world = World::new();
         world.register(LINK, TERM);
@@ -296,7 +296,7 @@ impl World {
         record.latest.clone().expect("the task has a status")
     }
 
-    /// Tasks have none until there is a process.
+    /// Returns whether the task has a status, which requires a process.
     pub fn has_status(&self, id: &str) -> bool {
         self.records.tasks[&("f".to_owned(), id.to_owned())].latest.is_some()
     }
@@ -307,7 +307,7 @@ impl World {
         self.drain();
     }
 
-    /// The agent dies and starts again.
+    /// Crashes and restarts the agent.
     pub fn restart(&mut self, config: Config, observed: &[(&ContainerId, Observed)]) {
         let observed = observed.iter().map(|(id, seen)| ((*id).clone(), seen.clone())).collect();
         let checkpoint = self.records.checkpoint();
@@ -328,14 +328,14 @@ impl World {
         }
     }
 
-    /// The effects since the last look, without what only readers see.
+    /// Consumes the effects and formats them, without view changes.
     pub fn transcript(&mut self) -> String {
         let effects = std::mem::take(&mut self.effects);
         let lines: Vec<String> = effects.iter().filter_map(line).collect();
         lines.join("\n")
     }
 
-    /// The names of the states that were sent since the last look.
+    /// Consumes the effects and returns the states of the updates that were sent.
     pub fn sent(&mut self) -> Vec<String> {
         let effects = std::mem::take(&mut self.effects);
         let updates = effects.iter().filter_map(update);
@@ -372,7 +372,7 @@ fn line(effect: &Effect) -> Option<String> {
             format!("remove volumes {volumes} after {after}")
         }
         Effect::Left { reason, after } => format!("left {reason:?} after {after}"),
-        Effect::Check { check, .. } => format!("look {:?} for {:?}", check.kind, check.timeout),
+        Effect::Check { check, .. } => format!("check {:?} for {:?}", check.kind, check.timeout),
         Effect::Update { resources, grant, after, .. } => {
             format!("update {grant} to {resources} after {after}")
         }

@@ -1,5 +1,4 @@
-//! Operations on the agent's resources: carried out once, written down before they count, told until
-//! somebody has heard.
+//! Operations are applied once, checkpointed before they take effect, and reported until acknowledged.
 
 use mezzo_proto::internal::v1::{AcknowledgeOperation, ApplyOperation};
 use mezzo_proto::v1::OperationState;
@@ -121,7 +120,7 @@ impl World {
         }));
     }
 
-    /// A volume `v` that is there.
+    /// Returns a world with the volume `v`.
     fn with_volume(&mut self) {
         self.apply(1, reserve("disk:300"));
         self.apply(2, create("v"));
@@ -133,7 +132,7 @@ impl World {
 }
 
 #[test]
-fn a_reservation_is_on_the_disk_before_it_is_told() {
+fn reservation_is_synced_before_it_is_reported() {
     let mut world = world();
     world.apply(1, reserve("cpus:1"));
     assert_eq!(
@@ -144,14 +143,14 @@ fn a_reservation_is_on_the_disk_before_it_is_told() {
     assert_eq!(world.total(), "cpus:3; cpus(dynamic web):1; disk:1000");
     world.acknowledge_operation(1);
     assert_eq!(world.transcript(), "persist no operation");
-    // The order comes again: it was seen.
+    // A duplicate is ignored.
     world.apply_at(1, 1, reserve("cpus:1"));
     assert_eq!(world.transcript(), "");
     assert_eq!(world.core.statistics().operations_repeated, 1);
 }
 
 #[test]
-fn orders_wait_while_a_volume_is_made() {
+fn defers_messages_while_creating_volume() {
     let mut world = world();
     world.apply(1, reserve("disk:300"));
     world.effects.clear();
@@ -178,7 +177,7 @@ fn orders_wait_while_a_volume_is_made() {
 }
 
 #[test]
-fn a_volume_that_cannot_be_made_fails_and_changes_nothing() {
+fn failed_volume_creation_changes_nothing() {
     let mut world = world();
     world.apply(1, reserve("disk:300"));
     let before = world.total();
@@ -195,7 +194,7 @@ fn a_volume_that_cannot_be_made_fails_and_changes_nothing() {
 }
 
 #[test]
-fn what_rests_on_something_that_is_not_there_is_dropped() {
+fn drops_requests_for_missing_resources() {
     let mut world = world();
     world.apply(1, create("v"));
     assert_eq!(world.state(1), Some(OperationState::OperationDropped));
@@ -205,7 +204,7 @@ fn what_rests_on_something_that_is_not_there_is_dropped() {
 }
 
 #[test]
-fn data_goes_when_the_destruction_is_on_the_disk_and_before_it_is_told() {
+fn removes_volume_data_between_sync_and_update() {
     let mut world = world();
     world.with_volume();
     world.apply(3, destroy("v"));
@@ -216,7 +215,7 @@ fn data_goes_when_the_destruction_is_on_the_disk_and_before_it_is_told() {
 }
 
 #[test]
-fn a_volume_in_use_is_not_destroyed() {
+fn refuses_to_destroy_volume_in_use() {
     let mut world = world();
     world.with_volume();
     let mut info = task("t");
@@ -232,7 +231,7 @@ fn a_volume_in_use_is_not_destroyed() {
 }
 
 #[test]
-fn a_start_finds_what_was_made_and_tells_what_was_not_heard() {
+fn restart_recovers_total_and_resends_updates() {
     let mut world = world();
     world.with_volume();
     world.apply(3, reserve("cpus:1"));
@@ -252,7 +251,7 @@ fn a_start_finds_what_was_made_and_tells_what_was_not_heard() {
     assert_eq!(register.operations.len(), 1);
     assert_eq!(register.operations[0].operation_uuid, uuid(3).as_bytes().to_vec());
     assert!(world.transcript().contains("send OPERATION_FINISHED"));
-    // Another boot changes nothing of it.
+    // A reboot makes no difference.
     let mut rebooted = with_disk();
     rebooted.boot_id = "boot-2".into();
     world.restart(rebooted, &[]);
@@ -261,18 +260,18 @@ fn a_start_finds_what_was_made_and_tells_what_was_not_heard() {
 }
 
 #[test]
-fn a_destruction_that_stopped_half_way_is_finished_by_the_next_start() {
+fn restart_completes_interrupted_volume_removal() {
     let mut world = world();
     world.with_volume();
     world.apply(3, destroy("v"));
     world.restart(with_disk(), &[]);
     assert!(world.transcript().contains("remove volumes"), "nobody has acknowledged it");
-    // Only once the record is on the disk for certain: the earlier run may have died before.
+    // The removal waits for a sync, because the previous run may have died before its own sync.
     world.restart(with_disk(), &[]);
     let lines = world.transcript();
     assert!(lines.starts_with("persist synced total"), "{lines}");
     assert!(lines.contains("remove volumes disk(dynamic web)[volume v]:100 after 1"), "{lines}");
-    // A later volume of the same name is not its business.
+    // A later volume with the same name is left alone.
     world.register(LINK, TERM);
     world.apply(4, create("v"));
     world.made(4, Ok(()));
@@ -281,7 +280,7 @@ fn a_destruction_that_stopped_half_way_is_finished_by_the_next_start() {
 }
 
 #[test]
-fn an_agent_that_is_making_a_volume_registers_afterwards() {
+fn registration_waits_for_volume_creation() {
     let mut world = world();
     world.apply(1, reserve("disk:300"));
     world.apply(2, create("v"));
@@ -294,7 +293,7 @@ fn an_agent_that_is_making_a_volume_registers_afterwards() {
 }
 
 #[test]
-fn other_resources_must_hold_what_operations_made() {
+fn new_configuration_must_cover_reservations() {
     let mut world = world();
     world.with_volume();
     let mut larger = with_disk();
@@ -311,10 +310,7 @@ fn other_resources_must_hold_what_operations_made() {
     let checkpoint = world.records.checkpoint();
     let refused = Core::recover(world.now, smaller, checkpoint, &BTreeMap::new(), [9, 9]);
     let refused = refused.expect_err("250 MB do not hold 300").to_string();
-    assert!(
-        refused.contains("which is not in the resources that it is configured with"),
-        "{refused}"
-    );
+    assert!(refused.contains("missing from the resources configured now"), "{refused}");
 }
 
 #[test]
@@ -327,11 +323,11 @@ fn volumes_outlive_the_agents_membership() {
     world.records.identity = None;
     world.restart(with_disk(), &[]);
     assert_eq!(world.total(), total);
-    assert!(world.records.operations.is_empty(), "nobody waits for its operations any more");
+    assert!(world.records.operations.is_empty(), "a new agent has no pending operations");
 }
 
 #[test]
-fn an_operation_of_another_term_closes_the_link() {
+fn operation_with_wrong_term_closes_link() {
     let mut world = world();
     world.master(master_to_agent::Message::ApplyOperation(Box::new(ApplyOperation {
         position: Some(LaunchPosition { term: TERM - 1, sequence: 9 }),

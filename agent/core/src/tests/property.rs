@@ -1,9 +1,8 @@
-//! Random launches, kills, endings, losses, restarts and crashes against a model of a host and of a
-//! framework. Whatever happens, every task that was launched is heard of in order and ends exactly once,
-//! as the host knows it ended, and nothing is left over. Some tasks run in an executor, which comes, loses its
-//! connection and what is on it, comes back, and crashes.
+//! Random launches, kills, exits, disconnections and crashes, against models of a host and a framework. Every launched task must
+//! report its updates in order, end exactly once, and leave no records. Some tasks run in an executor that loses its connection,
+//! resubscribes and crashes.
 
-mod puppet;
+mod fake_executor;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +10,7 @@ use mezzo_agent_container::{ContainerEvent, Ending, LaunchStage, Observed, Workl
 use mezzo_types::{ContainerId, IdSource};
 use proptest::prelude::*;
 
-use self::puppet::{Play, Puppet};
+use self::fake_executor::{ExecutorModel, FakeExecutor};
 use super::{World, config, framework, grace, task, update};
 use crate::{Effect, Input, LinkId};
 
@@ -23,7 +22,7 @@ enum Host {
     Ended(i32),
 }
 
-struct Story {
+struct Scenario {
     seed: IdSource,
     world: World,
     link: LinkId,
@@ -33,15 +32,15 @@ struct Story {
     launched: u64,
     /// Ids of all tasks that were launched.
     names: Vec<String>,
-    play: Play,
+    executors: ExecutorModel,
     /// Per task: uuids in the order of their first arrival, and the states.
-    heard: BTreeMap<String, Vec<(Vec<u8>, mezzo_proto::v1::TaskState)>>,
+    received: BTreeMap<String, Vec<(Vec<u8>, mezzo_proto::v1::TaskState)>>,
     to_acknowledge: Vec<(String, Vec<u8>)>,
 }
 
-impl Story {
+impl Scenario {
     fn new(seed: u64) -> Self {
-        let mut story = Story {
+        let mut scenario = Scenario {
             seed: IdSource::new([seed, 1]),
             world: World::new(),
             link: LinkId(1),
@@ -50,12 +49,12 @@ impl Story {
             destroying: BTreeSet::new(),
             launched: 0,
             names: Vec::new(),
-            play: Play::default(),
-            heard: BTreeMap::new(),
+            executors: ExecutorModel::default(),
+            received: BTreeMap::new(),
             to_acknowledge: Vec::new(),
         };
-        story.reconnect();
-        story
+        scenario.reconnect();
+        scenario
     }
 
     fn below(&mut self, n: usize) -> usize {
@@ -66,17 +65,17 @@ impl Story {
         self.link = LinkId(self.link.0 + 1);
         self.connected = true;
         self.world.register(self.link, super::TERM);
-        self.carry_out();
+        self.apply_effects();
     }
 
-    /// Carries out what the core ordered.
-    fn carry_out(&mut self) {
+    /// Applies the core's effects to the models.
+    fn apply_effects(&mut self) {
         for effect in std::mem::take(&mut self.world.effects) {
             match &effect {
                 Effect::Launch { spec, .. } => {
                     if let Workload::Executor(_) = spec.workload {
-                        let puppet = Puppet::default();
-                        self.play.puppets.insert(spec.container_id.clone(), puppet);
+                        let fake_executor = FakeExecutor::default();
+                        self.executors.runs.insert(spec.container_id.clone(), fake_executor);
                     }
                     self.host.insert(spec.container_id.clone(), Host::Launching);
                 }
@@ -89,8 +88,8 @@ impl Story {
                     }
                 }
                 effect => {
-                    if let Some(container) = self.play.take(effect) {
-                        // Asked to end, it does.
+                    if let Some(container) = self.executors.take(effect) {
+                        // The executor obeys SHUTDOWN.
                         if let Some(host @ Host::Running) = self.host.get_mut(&container) {
                             *host = Host::Ended(0);
                         }
@@ -98,13 +97,13 @@ impl Story {
                 }
             }
             if let Some(update) = update(&effect) {
-                self.hear(update.status.unwrap_or_default());
+                self.receive(update.status.unwrap_or_default());
             }
         }
     }
 
-    fn hear(&mut self, status: mezzo_proto::v1::TaskStatus) {
-        // Answers to kills of unknown tasks are no part of a task's story.
+    fn receive(&mut self, status: mezzo_proto::v1::TaskStatus) {
+        // Answers to kills of unknown tasks are not part of a task's update stream.
         if status.reason() == mezzo_proto::v1::task_status::Reason::ExecutorTerminated
             && status.container_status.is_none()
             && status.executor_id.as_ref().is_some_and(|id| id.value == status.task_id.value)
@@ -113,11 +112,11 @@ impl Story {
         }
         let uuid = status.uuid.as_deref().unwrap_or_default().to_vec();
         let id = status.task_id.value.clone();
-        let heard = self.heard.entry(id.clone()).or_default();
-        if !heard.iter().any(|(known, _)| *known == uuid) {
-            let over = heard.last().is_some_and(|(_, state)| mezzo_types::is_terminal(*state));
+        let received = self.received.entry(id.clone()).or_default();
+        if !received.iter().any(|(known, _)| *known == uuid) {
+            let over = received.last().is_some_and(|(_, state)| mezzo_types::is_terminal(*state));
             assert!(!over, "task {id}: {:?} after its ending", status.state());
-            heard.push((uuid.clone(), status.state()));
+            received.push((uuid.clone(), status.state()));
         }
         self.to_acknowledge.push((id, uuid));
     }
@@ -178,14 +177,14 @@ impl Story {
             10 => self.world.pass(0.7),
             12 | 13 if self.connected => self.launch_in_executor(),
             14 => self.subscribe(),
-            15 | 16 => self.perform(),
+            15 | 16 => self.send_executor_update(),
             17 => self.confirm(),
             _ => self.acknowledge(),
         }
-        self.carry_out();
+        self.apply_effects();
     }
 
-    /// The host tells of one container.
+    /// Reports the progress of a random container.
     fn progress(&mut self) {
         let Some(id) = self.some_container(|_| true) else { return };
         match self.host[&id].clone() {
@@ -202,9 +201,9 @@ impl Story {
                 self.host.insert(id.clone(), Host::Running);
                 self.world.started(&id);
             }
-            Host::Running if self.play.puppets.contains_key(&id) && self.below(4) == 0 => {
-                // The connection breaks, and what is on it is lost.
-                if let Some(stream) = self.play.cut(&id) {
+            Host::Running if self.executors.runs.contains_key(&id) && self.below(4) == 0 => {
+                // The connection breaks, and events in transit are lost.
+                if let Some(stream) = self.executors.cut(&id) {
                     self.world.handle(Input::ExecutorGone { stream });
                 }
             }
@@ -225,17 +224,17 @@ impl Story {
         self.world.destroyed(&id);
     }
 
-    /// The agent is killed and starts again; containers go on meanwhile.
+    /// Crashes and restarts the agent; containers keep running.
     fn crash(&mut self) {
         self.connected = false;
         self.destroying.clear();
-        self.play.lose_agent();
+        self.executors.lose_agent();
         let observed: Vec<_> = self
             .host
             .iter()
             .map(|(id, host)| {
                 let found = match host {
-                    // A launch that the launcher has goes on, another one is over.
+                    // A launch continues only if it has reached the launcher.
                     Host::Launching if id.as_str().ends_with(char::is_alphabetic) => {
                         Observed::Launching
                     }
@@ -270,18 +269,18 @@ impl Story {
         };
         let message = mezzo_proto::internal::v1::master_to_agent::Message::Acknowledge(acknowledge);
         self.world.master_on(self.link, message);
-        self.carry_out();
+        self.apply_effects();
     }
 
-    /// Nothing fails any more: everything must come to its end.
+    /// Runs without further faults until every task has ended.
     fn settle(&mut self) {
         self.crash();
-        self.carry_out();
+        self.apply_effects();
         self.reconnect();
         for _ in 0..10_000 {
             while !self.destroying.is_empty() {
                 self.clean_up();
-                self.carry_out();
+                self.apply_effects();
             }
             for id in self.host.keys().cloned().collect::<Vec<_>>() {
                 match self.host[&id].clone() {
@@ -294,7 +293,7 @@ impl Story {
                     }
                     Host::Ended(status) => self.world.exited(&id, status),
                 }
-                self.carry_out();
+                self.apply_effects();
             }
             for (id, uuid) in std::mem::take(&mut self.to_acknowledge) {
                 self.acknowledge_one(&id, uuid);
@@ -312,9 +311,9 @@ impl Story {
 
     fn check_settled(&self) {
         for name in &self.names {
-            let heard = &self.heard[name];
-            let endings = heard.iter().filter(|(_, state)| mezzo_types::is_terminal(*state));
-            assert_eq!(endings.count(), 1, "task {name}: {heard:?}");
+            let received = &self.received[name];
+            let endings = received.iter().filter(|(_, state)| mezzo_types::is_terminal(*state));
+            assert_eq!(endings.count(), 1, "task {name}: {received:?}");
         }
     }
 }
@@ -323,11 +322,11 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
 
     #[test]
-    fn every_task_is_heard_of_in_order_and_ends_once(seed: u64, steps in 1usize..300) {
-        let mut story = Story::new(seed);
+    fn every_task_reports_in_order_and_ends_once(seed: u64, steps in 1usize..300) {
+        let mut scenario = Scenario::new(seed);
         for _ in 0..steps {
-            story.step();
+            scenario.step();
         }
-        story.settle();
+        scenario.settle();
     }
 }

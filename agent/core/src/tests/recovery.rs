@@ -1,4 +1,4 @@
-//! What follows from records and findings.
+//! Recovery from the checkpoint and the observed containers.
 
 use mezzo_agent_container::{Ending, Limitation, Observed};
 use mezzo_proto::storage::v1::task_record;
@@ -18,7 +18,7 @@ fn ended(status: i32) -> Observed {
     Observed::Ended { ending: Ending::Status(status), limitation: None }
 }
 
-/// Restarts after `before`, with `found` of the container of `t`, and gives what follows.
+/// Runs `before`, restarts with the container of `t` observed as `found`, and returns the result.
 fn check(before: impl Fn(&mut World) -> ContainerId, found: Option<Observed>, expected: &str) {
     let mut world = World::registered();
     let container = before(&mut world);
@@ -28,7 +28,7 @@ fn check(before: impl Fn(&mut World) -> ContainerId, found: Option<Observed>, ex
 }
 
 #[test]
-fn running_tasks_go_on_and_ended_ones_end_exactly() {
+fn recovers_running_tasks_and_exact_exits() {
     let running = |world: &mut World| world.running("t");
     check(running, Some(alive()), "");
     check(
@@ -39,9 +39,9 @@ fn running_tasks_go_on_and_ended_ones_end_exactly() {
     check(running, None, "persist t ENDED [STARTING RUNNING FAILED]\ndestroy after 1");
 }
 
-/// Whoever asks before the disk has what follows sees the task.
+/// The API shows the task before the writes of the recovery are durable.
 #[test]
-fn what_was_there_is_shown_before_anything_is_written() {
+fn recovered_view_is_available_before_writes() {
     let mut world = World::registered();
     let observed = [(world.running("t"), ended(0))].into();
     let checkpoint = world.records.checkpoint();
@@ -57,7 +57,7 @@ fn what_was_there_is_shown_before_anything_is_written() {
 }
 
 #[test]
-fn a_launch_that_was_cut_short_is_told_apart_from_one_that_worked() {
+fn distinguishes_interrupted_launch_from_completed_launch() {
     let launched = |world: &mut World| world.launched("t");
     check(launched, Some(alive()), "persist container with pid 42, t RUNNING [STARTING RUNNING]");
     check(launched, Some(ended(0)), "persist t ENDED [FINISHED]\ndestroy after 1");
@@ -77,9 +77,9 @@ fn a_launch_that_was_cut_short_is_told_apart_from_one_that_worked() {
     check(aware, None, "persist t ENDED [DROPPED]\ndestroy after 1");
 }
 
-/// What a repair could not save is found again by the task that names it.
+/// A repair may drop the container's record, but the task record still names the container.
 #[test]
-fn a_container_whose_record_is_lost_is_found_by_its_task() {
+fn recovers_container_without_record_through_its_task() {
     let lost = |before: fn(&mut World, &str) -> ContainerId| {
         move |world: &mut World| {
             let container = before(world, "t");
@@ -99,22 +99,22 @@ fn a_container_whose_record_is_lost_is_found_by_its_task() {
     let dropped = "persist t ENDED [LOST]\ndestroy after 1";
     check(lost(World::launched), None, dropped);
 
-    // It is the task's container as ever: its end ends the task, and then nothing is left of either.
+    // The container's exit ends the task as usual, and no records remain.
     let mut world = World::registered();
     let container = lost(World::running)(&mut world);
     world.restart(config(), &[(&container, alive())]);
     world.register(LINK, TERM);
     world.exited(&container, 7 << 8);
     world.destroyed(&container);
-    for told in ["TASK_STARTING", "TASK_RUNNING", "TASK_FAILED"] {
-        assert_eq!(world.acknowledge("t").as_deref(), Some(told));
+    for reported in ["TASK_STARTING", "TASK_RUNNING", "TASK_FAILED"] {
+        assert_eq!(world.acknowledge("t").as_deref(), Some(reported));
     }
     assert!(world.records.tasks.is_empty() && world.records.containers.is_empty());
 }
 
-/// The other way round: a container that no task names any more is ended.
+/// The reverse case: no task record names the container.
 #[test]
-fn a_container_whose_task_is_lost_is_ended() {
+fn destroys_container_whose_task_record_is_lost() {
     let task_lost = |world: &mut World| {
         let container = world.running("t");
         world.records.tasks.clear();
@@ -124,7 +124,7 @@ fn a_container_whose_task_is_lost_is_ended() {
 }
 
 #[test]
-fn a_kill_under_way_goes_on() {
+fn kill_continues_after_restart() {
     let killing = |world: &mut World| {
         let container = world.running("t");
         world.kill("t", None);
@@ -143,7 +143,7 @@ fn a_kill_under_way_goes_on() {
 }
 
 #[test]
-fn the_grace_period_goes_on_while_the_agent_is_away() {
+fn grace_period_runs_while_agent_is_down() {
     let mut world = World::registered();
     let container = world.running("t");
     world.kill("t", None);
@@ -157,7 +157,7 @@ fn the_grace_period_goes_on_while_the_agent_is_away() {
 }
 
 #[test]
-fn a_limit_met_while_the_agent_was_away_is_still_the_reason() {
+fn reports_limit_exceeded_while_agent_was_down() {
     let mut world = World::registered();
     let container = world.running("t");
     let limitation = Some(Limitation {
@@ -171,7 +171,7 @@ fn a_limit_met_while_the_agent_was_away_is_still_the_reason() {
 }
 
 #[test]
-fn updates_that_wait_are_sent_again_with_the_same_uuid() {
+fn resends_pending_updates_with_same_uuid() {
     let mut world = World::registered();
     let container = world.running("t");
     world.exited(&container, 0);
@@ -192,7 +192,7 @@ fn updates_that_wait_are_sent_again_with_the_same_uuid() {
 }
 
 #[test]
-fn launches_of_before_are_still_known() {
+fn detects_duplicate_launch_after_restart() {
     let mut world = World::registered();
     let container = world.running("t");
     world.exited(&container, 0);
@@ -209,7 +209,7 @@ fn launches_of_before_are_still_known() {
 }
 
 #[test]
-fn after_a_new_boot_only_endings_that_were_written_down_stand() {
+fn reboot_keeps_only_ended_tasks() {
     let mut world = World::registered();
     world.running("alive");
     let container = world.running("over");
@@ -228,12 +228,12 @@ fn after_a_new_boot_only_endings_that_were_written_down_stand() {
 }
 
 #[test]
-fn containers_of_nobody_are_ended() {
+fn destroys_orphans() {
     let mut world = World::registered();
-    let stranger = ContainerId::from("stranger");
-    world.restart(config(), &[(&stranger, alive())]);
+    let orphan = ContainerId::from("orphan");
+    world.restart(config(), &[(&orphan, alive())]);
     assert_eq!(world.transcript(), "destroy after 0");
-    world.destroyed(&stranger);
+    world.destroyed(&orphan);
     assert_eq!(world.transcript(), "persist no container");
 }
 
@@ -244,7 +244,7 @@ fn elsewhere() -> Config {
 }
 
 #[test]
-fn an_agent_that_changed_is_not_the_same() {
+fn rejects_incompatible_configuration() {
     let world = World::registered();
     let checkpoint = world.records.checkpoint();
     let error =
@@ -257,7 +257,7 @@ fn an_agent_that_changed_is_not_the_same() {
 }
 
 #[test]
-fn any_port_is_a_free_one() {
+fn port_may_change_with_any_port() {
     let world = World::registered();
     let mut other = config();
     other.info.port = Some(40_000);
@@ -270,9 +270,9 @@ fn any_port_is_a_free_one() {
     assert_eq!((info.port(), info.id.is_some()), (40_000, true));
 }
 
-/// The tasks of before are dead in any case.
+/// No task survives the reboot anyway.
 #[test]
-fn an_agent_that_changed_over_a_reboot_joins_as_a_new_one() {
+fn reconfigured_agent_gets_new_id_after_reboot() {
     let mut world = World::registered();
     world.running("t");
     let rebooted = Config { boot_id: "boot-2".into(), ..elsewhere() };
@@ -285,10 +285,10 @@ fn an_agent_that_changed_over_a_reboot_joins_as_a_new_one() {
     assert!(world.core.info().is_some_and(|info| info.id.is_none()));
 }
 
-/// Power loss takes what was not forced to the disk, newest first: whatever is left, the agent tells of
-/// no task of before as if it lived, and never of an ending that is not written down.
+/// A power loss drops unsynced writes, newest first. The agent must never report an old task as live, or send a terminal update
+/// that is missing from the checkpoint.
 #[test]
-fn after_a_power_loss_only_what_reached_the_disk_is_told() {
+fn reports_only_durable_state_after_power_loss() {
     let mut world = World::registered();
     let mut left = vec![world.records.clone()];
     let container = world.launched("t");
@@ -304,16 +304,16 @@ fn after_a_power_loss_only_what_reached_the_disk_is_told() {
         world.restart(Config { boot_id: "boot-2".into(), ..config() }, &[]);
         world.transcript();
         world.handle(crate::Input::LinkUp { link: LINK });
-        let told = world.transcript();
+        let reported = world.transcript();
         let expected =
             if ended { "send register of term 7 [FAILED]" } else { "send register of term 7 []" };
-        assert!(told.starts_with(expected), "{told}");
+        assert!(reported.starts_with(expected), "{reported}");
         assert!(world.records.containers.is_empty());
     }
 }
 
 #[test]
-fn broken_invariants_are_noticed() {
+fn detects_broken_invariants() {
     let broken = |ruin: fn(&mut Core)| {
         let mut world = World::registered();
         world.running("t");

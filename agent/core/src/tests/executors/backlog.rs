@@ -12,7 +12,7 @@ fn large(state: TaskState, uuid: u8) -> v1::TaskStatus {
     v1::TaskStatus { data: Some(vec![uuid; LARGE].into()), ..status("t", state, uuid) }
 }
 
-/// Bytes that were written down since the last look.
+/// Returns the bytes that the collected effects write to the checkpoint.
 pub(super) fn written(world: &World) -> usize {
     let persisted = world.effects.iter().filter_map(|effect| match effect {
         Effect::Persist(persist) => Some(&persist.changes),
@@ -41,16 +41,16 @@ fn acknowledge_all(world: &mut World) -> Vec<u8> {
     arrived
 }
 
-/// The attack: large updates, one after the other, that the framework never acknowledges.
+/// The attack: a series of large updates that the framework never acknowledges.
 #[test]
 fn unacknowledged_updates_are_bounded_and_each_is_written_once() {
     let (mut world, container) = World::with_executor();
     let mut taken = Vec::new();
     for uuid in 1..=20 {
         world.executor_call(None, update_call(large(TaskState::TaskRunning, uuid)));
-        // Once as an update, and at most once more as the newest status of the task.
+        // The status is written as an update, and at most once more as the task's latest status.
         assert!(written(&world) < 3 * LARGE, "update {uuid} costs {} bytes", written(&world));
-        match told(&mut world).last().unwrap().as_str() {
+        match executor_lines(&mut world).last().unwrap().as_str() {
             "answer 9 Accepted" => taken.push(uuid),
             answer => assert!(
                 answer.starts_with("answer 9 503: the framework has not acknowledged 307"),
@@ -61,8 +61,8 @@ fn unacknowledged_updates_are_bounded_and_each_is_written_once() {
     assert_eq!(taken, Vec::from_iter(1..=10));
 
     world.executor_call(None, update_call(large(TaskState::TaskFinished, 21)));
-    assert_eq!(told(&mut world), ["event 1 ACKNOWLEDGED t 21", "answer 9 Accepted"]);
-    // An earlier release, which reads only the record of the task, finds its ending.
+    assert_eq!(executor_lines(&mut world), ["event 1 ACKNOWLEDGED t 21", "answer 9 Accepted"]);
+    // An earlier release reads only the task record, and finds the terminal update there.
     let record = &world.records.tasks[&("f".to_owned(), "t".to_owned())];
     assert_eq!(record.updates.len(), 1);
     assert_eq!(record.updates[0].state(), TaskState::TaskFinished);
@@ -76,9 +76,9 @@ fn unacknowledged_updates_are_bounded_and_each_is_written_once() {
     assert!(world.records.tasks.is_empty() && world.records.updates.is_empty());
 }
 
-/// The attack: a principal registers many frameworks, and none of them acknowledges anything.
+/// The attack: a principal registers many frameworks that never acknowledge.
 #[test]
-fn frameworks_that_acknowledge_nothing_leave_room_for_others() {
+fn full_backlogs_do_not_starve_other_frameworks() {
     const FRAMEWORKS: usize = 12;
     let mut world = World::registered();
     let mut update = |framework: usize, update: v1::TaskStatus| {
@@ -109,14 +109,14 @@ fn frameworks_that_acknowledge_nothing_leave_room_for_others() {
     let (refused, _) = update(FRAMEWORKS + 1, status("t", TaskState::TaskRunning, 1));
     assert!(!refused);
     let (refused, _) = update(FRAMEWORKS + 1, status("t", TaskState::TaskRunning, 2));
-    assert!(!refused, "a framework that holds little goes on");
+    assert!(!refused, "a small backlog is not refused");
     let (refused, _) = update(1, large(TaskState::TaskFinished, 100));
-    assert!(!refused, "an ending is always taken");
+    assert!(!refused, "a terminal update is always accepted");
 }
 
-/// The attack: a framework launches tasks that cannot run, and acknowledges no ending.
+/// The attack: a framework launches tasks that cannot run, and never acknowledges the rejections.
 #[test]
-fn refusals_of_a_framework_that_acknowledges_nothing_are_told_once() {
+fn rejection_is_sent_once_when_backlog_is_full() {
     const REFUSALS: usize = 100;
     let (mut world, _) = World::with_executor();
     for uuid in 1..=10 {
@@ -130,7 +130,7 @@ fn refusals_of_a_framework_that_acknowledges_nothing_are_told_once() {
     world.executor_call(None, update_call(almost_all));
     for id in 0..REFUSALS {
         world.effects.clear();
-        // Its executor has not been launched.
+        // The task's executor has not been launched.
         let info = v1::TaskInfo { executor: Some(executor("other")), ..member(&id.to_string()) };
         world.run_with(&info, false, framework_info(&[]));
         assert_eq!(world.sent(), ["TASK_LOST"], "{id}");
@@ -166,7 +166,7 @@ fn updates_in_records_of_an_earlier_release_arrive_in_order() {
 }
 
 #[test]
-fn updates_of_a_framework_that_is_gone_are_deleted() {
+fn deletes_updates_of_removed_framework() {
     let (mut world, _) = World::with_executor();
     for uuid in 1..=3 {
         world.executor_call(None, update_call(large(TaskState::TaskRunning, uuid)));

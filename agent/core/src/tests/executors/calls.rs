@@ -1,9 +1,9 @@
-//! What executors say, and what they are told.
+//! Calls from executors, and events to executors.
 
 use super::*;
 
 #[test]
-fn an_update_is_taken_once() {
+fn accepts_duplicate_update_once() {
     let (mut world, _) = World::with_executor();
     world.update("t", TaskState::TaskRunning, 1);
     world.update("t", TaskState::TaskRunning, 1);
@@ -12,18 +12,18 @@ fn an_update_is_taken_once() {
     world.update("t", TaskState::TaskFailed, 3);
     assert_eq!(world.records.tasks.values().next().unwrap().updates.len(), 2);
     world.effects.clear();
-    // Neither of a task that is not known: it need not be sent again.
-    world.update("stranger", TaskState::TaskRunning, 4);
-    assert_eq!(told(&mut world), ["event 1 ACKNOWLEDGED stranger 4", "answer 9 Accepted"]);
+    // An update of an unknown task is acknowledged too, so the executor stops resending it.
+    world.update("unknown", TaskState::TaskRunning, 4);
+    assert_eq!(executor_lines(&mut world), ["event 1 ACKNOWLEDGED unknown 4", "answer 9 Accepted"]);
     assert_eq!(world.core.statistics().updates_invalid, 1);
 }
 
 #[test]
-fn calls_are_refused_as_mesos_refuses_them() {
+fn refuses_calls_like_mesos() {
     let mut world = World::registered();
     let refused = |world: &mut World, call: Call| {
         world.executor_call(None, call);
-        told(world).join(" ")
+        executor_lines(world).join(" ")
     };
     let update = || update_call(status("t", TaskState::TaskRunning, 1));
     assert_eq!(refused(&mut world, update()), "answer 9 400: Framework cannot be found");
@@ -31,7 +31,7 @@ fn calls_are_refused_as_mesos_refuses_them() {
     assert_eq!(refused(&mut world, update()), "answer 9 403: Executor is not subscribed");
     let other = Call { executor_id: v1::ExecutorId { value: "x".into() }, ..update() };
     assert_eq!(refused(&mut world, other), "answer 9 400: Executor cannot be found");
-    // May name anybody.
+    // A heartbeat may carry any ids.
     let heartbeat =
         Call { framework_id: v1::FrameworkId::default(), ..call(call::Type::Heartbeat) };
     assert_eq!(refused(&mut world, heartbeat), "answer 9 Accepted");
@@ -41,16 +41,16 @@ fn calls_are_refused_as_mesos_refuses_them() {
     assert_eq!(refused(&mut world, unknown), "answer 9 501: call type 77 is unknown");
 }
 
-/// What an earlier run left behind has its token still.
+/// Leftover processes of an earlier run still have its token.
 #[test]
-fn a_token_is_good_for_one_container() {
+fn token_is_valid_only_for_its_container() {
     let (mut world, container) = World::with_executor();
     world.effects.clear();
     let answer = |world: &mut World, container: ContainerId| {
         let call = Box::new(update_call(status("t", TaskState::TaskRunning, 1)));
         let (request, container) = (RequestId(9), Some(container));
         world.handle(Input::ExecutorCall { request, stream: None, container, call });
-        told(world).join(" ")
+        executor_lines(world).join(" ")
     };
     let refused = answer(&mut world, "earlier".into());
     assert!(refused.starts_with("answer 9 403: this is the token of an earlier run"), "{refused}");
@@ -58,7 +58,7 @@ fn a_token_is_good_for_one_container() {
 }
 
 #[test]
-fn what_a_call_lacks_is_named() {
+fn validation_names_missing_field() {
     let bad = |change: fn(&mut v1::TaskStatus)| {
         let mut sent = status("t", TaskState::TaskRunning, 1);
         change(&mut sent);
@@ -82,7 +82,7 @@ fn what_a_call_lacks_is_named() {
 }
 
 #[test]
-fn messages_go_both_ways_while_both_listen() {
+fn forwards_messages_while_receiver_is_connected() {
     let (mut world, _) = World::with_executor();
     let message = || {
         master_to_agent::Message::ExecutorMessage(ExecutorMessage {
@@ -92,39 +92,39 @@ fn messages_go_both_ways_while_both_listen() {
         })
     };
     world.master(message());
-    assert_eq!(told(&mut world), ["event 1 MESSAGE"]);
+    assert_eq!(executor_lines(&mut world), ["event 1 MESSAGE"]);
     let data = b"ho".to_vec().into();
     let sent = Call { message: Some(call::Message { data }), ..call(call::Type::Message) };
     world.executor_call(None, sent);
     assert!(world.transcript().contains("send message of executor e"));
     world.handle(Input::ExecutorGone { stream: STREAM });
     world.master(message());
-    assert_eq!(told(&mut world), Vec::<String>::new());
+    assert_eq!(executor_lines(&mut world), Vec::<String>::new());
     assert_eq!(world.core.statistics().messages_invalid, 1);
 }
 
 #[test]
-fn a_newer_subscription_replaces_the_older_one() {
+fn new_subscription_replaces_old_stream() {
     let (mut world, _) = World::with_executor();
     world.update("t", TaskState::TaskRunning, 1);
     world.effects.clear();
     world.subscribe(ExecutorStreamId(2));
     assert_eq!(
-        told(&mut world),
+        executor_lines(&mut world),
         [
             "answer 9 Subscribed",
-            "close executor 1: the executor subscribed anew",
+            "close executor 1: the executor subscribed again",
             "event 2 SUBSCRIBED",
         ]
     );
-    // The end of the old one is no news.
+    // Closing the old stream has no effect.
     world.handle(Input::ExecutorGone { stream: STREAM });
     world.kill("t", None);
-    assert_eq!(told(&mut world), ["event 2 KILL t"]);
+    assert_eq!(executor_lines(&mut world), ["event 2 KILL t"]);
 }
 
 #[test]
-fn fields_that_nobody_here_knows_reach_the_executor() {
+fn unknown_task_fields_reach_executor() {
     let mut world = World::registered();
     let mut raw = member("t").encode_to_vec();
     // Field 900, a varint.
@@ -152,7 +152,7 @@ fn fields_that_nobody_here_knows_reach_the_executor() {
 }
 
 #[test]
-fn a_subscription_carries_what_executors_look_for() {
+fn subscribed_event_has_expected_fields() {
     let mut world = World::registered();
     world.run_first("t");
     world.subscribe(STREAM);

@@ -1,9 +1,9 @@
-//! How executors end, and their tasks with them.
+//! Termination of executors and their tasks.
 
 use super::*;
 
 #[test]
-fn an_executor_that_does_not_subscribe_is_ended() {
+fn destroys_executor_after_registration_timeout() {
     let mut world = World::registered();
     let container = world.run_first("t");
     world.started(&container);
@@ -22,7 +22,7 @@ fn an_executor_that_does_not_subscribe_is_ended() {
 }
 
 #[test]
-fn an_executors_end_ends_its_tasks() {
+fn executor_exit_ends_its_tasks() {
     let (mut world, container) = World::with_executor();
     world.update("t", TaskState::TaskRunning, 1);
     world.run_next("u");
@@ -35,14 +35,14 @@ fn an_executors_end_ends_its_tasks() {
     }
     assert_eq!(world.exits(), [256]);
     assert!(world.records.executors.is_empty());
-    // A task for it arrives too late.
+    // A task arrives after the executor has exited.
     world.run_next("v");
     assert_eq!(world.latest("v").state(), TaskState::TaskLost);
     assert_eq!(world.latest("v").reason(), Reason::ExecutorTerminated);
 }
 
 #[test]
-fn a_limit_that_was_met_is_the_reason() {
+fn exceeded_limit_becomes_task_reason() {
     let (mut world, container) = World::with_executor();
     let limitation = Limitation {
         reason: Reason::ContainerLimitationMemory,
@@ -60,7 +60,7 @@ fn a_limit_that_was_met_is_the_reason() {
 }
 
 #[test]
-fn a_launch_that_fails_ends_the_tasks() {
+fn failed_executor_launch_ends_tasks() {
     let mut world = World::registered();
     let container = world.run_first("t");
     world.run_next("u");
@@ -82,7 +82,7 @@ fn a_launch_that_fails_ends_the_tasks() {
 fn shutdown_gives_the_executor_its_grace_period() {
     let (mut world, container) = World::with_executor();
     world.shutdown_executor();
-    assert_eq!(told(&mut world), ["event 1 SHUTDOWN"]);
+    assert_eq!(executor_lines(&mut world), ["event 1 SHUTDOWN"]);
     world.run_next("u");
     assert_eq!(world.latest("u").reason(), Reason::ExecutorTerminated);
     world.pass(4.0);
@@ -96,7 +96,7 @@ fn shutdown_gives_the_executor_its_grace_period() {
 }
 
 #[test]
-fn an_executor_may_have_a_grace_period_of_its_own() {
+fn executor_can_override_shutdown_grace_period() {
     let mut world = World::registered();
     let mut info = member("t");
     let period = Some(v1::DurationInfo { nanoseconds: 60_000_000_000 });
@@ -113,40 +113,40 @@ fn an_executor_may_have_a_grace_period_of_its_own() {
 }
 
 #[test]
-fn the_framework_and_the_agent_take_executors_with_them() {
+fn framework_removal_and_departure_shut_executors_down() {
     let (mut world, container) = World::with_executor();
     world.shutdown_framework();
-    assert_eq!(told(&mut world), ["event 1 SHUTDOWN"]);
+    assert_eq!(executor_lines(&mut world), ["event 1 SHUTDOWN"]);
     world.exited(&container, 0);
     world.destroyed(&container);
     assert!(world.records.tasks.is_empty() && world.records.executors.is_empty());
 
     let (mut world, container) = World::with_executor();
     world.handle(Input::Leave);
-    assert_eq!(told(&mut world), ["event 1 SHUTDOWN"]);
+    assert_eq!(executor_lines(&mut world), ["event 1 SHUTDOWN"]);
     world.exited(&container, 0);
     world.destroyed(&container);
     assert!(world.transcript().contains("left None"));
 }
 
 #[test]
-fn what_the_master_and_the_agent_disagree_about() {
+fn drops_task_when_master_disagrees_about_executor() {
     let mut world = World::registered();
-    // The master counts on an executor that is not there.
+    // The master expects an executor that does not exist.
     world.run_next("t");
     assert_eq!(world.latest("t").reason(), Reason::ExecutorTerminated);
     assert_eq!(world.exits(), [] as [i32; 0]);
-    // It believes that there is none, but there is: that one is ended.
+    // The master expects no executor, so the running executor is shut down.
     let container = world.run_first("u");
     world.started(&container);
     world.subscribe(STREAM);
     world.run_with(&member("v"), true, framework(&[]));
     assert_eq!(world.latest("v").reason(), Reason::ExecutorTerminated);
-    assert!(told(&mut world).contains(&"event 1 SHUTDOWN".to_owned()));
+    assert!(executor_lines(&mut world).contains(&"event 1 SHUTDOWN".to_owned()));
 }
 
 #[test]
-fn the_default_executor_is_refused_with_what_to_use_instead() {
+fn rejects_default_executor_with_advice() {
     let mut world = World::registered();
     let mut info = member("t");
     let of = info.executor.as_mut().unwrap();
@@ -161,7 +161,7 @@ fn the_default_executor_is_refused_with_what_to_use_instead() {
 
 /// Neither its own grace period nor an earlier SHUTDOWN keeps an executor alive without its framework.
 #[test]
-fn an_executor_of_a_removed_framework_has_the_grace_period_of_the_agent_at_most() {
+fn framework_removal_caps_executor_grace_period() {
     for shut_down_before in [false, true] {
         let mut world = World::registered();
         let mut info = member("t");

@@ -1,9 +1,9 @@
-//! Tasks that are killed are their executor's to end.
+//! Kills of tasks that run in an executor.
 
 use super::*;
 
 #[test]
-fn a_group_is_handed_over_as_one_and_killed_as_one() {
+fn task_group_is_delivered_and_killed_together() {
     let mut world = World::registered();
     world.run_group(&["a", "b"], true);
     let container = world.container_of("a");
@@ -15,13 +15,13 @@ fn a_group_is_handed_over_as_one_and_killed_as_one() {
     world.effects.clear();
     world.subscribe(STREAM);
     assert_eq!(
-        told(&mut world),
+        executor_lines(&mut world),
         ["answer 9 Subscribed", "event 1 SUBSCRIBED", "event 1 LAUNCH_GROUP a b"]
     );
 }
 
 #[test]
-fn an_executor_whose_tasks_were_all_killed_is_not_waited_for() {
+fn destroys_executor_whose_queued_tasks_were_killed() {
     let mut world = World::registered();
     let container = world.run_first("t");
     world.kill("t", None);
@@ -33,11 +33,11 @@ fn an_executor_whose_tasks_were_all_killed_is_not_waited_for() {
 }
 
 #[test]
-fn a_kill_is_the_executors_to_carry_out() {
+fn kill_is_delegated_to_executor() {
     let (mut world, _) = World::with_executor();
     world.kill("t", Some(grace(2.0)));
-    assert_eq!(told(&mut world), ["event 1 KILL t"]);
-    // Nothing that the agent does follows it.
+    assert_eq!(executor_lines(&mut world), ["event 1 KILL t"]);
+    // The agent does not escalate the kill.
     world.pass(60.0);
     assert_eq!(world.transcript(), "");
     world.update("t", TaskState::TaskKilled, 1);
@@ -45,13 +45,16 @@ fn a_kill_is_the_executors_to_carry_out() {
 }
 
 #[test]
-fn a_kill_is_repeated_to_an_executor_that_comes_back() {
+fn repeats_kill_when_executor_resubscribes() {
     let (mut world, _) = World::with_executor();
     world.update("t", TaskState::TaskRunning, 1);
     world.handle(Input::ExecutorGone { stream: STREAM });
     world.effects.clear();
     world.kill("t", Some(grace(2.0)));
-    assert_eq!(told(&mut world), Vec::<String>::new());
+    assert_eq!(executor_lines(&mut world), Vec::<String>::new());
     world.subscribe(ExecutorStreamId(2));
-    assert_eq!(told(&mut world), ["answer 9 Subscribed", "event 2 SUBSCRIBED", "event 2 KILL t"]);
+    assert_eq!(
+        executor_lines(&mut world),
+        ["answer 9 Subscribed", "event 2 SUBSCRIBED", "event 2 KILL t"]
+    );
 }

@@ -1,9 +1,9 @@
-//! How tasks reach their executor.
+//! Delivery of tasks to their executor.
 
 use super::*;
 
 #[test]
-fn a_task_waits_for_its_executor() {
+fn task_is_queued_until_executor_subscribes() {
     let mut world = World::registered();
     let container = world.run_first("t");
     assert_eq!(
@@ -46,7 +46,7 @@ fn a_task_waits_for_its_executor() {
 }
 
 #[test]
-fn readers_see_which_tasks_wait_for_their_executor() {
+fn view_shows_queued_tasks() {
     let mut world = World::registered();
     let container = world.run_first("t");
     let waits = |world: &mut World| {
@@ -64,21 +64,21 @@ fn readers_see_which_tasks_wait_for_their_executor() {
 }
 
 #[test]
-fn a_status_is_completed_by_the_agent() {
+fn agent_completes_executor_status() {
     let (mut world, container) = World::with_executor();
     world.update("t", TaskState::TaskRunning, 1);
     let latest = world.latest("t");
     assert_eq!(latest.executor_id.unwrap().value, "e");
     assert_eq!(latest.agent_id.unwrap().value, "S0");
     assert_eq!(latest.source, Some(Source::Executor as i32));
-    let told = latest.container_status.unwrap();
-    assert_eq!(told.container_id, Some(container.to_proto()));
-    assert_eq!(told.executor_pid, Some(42));
-    assert!(latest.timestamp.is_some() && told.network_infos.len() == 1);
+    let executor_lines = latest.container_status.unwrap();
+    assert_eq!(executor_lines.container_id, Some(container.to_proto()));
+    assert_eq!(executor_lines.executor_pid, Some(42));
+    assert!(latest.timestamp.is_some() && executor_lines.network_infos.len() == 1);
 }
 
 #[test]
-fn a_further_task_waits_until_its_container_has_room() {
+fn additional_task_waits_for_container_resize() {
     let (mut world, container) = World::with_executor();
     world.run_next("u");
     assert_eq!(
@@ -88,14 +88,14 @@ fn a_further_task_waits_until_its_container_has_room() {
          update 1 to cpus:2.1 after 7"
     );
     world.confirm(&container, 1);
-    assert_eq!(told(&mut world), ["event 1 LAUNCH u"]);
-    // Its end gives back what it had.
+    assert_eq!(executor_lines(&mut world), ["event 1 LAUNCH u"]);
+    // The container shrinks when the task ends.
     world.update("u", TaskState::TaskFinished, 2);
     assert!(world.transcript().contains("update 2 to cpus:1.1"), "it shrinks");
 }
 
 #[test]
-fn a_burst_of_tasks_is_one_change_more() {
+fn burst_of_tasks_shares_a_resize() {
     let (mut world, container) = World::with_executor();
     for n in 0..100 {
         world.run_next(&format!("n{n}"));
@@ -105,21 +105,21 @@ fn a_burst_of_tasks_is_one_change_more() {
         let of = |line: &&str| line.starts_with("update");
         transcript.lines().filter(of).map(str::to_owned).collect::<Vec<_>>()
     };
-    assert_eq!(changes(&mut world).len(), 1, "the first one is under way");
+    assert_eq!(changes(&mut world).len(), 1, "the first resize is in progress");
     world.confirm(&container, 1);
-    let told = changes(&mut world);
-    assert_eq!(told.len(), 1, "{told:?}");
-    assert!(told[0].starts_with("update 100 to cpus:101.1"), "{told:?}");
+    let executor_lines = changes(&mut world);
+    assert_eq!(executor_lines.len(), 1, "{executor_lines:?}");
+    assert!(executor_lines[0].starts_with("update 100 to cpus:101.1"), "{executor_lines:?}");
     world.confirm(&container, 100);
-    assert_eq!(told_launches(&mut world), 99);
+    assert_eq!(launch_events(&mut world), 99);
 }
 
-fn told_launches(world: &mut World) -> usize {
-    told(world).iter().filter(|line| line.contains("LAUNCH")).count()
+fn launch_events(world: &mut World) -> usize {
+    executor_lines(world).iter().filter(|line| line.contains("LAUNCH")).count()
 }
 
 #[test]
-fn a_container_that_cannot_grow_ends_its_executor() {
+fn failed_resize_destroys_executor() {
     let (mut world, container) = World::with_executor();
     world.run_next("u");
     let result = Err("no memory".to_owned());

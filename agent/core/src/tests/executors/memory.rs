@@ -7,7 +7,7 @@ use super::backlog::written;
 use super::*;
 use crate::LinkId;
 
-/// Larger than what one framework may have waiting, in parts that the master lets pass.
+/// Number of launches that exceed a framework's memory limit, each small enough for the master.
 const LAUNCHES: usize = 160;
 const LARGE: usize = 2_800_000;
 
@@ -19,7 +19,7 @@ fn named(id: &str) -> v1::FrameworkInfo {
     v1::FrameworkInfo { id: Some(v1::FrameworkId { value: id.into() }), ..framework(&[]) }
 }
 
-/// Bytes that the records of tasks take.
+/// Returns the size of all task records.
 fn recorded(world: &World) -> usize {
     world.records.tasks.values().map(|record| record.encoded_len()).sum()
 }
@@ -37,7 +37,7 @@ fn registration(world: &World) -> Register {
 
 /// The attack: large tasks for an executor that never subscribes.
 #[test]
-fn tasks_with_large_data_that_wait_are_bounded() {
+fn memory_of_queued_tasks_is_bounded() {
     let mut world = World::registered();
     let container = world.run_first("0");
     for id in 1..LAUNCHES {
@@ -60,7 +60,7 @@ fn tasks_with_large_data_that_wait_are_bounded() {
     world.run_with(&with_data("other"), true, named("g"));
     assert!(world.transcript().contains("launch e as nobody"));
 
-    // Those that wait arrive whole, and take no memory from then on.
+    // The queued tasks arrive complete, and their data is freed afterwards.
     world.started(&container);
     world.subscribe(STREAM);
     world.confirm(&container, LAUNCHES as u64);
@@ -78,7 +78,7 @@ fn tasks_with_large_data_that_wait_are_bounded() {
 }
 
 #[test]
-fn data_survives_a_restart_until_it_is_handed_over() {
+fn data_of_queued_task_survives_restart() {
     let mut world = World::registered();
     world.run_with(&with_data("t"), true, framework(&[]));
     let container = world.container_of("t");
@@ -94,7 +94,7 @@ fn data_survives_a_restart_until_it_is_handed_over() {
     )));
 }
 
-/// The attack: a framework with large tasks that wait changes its description again and again.
+/// The attack: a framework with large queued tasks changes its description repeatedly.
 #[test]
 fn changed_framework_does_not_cause_large_writes() {
     let mut world = World::registered();
@@ -107,7 +107,7 @@ fn changed_framework_does_not_cause_large_writes() {
     assert!(written(&world) < 4096, "{} bytes", written(&world));
 }
 
-/// The attack: descriptions that are longer together than a message to the master may be.
+/// The attack: descriptions that together exceed the master's message size limit.
 #[test]
 fn agent_with_large_tasks_can_register() {
     let mut world = World::registered();
@@ -133,7 +133,7 @@ fn agent_with_large_tasks_can_register() {
 
 /// The attack: an executor's large updates, which the framework acknowledges.
 #[test]
-fn acknowledged_status_is_kept_in_short() {
+fn acknowledged_status_is_shortened() {
     let (mut world, _) = World::with_executor();
     let label = v1::Label { key: "k".into(), value: Some("v".repeat(LARGE)) };
     let status = v1::TaskStatus {

@@ -7,28 +7,28 @@ fn running() -> Observed {
 }
 
 #[test]
-fn an_executor_outlives_the_agent() {
+fn executor_survives_agent_restart() {
     let (mut world, container) = World::with_executor();
     world.update("t", TaskState::TaskRunning, 1);
-    // Handed over, and got; the executor has not said so yet.
+    // The executor received this task, but has sent no update yet.
     world.run_next("u");
     world.confirm(&container, 1);
-    // Handed over, and lost.
+    // This task was lost in transit.
     world.run_next("v");
     world.confirm(&container, 2);
-    // Waits.
+    // This task is still queued.
     world.run_next("w");
     world.restart(config(), &[(&container, running())]);
     world.register(LINK, TERM);
     world.effects.clear();
     let update = update_call(status("t", TaskState::TaskFinished, 3));
     world.executor_call(None, update);
-    assert_eq!(told(&mut world), ["answer 9 403: Executor is not subscribed"]);
+    assert_eq!(executor_lines(&mut world), ["answer 9 403: Executor is not subscribed"]);
     let again =
         vec![status("t", TaskState::TaskRunning, 1), status("t", TaskState::TaskFinished, 3)];
     world.executor_call(Some(STREAM), subscribe_call(&["u"], again));
     assert_eq!(
-        told(&mut world),
+        executor_lines(&mut world),
         [
             "answer 9 Subscribed",
             "event 1 ACKNOWLEDGED t 1",
@@ -37,16 +37,16 @@ fn an_executor_outlives_the_agent() {
         ]
     );
     let record = &world.records.tasks[&("f".to_owned(), "t".to_owned())];
-    assert_eq!(record.updates.len(), 2, "the first one was known");
+    assert_eq!(record.updates.len(), 2, "the first update was a duplicate");
     assert_eq!(world.latest("v").reason(), Reason::AgentRestarted);
     assert_eq!(world.latest("v").state(), TaskState::TaskLost);
     assert!(world.records.tasks[&("f".to_owned(), "u".to_owned())].latest.is_none());
     world.confirm(&container, 9);
-    assert_eq!(told(&mut world), ["event 1 LAUNCH w"]);
+    assert_eq!(executor_lines(&mut world), ["event 1 LAUNCH w"]);
 }
 
 #[test]
-fn updates_that_the_framework_acknowledged_are_not_taken_for_new() {
+fn replayed_acknowledged_updates_are_not_forwarded() {
     let (mut world, container) = World::with_executor();
     world.update("t", TaskState::TaskStarting, 1);
     world.update("t", TaskState::TaskRunning, 2);
@@ -60,7 +60,7 @@ fn updates_that_the_framework_acknowledged_are_not_taken_for_new() {
 }
 
 #[test]
-fn an_executor_that_does_not_come_back_is_ended() {
+fn destroys_executor_after_reregistration_timeout() {
     let (mut world, container) = World::with_executor();
     world.restart(config(), &[(&container, running())]);
     world.pass(1.9);
@@ -75,7 +75,7 @@ fn an_executor_that_does_not_come_back_is_ended() {
 }
 
 #[test]
-fn partition_aware_frameworks_are_told_precisely() {
+fn partition_aware_framework_gets_precise_state() {
     let mut world = World::registered();
     let aware = || framework(&[capability::Type::PartitionAware]);
     world.run_with(&member("t"), true, aware());
@@ -89,15 +89,15 @@ fn partition_aware_frameworks_are_told_precisely() {
 }
 
 #[test]
-fn what_the_restart_finds_of_an_executor_decides() {
-    // Never started.
+fn executor_recovery_follows_observed_container() {
+    // The container never started.
     let mut world = World::registered();
     let container = world.run_first("t");
     world.restart(config(), &[(&container, Observed::NotStarted)]);
     assert_eq!(world.latest("t").reason(), Reason::AgentRestarted);
     assert!(world.records.executors.is_empty());
 
-    // On its way: tasks wait as before.
+    // The container is launching, so the tasks stay queued.
     let mut world = World::registered();
     world.run_group(&["a", "b"], true);
     let container = world.container_of("a");
@@ -105,24 +105,24 @@ fn what_the_restart_finds_of_an_executor_decides() {
     world.started(&container);
     world.confirm(&container, 1);
     world.subscribe(STREAM);
-    assert!(told(&mut world).contains(&"event 1 LAUNCH_GROUP a b".to_owned()));
+    assert!(executor_lines(&mut world).contains(&"event 1 LAUNCH_GROUP a b".to_owned()));
 
-    // Ended meanwhile.
+    // The executor exited while the agent was down.
     let (mut world, container) = World::with_executor();
     let ending = Ending::Status(0);
     world.restart(config(), &[(&container, Observed::Ended { ending, limitation: None })]);
     assert_eq!(world.latest("t").reason(), Reason::ExecutorTerminated);
 
-    // Asked to end before.
+    // The executor was shutting down.
     let (mut world, container) = World::with_executor();
     world.shutdown_executor();
     world.restart(config(), &[(&container, running())]);
     world.subscribe(STREAM);
-    assert_eq!(told(&mut world), ["answer 9 Subscribed", "event 1 SHUTDOWN"]);
+    assert_eq!(executor_lines(&mut world), ["answer 9 Subscribed", "event 1 SHUTDOWN"]);
     world.pass(6.0);
     assert!(world.transcript().contains("destroy"));
 
-    // The host was started anew.
+    // The host rebooted.
     let (mut world, _) = World::with_executor();
     let mut later = config();
     later.boot_id = "boot-2".into();
@@ -131,7 +131,7 @@ fn what_the_restart_finds_of_an_executor_decides() {
 }
 
 #[test]
-fn secrets_die_with_the_agent_and_are_not_left_out() {
+fn drops_queued_task_whose_secrets_were_lost() {
     let (mut world, container) = World::with_executor();
     let secret = v1::Secret {
         r#type: Some(v1::secret::Type::Value as i32),
@@ -161,7 +161,7 @@ fn secrets_die_with_the_agent_and_are_not_left_out() {
         _ => false,
     });
     assert!(handed_over, "the executor gets it");
-    // Not handed over yet.
+    // This task is still queued.
     world.run_with(&knowing("v"), false, framework(&[]));
     world.restart(config(), &[(&container, running())]);
     world.register(LINK, TERM);

@@ -1,4 +1,4 @@
-//! A disk without room: launches are refused, and what runs goes on.
+//! A full disk: launches are rejected, and running tasks continue.
 
 use mezzo_proto::v1::framework_info::capability;
 use mezzo_proto::v1::task_status::{Reason, Source};
@@ -8,19 +8,19 @@ use crate::Input;
 
 const SHORTAGE: &str = "the file system of /data is full";
 
-fn room(world: &mut World, shortage: Option<&str>) {
+fn set_shortage(world: &mut World, shortage: Option<&str>) {
     world.handle(Input::Room { shortage: shortage.map(str::to_owned) });
 }
 
 #[test]
-fn without_room_launches_are_refused_and_what_runs_goes_on() {
+fn full_disk_rejects_launches_and_keeps_running_tasks() {
     for (capabilities, state) in
         [(&[capability::Type::PartitionAware][..], "DROPPED"), (&[], "LOST")]
     {
         let mut world = World::registered();
         let container = world.running("t");
         world.transcript();
-        room(&mut world, Some(SHORTAGE));
+        set_shortage(&mut world, Some(SHORTAGE));
         assert_eq!(world.transcript(), "", "nothing that runs is touched");
         world.run(&task("u"), framework(capabilities));
         assert_eq!(
@@ -33,8 +33,8 @@ fn without_room_launches_are_refused_and_what_runs_goes_on() {
         world.acknowledge("u");
         assert_eq!(world.transcript(), "persist no u");
 
-        for told in ["TASK_STARTING", "TASK_RUNNING"] {
-            assert_eq!(world.acknowledge("t").as_deref(), Some(told));
+        for reported in ["TASK_STARTING", "TASK_RUNNING"] {
+            assert_eq!(world.acknowledge("t").as_deref(), Some(reported));
         }
         world.exited(&container, 7 << 8);
         world.destroyed(&container);
@@ -42,30 +42,30 @@ fn without_room_launches_are_refused_and_what_runs_goes_on() {
         assert!(world.records.tasks.is_empty() && world.records.containers.is_empty());
         world.transcript();
 
-        room(&mut world, None);
+        set_shortage(&mut world, None);
         world.run(&task("v"), framework(capabilities));
         assert!(world.transcript().contains("launch v as nobody"), "there is room again");
     }
 }
 
-/// It was refused once: when it comes again, because the answer was lost, the answer is the same.
+/// The master may repeat a launch whose rejection was lost.
 #[test]
-fn a_refused_launch_is_not_carried_out_when_it_is_repeated() {
+fn repeated_launch_stays_rejected() {
     let mut world = World::registered();
-    room(&mut world, Some(SHORTAGE));
+    set_shortage(&mut world, Some(SHORTAGE));
     world.run(&task("u"), framework(&[]));
-    room(&mut world, None);
+    set_shortage(&mut world, None);
     world.transcript();
     world.run(&task("u"), framework(&[]));
     assert_eq!(world.transcript(), "persist last launch 7.2");
     assert_eq!(world.latest("u").message(), SHORTAGE);
 }
 
-/// The shortage is the shell's to find out: a new start knows of none.
+/// The shell detects the shortage; the core does not checkpoint it.
 #[test]
-fn a_restart_looks_anew() {
+fn restart_forgets_shortage() {
     let mut world = World::registered();
-    room(&mut world, Some(SHORTAGE));
+    set_shortage(&mut world, Some(SHORTAGE));
     world.restart(super::config(), &[]);
     world.register(super::LINK, super::TERM);
     world.transcript();

@@ -1,4 +1,4 @@
-//! A task from its launch to its acknowledged ending.
+//! The lifecycle of a task, from its launch until its terminal update is acknowledged.
 
 use mezzo_agent_container::{ContainerEvent, LaunchStage};
 use mezzo_proto::internal::v1::{LaunchPosition, RunTask, master_to_agent};
@@ -11,7 +11,7 @@ use super::{TERM, World, framework, task};
 use crate::{Effect, Input};
 
 #[test]
-fn a_task_lives() {
+fn task_runs_from_launch_to_acknowledgement() {
     let mut world = World::registered();
     let container = world.launched("t");
     assert_eq!(
@@ -43,7 +43,7 @@ fn a_task_lives() {
 }
 
 #[test]
-fn a_status_tells_who_what_where_and_when() {
+fn status_has_ids_address_and_timestamp() {
     let mut world = World::registered();
     let container = world.running("t");
     let status = world.latest("t");
@@ -58,9 +58,9 @@ fn a_status_tells_who_what_where_and_when() {
     assert_eq!(place.network_infos[0].ip_addresses[0].ip_address(), "10.0.0.1");
 }
 
-/// Otherwise it would get the secrets of the role `*`.
+/// Without its role, the task would get the secrets of the role `*`.
 #[test]
-fn a_task_belongs_to_the_role_that_the_master_names() {
+fn task_gets_role_from_master() {
     let mut world = World::registered();
     let resources = Resources::parse("cpus:1", "*").expect("valid").to_proto();
     let task = v1::TaskInfo { resources, ..task("t") };
@@ -80,7 +80,7 @@ fn a_task_belongs_to_the_role_that_the_master_names() {
 }
 
 #[test]
-fn a_launch_is_taken_once() {
+fn ignores_duplicate_launch() {
     let mut world = World::registered();
     world.launched("t");
     world.transcript();
@@ -102,7 +102,7 @@ fn a_launch_is_taken_once() {
 }
 
 #[test]
-fn a_launch_that_fails_ends_the_task() {
+fn failed_launch_ends_task() {
     let mut world = World::registered();
     let container = world.launched("t");
     world.transcript();
@@ -123,7 +123,7 @@ fn a_launch_that_fails_ends_the_task() {
     world.destroyed(&container);
 }
 
-/// One task that cannot be run, and what is said of it.
+/// Launches an invalid task and checks its status.
 fn check_rejected(change: impl Fn(&mut v1::TaskInfo), state: &str, message: &str) {
     let mut world = World::registered();
     let mut info = task("t");
@@ -136,7 +136,7 @@ fn check_rejected(change: impl Fn(&mut v1::TaskInfo), state: &str, message: &str
 }
 
 #[test]
-fn tasks_that_cannot_be_run_say_why() {
+fn rejects_invalid_tasks_with_reason() {
     check_rejected(
         |info| info.executor = Some(Default::default()),
         "TASK_ERROR",

@@ -1,4 +1,4 @@
-//! An executor as a process that knows what it was handed, and the part of the story that it plays.
+//! A model of an executor process, and the random steps that involve it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,36 +12,36 @@ use mezzo_proto::v1::executor::{call, event};
 use mezzo_types::ContainerId;
 
 use super::super::executors::{call as call_of, executor, member, status, update_call};
-use super::{Host, Story, framework};
+use super::{Host, Scenario, framework};
 use crate::{Effect, ExecutorEvent, ExecutorStreamId, Input, RequestId};
 
-/// What one run of the executor knows.
+/// The state of a single run of the executor.
 #[derive(Debug, Default)]
-pub(super) struct Puppet {
+pub(super) struct FakeExecutor {
     stream: Option<ExecutorStreamId>,
-    /// Its living tasks, and whether it said that they run.
+    /// Live tasks, and whether the executor has reported each as running.
     tasks: BTreeMap<String, bool>,
-    /// Handed over, and no update of theirs acknowledged.
+    /// Received tasks without an acknowledged update.
     unacknowledged: BTreeSet<String>,
     updates: Vec<v1::TaskStatus>,
     to_kill: Vec<String>,
 }
 
-/// All runs of the executor, and who counts them.
+/// All runs of the executor, and the master's view of them.
 #[derive(Debug, Default)]
-pub(super) struct Play {
-    pub(super) puppets: BTreeMap<ContainerId, Puppet>,
-    /// What the master believes.
+pub(super) struct ExecutorModel {
+    pub(super) runs: BTreeMap<ContainerId, FakeExecutor>,
+    /// The master accounts for a running executor.
     counted: bool,
-    /// Changes that were not confirmed yet.
+    /// Unconfirmed container resizes.
     grants: Vec<(ContainerId, u64)>,
     streams: u64,
     uuids: u8,
     epoch: u8,
 }
 
-impl Play {
-    /// Takes what is for executors, or about them. Returns the container of one that is asked to end.
+impl ExecutorModel {
+    /// Applies an effect that concerns executors. Returns the container of an executor that is asked to shut down.
     pub(super) fn take(&mut self, effect: &Effect) -> Option<ContainerId> {
         match effect {
             Effect::Update { container, grant, .. } => {
@@ -58,18 +58,19 @@ impl Play {
                 }
                 None
             }
-            Effect::ExecutorEvent { stream, event, .. } => self.hear(*stream, event),
+            Effect::ExecutorEvent { stream, event, .. } => self.receive(*stream, event),
             _ => None,
         }
     }
 
-    fn hear(&mut self, stream: ExecutorStreamId, event: &ExecutorEvent) -> Option<ContainerId> {
-        let found = self.puppets.iter_mut().find(|(_, puppet)| puppet.stream == Some(stream));
-        let (container, puppet) = found?;
+    fn receive(&mut self, stream: ExecutorStreamId, event: &ExecutorEvent) -> Option<ContainerId> {
+        let found =
+            self.runs.iter_mut().find(|(_, fake_executor)| fake_executor.stream == Some(stream));
+        let (container, fake_executor) = found?;
         let mut launched = |id: &v1::TaskId| {
-            let new = puppet.tasks.insert(id.value.clone(), false).is_none();
+            let new = fake_executor.tasks.insert(id.value.clone(), false).is_none();
             assert!(new, "task {} is handed over twice", id.value);
-            puppet.unacknowledged.insert(id.value.clone());
+            fake_executor.unacknowledged.insert(id.value.clone());
         };
         match event {
             ExecutorEvent::Launch(task) => launched(&task.info.task_id),
@@ -78,12 +79,14 @@ impl Play {
             }
             ExecutorEvent::Other(event) => match event.r#type() {
                 event::Type::Kill => {
-                    puppet.to_kill.extend(event.kill.iter().map(|kill| kill.task_id.value.clone()));
+                    fake_executor
+                        .to_kill
+                        .extend(event.kill.iter().map(|kill| kill.task_id.value.clone()));
                 }
                 event::Type::Acknowledged => {
                     let known = event.acknowledged.as_ref().expect("its body");
-                    puppet.updates.retain(|held| held.uuid.as_ref() != Some(&known.uuid));
-                    puppet.unacknowledged.remove(&known.task_id.value);
+                    fake_executor.updates.retain(|held| held.uuid.as_ref() != Some(&known.uuid));
+                    fake_executor.unacknowledged.remove(&known.task_id.value);
                 }
                 event::Type::Shutdown => return Some(container.clone()),
                 _ => {}
@@ -92,15 +95,15 @@ impl Play {
         None
     }
 
-    /// The connection of a run breaks.
+    /// Breaks the connection of a run.
     pub(super) fn cut(&mut self, container: &ContainerId) -> Option<ExecutorStreamId> {
-        self.puppets.get_mut(container)?.stream.take()
+        self.runs.get_mut(container)?.stream.take()
     }
 
-    /// The agent is gone, with all connections and all that it had not done.
+    /// Drops all connections and pending resizes, as a crash of the agent does.
     pub(super) fn lose_agent(&mut self) {
         self.grants.clear();
-        self.puppets.values_mut().for_each(|puppet| puppet.stream = None);
+        self.runs.values_mut().for_each(|fake_executor| fake_executor.stream = None);
     }
 
     fn uuid(&mut self) -> Vec<u8> {
@@ -112,10 +115,10 @@ impl Play {
     }
 }
 
-impl Story {
-    fn some_puppet(&mut self) -> Option<ContainerId> {
+impl Scenario {
+    fn some_executor(&mut self) -> Option<ContainerId> {
         let runs = |id: &&ContainerId| self.host.get(*id) == Some(&Host::Running);
-        let running: Vec<ContainerId> = self.play.puppets.keys().filter(runs).cloned().collect();
+        let running: Vec<ContainerId> = self.executors.runs.keys().filter(runs).cloned().collect();
         let at = self.below(running.len());
         running.get(at).cloned()
     }
@@ -131,7 +134,7 @@ impl Story {
         self.world.sequence += 1;
         let position =
             Some(LaunchPosition { term: super::super::TERM, sequence: self.world.sequence });
-        let launch_executor = !std::mem::replace(&mut self.play.counted, true);
+        let launch_executor = !std::mem::replace(&mut self.executors.counted, true);
         let raw = |id: &String| prost::Message::encode_to_vec(&member(id)).into();
         let message = match ids.as_slice() {
             [id] => master_to_agent::Message::RunTask(Box::new(RunTask {
@@ -154,19 +157,19 @@ impl Story {
     }
 
     pub(super) fn subscribe(&mut self) {
-        let Some(id) = self.some_puppet() else { return };
-        self.play.streams += 1;
-        let stream = ExecutorStreamId(self.play.streams);
-        let puppet = self.play.puppets.get_mut(&id).expect("it was picked");
-        puppet.stream = Some(stream);
-        let tasks = puppet.unacknowledged.iter().map(|id| member(id)).collect();
-        let updates = puppet.updates.iter().cloned().map(|status| call::Update { status });
+        let Some(id) = self.some_executor() else { return };
+        self.executors.streams += 1;
+        let stream = ExecutorStreamId(self.executors.streams);
+        let fake_executor = self.executors.runs.get_mut(&id).expect("it was picked");
+        fake_executor.stream = Some(stream);
+        let tasks = fake_executor.unacknowledged.iter().map(|id| member(id)).collect();
+        let updates = fake_executor.updates.iter().cloned().map(|status| call::Update { status });
         let mut call = call_of(call::Type::Subscribe);
         call.subscribe = Some(call::Subscribe {
             unacknowledged_tasks: tasks,
             unacknowledged_updates: updates.collect(),
         });
-        let (request, stream) = (RequestId(self.play.streams), Some(stream));
+        let (request, stream) = (RequestId(self.executors.streams), Some(stream));
         self.world.handle(Input::ExecutorCall {
             request,
             stream,
@@ -175,18 +178,19 @@ impl Story {
         });
     }
 
-    /// An executor tells of one of its tasks, whether or not anybody hears it.
-    pub(super) fn perform(&mut self) {
-        let Some(id) = self.some_puppet() else { return };
+    /// Makes an executor generate an update, even while it is disconnected.
+    pub(super) fn send_executor_update(&mut self) {
+        let Some(id) = self.some_executor() else { return };
         let choice = self.below(8);
-        let uuid = self.play.uuid();
-        let puppet = self.play.puppets.get_mut(&id).expect("it was picked");
-        let killed = puppet.to_kill.pop().filter(|task| puppet.tasks.contains_key(task));
+        let uuid = self.executors.uuid();
+        let fake_executor = self.executors.runs.get_mut(&id).expect("it was picked");
+        let killed =
+            fake_executor.to_kill.pop().filter(|task| fake_executor.tasks.contains_key(task));
         let (task, state) = match killed {
             Some(task) => (task, TaskState::TaskKilled),
             None => {
-                let at = choice % puppet.tasks.len().max(1);
-                let Some((task, runs)) = puppet.tasks.iter_mut().nth(at) else { return };
+                let at = choice % fake_executor.tasks.len().max(1);
+                let Some((task, runs)) = fake_executor.tasks.iter_mut().nth(at) else { return };
                 let state = match (std::mem::replace(runs, true), choice) {
                     (false, 0) => TaskState::TaskFailed,
                     (false, _) | (true, 1) => TaskState::TaskRunning,
@@ -196,21 +200,21 @@ impl Story {
             }
         };
         if mezzo_types::is_terminal(state) {
-            puppet.tasks.remove(&task);
+            fake_executor.tasks.remove(&task);
         }
         let status = v1::TaskStatus { uuid: Some(uuid.into()), ..status(&task, state, 0) };
-        puppet.updates.push(status.clone());
+        fake_executor.updates.push(status.clone());
         let call = Box::new(update_call(status));
         let request = RequestId(1_000_000);
         self.world.handle(Input::ExecutorCall { request, stream: None, container: None, call });
     }
 
-    /// The host tells of a change of a container.
+    /// Confirms a container resize.
     pub(super) fn confirm(&mut self) {
-        if self.play.grants.is_empty() {
+        if self.executors.grants.is_empty() {
             return;
         }
-        let (container, grant) = self.play.grants.remove(0);
+        let (container, grant) = self.executors.grants.remove(0);
         let result = match self.below(20) {
             0 => Err("no room".to_owned()),
             _ => Ok(()),
