@@ -529,8 +529,8 @@ fn every_door_opens_for_those_who_may_pass_it() {
     // An agent's first, for the master's orders end it.
     let of_agent = table_of_agent(&house);
     let table = table(&house);
-    assert_told("Every door of a master", &table);
-    assert_told("Every door of an agent", &of_agent);
+    assert_told("Access to master endpoints", &table);
+    assert_told("Access to agent endpoints", &of_agent);
 
     let state = |who| {
         request_to(house.masters.address(0), "GET", "/state", &[("Authorization", who)], b"").body()
