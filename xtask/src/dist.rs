@@ -1,7 +1,7 @@
 //! `cargo xtask dist`: the Debian package.
 //!
-//! The binaries are optimised (`docs/decisions/0002-two-profiles.md`) and stripped; what is in the package beside
-//! them lies in `packaging/` and `docs/`. The same inputs make the same bytes.
+//! The binaries are optimised (`docs/decisions/0002-two-profiles.md`) and stripped. The other files come from
+//! `packaging/` and `docs/`. The build is reproducible.
 
 mod libraries;
 mod tree;
@@ -15,7 +15,7 @@ use serde_json::Value;
 use self::tree::Tree;
 use crate::{cargo, host};
 
-/// Shells, and where Debian keeps what completes a command in them.
+/// Shells and the Debian paths of their completion scripts.
 const COMPLETIONS: &[(&str, &str)] = &[
     ("bash", "usr/share/bash-completion/completions/mezzo"),
     ("fish", "usr/share/fish/vendor_completions.d/mezzo.fish"),
@@ -33,22 +33,22 @@ const FILES: &[(&str, &str)] = &[
     ("docs/install.md", "usr/share/doc/mezzo/install.md"),
 ];
 
-/// What dpkg runs and reads.
+/// Control files for dpkg, each with its executable flag.
 const CONTROL: &[(&str, bool)] =
     &[("conffiles", false), ("postinst", true), ("prerm", true), ("postrm", true)];
 
-/// What to package.
+/// Flags of `cargo xtask dist`.
 #[derive(Debug, clap::Args)]
 pub struct Options {
-    /// Profile of the binaries; `dev` takes what the tests have built
+    /// Cargo profile of the binaries; `dev` reuses the test build
     #[arg(long, default_value = "release")]
     profile: String,
 
-    /// Debian's revision of the version
+    /// Debian revision of the package version
     #[arg(long, default_value_t = 1)]
     revision: u32,
 
-    /// Directory of the package [default: target/dist]
+    /// Output directory [default: target/dist]
     #[arg(long, value_name = "DIR")]
     output: Option<PathBuf>,
 }
@@ -60,9 +60,9 @@ pub struct Options {
 pub fn run(options: &Options) -> Result<()> {
     host::prepare_to_package()?;
     cargo::run(match options.profile.as_str() {
-        // As `cargo xtask test` has built it, which leaves nothing to do here.
+        // Same arguments as `cargo xtask test`, so that its build is reused.
         "dev" => cargo::command(["build", "--locked", "--workspace", "--all-targets"]),
-        // The binaries alone: features that only tests need stay out of them.
+        // Build only the binaries, without test-only features.
         profile => cargo::release_command(["build", "--locked", "--profile", profile]),
     })?;
 
@@ -71,18 +71,18 @@ pub fn run(options: &Options) -> Result<()> {
         Some(directory) => directory.clone(),
         None => project.target.join("dist"),
     };
-    std::fs::create_dir_all(&output).with_context(|| format!("cannot make {output:?}"))?;
+    std::fs::create_dir_all(&output).with_context(|| format!("cannot create {output:?}"))?;
     let package = package(&project, options.revision, &output)?;
     println!("{}", package.display());
     Ok(())
 }
 
-/// What cargo and git know.
+/// Project metadata from cargo and git.
 struct Project {
     version: String,
     target: PathBuf,
     binaries: PathBuf,
-    /// Seconds since 1970 that files in the package are not younger than.
+    /// Latest modification time of the packaged files, in seconds since 1970.
     epoch: String,
 }
 
@@ -90,12 +90,12 @@ impl Project {
     fn read(profile: &str) -> Result<Self> {
         let metadata =
             cargo::read(cargo::command(["metadata", "--no-deps", "--format-version=1"]))?;
-        let metadata: Value = serde_json::from_str(&metadata).context("cargo wrote no JSON")?;
-        let target = metadata["target_directory"].as_str().context("cargo names no target")?;
-        let packages = metadata["packages"].as_array().context("cargo names no packages")?;
+        let metadata: Value = serde_json::from_str(&metadata).context("cargo printed invalid JSON")?;
+        let target = metadata["target_directory"].as_str().context("cargo metadata has no target")?;
+        let packages = metadata["packages"].as_array().context("cargo metadata has no packages")?;
         let mezzo = packages.iter().find(|package| package["name"] == "mezzo");
         let version = mezzo.and_then(|package| package["version"].as_str());
-        let version = version.context("cargo names no version of mezzo")?.to_owned();
+        let version = version.context("cargo metadata has no version of mezzo")?.to_owned();
         let target = PathBuf::from(target);
         let binaries = target.join(if profile == "dev" { "debug" } else { profile });
         let epoch = match std::env::var("SOURCE_DATE_EPOCH") {
@@ -103,7 +103,7 @@ impl Project {
             Err(_) => {
                 let mut log = Command::new("git");
                 log.args(["log", "-1", "--format=%ct"]).current_dir(cargo::root());
-                cargo::read(log).context("set SOURCE_DATE_EPOCH where there is no git")?
+                cargo::read(log).context("set SOURCE_DATE_EPOCH to build without git")?
             }
         };
         Ok(Self { version, target, binaries, epoch: epoch.trim().to_owned() })
@@ -112,7 +112,7 @@ impl Project {
 
 fn package(project: &Project, revision: u32, output: &Path) -> Result<PathBuf> {
     let version = format!("{}-{revision}", project.version);
-    let staging = tempfile::tempdir().context("cannot make a temporary directory")?;
+    let staging = tempfile::tempdir().context("cannot create a temporary directory")?;
     let tree = Tree::new(staging.path().join("package"))?;
 
     let mut binaries = Vec::new();
@@ -135,7 +135,7 @@ fn package(project: &Project, revision: u32, output: &Path) -> Result<PathBuf> {
         completion.args(["completion", shell]);
         tree.place(place, false, cargo::read(completion)?.as_bytes())?;
     }
-    // After the last use of the binary here: its libraries are not installed yet.
+    // This must follow the last use of the binary, which then needs libraries that are not installed yet.
     for binary in &binaries {
         libraries::bundle(&tree, binary)?;
     }
@@ -155,7 +155,7 @@ fn package(project: &Project, revision: u32, output: &Path) -> Result<PathBuf> {
 
     let package = output.join(format!("mezzo_{version}_{architecture}.deb"));
     let mut build = command("dpkg-deb", &["--root-owner-group", "-Zxz", "-z3", "--build"]);
-    // It clamps the times of files to this.
+    // dpkg-deb clamps modification times to this value.
     build.env("SOURCE_DATE_EPOCH", &project.epoch).arg(tree.root()).arg(&package);
     cargo::run(build)?;
     Ok(package)
@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_control_file_has_its_fields_and_a_folded_description() {
+    fn control_file_has_fields_and_folded_description() {
         let text = control("0.1.0-2", "amd64", "libc6 (>= 2.34)", 12_345);
         assert!(text.contains("\nVersion: 0.1.0-2\n"));
         assert!(text.contains("\nDepends: libc6 (>= 2.34), systemd\n"));
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn all_sources_of_the_package_are_there() {
+    fn all_packaged_files_exist() {
         let control = CONTROL.iter().map(|(name, _)| format!("packaging/debian/{name}"));
         for source in FILES.iter().map(|(source, _)| (*source).to_owned()).chain(control) {
             assert!(cargo::root().join(&source).is_file(), "{source}");

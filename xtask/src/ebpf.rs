@@ -1,7 +1,7 @@
 //! The eBPF object: built by `cargo xtask build-ebpf`, committed, embedded by every ordinary build.
 //!
-//! The object is a function of its sources and of the tools, not of the machine: paths are mapped away, and what
-//! is left of debug information is what the kernel reads. So whoever has the same tools gets the same bytes.
+//! The build is reproducible: local paths are remapped, and only the debug information that the kernel reads is kept.
+//! The same sources and tool versions produce the same bytes.
 
 mod manifest;
 mod toolchain;
@@ -16,12 +16,12 @@ use self::manifest::{Manifest, digest};
 use self::toolchain::Toolchain;
 use crate::cargo;
 
-/// Where the programs are, from the repository's root.
+/// Source directory of the programs, relative to the repository's root.
 const SOURCES: &str = "agent-ebpf";
 const OBJECT: &str = "agent-ebpf/object/mezzo-agent-ebpf.o";
 const TARGET: &str = "bpfel-unknown-none";
 
-/// What the compiler is told, apart from paths. Part of the digest of the sources.
+/// Compiler flags other than paths. They are part of the source digest.
 const FLAGS: &[&str] = &[
     // The same for every host: the programs read no registers.
     "--cfg=bpf_target_arch=\"x86_64\"",
@@ -44,11 +44,11 @@ pub fn build() -> Result<()> {
     Ok(())
 }
 
-/// Builds the object and compares it with the committed one: with the same tools it is the same, with others it must
-/// load and pass the tests.
+/// Builds the object and checks it. With the manifest's tool versions it must equal the committed object. With other
+/// versions it must pass the kernel tests.
 ///
 /// # Errors
-/// When it is not, or does not; and as [`build`].
+/// When the check fails, and as [`build`].
 pub fn check() -> Result<()> {
     verify()?;
     let committed = Manifest::read()?;
@@ -64,7 +64,7 @@ pub fn check() -> Result<()> {
                 committed.object
             );
         }
-        println!("the committed object is what its sources and tools make");
+        println!("the committed object matches a fresh build");
         return Ok(());
     }
     println!(
@@ -80,16 +80,16 @@ pub fn check() -> Result<()> {
     cargo::run(test)
 }
 
-/// Whether the committed object belongs to the sources beside it. Needs no tools.
+/// Checks that the committed object and its sources match the manifest. Needs no eBPF tools.
 ///
 /// # Errors
-/// When one of them was changed without the other.
+/// When a digest differs.
 pub fn verify() -> Result<()> {
     let manifest = Manifest::read()?;
     let path = cargo::root().join(OBJECT);
     let object = std::fs::read(&path).with_context(|| format!("cannot read {path:?}"))?;
     if digest(&object) != manifest.object {
-        bail!("{OBJECT} is not what its manifest says; run `cargo xtask build-ebpf`");
+        bail!("{OBJECT} does not match its manifest; run `cargo xtask build-ebpf`");
     }
     if sources()? != manifest.sources {
         bail!("{SOURCES} was changed after the object was built; run `cargo xtask build-ebpf`");
@@ -97,7 +97,7 @@ pub fn verify() -> Result<()> {
     Ok(())
 }
 
-/// Digest of all that the object is made of: names and contents of files, and [`FLAGS`].
+/// Returns the digest of all build inputs: file names, file contents and [`FLAGS`].
 fn sources() -> Result<String> {
     let root = cargo::root().join(SOURCES);
     let mut files = Vec::new();
@@ -131,11 +131,11 @@ fn list(directory: &Path, files: &mut Vec<PathBuf>) -> Result<()> {
     Ok(())
 }
 
-/// The stripped object.
+/// Compiles the programs and returns the stripped object.
 fn compile(toolchain: &Toolchain) -> Result<Vec<u8>> {
     let sources = cargo::root().join(SOURCES);
     let target = cargo::target()?.join("ebpf/build");
-    // Before the flags: they name the directory that this may make.
+    // Fetch first: `flags` lists the registry directories that the fetch may create.
     let mut fetch = cargo::command(["fetch", "--locked"]);
     fetch.current_dir(&sources);
     cargo::run(fetch)?;
@@ -143,7 +143,7 @@ fn compile(toolchain: &Toolchain) -> Result<Vec<u8>> {
     let mut build =
         cargo::command(["build", "--locked", "--release", "-Zbuild-std=core", "--target"]);
     build.arg(TARGET).arg("--target-dir").arg(&target).current_dir(&sources);
-    // build-std is for nightly compilers, or those that are told to be one: this child only.
+    // RUSTC_BOOTSTRAP enables the nightly feature build-std for this command only.
     build.env("RUSTC_BOOTSTRAP", "1").env("RUSTC", &toolchain.rustc);
     build.env("CARGO_ENCODED_RUSTFLAGS", flags(toolchain)?).env("PATH", toolchain.path()?);
     // Each of these changes the object; incremental builds do, because they divide the code into smaller units.
@@ -166,7 +166,7 @@ fn compile(toolchain: &Toolchain) -> Result<Vec<u8>> {
     std::fs::read(&stripped).with_context(|| format!("cannot read {stripped:?}"))
 }
 
-/// [`FLAGS`], and what makes paths of this machine those of no machine.
+/// Returns [`FLAGS`] plus the flags that remap local paths.
 fn flags(toolchain: &Toolchain) -> Result<OsString> {
     let mut flags = Vec::from_iter(FLAGS.iter().map(OsString::from));
     let mut remap = |from: &Path, to: &str| {
@@ -189,7 +189,7 @@ fn flags(toolchain: &Toolchain) -> Result<OsString> {
     Ok(flags.join(&OsString::from("\u{1f}")))
 }
 
-/// Where cargo unpacks what it downloads: one directory per registry.
+/// Returns cargo's directories of unpacked crates, one per registry.
 fn registries() -> Result<Vec<PathBuf>> {
     let home = match std::env::var_os("CARGO_HOME") {
         Some(home) => PathBuf::from(home),

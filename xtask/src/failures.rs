@@ -1,24 +1,24 @@
-//! What failed in a run of `cargo test`, in a few lines: whoever reads only the end of a long log finds the reason there.
+//! A short summary of the failed tests, printed at the end of a long `cargo test` log.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Longer messages, such as compared values, are cut; the whole message stands further up in the log.
+/// Maximum length of a message in the summary. The log has the full message.
 const MESSAGE_BYTES: usize = 240;
 
-/// The tests that failed, each with the place and the first line of its panic, read from what libtest prints.
+/// Failed tests with the location and first line of each panic, parsed from libtest's output.
 #[derive(Default)]
 pub struct Failures {
     tests: BTreeMap<String, Vec<String>>,
     /// The test whose output is being read.
     current: Option<String>,
-    /// The last line was the place of a panic, so the next one is its message.
+    /// True if the previous line was a panic location, so that the next line is the message.
     at_message: bool,
 }
 
 impl Failures {
     /// Reads one line of output.
-    pub fn hear(&mut self, line: &str) {
+    pub fn parse_line(&mut self, line: &str) {
         let line = line.trim_end();
         if let Some(test) = line.strip_prefix("test ").and_then(|it| it.strip_suffix(" ... FAILED"))
         {
@@ -43,7 +43,7 @@ impl Failures {
         self.at_message = false;
     }
 
-    /// Whether no test failed, as far as the output tells.
+    /// Returns whether the output showed no failed test.
     pub fn is_empty(&self) -> bool {
         self.tests.is_empty()
     }
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_what_failed_and_why() {
+    fn lists_failed_tests_with_panic_messages() {
         let output = "\
 test a::passes ... ok
 test a::breaks ... FAILED
@@ -90,7 +90,7 @@ failures:
 test result: FAILED. 1 passed; 2 failed";
         let mut failures = Failures::default();
         assert!(failures.is_empty());
-        output.lines().for_each(|line| failures.hear(line));
+        output.lines().for_each(|line| failures.parse_line(line));
         assert_eq!(
             failures.to_string(),
             "2 failed\n  a::breaks: src/a.rs:3:5: assertion `left == right` failed: they differ\n  b: "

@@ -1,4 +1,4 @@
-//! Test programs that hang: each is ended with all that it started, and the tests that hung are named.
+//! Detects test binaries that hang, kills their process trees and names the tests.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
@@ -13,12 +13,12 @@ use nix::unistd::Pid;
 use crate::cargo::show;
 use crate::failures::Failures;
 
-/// The slowest test, that of the package, says nothing for a third of it.
+/// Time without output that counts as a hang. The slowest test, of the Debian package, needs a third of it.
 const SILENCE: Duration = Duration::from_secs(20 * 60);
-const LAST_WORDS: Duration = Duration::from_secs(1);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Runs `cargo test`, its output passed on. A test program that says nothing for twenty minutes is killed, and the next one
-/// has its turn.
+/// Runs `cargo test` and forwards its output. A test binary that prints nothing for twenty minutes is killed, and cargo
+/// continues with the next binary.
 ///
 /// # Errors
 /// When the command cannot be started, does not succeed, or a test hung. Names the tests that failed.
@@ -26,7 +26,7 @@ pub fn run_tests(command: Command) -> Result<()> {
     run(command, SILENCE)
 }
 
-enum Heard {
+enum Event {
     Line(String),
     End(std::io::Result<ExitStatus>),
 }
@@ -36,32 +36,32 @@ fn run(mut command: Command, silence: Duration) -> Result<()> {
     println!("$ {shown}");
     let mut cargo = command.stdout(Stdio::piped()).spawn().context("cannot start cargo")?;
     let pid = i32::try_from(cargo.id())?;
-    let stdout = cargo.stdout.take().context("its output is not piped")?;
+    let stdout = cargo.stdout.take().context("cargo's output is not piped")?;
     let (tell, heard) = mpsc::channel();
     let tell_end = tell.clone();
     std::thread::spawn(move || pass_on(BufReader::new(stdout), &tell));
-    // Nobody listens any more once this has ended.
-    std::thread::spawn(move || tell_end.send(Heard::End(cargo.wait())).ok());
+    // Sending fails only after `run` has returned.
+    std::thread::spawn(move || tell_end.send(Event::End(cargo.wait())).ok());
     let (mut slow, mut hung) = (Slow::default(), Vec::new());
     let mut failures = Failures::default();
     let status = loop {
         match heard.recv_timeout(silence) {
-            Ok(Heard::Line(line)) => {
-                slow.hear(&line);
-                failures.hear(&line);
+            Ok(Event::Line(line)) => {
+                slow.parse_line(&line);
+                failures.parse_line(&line);
             }
-            Ok(Heard::End(status)) => break status?,
+            Ok(Event::End(status)) => break status?,
             Err(_) => {
                 hung.extend(std::mem::take(&mut slow.tests));
-                eprintln!("error: no word for {} s; these tests hang: {hung:?}", silence.as_secs());
+                eprintln!("error: no output for {} s; these tests hang: {hung:?}", silence.as_secs());
                 children(pid).into_iter().for_each(end_family);
             }
         }
     };
-    // The last words may still be on their way, and what a test has left behind may hold the other end for ever.
-    while let Ok(heard) = heard.recv_timeout(LAST_WORDS) {
-        if let Heard::Line(line) = heard {
-            failures.hear(&line);
+    // Read the remaining output with a timeout: a leaked process may keep the pipe open forever.
+    while let Ok(event) = events.recv_timeout(DRAIN_TIMEOUT) {
+        if let Event::Line(line) = heard {
+            failures.parse_line(&line);
         }
     }
     if !hung.is_empty() {
@@ -76,25 +76,25 @@ fn run(mut command: Command, silence: Duration) -> Result<()> {
     Ok(())
 }
 
-/// Copies to the standard output whatever it is, line by line.
-fn pass_on(mut from: impl BufRead, tell: &mpsc::Sender<Heard>) {
+/// Copies each line to stdout, even if it is not UTF-8, and sends it to the channel.
+fn pass_on(mut from: impl BufRead, tell: &mpsc::Sender<Event>) {
     let mut line = Vec::new();
     while from.read_until(b'\n', &mut line).is_ok_and(|length| length > 0) {
-        // Whoever does not read this hears how it ended all the same.
+        // Keep going if stdout is closed: the exit status still reports the result.
         let _ = std::io::stdout().write_all(&line);
-        let _ = tell.send(Heard::Line(String::from_utf8_lossy(&line).into_owned()));
+        let _ = tell.send(Event::Line(String::from_utf8_lossy(&line).into_owned()));
         line.clear();
     }
 }
 
-/// Tests that run for over a minute, as libtest tells.
+/// Tests that libtest reports as running for over a minute.
 #[derive(Default)]
 struct Slow {
     tests: BTreeSet<String>,
 }
 
 impl Slow {
-    fn hear(&mut self, line: &str) {
+    fn parse_line(&mut self, line: &str) {
         let Some(told) = line.strip_prefix("test ") else { return };
         if let Some((test, _)) = told.split_once(" has been running for over") {
             self.tests.insert(test.to_owned());
@@ -104,10 +104,10 @@ impl Slow {
     }
 }
 
-/// Kills a process and all that descend from it. Those who lost their parent before are not found.
+/// Kills a process and its descendants. Misses processes that were already orphaned.
 fn end_family(pid: i32) {
     let children = children(pid);
-    // It may have ended by itself.
+    // The process may have exited by itself.
     let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
     children.into_iter().for_each(end_family);
 }
@@ -134,7 +134,7 @@ mod tests {
             "test d ... ok",
             "test c ... ok",
         ] {
-            slow.hear(line);
+            slow.parse_line(line);
         }
         assert_eq!(Vec::from_iter(slow.tests), ["a::b"]);
     }

@@ -1,4 +1,4 @@
-//! What is shown, each act with a measurement of its own.
+//! The scenarios of the demo. Each returns a description of its measurement.
 
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -6,16 +6,15 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
-use super::cluster::{Cluster, PATIENCE, read_all};
+use super::cluster::{Cluster, TIMEOUT, read_all};
 use super::processes::{self, Process};
 
-/// CPU time over wall time is looked at for so long: some thirty periods of the CPU bandwidth
-/// controller.
+/// Time over which CPU usage is measured: about thirty periods of the CPU bandwidth controller.
 const WATCH: Duration = Duration::from_secs(3);
 const SHARE: f64 = 0.2;
 const BATCH: u64 = 200;
 
-/// A loop that would take a whole CPU gets a fifth of one.
+/// Checks that a busy loop is limited to a fifth of a CPU.
 pub fn burner(cluster: &mut Cluster) -> Result<String> {
     let argument = "mezzo-demo-burner";
     let script = "while :; do :; done";
@@ -38,7 +37,7 @@ pub fn burner(cluster: &mut Cluster) -> Result<String> {
     cluster.wait("the burner to be gone", |_| {
         Ok(Process::of(before.pid).is_none_or(|now| !now.is_same(&before)).then_some(()))
     })?;
-    // Below its share it may be on a busy machine; above is what isolation forbids.
+    // A busy machine may give the task less than its share, but never more.
     ensure!(
         (SHARE * 0.25..=SHARE * 1.15).contains(&seen),
         "asked for {SHARE} CPUs, used {seen:.3} over {:.1} s",
@@ -47,7 +46,7 @@ pub fn burner(cluster: &mut Cluster) -> Result<String> {
     Ok(format!("asked for {SHARE} CPUs, used {seen:.3} over {:.1} s", wall.as_secs_f64()))
 }
 
-/// Reading zeros without end into memory does end, and says why.
+/// Checks that a task that exceeds its memory limit is killed, and that the reason is reported.
 pub fn hog(cluster: &mut Cluster) -> Result<String> {
     let run = cluster.mezzo([
         "run",
@@ -61,18 +60,18 @@ pub fn hog(cluster: &mut Cluster) -> Result<String> {
         "tail",
         "/dev/zero",
     ]);
-    let output = cluster.output(run, PATIENCE)?;
+    let output = cluster.output(run, TIMEOUT)?;
     let said = String::from_utf8_lossy(&output.stderr);
     let reason = "REASON_CONTAINER_LIMITATION_MEMORY";
-    ensure!(said.contains(reason), "{reason} is not what was said: {}", said.trim());
-    ensure!(!output.status.success(), "it was reported, but `mezzo run` ended with 0");
-    // The kernel's numbers follow on further lines.
+    ensure!(said.contains(reason), "expected {reason} in the output: {}", said.trim());
+    ensure!(!output.status.success(), "the task failed, but `mezzo run` exited with 0");
+    // Further lines may contain memory statistics.
     let line = said.lines().find(|line| line.contains("hog failed"));
-    let line = line.with_context(|| format!("not said that the hog failed: {}", said.trim()))?;
+    let line = line.with_context(|| format!("no failure was reported: {}", said.trim()))?;
     Ok(line.trim().trim_start_matches("error: ").to_owned())
 }
 
-/// The agent dies and comes back; the task notices nothing, and its end is not missed.
+/// Checks that a task survives an agent crash, and that its exit is still reported.
 pub fn survivor(cluster: &mut Cluster) -> Result<String> {
     let argument = "mezzo-demo-survivor";
     let finish = cluster.directory().join("finish");
@@ -85,14 +84,14 @@ pub fn survivor(cluster: &mut Cluster) -> Result<String> {
     let mut run = run.spawn().context("cannot start mezzo")?;
     let before = wait_for_shell(cluster, argument)?;
 
-    cluster.murder_agent()?;
-    // Else what is seen below might be the agent from before.
-    cluster.wait("the master to miss the agent", |cluster| {
+    cluster.kill_agent()?;
+    // Otherwise the check below could see the state from before the crash.
+    cluster.wait("the agent to be disconnected", |cluster| {
         Ok(cluster.list("agents").iter().all(|agent| agent["state"] != "active").then_some(()))
     })?;
     cluster.start_agent()?;
     let begin = Instant::now();
-    cluster.wait("the task to be running on the agent that is back", |cluster| {
+    cluster.wait("the task to be running on the restarted agent", |cluster| {
         let agents = cluster.list("agents");
         let active = agents.iter().any(|agent| agent["state"] == "active");
         let tasks = cluster.list("ps");
@@ -106,14 +105,14 @@ pub fn survivor(cluster: &mut Cluster) -> Result<String> {
     ensure!(now.is_some(), "process {} did not survive", before.pid);
 
     std::fs::write(&finish, "").context("cannot tell the task to finish")?;
-    let status = cluster.wait_child(&mut run, PATIENCE)?;
+    let status = cluster.wait_child(&mut run, TIMEOUT)?;
     if !status.success() {
         bail!("`mezzo run` ended with {status}: {}", read_all(&mut run.stderr).trim());
     }
     Ok(format!("process {} before and after, agent back in {back:.1} s, then finished", before.pid))
 }
 
-/// Each with its control groups, namespaces and sandbox.
+/// Runs a batch of short, fully isolated tasks and measures the rate.
 pub fn batch(cluster: &mut Cluster) -> Result<String> {
     let instances = BATCH.to_string();
     let run = cluster.mezzo([
@@ -135,7 +134,7 @@ pub fn batch(cluster: &mut Cluster) -> Result<String> {
     let said = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "ended with {}: {}", output.status, said.trim());
     let summary: Value =
-        serde_json::from_slice(&output.stdout).context("the summary is no JSON")?;
+        serde_json::from_slice(&output.stdout).context("the summary is invalid JSON")?;
     let summary = if summary.is_array() { &summary[0] } else { &summary };
     let finished = summary["finished"].as_u64();
     ensure!(finished == Some(BATCH), "{finished:?} of {BATCH} finished");
@@ -145,7 +144,7 @@ pub fn batch(cluster: &mut Cluster) -> Result<String> {
 }
 
 fn succeed(cluster: &mut Cluster, command: std::process::Command) -> Result<()> {
-    let output = cluster.output(command, PATIENCE)?;
+    let output = cluster.output(command, TIMEOUT)?;
     if !output.status.success() {
         let said = String::from_utf8_lossy(&output.stderr);
         bail!("mezzo ended with {}: {}", output.status, said.trim());

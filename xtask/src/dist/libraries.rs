@@ -36,7 +36,7 @@ pub fn bundle(tree: &Tree, binary: &Path) -> Result<()> {
     cargo::run(patch)
 }
 
-/// Paths below this checkout's `target` in what `ldd` printed.
+/// Returns the paths in the output of `ldd` that are below this checkout's `target`.
 fn in_target(printed: &str) -> Vec<PathBuf> {
     let target = cargo::root().join("target");
     let paths = printed.split_whitespace().map(PathBuf::from);

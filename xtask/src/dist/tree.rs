@@ -1,4 +1,4 @@
-//! The files of a package, as they will lie below `/`.
+//! The file tree of a package.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -28,7 +28,7 @@ impl Tree {
         self.root.join(place)
     }
 
-    /// Writes a file with the mode that a package's files have, whatever the caller's mask.
+    /// Writes a file with mode 0644 or 0755, regardless of the umask.
     pub fn place(&self, place: &str, executable: bool, content: &[u8]) -> Result<PathBuf> {
         let path = self.path(place);
         let mut directory = self.root.clone();
@@ -41,7 +41,7 @@ impl Tree {
         Ok(path)
     }
 
-    /// As Debian has its documentation: with gzip, without a time in it.
+    /// Writes a gzip file without a timestamp, as Debian requires for documentation.
     pub fn compress(&self, place: &str, content: &[u8]) -> Result<()> {
         let path = self.place(place, false, content)?;
         let mut gzip = Command::new("gzip");
@@ -86,7 +86,7 @@ fn collect(directory: &Path, files: &mut Vec<PathBuf>) -> Result<()> {
 
 fn make_directory(path: &Path) -> Result<()> {
     if !path.is_dir() {
-        fs::create_dir(path).with_context(|| format!("cannot make {path:?}"))?;
+        fs::create_dir(path).with_context(|| format!("cannot create {path:?}"))?;
     }
     set_mode(path, 0o755)
 }

@@ -1,4 +1,4 @@
-//! What the committed object is, and what made it.
+//! The manifest of the committed object: digests and tool versions.
 
 use std::path::PathBuf;
 
@@ -32,12 +32,12 @@ impl Manifest {
     }
 
     /// # Errors
-    /// When it is missing or lacks a field.
+    /// When the manifest is missing or lacks a field.
     pub fn read() -> Result<Self> {
         let text = std::fs::read_to_string(path())
             .with_context(|| format!("cannot read {MANIFEST}; run `cargo xtask build-ebpf`"))?;
         let value: Value =
-            serde_json::from_str(&text).with_context(|| format!("{MANIFEST}: no JSON"))?;
+            serde_json::from_str(&text).with_context(|| format!("{MANIFEST}: invalid JSON"))?;
         let field = |name: &str| {
             let text = value[name].as_str().with_context(|| format!("{MANIFEST} lacks {name}"))?;
             Ok::<_, anyhow::Error>(text.to_owned())
@@ -65,7 +65,7 @@ impl Manifest {
         std::fs::write(path(), text).with_context(|| format!("cannot write {MANIFEST}"))
     }
 
-    /// Whether both were made by the same versions of all tools.
+    /// Returns whether both manifests have the same tool versions.
     pub fn same_tools(&self, other: &Self) -> bool {
         self.tools() == other.tools()
     }

@@ -1,5 +1,4 @@
-//! The tools that compile eBPF programs: a rustc whose sources of `core` are there, the LLVM that it was built
-//! with, and a linker built with that LLVM.
+//! The eBPF toolchain: a rustc with the sources of `core`, its LLVM version, and a linker built with that LLVM.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -9,27 +8,27 @@ use anyhow::{Context, Result, bail};
 
 use crate::{cargo, host};
 
-/// Release of rustc that made the committed object. Of several compilers, this one is taken.
+/// Version of rustc that built the committed object. Preferred if several compilers are installed.
 const RUSTC: &str = "1.96.0";
-/// Release of bpf-linker. Another one makes another object.
+/// Version of bpf-linker. Changing it changes the object.
 pub const LINKER: &str = "0.13.0";
-/// The LLVM that the packages which are installed on Debian bring.
+/// LLVM version of Debian's `rustc-web`.
 const PACKAGED_LLVM: &str = "22";
 
-/// Tools that fit together.
+/// A compiler and its matching tools.
 pub struct Toolchain {
     pub rustc: PathBuf,
     /// Release of rustc, such as "1.96.0".
     pub release: String,
-    /// Version of the LLVM inside it, such as "22.1.8".
+    /// The compiler's LLVM version, such as "22.1.8".
     pub llvm: String,
     /// The standard library's sources.
     pub library: PathBuf,
 }
 
 impl Toolchain {
-    /// Finds the tools, in this order: `EBPF_RUSTC`, the compilers of rustup, that of the system; installs from Debian
-    /// where none has its sources. Builds the linker once.
+    /// Looks for a compiler with library sources in `EBPF_RUSTC`, rustup and `/usr/bin`, in this order, and otherwise
+    /// installs Debian's. Builds the linker if it is missing.
     ///
     /// # Errors
     /// When something is missing and cannot be installed.
@@ -56,7 +55,7 @@ impl Toolchain {
     pub fn path(&self) -> Result<OsString> {
         let old = std::env::var_os("PATH").unwrap_or_default();
         let first = std::iter::once(self.tools()?.join("bin"));
-        std::env::join_paths(first.chain(std::env::split_paths(&old))).context("PATH is odd")
+        std::env::join_paths(first.chain(std::env::split_paths(&old))).context("invalid PATH")
     }
 
     /// The program that strips objects, of the same LLVM.
@@ -69,7 +68,7 @@ impl Toolchain {
         if tools.join("bin/bpf-linker").exists() {
             return Ok(());
         }
-        // Apart from the workspace, whose compiler's settings are not for it.
+        // Built outside the workspace, whose compiler settings do not suit the linker.
         let mut install =
             cargo::command(["install", "bpf-linker", "--locked", "--no-default-features"]);
         install
@@ -81,7 +80,7 @@ impl Toolchain {
         cargo::run(install)
     }
 
-    /// One directory per pair of versions, so that neither is taken for the other.
+    /// Returns the linker's directory, which is specific to the linker and LLVM versions.
     fn tools(&self) -> Result<PathBuf> {
         let name = format!("ebpf/bpf-linker-{LINKER}-llvm-{}", self.llvm_major());
         Ok(cargo::target()?.join(name))
@@ -95,14 +94,14 @@ impl Toolchain {
         self.llvm.split('.').next().unwrap_or_default()
     }
 
-    /// A compiler, if its sources are there.
+    /// Inspects a compiler. Returns `None` if it fails to run or lacks the library sources.
     fn of(rustc: PathBuf) -> Option<Self> {
         let run = |arguments: &[&str]| {
             let output = Command::new(&rustc).args(arguments).output().ok()?;
             output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
         };
         let library = Path::new(run(&["--print", "sysroot"])?.trim()).join("lib/rustlib/src/rust");
-        // build-std reads this one.
+        // build-std needs this file.
         if !library.join("library/Cargo.lock").exists() {
             return None;
         }
@@ -124,7 +123,7 @@ fn find() -> Option<Toolchain> {
     found.into_iter().nth(pinned.unwrap_or(0))
 }
 
-/// Every rustc that may be there.
+/// Returns the installed compilers of rustup and the system.
 fn compilers() -> Vec<PathBuf> {
     let rustup = std::env::var_os("RUSTUP_HOME").map(PathBuf::from);
     let home = || std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".rustup"));
