@@ -1,4 +1,4 @@
-//! The trait between the master and whatever decides who is offered what.
+//! The [`Allocator`] trait and the types of its inputs and outputs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,45 +11,44 @@ use mezzo_types::{
 
 use crate::{Constraints, Explanation, Subject};
 
-/// The longest time for which a refusal is remembered; longer ones are cut to it.
+/// Maximum duration of a refusal (a decline filter); longer durations are clamped.
 pub const MAXIMUM_REFUSAL: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// Decides which framework is offered which agent's free resources, in which role.
 ///
-/// Roles are full paths (`eng/web`); that they are valid is the caller's business. Ids that were
-/// never added, or were removed, are ignored: a late message about them is no fault.
+/// Roles are full paths (`eng/web`), which the caller must validate. Unknown and removed ids are ignored, because a
+/// late message about them is not an error.
 pub trait Allocator: Send {
-    /// A framework subscribed, or was recovered. It starts active.
+    /// Adds a framework that subscribed or was recovered. It starts active.
     ///
-    /// What it already holds on agents (see [`Allocator::add_agent`]) counts for it at once. Adding
-    /// a framework that is known already is the same as updating and activating it.
+    /// Resources that it already holds on agents (see [`Allocator::add_agent`]) count towards its share immediately.
+    /// Adding a known framework updates and activates it.
     fn add_framework(&mut self, now: Now, framework: &FrameworkId, options: FrameworkOptions);
 
-    /// Replaces the options of a framework. Filters of roles that it left are forgotten; what it
-    /// holds in them stays counted until recovered.
+    /// Replaces the options of a framework and clears its filters in the roles that it left. Its resources in those
+    /// roles stay allocated until they are recovered.
     fn update_framework(&mut self, now: Now, framework: &FrameworkId, options: FrameworkOptions);
 
-    /// Forgets a framework and its filters. What it holds stays counted until recovered.
+    /// Removes a framework and its filters. Its resources stay allocated until they are recovered.
     fn remove_framework(&mut self, framework: &FrameworkId);
 
-    /// The framework is connected again; it may be offered resources. Its filters were forgotten
-    /// when it was deactivated.
+    /// Resumes offers to a framework that reconnected. Its filters were cleared when it was deactivated.
     fn activate_framework(&mut self, now: Now, framework: &FrameworkId);
 
-    /// The framework is disconnected: no offers, and its filters and constraints are forgotten, which it brings again. What it
-    /// holds stays allocated; the caller recovers the offers that it rescinds.
+    /// Stops offers to a disconnected framework and clears its filters and constraints; it sends the constraints again
+    /// when it resubscribes. Its resources stay allocated; the caller recovers the offers that it rescinds.
     fn deactivate_framework(&mut self, framework: &FrameworkId);
 
-    /// No offers to the framework in these roles until revived; no roles means all of its roles.
+    /// Stops offers to the framework in `roles` until it revives them. An empty list means all of its roles.
     fn suppress(&mut self, framework: &FrameworkId, roles: &[String]);
 
-    /// Ends a suppression and forgets the framework's filters in these roles; no roles means all.
+    /// Ends suppression and clears the framework's filters in `roles`. An empty list means all of its roles.
     fn revive(&mut self, now: Now, framework: &FrameworkId, roles: &[String]);
 
-    /// An agent registered. It starts active.
+    /// Adds an agent that registered. It starts active.
     ///
-    /// `used` says what runs there already, by framework and role; the frameworks need not be
-    /// known. An agent that is known already is replaced: its old books are dropped.
+    /// `used` lists the resources already in use, by framework and role; the frameworks need not be known. A known
+    /// agent is replaced, and its previous allocations are dropped.
     fn add_agent(
         &mut self,
         now: Now,
@@ -59,50 +58,50 @@ pub trait Allocator: Send {
         options: AgentOptions,
     );
 
-    /// The agent's resources changed. What is allocated stays allocated, even where it no longer
-    /// fits; nothing is offered of a resource until the overrun is recovered.
+    /// Replaces the agent's total resources. Allocations stay even if they exceed the new total; an overcommitted
+    /// resource is not offered until the excess is recovered.
     fn update_agent(&mut self, now: Now, agent: &AgentId, total: Resources);
 
-    /// Forgets an agent, what is allocated on it, and the filters that name it.
+    /// Removes an agent with its allocations and filters.
     fn remove_agent(&mut self, agent: &AgentId);
 
-    /// The agent's resources may be offered (again).
+    /// Allows the agent's resources to be offered.
     fn activate_agent(&mut self, now: Now, agent: &AgentId);
 
-    /// The agent's resources are not offered until it is activated. What is allocated stays so.
+    /// Stops offering the agent's resources until it is activated. Existing allocations stay.
     fn deactivate_agent(&mut self, agent: &AgentId);
 
-    /// Sets the weight of one role: with twice the weight of its siblings, twice their share.
-    /// Unset is 1. The role need not exist yet. Weights are positive; others are ignored.
+    /// Sets the weight of a role (default 1): twice the weight of a sibling gives twice its share. The role need not
+    /// exist yet. A weight that is not positive is ignored.
     fn set_weight(&mut self, now: Now, role: &str, weight: f64);
 
-    /// Replaces the quota of a top-level role; the default is none. What the role consumes is what is
-    /// reserved for its subtree, used or not, and what its subtree holds of the rest. Nobody is
-    /// offered more of an unreserved resource than the limit of its role leaves, nor so much that
-    /// what is free could no longer meet every guarantee. What is held already stays held.
+    /// Replaces the quota of a top-level role. Roles have no quota by default.
+    ///
+    /// A role consumes the reservations of its subtree, used or not, plus the unreserved resources allocated to the
+    /// subtree. Offers of unreserved resources stay within the role's limit and leave enough free resources to meet
+    /// every guarantee. Existing allocations are not revoked.
     fn set_quota(&mut self, now: Now, role: &str, quota: Quota);
 
-    /// The agent is known from before, and did not come back yet: what it has reserved, and what is then
-    /// said to be held on it, counts for quotas until it is added or removed.
+    /// Records an agent that is known from before a failover and has not reregistered yet. Its reservations and the
+    /// resources charged to it count towards quotas until the agent is added or removed.
     fn await_agent(&mut self, agent: &AgentId, total: Resources);
 
-    /// More is held in the role on an awaited agent.
+    /// Adds to the resources that `role` uses on an awaited agent.
     fn charge_awaited(&mut self, agent: &AgentId, role: &str, resources: &Resources);
 
-    /// Less is held in the role on an awaited agent.
+    /// Subtracts from the resources that `role` uses on an awaited agent.
     fn recover_awaited(&mut self, agent: &AgentId, role: &str, resources: &Resources);
 
-    /// Counts resources as allocated that were not given out by `allocate`, as for a task that an
-    /// agent reports after a fail-over. The allocation role is the one in the resources.
+    /// Counts resources as allocated although `allocate` did not return them, for example for a task that an agent
+    /// reports after a failover. The allocation role is taken from `resources`.
     fn charge(&mut self, framework: &FrameworkId, agent: &AgentId, resources: &Resources);
 
-    /// Gives back what was allocated: an offer was declined or rescinded, the rest of an accepted
-    /// one, a task ended. The allocation role is the one in the resources.
+    /// Releases allocated resources: a declined or rescinded offer, the unused part of an accepted offer, or the
+    /// resources of a finished task. The allocation role is taken from `resources`.
     ///
-    /// `refuse`: the framework does not want these resources, or less, in this role from this agent
-    /// for that long. `Some(ZERO)` is "offer again as soon as you like", which is paced by
-    /// [`AllocatorConfig::pause`]; `None` is no refusal at all. Giving back what was not allocated
-    /// changes nothing and shows in `check_invariants`.
+    /// For the duration `refuse`, the framework is not offered these resources, or a subset, from this agent in this
+    /// role. `Some(ZERO)` is raised to [`AllocatorConfig::pause`]; `None` sets no filter. Recovering resources that
+    /// were not allocated changes nothing and makes `check_invariants` fail.
     fn recover(
         &mut self,
         now: Now,
@@ -112,11 +111,11 @@ pub trait Allocator: Send {
         refuse: Option<Duration>,
     );
 
-    /// Operations turned resources that the framework holds on the agent into others, and the agent's
-    /// total with them. The allocation role is the one in the resources; all steps have the same.
+    /// Applies conversions to resources that the framework holds on the agent, and to the agent's total. The allocation
+    /// role is taken from the resources and must be the same in all steps.
     ///
     /// # Errors
-    /// The framework does not hold what a step consumes; nothing is changed then.
+    /// Fails without changes if the framework does not hold the resources that a step consumes.
     fn convert_allocated(
         &mut self,
         now: Now,
@@ -125,10 +124,10 @@ pub trait Allocator: Send {
         steps: &[Conversion],
     ) -> Result<(), ConversionError>;
 
-    /// Operations turned resources of the agent that nobody holds into others.
+    /// Applies conversions to unallocated resources of the agent.
     ///
     /// # Errors
-    /// What a step consumes is not there, or somebody holds it; nothing is changed then.
+    /// Fails without changes if a step consumes resources that are missing or allocated.
     fn convert_available(
         &mut self,
         now: Now,
@@ -136,51 +135,51 @@ pub trait Allocator: Send {
         steps: &[Conversion],
     ) -> Result<(), ConversionError>;
 
-    /// An offer of these resources is over, however it ended: shared volumes among them may be offered
-    /// to others, whether or not tasks use them now. To be called before anything of it is recovered.
+    /// Records that an offer ended for any reason, so that its shared volumes can be offered again, even while tasks
+    /// use them. Call this before recovering any of the offer's resources.
     fn offer_ended(&mut self, now: Now, agent: &AgentId, resources: &Resources);
 
-    /// What to offer now. Empty before the time that `poll_timeout` named.
+    /// Returns the allocations to offer now. The result is empty before the time that `poll_timeout` returned.
     ///
     /// The resources carry their allocation role and count as allocated from here on. At most one
     /// allocation per (framework, role, agent) comes out of one call.
     fn allocate(&mut self, now: Now) -> Vec<Allocation>;
 
-    /// When `allocate` should be called next, in nanoseconds of the monotonic clock: a time that is
-    /// past means at once, `None` means not until something happens.
+    /// Returns when to call `allocate` next, in monotonic nanoseconds. A time in the past means immediately; `None`
+    /// means not before the next event.
     fn poll_timeout(&self) -> Option<u64>;
 
-    /// How things stand for somebody, by the rules that `allocate` goes by; `None` for whom it does not know.
-    /// Slow: it looks at every agent.
+    /// Explains how the rules of `allocate` apply to `subject`. Returns `None` if the subject is unknown. Slow, because
+    /// it visits every agent.
     fn explain(&self, subject: &Subject) -> Option<Explanation>;
 
-    /// Checks the books against each other. Slow: it looks at everything.
+    /// Checks that the internal state is consistent. Slow, because it visits all state.
     ///
     /// # Errors
-    /// The first contradiction found.
+    /// Returns the first violation found.
     fn check_invariants(&self) -> Result<(), Violation>;
 }
 
-/// What a framework wants and can handle.
+/// A framework's roles, capabilities and offer preferences.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FrameworkOptions {
-    /// The roles in which it is subscribed.
+    /// Roles to which the framework is subscribed.
     pub roles: BTreeSet<String>,
-    /// Those of its roles in which it wants no offers.
+    /// Roles in which offers are suppressed.
     pub suppressed: BTreeSet<String>,
-    /// Which resources it understands.
+    /// Kinds of resources that the framework supports.
     pub capabilities: Capabilities,
-    /// By role, replacing [`AllocatorConfig::min_allocatable`]: an offer holds at least one of the
-    /// alternatives. An empty list means that any resource at all is worth an offer.
+    /// Per-role override of [`AllocatorConfig::min_allocatable`]. An offer must contain at least one of the
+    /// alternatives; an empty list means no minimum.
     pub min_allocatable: BTreeMap<String, Vec<Quantities>>,
-    /// By role: which agents it wants offers of. Without an entry, any.
+    /// Offer constraints by role. A role without an entry accepts any agent.
     pub constraints: BTreeMap<String, Arc<Constraints>>,
 }
 
-/// Which resources a framework understands; others are never offered to it.
+/// Kinds of resources that a framework supports. Unsupported kinds are never offered to it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Capabilities {
-    /// `GPU_RESOURCES`: it is offered agents that have GPUs.
+    /// `GPU_RESOURCES`: the framework is offered agents that have GPUs.
     pub gpu: bool,
     /// `REVOCABLE_RESOURCES`
     pub revocable: bool,
@@ -188,27 +187,27 @@ pub struct Capabilities {
     pub shared: bool,
     /// `RESERVATION_REFINEMENT`: reservations within reservations.
     pub reservation_refinement: bool,
-    /// `REGION_AWARE`: it is offered agents of other regions than the master's.
+    /// `REGION_AWARE`: the framework is offered agents outside the master's region.
     pub region_aware: bool,
 }
 
-/// What a role may have. A resource that is not named has no limit, and none of it is guaranteed.
+/// A role's guarantees and limits. An unlisted resource has neither a guarantee nor a limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Quota {
-    /// Kept free for the role as long as it consumes less.
+    /// Amounts that are kept available for the role while it consumes less.
     pub guarantees: Quantities,
-    /// Never exceeded by what the role is offered; zero is a limit, too.
+    /// Upper bounds that offers never take the role beyond. Zero is a valid limit.
     pub limits: BTreeMap<ResourceName, Scalar>,
 }
 
-/// What an agent is, beside its resources.
+/// An agent's properties other than its resources.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AgentOptions {
     pub hostname: Arc<str>,
-    /// The names of its fault domain.
+    /// Region of the agent's fault domain.
     pub region: Option<Arc<str>>,
     pub zone: Option<Arc<str>>,
-    /// It is in another region than the master.
+    /// True if the agent is outside the master's region.
     pub remote_region: bool,
     pub attributes: Attributes,
 }
@@ -219,39 +218,39 @@ pub struct Allocation {
     pub framework: FrameworkId,
     pub role: Arc<str>,
     pub agent: AgentId,
-    /// With `role` as their allocation role.
+    /// The resources, with `role` as their allocation role.
     pub resources: Resources,
 }
 
-/// Who among siblings is served first: roles of one parent, frameworks of one role.
+/// Policy that orders siblings: the child roles of a role, or the frameworks in a role.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Sorter {
-    /// Whoever has the smallest dominant share over its weight (Ghodsi et al., NSDI 2011).
+    /// Smallest weighted dominant share first (DRF; Ghodsi et al., NSDI 2011).
     #[default]
     Fair,
-    /// Whoever chance names, of all turns each its weight's part.
+    /// Random order, with probabilities proportional to the weights.
     Random,
-    /// Whoever has the greatest weight, always; equals by their shares.
+    /// Highest weight first; dominant shares break ties.
     Priority,
 }
 
-/// What an operator may choose.
+/// Allocator settings.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AllocatorConfig {
     pub roles: Sorter,
     /// Frameworks have no weights: with [`Sorter::Priority`] they are served by their shares.
     pub frameworks: Sorter,
-    /// The least time between two passes; the first event after a quiet time does not wait.
+    /// Minimum interval between two passes. The first event after an idle period is handled immediately.
     pub coalesce: Duration,
-    /// The shortest refusal: what a refusal of zero, or of less than this, is taken for. Without
-    /// it a framework that declines everything "for zero seconds" would keep the master busy.
+    /// Minimum duration of a refusal; shorter durations are raised to this value. Otherwise a framework that declines
+    /// every offer for zero seconds would keep the master busy.
     pub pause: Duration,
-    /// An offer holds at least one of these alternatives. Empty: anything is worth an offer.
+    /// Minimum size of an offer: it must contain at least one of these alternatives. Empty means no minimum.
     pub min_allocatable: Vec<Quantities>,
-    /// A framework that takes nothing less than what [`FrameworkOptions::min_allocatable`] says waits so long for
-    /// its turn to bring enough; then an agent is kept for it until so much is free there. `None`: never.
+    /// Time that a framework waits for an offer that meets its [`FrameworkOptions::min_allocatable`]. After that, an
+    /// agent is held back for the framework until enough is free there. `None` disables this.
     pub hold_back: Option<Duration>,
-    /// Whether agents with GPUs are kept for frameworks that have the capability.
+    /// Offer agents with GPUs only to frameworks with the `GPU_RESOURCES` capability.
     pub filter_gpu_resources: bool,
     /// Scalar resources that do not count towards a share.
     pub excluded_from_shares: BTreeSet<String>,
@@ -275,12 +274,12 @@ impl Default for AllocatorConfig {
     }
 }
 
-/// A contradiction in the allocator's books: a fault of the program, never of the input.
+/// An inconsistency in the allocator's state. It always indicates a bug, never invalid input.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("allocator invariant `{name}` is broken: {detail}")]
 pub struct Violation {
-    /// Which invariant.
+    /// Name of the invariant.
     pub name: &'static str,
-    /// Who and how much.
+    /// The ids and amounts involved.
     pub detail: String,
 }

@@ -1,4 +1,4 @@
-//! Which agents a framework wants offers of: predicates on what operators say about agents.
+//! Offer constraints: predicates on agent attributes that select the agents offered to a framework.
 
 mod expression;
 
@@ -11,7 +11,8 @@ use self::expression::Expression;
 pub use self::expression::ExpressionMemory;
 use crate::AgentOptions;
 
-/// An agent is wanted if all of any one group holds. (Mesos: `OfferConstraints`, 1.11)
+/// The constraints of one role. An agent matches if it satisfies every constraint of at least one group (Mesos 1.11:
+/// `OfferConstraints`).
 #[derive(Clone, Debug, PartialEq)]
 pub struct Constraints {
     groups: Vec<Vec<Constraint>>,
@@ -19,8 +20,8 @@ pub struct Constraints {
     expression_bytes: usize,
 }
 
-/// Memory of regular expressions that is as much work to match as a question without any, in bytes.
-const QUESTION_BYTES: usize = 128;
+/// Size of compiled regular expressions, in bytes, that costs as much to match as one plain agent-framework check.
+const CHECK_BYTES: usize = 128;
 
 #[derive(Clone, Debug, PartialEq)]
 struct Constraint {
@@ -44,11 +45,11 @@ enum Predicate {
     Matches(Expression, bool),
 }
 
-/// Why constraints cannot be understood.
+/// The reason why a constraint is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConstraintError {
     #[error(
-        "selector names nothing: exactly one of 'attribute_name' and 'pseudoattribute_type' must be set"
+        "selector is empty: exactly one of 'attribute_name' and 'pseudoattribute_type' must be set"
     )]
     NoSelector,
     #[error("selector.pseudoattribute_type is unknown: it must be HOSTNAME, REGION or ZONE")]
@@ -58,18 +59,18 @@ pub enum ConstraintError {
     #[error("predicate has the regular expression '{text}', which cannot be used: {reason}")]
     Expression { text: String, reason: String },
     #[error(
-        "predicate is one regular expression too many: all of a framework may take {} bytes when compiled; use fewer or \
-         simpler ones",
+        "predicate exceeds the memory limit: a framework's regular expressions may take {} bytes in total when \
+         compiled; use fewer or simpler ones",
         ExpressionMemory::MAX
     )]
     Memory,
 }
 
 impl Constraints {
-    /// Reads the constraints of one role. `memory` is for those of all roles of the framework.
+    /// Parses the constraints of one role. All roles of a framework share the `memory` budget.
     ///
     /// # Errors
-    /// Where the first constraint is (group and number, from 0) that cannot be understood, and why.
+    /// Returns the group and the index (both from 0) of the first invalid constraint, and the reason.
     pub fn from_proto(
         message: &RoleConstraints,
         memory: &mut ExpressionMemory,
@@ -90,9 +91,9 @@ impl Constraints {
         Ok(Constraints { groups, expression_bytes: before - memory.left() })
     }
 
-    /// Returns how much work the regular expressions are on each agent, in questions without any.
+    /// Returns the cost of matching the regular expressions against one agent, in plain agent-framework checks.
     pub(crate) fn extra_work(&self) -> usize {
-        self.expression_bytes / QUESTION_BYTES
+        self.expression_bytes / CHECK_BYTES
     }
 
     /// Returns how much memory the constraints take, in bytes.
@@ -134,16 +135,16 @@ fn predicate(
     })
 }
 
-/// What a constraint looks at.
+/// The value that a constraint's selector finds on an agent.
 enum Found<'a> {
     Nothing,
     Text(&'a str),
-    /// Not a text: all that is said about texts holds.
+    /// A value that is not text. It satisfies every text predicate.
     Other,
 }
 
 impl Constraint {
-    /// Memory of all but the regular expression.
+    /// Returns the memory used in bytes, excluding the regular expression.
     fn bytes(&self) -> usize {
         let name = if let Subject::Attribute(name) = &self.subject { name.len() } else { 0 };
         let text = if let Predicate::Equals(text, _) = &self.predicate { text.len() } else { 0 };
@@ -212,7 +213,7 @@ mod tests {
 
     /// The table of Mesos' `AttributeConstraintPredicate`.
     #[test]
-    fn predicates_hold_as_they_do_in_mesos() {
+    fn predicates_match_mesos() {
         let agent = AgentOptions {
             hostname: "n1".into(),
             region: Some("eu".into()),
@@ -226,7 +227,7 @@ mod tests {
         let pseudo = |kind: PseudoattributeType| Selector::PseudoattributeType(kind as i32);
         let (same, another) =
             ([true, false, true, false, true, false], [true, false, false, true, false, true]);
-        assert_eq!(holds(named("rack"), "r1"), same, "the first of that name");
+        assert_eq!(holds(named("rack"), "r1"), same, "the first attribute of that name is used");
         assert_eq!(holds(named("rack"), "r2"), another);
         assert_eq!(holds(named("rack"), "r"), another, "all of the text must match");
         assert_eq!(holds(named("slots"), "4"), [true, false, true, true, true, true], "no text");
@@ -237,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn any_group_suffices_and_holds_as_a_whole() {
+    fn agent_must_satisfy_all_constraints_of_one_group() {
         let group = |values: &[&str]| Group {
             attribute_constraints: Vec::from_iter(values.iter().map(|value| AttributeConstraint {
                 selector: SelectorMessage {
@@ -257,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn expressions_that_are_wrong_or_too_large_are_refused() {
+    fn rejects_invalid_or_oversized_expressions() {
         let error = |regex: &str| {
             let predicate = Wire::TextMatches(predicate::TextMatches { regex: regex.to_owned() });
             one(Selector::AttributeName("a".into()), predicate).unwrap_err().to_string()

@@ -1,4 +1,4 @@
-//! Why somebody is offered something, or not: the questions and the answers.
+//! Types that explain why a framework is or is not offered resources.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,11 +8,11 @@ use mezzo_types::{AgentId, FrameworkId, Quantities, ResourceName, Resources};
 
 use crate::Quota;
 
-/// Whom a question is about.
+/// The framework, role or agent to explain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subject {
     Framework(FrameworkId),
-    /// With the roles below it.
+    /// A role and its descendants.
     Role(String),
     Agent(AgentId),
 }
@@ -20,16 +20,15 @@ pub enum Subject {
 /// The allocator's view of a subject at one moment.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Explanation {
-    /// Every framework that is concerned, once for each of its roles, in the order in which they are
-    /// served; those that want no offers last.
+    /// One entry per relevant framework and role, in allocation order. Entries that want no offers come last.
     pub claims: Vec<Claim>,
-    /// Further ones, which come after these: in a large cluster there are too many to look at all.
+    /// Number of further claims that were omitted to bound the work in a large cluster.
     pub left_out: u64,
-    /// Top-level roles of these that have a quota.
+    /// Quotas of the claims' top-level roles.
     pub quotas: BTreeMap<Arc<str>, QuotaBook>,
-    /// What is free of the agent; nothing if the question is about none.
+    /// Free resources of the agent; empty if the subject is not an agent.
     pub free: Resources,
-    /// Agents whose resources are not offered to anybody: deactivated, draining or disconnected ones.
+    /// Number of agents that are not offered because they are deactivated, draining or disconnected.
     pub inactive_agents: u64,
 }
 
@@ -39,20 +38,20 @@ pub struct Claim {
     pub framework: FrameworkId,
     pub role: Arc<str>,
     pub standing: ClaimStanding,
-    /// Of its role.
+    /// Weight of the role.
     pub weight: f64,
-    /// Of which resource it has the largest part of the cluster, and that part, from 0 to 1.
+    /// The dominant resource, and the fraction of the cluster's total that is held, from 0 to 1.
     pub dominant: Option<(ResourceName, f64)>,
-    /// What it holds: offers, tasks and executors.
+    /// Resources held in offers, tasks and executors.
     pub held: Quantities,
-    /// The active agents with something free, by what keeps them from the framework.
+    /// Active agents with free resources, grouped by the reason why they are not offered to the framework.
     pub agents: Vec<Verdict>,
 }
 
-/// Whether a framework wants offers in a role.
+/// The offer state of a framework in a role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClaimStanding {
-    /// So many are served before it; the first has 0.
+    /// The framework waits for offers, with `before` claims ahead of it.
     Waiting {
         before: u64,
     },
@@ -60,45 +59,45 @@ pub enum ClaimStanding {
     Disconnected,
 }
 
-/// Agents that are the same to a framework.
+/// A group of agents with the same kind of obstacle for a framework.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {
-    /// `None`: they are to be offered, unless somebody before it takes them.
+    /// `None` if the agents will be offered, unless a framework earlier in the order takes them.
     pub obstacle: Option<Obstacle>,
     pub agents: u64,
     pub example: AgentId,
 }
 
-/// A quota and what counts against it.
+/// A quota and its current consumption.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QuotaBook {
     pub quota: Quota,
     pub consumed: Quantities,
 }
 
-/// Why an agent is not offered to a framework in a role.
+/// The reason why an agent is not offered to a framework in a role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
-    /// It has GPUs, and the framework does not say that it can use them.
+    /// The agent has GPUs, and the framework lacks the `GPU_RESOURCES` capability.
     Gpus,
-    /// It is in another region, and the framework is not aware of regions.
+    /// The agent is in a remote region, and the framework lacks the `REGION_AWARE` capability.
     Region,
-    /// What the framework may have of it is less than the least that is offered.
+    /// The resources available to the framework are below the minimum size of an offer.
     TooLittle,
-    /// The limit of the role leaves too little.
+    /// The role's quota limit leaves too little for an offer.
     Limit,
-    /// It is kept free for roles whose guarantees are not met.
+    /// The resources are kept free for roles with unmet guarantees.
     Headroom,
-    /// The framework refused as much. The first of the refusals ends at that time, in monotonic nanoseconds.
+    /// The framework declined these resources. The earliest refusal expires at `until_ns`, in monotonic nanoseconds.
     Refused { until_ns: u64 },
-    /// The framework's constraints exclude it.
+    /// The framework's constraints exclude the agent.
     Constraints,
-    /// It is kept for a framework that waits for more than it has free as yet.
+    /// The agent is held back for another framework that waits for a large offer.
     Kept,
 }
 
 impl Obstacle {
-    /// Whether both are of one kind.
+    /// Returns whether both obstacles are the same variant.
     pub(crate) fn is_like(&self, other: &Obstacle) -> bool {
         std::mem::discriminant(self) == std::mem::discriminant(other)
     }

@@ -1,10 +1,10 @@
-//! Hierarchical allocation, event by event.
+//! Event-driven hierarchical allocation.
 //!
-//! An event changes the books and puts on the agenda whom it concerns: one agent for freed resources,
-//! one framework for a refusal that ended or a revival. A pass looks at what is on the agenda only.
-//! Whoever has the smallest share is served first, and gets an agent's whole eligible remainder.
+//! Each event updates the state and puts the affected parties on the agenda: an agent when resources are freed, a
+//! framework when a refusal expires or offers are revived. A pass processes only the agenda. The client (one framework
+//! in one role) with the smallest share is served first, and gets all eligible free resources of an agent.
 //!
-//! A shared volume is offered to one framework at a time, whoever uses it meanwhile.
+//! A shared volume is offered to one framework at a time, regardless of the tasks that use it.
 
 mod agenda;
 mod agent_set;
@@ -14,16 +14,16 @@ mod check;
 mod convert;
 mod events;
 mod explain;
-mod looks;
+mod hold_back;
+mod offer_cache;
 mod pass;
-mod patience;
+mod preferences;
 mod quotas;
 mod refusals;
 mod roles;
 #[cfg(test)]
 mod tests;
 mod trace;
-mod wishes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,15 +33,15 @@ use mezzo_types::{AgentId, FrameworkId, IdMap, Now, Resources};
 use self::agenda::Agenda;
 use self::agents::{AgentNo, Agents};
 use self::amounts::Amounts;
-use self::looks::Looks;
-use self::patience::Patience;
+use self::hold_back::HoldBack;
+use self::offer_cache::OfferCache;
+use self::preferences::{Preferences, suffices};
 use self::quotas::{Quotas, Standing, open};
 use self::refusals::Refusals;
 use self::roles::{NodeId, RoleTree};
-use self::wishes::{Wishes, suffices};
 use crate::{AllocatorConfig, FrameworkOptions, Violation};
 
-/// The allocator that ships. See [`Allocator`](crate::Allocator) for what it does, the module for how.
+/// The built-in [`Allocator`](crate::Allocator). The module documentation describes the algorithm.
 pub struct HierarchicalAllocator {
     config: AllocatorConfig,
     /// [`AllocatorConfig::min_allocatable`].
@@ -50,17 +50,17 @@ pub struct HierarchicalAllocator {
     refusals: Refusals,
     quotas: Quotas,
     frameworks: BTreeMap<FrameworkId, Framework>,
-    /// How many frameworks bring their own minimum of an offer.
-    lenient: u64,
+    /// Number of frameworks that set their own minimum offer size.
+    custom_minimums: u64,
     agents: Agents,
     numbers: IdMap<AgentId, AgentNo>,
     agenda: Agenda,
-    looks: Looks,
-    patience: Patience,
-    /// When the next pass is due; set exactly while something is on the agenda.
+    offer_cache: OfferCache,
+    hold_back: HoldBack,
+    /// Time of the next pass; `Some` if and only if the agenda is not empty.
     due: Option<u64>,
     last_pass: Option<u64>,
-    /// The first call that contradicted the books.
+    /// The first call that was inconsistent with the allocator's state.
     fault: Option<Violation>,
 }
 
@@ -74,7 +74,7 @@ impl Framework {
         self.active && self.options.roles.contains(role) && !self.options.suppressed.contains(role)
     }
 
-    /// The roles that a call names: those of the framework's that are listed, or all of them.
+    /// Returns the framework's roles that are listed in `roles`, or all of them if the list is empty.
     fn named(&self, roles: &[String]) -> BTreeSet<String> {
         if roles.is_empty() {
             return self.options.roles.clone();
@@ -89,39 +89,39 @@ impl HierarchicalAllocator {
         let excluded = config.excluded_from_shares.clone();
         HierarchicalAllocator {
             tree: RoleTree::new(excluded, config.roles, config.frameworks),
-            patience: Patience::new(config.hold_back),
+            hold_back: HoldBack::new(config.hold_back),
             config,
             refusals: Refusals::default(),
             quotas: Quotas::new(minimum.clone()),
             minimum,
             frameworks: BTreeMap::new(),
-            lenient: 0,
+            custom_minimums: 0,
             agents: Agents::default(),
             numbers: IdMap::default(),
             agenda: Agenda::default(),
-            looks: Looks::default(),
+            offer_cache: OfferCache::default(),
             due: None,
             last_pass: None,
             fault: None,
         }
     }
 
-    /// The agent is to be looked at, if there is anything to see.
+    /// Puts the agent on the agenda if it has resources to offer.
     fn mark(&mut self, now: Now, agent: AgentNo) {
         self.agenda.add(agent);
         self.schedule(now);
     }
 
-    /// Offers the framework what is free, in all of its roles.
-    fn welcome(&mut self, now: Now, framework: &FrameworkId) {
-        self.invite(now, self.tree.clients_of(framework));
+    /// Schedules offers of free resources to the framework in all of its roles.
+    fn schedule_framework(&mut self, now: Now, framework: &FrameworkId) {
+        self.schedule_clients(now, self.tree.clients_of(framework));
     }
 
-    /// Offers these clients what is free, if they want offers.
-    fn invite(&mut self, now: Now, clients: Vec<NodeId>) {
+    /// Schedules offers of free resources to the given clients, if they want offers.
+    fn schedule_clients(&mut self, now: Now, clients: Vec<NodeId>) {
         for client in clients {
-            if self.tree.who(client).is_some_and(|who| who.wishes.is_some()) {
-                self.agenda.go_round(client);
+            if self.tree.who(client).is_some_and(|who| who.preferences.is_some()) {
+                self.agenda.start_round(client);
             }
         }
         self.schedule(now);
@@ -130,20 +130,20 @@ impl HierarchicalAllocator {
     /// Brings the tree and the agenda up to date with the quotas.
     fn follow_quotas(&mut self) {
         for role in self.quotas.relieved() {
-            let is_full = self.quotas.standing(role) == Standing::Full && self.lenient == 0;
+            let is_full = self.quotas.standing(role) == Standing::Full && self.custom_minimums == 0;
             if !is_full && self.tree.is_live(role) {
-                self.agenda.go_round(role);
+                self.agenda.start_round(role);
             }
         }
         for (role, standing) in self.quotas.turned() {
             self.tree.set_standing(role, standing);
-            if standing == Standing::Full && self.lenient == 0 {
-                self.agenda.sit_down(role);
+            if standing == Standing::Full && self.custom_minimums == 0 {
+                self.agenda.end_round(role);
             }
         }
     }
 
-    /// Looks at agents again of which a quota held something back, if it gave way.
+    /// Requeues agents whose resources were withheld for a quota and may be available now.
     fn wake(&mut self, now: Now) {
         self.follow_quotas();
         for agent in self.quotas.woken() {
@@ -152,7 +152,7 @@ impl HierarchicalAllocator {
         self.schedule(now);
     }
 
-    /// At once after a quiet time, else no sooner than `coalesce` after the pass before.
+    /// Schedules a pass: immediately after an idle period, otherwise `coalesce` after the previous pass.
     fn schedule(&mut self, now: Now) {
         if self.agenda.is_empty() {
             self.due = None;
@@ -163,7 +163,7 @@ impl HierarchicalAllocator {
         self.due.get_or_insert(now.mono_ns.max(earliest));
     }
 
-    /// Whether the agent is a candidate, after its books, its state or the rule changed.
+    /// Recomputes whether the agent is a candidate, after its resources, its state or the minimum offer changed.
     fn reindex(&mut self, number: AgentNo) {
         let Some(agent) = self.agents.get_mut(number) else { return };
         let free = if agent.active { agent.left().open.clone() } else { Amounts::default() };
@@ -173,7 +173,7 @@ impl HierarchicalAllocator {
         }
         let left = agent.left();
         let is = agent.active
-            && match self.lenient {
+            && match self.custom_minimums {
                 0 => suffices(&left.amounts, &self.minimum, !left.resources.is_empty()),
                 _ => !left.resources.is_empty(),
             };
@@ -193,31 +193,32 @@ impl HierarchicalAllocator {
         self.reindex(number);
     }
 
-    /// Tells the tree what the framework wants in the role; forgets the client when it neither is
-    /// subscribed nor holds anything.
+    /// Updates the framework's preferences for the role in the tree. Removes the client if it is not subscribed and
+    /// holds no resources.
     fn settle(&mut self, framework: &FrameworkId, role: &str) {
         let known = self.frameworks.get(framework);
         let subscribed = known.is_some_and(|known| known.options.roles.contains(role));
         let willing = known.filter(|known| known.wants_offers_in(role));
-        let wishes = willing.map(|known| Wishes::new(&known.options, role, &self.minimum));
+        let preferences =
+            willing.map(|known| Preferences::new(&known.options, role, &self.minimum));
         let client = match self.tree.find(framework, role) {
             Some(client) => client,
             None if subscribed => self.tree.client(framework, role),
             None => return,
         };
-        if self.tree.who(client).is_some_and(|who| who.wishes != wishes) {
-            self.lose_patience(client);
+        if self.tree.who(client).is_some_and(|who| who.preferences != preferences) {
+            self.end_hold_back(client);
         }
-        self.tree.set_wishes(client, wishes);
+        self.tree.set_preferences(client, preferences);
         if !subscribed && self.tree.who(client).is_some_and(|client| client.spread == 0) {
             self.refusals.forget_client(client);
             self.tree.prune(client);
         }
     }
 
-    /// The client waits for nothing any more: what was kept for it is for everybody.
-    fn lose_patience(&mut self, client: NodeId) {
-        if let Some(agent) = self.patience.end(client) {
+    /// Ends the client's wait for a large offer, and releases the agent that was held back for it.
+    fn end_hold_back(&mut self, client: NodeId) {
+        if let Some(agent) = self.hold_back.end(client) {
             self.agenda.add(agent);
         }
     }
@@ -249,11 +250,11 @@ impl HierarchicalAllocator {
         options: FrameworkOptions,
         active: bool,
     ) {
-        let lenient = !options.min_allocatable.is_empty();
+        let has_minimum = !options.min_allocatable.is_empty();
         let entry = Framework { options, active };
         let before = self.frameworks.insert(framework.clone(), entry);
         let was = before.as_ref().is_some_and(|known| !known.options.min_allocatable.is_empty());
-        self.change_leniency(was, lenient);
+        self.count_custom_minimum(was, has_minimum);
         let roles = before.map(|before| before.options.roles);
         self.settle_all(framework);
         for role in roles.unwrap_or_default() {
@@ -264,13 +265,13 @@ impl HierarchicalAllocator {
                 self.settle(framework, &role);
             }
         }
-        self.welcome(now, framework);
+        self.schedule_framework(now, framework);
     }
 
-    fn change_leniency(&mut self, before: bool, after: bool) {
-        let was = self.lenient > 0;
-        self.lenient = self.lenient + u64::from(after) - u64::from(before);
-        if was != (self.lenient > 0) {
+    fn count_custom_minimum(&mut self, before: bool, after: bool) {
+        let was = self.custom_minimums > 0;
+        self.custom_minimums = self.custom_minimums + u64::from(after) - u64::from(before);
+        if was != (self.custom_minimums > 0) {
             let all = Vec::from_iter(self.agents.iter().map(|(number, _)| number));
             for agent in all {
                 self.reindex(agent);
@@ -278,7 +279,7 @@ impl HierarchicalAllocator {
         }
     }
 
-    /// Books something as held by the client, without asking whether it is there.
+    /// Records resources as allocated to the client, without checking that they are free.
     fn hold(&mut self, framework: &FrameworkId, role: &str, number: AgentNo, what: &Resources) {
         if what.is_empty() {
             return;
@@ -318,8 +319,8 @@ impl HierarchicalAllocator {
         Some(())
     }
 
-    /// The client holds `resources` no more, which are `counted` less of its share. `last`: it has nothing
-    /// on that agent any more.
+    /// Records that the client released `resources`, which lowers its share by `counted`. `last` is true if the client
+    /// holds nothing more on that agent.
     fn count_returned(
         &mut self,
         client: NodeId,
@@ -330,7 +331,7 @@ impl HierarchicalAllocator {
         self.tree.discharge(client, counted, last);
         let Some(who) = self.tree.who(client) else { return };
         self.quotas.discharge(who.top, &open(resources));
-        if last && who.wishes.is_none() && who.spread == 0 {
+        if last && who.preferences.is_none() && who.spread == 0 {
             let (framework, role) = (who.framework.clone(), who.role.clone());
             self.settle(&framework, &role);
         }

@@ -1,34 +1,31 @@
-//! Who is offered what.
+//! The allocator decides which resources are offered to which framework.
 //!
-//! The master tells an [`Allocator`] about frameworks, agents, freed resources, refusals, weights
-//! and quotas; the allocator answers with [`Allocation`]s, which the master turns into offers. It
-//! knows nothing of tasks, offers or the network, reads no clock and draws no random number: the
-//! same calls give the same answers, always.
+//! The master informs an [`Allocator`] of frameworks, agents, freed resources, refusals, weights and quotas. The
+//! allocator returns [`Allocation`]s, which the master turns into offers. It knows nothing of tasks, offers or the
+//! network. It reads no clock and no entropy, so the same calls always give the same results.
 //!
-//! # Map
-//! - `allocator`: the trait, what goes in and what comes out.
-//! - `constraints`: which agents a framework wants offers of.
-//! - `explain`: why somebody is offered something, or not.
-//! - `hierarchical`: the implementation that ships: roles in a tree, siblings served by their shares, by
-//!   chance or by priority.
-//!   - `hierarchical::events`: what the master tells.
-//!   - `hierarchical::agenda`: whom that concerns, and so what a pass looks at.
+//! # Modules
+//! - `allocator`: the trait, with its inputs and outputs.
+//! - `constraints`: offer constraints on agent attributes.
+//! - `explain`: reasons why a framework is or is not offered resources.
+//! - `hierarchical`: the built-in implementation, a role tree ordered by share, at random or by priority.
+//!   - `hierarchical::events`: handlers for the master's calls.
+//!   - `hierarchical::agenda`: the work queue for passes.
 //!   - `hierarchical::pass`: one allocation pass.
-//!   - `hierarchical::roles`: the tree of roles, siblings kept in the order in which they are served.
-//!   - `hierarchical::amounts`: sums of scalars, and the shares that they make.
-//!   - `hierarchical::agents`: what each agent has, who holds it, what is left.
-//!   - `hierarchical::refusals`: what was refused and until when.
+//!   - `hierarchical::roles`: the role tree, with siblings in allocation order.
+//!   - `hierarchical::amounts`: sums of scalars, and dominant shares.
+//!   - `hierarchical::agents`: total, allocated and free resources of each agent.
+//!   - `hierarchical::refusals`: decline filters.
 //!   - `hierarchical::quotas`: limits and guarantees of top-level roles.
-//!   - `hierarchical::patience`: agents that are kept for frameworks that need much at once.
-//!   - `hierarchical::check`: the books against each other.
+//!   - `hierarchical::hold_back`: agents held back for frameworks that need large offers.
+//!   - `hierarchical::check`: invariant checks.
 //!
-//! # What the master relies on
-//! 1. What `allocate` returns counts as allocated from that moment, until `recover` gives it back.
+//! # Guarantees
+//! 1. Resources that `allocate` returns count as allocated until `recover` releases them.
 //! 2. Per agent, allocated never exceeds total (`no-double-offer`).
-//! 3. Work is proportional to what changed: an event puts on the agenda whom it concerns, and nothing
-//!    else is looked at.
-//! 4. `poll_timeout` says when `allocate` is worth calling; the first event after a quiet time
-//!    says "now", later ones at most [`AllocatorConfig::coalesce`] after the pass before.
+//! 3. Work is proportional to the change: a pass visits only the agents and frameworks that events affected.
+//! 4. `poll_timeout` returns when to call `allocate`: immediately for the first event after an idle period, otherwise
+//!    at most [`AllocatorConfig::coalesce`] after the previous pass.
 
 mod allocator;
 mod constraints;

@@ -10,10 +10,11 @@ use regex_automata::{Anchored, Input};
 
 use super::ConstraintError;
 
-/// The most memory, in bytes, that one expression may take: each is tried on each agent.
+/// Maximum memory of one expression, in bytes. Every expression is matched against every agent.
 const EXPRESSION_BYTES: usize = 64 << 10;
 
-/// Memory that a framework's expressions may still take, in bytes. They are compiled, which can make a short text large.
+/// Memory that a framework's expressions may still take, in bytes. They are compiled, which can make a short text
+/// large.
 #[derive(Debug)]
 pub struct ExpressionMemory(usize);
 
@@ -32,8 +33,8 @@ impl Default for ExpressionMemory {
     }
 }
 
-/// A regular expression that matches whole texts only. Each is tried on each agent, so it is made into an automaton that takes one
-/// step for each byte, however complicated it is.
+/// A regular expression that must match the whole text. It runs against every agent, so it is compiled to a DFA, which
+/// takes one step per input byte.
 #[derive(Clone, Debug)]
 pub(super) struct Expression {
     text: String,
@@ -58,21 +59,21 @@ impl Expression {
 
     pub(super) fn matches(&self, text: &str) -> bool {
         let input = Input::new(text).anchored(Anchored::Yes);
-        // It can only fail where an automaton gives up at certain bytes, which these do not.
+        // A search fails only on a quit byte, and these DFAs have no quit bytes.
         matches!(self.automaton.try_search_fwd(&input), Ok(Some(_)))
     }
 }
 
 fn build(text: &str) -> Result<sparse::DFA<Vec<u8>>, String> {
     const TOO_LARGE: &str = "it takes too much memory";
-    // As in RE2, which Mesos uses, \w and \d stand for ASCII. Those of Unicode make large automatons.
+    // As in RE2, which Mesos uses, \w and \d match ASCII only. Unicode classes produce large DFAs.
     let unicode = !text.is_ascii();
     let nfa = thompson::Compiler::new()
         .syntax(syntax::Config::new().unicode(unicode).utf8(unicode))
         .configure(thompson::Config::new().nfa_size_limit(Some(EXPRESSION_BYTES)))
         .build(&format!(r"\A(?:{text})\z"))
         .map_err(|error| match error.source() {
-            // The parser draws the place; the last line says what is wrong there.
+            // The parser's error shows the position first; the last line has the reason.
             Some(error) => error.to_string().lines().last().unwrap_or_default().trim().to_owned(),
             None => TOO_LARGE.to_owned(),
         })?;

@@ -1,8 +1,8 @@
-//! What the next passes have to look at.
+//! The work queue for allocation passes.
 //!
-//! An agent whose books changed is offered to everybody. Where only the wishes of somebody changed, the
-//! others have had their turn and left what is there: only those who changed are asked. So an event costs
-//! what it concerns, not agents times frameworks.
+//! An agent whose resources changed is considered for all clients. If only a client's preferences changed, only that
+//! client is considered, because the other clients have already passed on the free resources. The cost of an event
+//! therefore depends on what it affects, not on agents times frameworks.
 
 use std::collections::BTreeMap;
 
@@ -10,26 +10,27 @@ use super::agent_set::AgentSet;
 use super::agents::AgentNo;
 use super::roles::NodeId;
 
-/// With more than this going round, everybody is asked: that is less work.
+/// Maximum number of concurrent rounds. Beyond it, considering all agents for all clients is cheaper.
 const ROUNDS: usize = 16;
 
-/// See the module.
+/// Agents and clients that the next passes must consider.
 #[derive(Default)]
 pub(super) struct Agenda {
-    /// Active agents with something left that somebody may call an offer. All others are on no list.
+    /// Active agents with enough free resources for an offer. Only these agents are queued.
     candidates: AgentSet,
-    /// To be offered to everybody, and the first that is next: who comes often keeps nobody waiting.
+    /// Agents to consider for all clients. They are taken round-robin from `next_changed`, so that a frequently
+    /// changing agent cannot starve the rest.
     changed: AgentSet,
     next_changed: AgentNo,
-    /// To be offered to these, whose refusals ended.
+    /// Agents to consider only for the listed clients, whose refusals expired.
     asked: BTreeMap<AgentNo, Vec<NodeId>>,
-    /// Nodes of the tree for which all candidates are looked at, and how many are still to come.
+    /// Rounds in progress: a tree node for which all candidates are considered, and the number of candidates left.
     rounds: Vec<(NodeId, u64)>,
-    /// The agent after the one that those were asked about last.
+    /// The agent at which the rounds continue.
     next: AgentNo,
 }
 
-/// One agent, and to whom it is to be offered.
+/// An agent and the clients to consider for it.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Item {
     Everybody(AgentNo),
@@ -41,7 +42,7 @@ impl Agenda {
         self.changed.is_empty() && self.asked.is_empty() && self.rounds.is_empty()
     }
 
-    /// How many agents are to be offered to everybody.
+    /// Returns the number of agents queued for all clients.
     pub(super) fn changed(&self) -> usize {
         self.changed.len() as usize
     }
@@ -54,7 +55,7 @@ impl Agenda {
     pub(super) fn set_candidate(&mut self, agent: AgentNo, is: bool) {
         if is {
             if self.candidates.insert(agent) {
-                // It may come before those that are still to be looked at.
+                // The new candidate may sort before the agents that a round has yet to visit.
                 self.rounds.iter_mut().for_each(|(_, left)| *left += 1);
             }
         } else if self.candidates.remove(agent) {
@@ -70,31 +71,31 @@ impl Agenda {
         self.candidates.contains(agent)
     }
 
-    /// The agent changed.
+    /// Queues a changed agent for all clients.
     pub(super) fn add(&mut self, agent: AgentNo) {
         if self.is_candidate(agent) {
             self.changed.insert(agent);
         }
     }
 
-    /// Something changed that may concern everybody on every agent.
+    /// Queues every candidate for all clients.
     pub(super) fn add_all(&mut self) {
         self.changed.insert_all(&self.candidates);
         self.rounds.clear();
         self.asked.clear();
     }
 
-    /// The client would take the agent again.
+    /// Queues the agent for one client.
     pub(super) fn ask(&mut self, agent: AgentNo, client: NodeId) {
         if self.is_candidate(agent) && !self.changed.contains(agent) {
             self.asked.entry(agent).or_default().push(client);
         }
     }
 
-    /// Whoever is below that node, or itself, may take of any agent what others left.
-    pub(super) fn go_round(&mut self, node: NodeId) {
+    /// Starts a round, which considers every candidate for the clients in the subtree of `node`.
+    pub(super) fn start_round(&mut self, node: NodeId) {
         let all = self.candidates.len();
-        // Everybody is asked about agents that changed.
+        // Every candidate is already queued for all clients.
         if all == self.changed.len() {
             return;
         }
@@ -136,8 +137,8 @@ impl Agenda {
         Some(Item::Some(next, nodes))
     }
 
-    /// Nobody below the node wants more: its round ends.
-    pub(super) fn sit_down(&mut self, node: NodeId) {
+    /// Ends the round of a node whose subtree can take no more resources.
+    pub(super) fn end_round(&mut self, node: NodeId) {
         self.rounds.retain(|(other, _)| *other != node);
     }
 }
@@ -157,11 +158,11 @@ mod tests {
     }
 
     #[test]
-    fn everybody_comes_before_those_who_ask_and_those_before_rounds() {
+    fn yields_changed_agents_then_expired_refusals_then_rounds() {
         let mut agenda = agenda(3);
         let (one, other) = (NodeId::from(1), NodeId::from(2));
-        assert!(agenda.is_empty(), "being there is no change");
-        agenda.go_round(one);
+        assert!(agenda.is_empty(), "becoming a candidate does not queue an agent");
+        agenda.start_round(one);
         agenda.ask(agent(1), other);
         agenda.ask(agent(2), other);
         agenda.add(agent(2));
@@ -169,8 +170,8 @@ mod tests {
         assert_eq!(agenda.next(), Some(Item::Everybody(agent(2))));
         assert_eq!(agenda.next(), Some(Item::Some(agent(1), vec![other])));
         assert_eq!(agenda.next(), Some(Item::Some(agent(0), vec![one])));
-        // Whoever comes later begins where the others are, and has all of them, too.
-        agenda.go_round(other);
+        // A later round starts at the current position and still visits every agent.
+        agenda.start_round(other);
         assert_eq!(agenda.next(), Some(Item::Some(agent(1), vec![one, other])));
         assert_eq!(agenda.next(), Some(Item::Some(agent(2), vec![one, other])));
         assert_eq!(agenda.next(), Some(Item::Some(agent(0), vec![other])));
@@ -179,21 +180,21 @@ mod tests {
     }
 
     #[test]
-    fn what_is_gone_is_not_looked_at() {
+    fn skips_removed_candidates() {
         let mut agenda = agenda(2);
         agenda.add_all();
         agenda.set_candidate(agent(0), false);
         assert_eq!(agenda.next(), Some(Item::Everybody(agent(1))));
         agenda.ask(agent(1), NodeId::from(1));
-        agenda.go_round(NodeId::from(1));
+        agenda.start_round(NodeId::from(1));
         agenda.set_candidate(agent(1), false);
         assert!(agenda.is_empty());
     }
 
     #[test]
-    fn many_rounds_are_one_for_everybody() {
+    fn too_many_rounds_queue_agents_for_all_clients() {
         let mut agenda = agenda(1);
-        (0..=ROUNDS as u32).for_each(|node| agenda.go_round(NodeId::from(node)));
+        (0..=ROUNDS as u32).for_each(|node| agenda.start_round(NodeId::from(node)));
         assert_eq!(agenda.next(), Some(Item::Everybody(agent(0))));
         assert!(agenda.is_empty());
     }

@@ -1,8 +1,8 @@
-//! A set of agents: a bit for each.
+//! A bit set of agents.
 
 use super::agents::AgentNo;
 
-/// Ordered by number. Filling, emptying and walking all of 50,000 agents takes microseconds.
+/// A set of agents, ordered by number. Filling, clearing or iterating over 50,000 agents takes microseconds.
 #[derive(Clone, Debug, Default)]
 pub(super) struct AgentSet {
     words: Vec<u64>,
@@ -23,7 +23,7 @@ impl AgentSet {
         self.words.get(word).is_some_and(|word| word & bit != 0)
     }
 
-    /// Whether it is new.
+    /// Inserts the agent and returns whether it was absent.
     pub(super) fn insert(&mut self, agent: AgentNo) -> bool {
         let (word, bit) = place(agent);
         if self.words.len() <= word {
@@ -35,7 +35,7 @@ impl AgentSet {
         new
     }
 
-    /// Whether it was there.
+    /// Removes the agent and returns whether it was present.
     pub(super) fn remove(&mut self, agent: AgentNo) -> bool {
         let was = self.contains(agent);
         if was {
@@ -46,13 +46,13 @@ impl AgentSet {
         was
     }
 
-    /// The first from `from` on.
+    /// Returns the first agent at or after `from`.
     pub(super) fn next(&self, from: AgentNo) -> Option<AgentNo> {
         if self.is_empty() {
             return None;
         }
         let (begin, bit) = place(from);
-        // Of the first word only the bits from `from` on.
+        // In the first word, skip the bits below `from`.
         let mut mask = !(bit - 1);
         for (at, word) in self.words.iter().enumerate().skip(begin) {
             let rest = word & std::mem::replace(&mut mask, u64::MAX);
@@ -93,7 +93,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn is_a_set(steps in proptest::collection::vec((0..3u8, 0..300u32), 0..200)) {
+        fn behaves_like_btree_set(steps in proptest::collection::vec((0..3u8, 0..300u32), 0..200)) {
             let (mut set, mut expected) = (AgentSet::default(), BTreeSet::new());
             for (step, number) in steps {
                 let agent = AgentNo::from(number);

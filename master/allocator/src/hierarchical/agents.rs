@@ -1,4 +1,4 @@
-//! What each agent has, who holds it, what is left.
+//! Total, allocated and free resources of each agent.
 
 use std::sync::Arc;
 
@@ -6,11 +6,11 @@ use mezzo_types::{AgentId, Conversion, ConversionError, Resource, ResourceName, 
 use slab::Slab;
 
 use super::amounts::Amounts;
-use super::looks::tells_more;
+use super::offer_cache::has_uncompared_fields;
 use super::roles::NodeId;
 use crate::AgentOptions;
 
-/// An agent. Numbers are used again.
+/// Index of an agent. Indexes are reused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct AgentNo(u32);
 
@@ -34,16 +34,16 @@ impl From<u32> for AgentNo {
     }
 }
 
-/// Totals that are remembered, to recognise the next machine of the same kind.
+/// Number of distinct agent totals to cache.
 const KINDS: usize = 64;
 
 /// All agents.
 #[derive(Default)]
 pub(super) struct Agents {
     books: Slab<Agent>,
-    /// The totals seen last. A cluster has few kinds of machines, and those of one kind share a list:
-    /// what is said of one (what it is worth, how it looks in an offer) then holds for the next.
-    kinds: Vec<Arc<Rest>>,
+    /// Recently seen totals. A cluster has few machine types, and agents of one type share a resource list, so that
+    /// derived values (amounts, offered resources) can be reused.
+    kinds: Vec<Arc<FreeResources>>,
 }
 
 impl Agents {
@@ -57,10 +57,10 @@ impl Agents {
         AgentNo(self.books.insert(Agent::new(id, whole, options)) as u32)
     }
 
-    /// The same total as other agents have it.
-    pub(super) fn kind(&mut self, total: Resources) -> Arc<Rest> {
-        if tells_more(&total) {
-            return Arc::new(Rest::new(total));
+    /// Interns `total`, so that agents with equal totals share one value.
+    pub(super) fn kind(&mut self, total: Resources) -> Arc<FreeResources> {
+        if has_uncompared_fields(&total) {
+            return Arc::new(FreeResources::new(total));
         }
         if let Some(known) = self.kinds.iter().find(|known| known.resources == total) {
             return known.clone();
@@ -68,7 +68,7 @@ impl Agents {
         if self.kinds.len() == KINDS {
             self.kinds.remove(0);
         }
-        let whole = Arc::new(Rest::new(total));
+        let whole = Arc::new(FreeResources::new(total));
         self.kinds.push(whole.clone());
         whole
     }
@@ -90,55 +90,55 @@ impl Agents {
     }
 }
 
-/// One agent's books. No resource in them carries an allocation role.
+/// Resource accounting for one agent. The resources carry no allocation role.
 pub(super) struct Agent {
     pub(super) id: AgentId,
     pub(super) options: AgentOptions,
-    /// Deactivated agents keep their books but are not offered.
+    /// False if the agent is deactivated: it keeps its allocations but is not offered.
     pub(super) active: bool,
-    /// What of it counts as free for the quotas.
+    /// The agent's contribution to the free resources that quotas count.
     pub(super) counted_free: Amounts,
-    /// What is left while nobody holds anything: all of it.
-    whole: Arc<Rest>,
-    /// Mostly few clients, in the order in which they came.
+    /// The total resources, in the form that `left` has while nothing is allocated.
+    whole: Arc<FreeResources>,
+    /// Allocations by client, in insertion order. The list is usually short.
     held: Vec<(NodeId, Resources)>,
     /// Shared volumes that are in an offer.
     lent: Resources,
-    left: Rest,
+    left: FreeResources,
 }
 
-/// What is left of an agent: `total` without what is held; of shared volumes, those that are not lent.
+/// Free resources of an agent: the total minus the allocations, plus the shared volumes that are not in an offer.
 #[derive(Clone, Default)]
-pub(super) struct Rest {
+pub(super) struct FreeResources {
     pub(super) resources: Resources,
     pub(super) amounts: Amounts,
-    /// Of this, what quotas are about.
+    /// The unreserved, non-revocable part, to which quotas apply.
     pub(super) open: Amounts,
-    /// Whether everybody may have it: nothing is reserved, revocable or shared.
+    /// True if nothing is reserved, revocable or shared, so that any client is eligible.
     pub(super) plain: bool,
 }
 
-impl Rest {
+impl FreeResources {
     fn new(resources: Resources) -> Self {
         let plain = resources.iter().all(|resource| is_open(resource) && !resource.shared);
         let open = Amounts::of(&resources, is_open);
-        Rest { amounts: Amounts::from(&resources), open, plain, resources }
+        FreeResources { amounts: Amounts::from(&resources), open, plain, resources }
     }
 }
 
-/// Neither reserved nor revocable: what quotas are about.
+/// Returns whether the resource is open, that is, neither reserved nor revocable. Quotas restrict open resources.
 pub(super) fn is_open(resource: &Resource) -> bool {
     resource.reservations.is_empty() && !resource.revocable
 }
 
 impl Agent {
-    fn new(id: AgentId, whole: Arc<Rest>, options: AgentOptions) -> Self {
+    fn new(id: AgentId, whole: Arc<FreeResources>, options: AgentOptions) -> Self {
         Agent {
             id,
             options,
             active: true,
             counted_free: Amounts::default(),
-            left: Rest::clone(&whole),
+            left: FreeResources::clone(&whole),
             whole,
             held: Vec::new(),
             lent: Resources::default(),
@@ -153,11 +153,11 @@ impl Agent {
         self.whole.amounts.get(&ResourceName::GPUS) > 0
     }
 
-    pub(super) fn left(&self) -> &Rest {
+    pub(super) fn left(&self) -> &FreeResources {
         &self.left
     }
 
-    /// What all clients hold together.
+    /// Returns the sum of all allocations.
     pub(super) fn used(&self) -> Resources {
         self.held.iter().map(|(_, held)| held).sum()
     }
@@ -174,7 +174,7 @@ impl Agent {
         &self.lent
     }
 
-    pub(super) fn set_total(&mut self, whole: Arc<Rest>) {
+    pub(super) fn set_total(&mut self, whole: Arc<FreeResources>) {
         self.whole = whole;
         self.recompute();
     }
@@ -186,12 +186,12 @@ impl Agent {
         }
         let left = remainder(self.total(), &self.used(), &self.lent);
         if left != self.left.resources {
-            self.left = Rest::new(left);
+            self.left = FreeResources::new(left);
         }
     }
 
-    /// What of these resources counts for the client's share beside what it holds: a shared volume
-    /// counts once, however many of its tasks use it.
+    /// Returns the amounts that `resources` add to the client's share. A shared volume counts once, however many of the
+    /// client's tasks use it.
     pub(super) fn counted(&self, client: NodeId, resources: &Resources) -> Amounts {
         match self.held_by(client) {
             Some(held) => {
@@ -201,14 +201,14 @@ impl Agent {
         }
     }
 
-    /// The client gets all that is left, which is plain. What it amounts to, and whether the client held
-    /// nothing before.
+    /// Allocates all free resources, which must be `plain`, to the client. Returns their amounts and whether this is
+    /// the client's first allocation on the agent.
     pub(super) fn take_all(&mut self, client: NodeId) -> (Amounts, bool) {
-        let Rest { resources, amounts, .. } = std::mem::take(&mut self.left);
+        let FreeResources { resources, amounts, .. } = std::mem::take(&mut self.left);
         (amounts, self.hold(client, resources))
     }
 
-    /// Whether the client held nothing here before.
+    /// Allocates resources to the client. Returns whether this is its first allocation on the agent.
     pub(super) fn take(&mut self, client: NodeId, resources: &Resources) -> bool {
         let new = self.hold(client, resources.clone());
         self.recompute();
@@ -228,7 +228,8 @@ impl Agent {
         }
     }
 
-    /// Whether the client holds nothing here any more; `None` when it does not hold all of that.
+    /// Releases resources. Returns whether the client now holds nothing on the agent, or `None` if it did not hold all
+    /// of `resources`.
     pub(super) fn give_back(&mut self, client: NodeId, resources: &Resources) -> Option<bool> {
         let at = self.held.iter().position(|(holder, _)| *holder == client)?;
         let rest = self.held[at].1.checked_sub(resources)?;
@@ -242,7 +243,7 @@ impl Agent {
         Some(last)
     }
 
-    /// The shared volumes among the resources are in an offer now.
+    /// Marks the shared volumes in `resources` as offered.
     pub(super) fn lend(&mut self, resources: &Resources) {
         let shared = resources.shared();
         if !shared.is_empty() {
@@ -251,7 +252,7 @@ impl Agent {
         }
     }
 
-    /// They are in none any more. Whether any were.
+    /// Marks the shared volumes in `resources` as no longer offered. Returns whether any had been offered.
     pub(super) fn return_lent(&mut self, resources: &Resources) -> bool {
         let lent = self.lent.filter(|lent| !resources.contains_resource(lent));
         let any = lent != self.lent;
@@ -262,7 +263,7 @@ impl Agent {
         any
     }
 
-    /// Turns what the client holds, and the total with it, into something else.
+    /// Applies conversions to the client's allocation and to the total.
     pub(super) fn convert_held(
         &mut self,
         client: NodeId,
@@ -277,29 +278,29 @@ impl Agent {
             Some(at) => self.held[at].1 = converted,
             None => {}
         }
-        // A volume that came or went is lent to nobody else.
+        // A volume that no longer exists does not count as offered.
         self.lent = self.lent.filter(|lent| total.contains_resource(lent));
-        self.set_total(Arc::new(Rest::new(total)));
+        self.set_total(Arc::new(FreeResources::new(total)));
         Ok(())
     }
 
-    /// Turns what is left, and the total with it, into something else.
+    /// Applies conversions to the free resources and to the total.
     pub(super) fn convert_left(&mut self, steps: &[Conversion]) -> Result<(), ConversionError> {
         self.left.resources.convert(steps)?;
         let total = self.total().convert(steps)?;
-        self.set_total(Arc::new(Rest::new(total)));
+        self.set_total(Arc::new(FreeResources::new(total)));
         Ok(())
     }
 
-    /// Breaks the books, for the test of their check.
+    /// Corrupts the state, to test the invariant check.
     #[cfg(test)]
     pub(super) fn forge_left(&mut self, left: Resources) {
-        self.left = Rest::new(left);
+        self.left = FreeResources::new(left);
     }
 }
 
-/// What is left of `total`. Of a resource of which more is used than there is, nothing is. A shared
-/// volume can always be used once more, but is in one offer at a time.
+/// Returns the free part of `total`. An overcommitted resource has no free part. A shared volume is available
+/// regardless of its users, unless it is in an offer (`lent`).
 fn remainder(total: &Resources, used: &Resources, lent: &Resources) -> Resources {
     if !total.iter().any(|resource| resource.shared) {
         return unused(total, used);

@@ -1,20 +1,20 @@
-//! Amounts of scalar resources, and the dominant share that they make.
+//! Amounts of scalar resources, and dominant shares.
 
 use std::collections::BTreeSet;
 
 use mezzo_types::{Quantities, Resource, ResourceName, Resources, Scalar, Value};
 
-/// Thousandths of each scalar resource. Those that any agent may have lie in a table, since every
-/// grant adds them up on each level of the tree; names that sum to zero are absent from the others.
+/// Thousandths of each scalar resource. Common resources are stored in an array, because every allocation adds them up
+/// on each level of the tree.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Amounts {
     common: [i64; ResourceName::ORDINALS],
-    /// Sorted. Mostly there are none, and a list costs nothing then.
+    /// Non-zero custom resources, sorted by name. The list is usually empty and then needs no allocation.
     others: Vec<(ResourceName, i64)>,
 }
 
 impl Amounts {
-    /// The scalars among the resources for which `counts` holds.
+    /// Sums the scalar resources for which `counts` returns true.
     pub(super) fn of(resources: &Resources, counts: impl Fn(&Resource) -> bool) -> Amounts {
         let mut amounts = Amounts::default();
         for resource in resources.iter().filter(|resource| counts(resource)) {
@@ -76,7 +76,7 @@ impl Amounts {
         self.common == [0; ResourceName::ORDINALS] && self.others.is_empty()
     }
 
-    /// Whether there is at least as much of everything as in `other`.
+    /// Returns whether every amount is at least as large as in `other`.
     pub(super) fn covers(&self, other: &Amounts) -> bool {
         self.common.iter().zip(other.common).all(|(own, least)| *own >= least)
             && other.others.iter().all(|(name, least)| self.get(name) >= *least)
@@ -121,12 +121,12 @@ pub(super) struct Weight(f64);
 impl Weight {
     pub(super) const ONE: Weight = Weight(1.0);
 
-    /// From a millionth to a million, or `None` for what is not positive.
+    /// Clamps `weight` to between 1e-6 and 1e6. Returns `None` if it is not positive.
     pub(super) fn from_f64(weight: f64) -> Option<Weight> {
         (weight > 0.0).then(|| Weight(weight.clamp(1e-6, 1e6)))
     }
 
-    /// The heavier, the greater.
+    /// Returns an integer that sorts like the weight.
     pub(super) fn to_order(self) -> u64 {
         self.0.to_bits()
     }
@@ -136,22 +136,22 @@ impl Weight {
     }
 }
 
-/// What all agents have together, of which shares are fractions.
+/// The cluster's total resources, which are the denominator of shares.
 ///
-/// A division of doubles is rounded the same way on every machine, and equal fractions come out equal
-/// while totals are below 2^53 thousandths: the order of two roles depends on no order of additions.
+/// Floating-point division rounds identically on every machine, and equal fractions give equal results while totals are
+/// below 2^53 thousandths. The order of two roles therefore does not depend on the order of additions.
 #[derive(Debug)]
 pub(super) struct Cluster {
     total: Amounts,
     excluded: BTreeSet<String>,
-    /// The total that ranks were made with.
+    /// The total from which the current ranks were computed.
     scale: Amounts,
-    /// The same for the division; infinite for what does not count.
+    /// `scale` as floating-point divisors; infinite for resources that do not count towards shares.
     divisors: [f64; ResourceName::ORDINALS],
 }
 
 impl Cluster {
-    /// Without the resources named `excluded`, which count for no share.
+    /// Creates an empty cluster in which the `excluded` resources do not count towards shares.
     pub(super) fn new(excluded: BTreeSet<String>) -> Self {
         let divisors = [f64::INFINITY; ResourceName::ORDINALS];
         Cluster { total: Amounts::default(), excluded, scale: Amounts::default(), divisors }
@@ -169,10 +169,10 @@ impl Cluster {
         self.total.subtract(by);
     }
 
-    /// Makes shares those of the present total; whether that may have changed the order of two.
+    /// Bases shares on the current total. Returns whether the order of shares may have changed.
     ///
-    /// It does not when there is more or less of everything by the same factor, as with one more
-    /// machine like all others.
+    /// The order stays the same if all resources changed by the same factor, for example when a machine joins a
+    /// homogeneous cluster.
     pub(super) fn rescale(&mut self) -> bool {
         if are_proportional(&self.scale, &self.total) {
             return false;
@@ -187,7 +187,7 @@ impl Cluster {
         true
     }
 
-    /// The largest fraction of any resource over the weight, by the scale of ranks.
+    /// Returns the dominant share, relative to `scale`, divided by the weight.
     pub(super) fn share(&self, held: &Amounts, weight: Weight) -> f64 {
         let mut largest = 0.0;
         let mut compare = |amount: i64, total: f64| {
@@ -208,7 +208,7 @@ impl Cluster {
         largest
     }
 
-    /// The resource of which the largest fraction is held, and that fraction as it is now.
+    /// Returns the dominant resource and the fraction of its current total that is held.
     pub(super) fn dominant(&self, held: &Amounts) -> Option<(ResourceName, f64)> {
         let counted = held.iter().filter(|(name, _)| !self.excluded.contains(name.as_str()));
         let fractions = counted.filter_map(|(name, amount)| {
@@ -219,7 +219,7 @@ impl Cluster {
     }
 }
 
-/// Whether one is the other times something.
+/// Returns whether the two amounts differ only by a constant factor.
 fn are_proportional(one: &Amounts, other: &Amounts) -> bool {
     if !one.others.is_empty() || !other.others.is_empty() {
         return one == other;
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn machines_of_one_kind_change_no_order() {
+    fn proportional_growth_needs_no_rescale() {
         let mut cluster = Cluster::new(BTreeSet::new());
         assert!(!cluster.rescale(), "nothing is there");
         cluster.grow(&amounts(4, 64));
@@ -255,11 +255,11 @@ mod tests {
         assert!(cluster.rescale());
         cluster.shrink(&amounts(12, 256));
         assert!(cluster.rescale());
-        assert_eq!(cluster.share(&amounts(2, 0), Weight::ONE), 0.0, "of nothing");
+        assert_eq!(cluster.share(&amounts(2, 0), Weight::ONE), 0.0, "the cluster is empty");
     }
 
     #[test]
-    fn what_is_excluded_counts_for_no_share() {
+    fn excluded_resources_do_not_count_towards_shares() {
         let excluded = BTreeSet::from(["cpus".to_owned(), "licences".to_owned()]);
         let mut cluster = Cluster::new(excluded);
         let mut total = amounts(10, 100);

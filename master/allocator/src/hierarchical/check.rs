@@ -1,4 +1,4 @@
-//! The books against each other.
+//! Invariant checks of the allocator.
 
 use std::collections::BTreeMap;
 
@@ -40,18 +40,20 @@ impl HierarchicalAllocator {
                 format!("{who:?} is on {agents} agents")
             })?;
         }
-        require(held.is_empty(), "holders-are-known", || format!("{held:?} is held by nobody"))?;
+        require(held.is_empty(), "holders-are-known", || {
+            format!("{held:?} is held by unknown clients")
+        })?;
         self.quotas.check(&self.tree, |role| self.consumed(role), &free)?;
         self.tree.check()
     }
 }
 
-/// `no-double-offer`: what is left and what is held never exceed what there is.
+/// Checks `no-double-offer`: free plus allocated resources never exceed the total.
 fn check_agent(agent: &Agent) -> Result<(), Violation> {
     let used = agent.used();
     let (total, left) = (agent.total().non_shared(), agent.left().resources.non_shared());
     let alone = used.non_shared();
-    // More may be in use than there is, when the agent shrank; then nothing of it is left.
+    // After an agent shrinks, allocations can exceed the total; the overcommitted resource is then not free.
     let sound = if total.contains(&alone) {
         left.clone() + alone.clone() == total
     } else {

@@ -1,6 +1,6 @@
-//! Operations that turn resources into others: the books follow.
+//! Resource conversions, which result from offer operations.
 //!
-//! Quantities are conserved, so that no share changes.
+//! Conversions preserve quantities, so shares do not change.
 
 use mezzo_types::{AgentId, Conversion, ConversionError, FrameworkId, Now, Resources};
 
@@ -68,7 +68,7 @@ impl HierarchicalAllocator {
         }
     }
 
-    /// What is reserved counts against the quotas of its role.
+    /// Updates quota consumption for the reservations that `steps` add or remove.
     fn recount_reserved(&mut self, steps: &[Conversion]) {
         for step in steps {
             self.quotas.unreserve(&step.consumed, &self.tree);

@@ -1,4 +1,4 @@
-//! What the master tells: each event changes the books and says what is to be looked at.
+//! The `Allocator` implementation: each event updates the state and the agenda.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,7 +27,7 @@ impl Allocator for HierarchicalAllocator {
 
     fn remove_framework(&mut self, framework: &FrameworkId) {
         let Some(known) = self.frameworks.remove(framework) else { return };
-        self.change_leniency(!known.options.min_allocatable.is_empty(), false);
+        self.count_custom_minimum(!known.options.min_allocatable.is_empty(), false);
         self.forget_refusals(framework, &known.options.roles);
         for role in &known.options.roles {
             self.settle(framework, role);
@@ -39,7 +39,7 @@ impl Allocator for HierarchicalAllocator {
         let Some(known) = self.frameworks.get_mut(framework) else { return };
         if !std::mem::replace(&mut known.active, true) {
             self.settle_all(framework);
-            self.welcome(now, framework);
+            self.schedule_framework(now, framework);
         }
     }
 
@@ -68,7 +68,7 @@ impl Allocator for HierarchicalAllocator {
         self.forget_refusals(framework, &roles);
         self.settle_all(framework);
         let clients = roles.iter().filter_map(|role| self.tree.find(framework, role)).collect();
-        self.invite(now, clients);
+        self.schedule_clients(now, clients);
     }
 
     fn add_agent(
@@ -118,7 +118,7 @@ impl Allocator for HierarchicalAllocator {
             self.deactivate(number);
             self.refusals.forget_agent(number);
             self.quotas.forget_agent(number);
-            self.patience.forget_agent(number);
+            self.hold_back.forget_agent(number);
             if let Some(gone) = self.agents.remove(number) {
                 self.tree.cluster.shrink(&Amounts::from(gone.total()));
                 self.quotas.unreserve(gone.total(), &self.tree);
@@ -127,7 +127,7 @@ impl Allocator for HierarchicalAllocator {
                 }
             }
         }
-        // What it held counts against nobody now. A time that is past is at once.
+        // The agent's resources no longer count against any quota. A time in the past means immediately.
         self.wake(Now::default());
     }
 
@@ -148,7 +148,7 @@ impl Allocator for HierarchicalAllocator {
     }
 
     fn set_weight(&mut self, _now: Now, role: &str, weight: f64) {
-        // It changes who is served first, not who wants what is left.
+        // A weight changes only the order of clients, so no pass is needed.
         if let Some(weight) = Weight::from_f64(weight) {
             self.tree.set_weight(role, weight);
         }
@@ -160,10 +160,10 @@ impl Allocator for HierarchicalAllocator {
             {
                 self.quotas.remove(node);
                 self.follow_quotas();
-                self.tree.let_go(node);
+                self.tree.unpin(node);
             }
         } else {
-            let node = self.tree.keep(role);
+            let node = self.tree.pin(role);
             let consumed = || {
                 let mut consumed = self.consumed(role);
                 consumed.add(&self.quotas.awaited(role));
@@ -194,7 +194,7 @@ impl Allocator for HierarchicalAllocator {
 
     fn charge(&mut self, framework: &FrameworkId, agent: &AgentId, resources: &Resources) {
         let Some(number) = self.numbers.get(agent).copied() else { return };
-        for (role, part) in self.looks.by_role(resources) {
+        for (role, part) in self.offer_cache.by_role(resources) {
             self.hold(framework, &role, number, &part);
         }
     }
@@ -213,7 +213,7 @@ impl Allocator for HierarchicalAllocator {
         if is_on(Bug::AllocatorKeepsFilters) {
             until = until.map(|_| u64::MAX);
         }
-        for (role, part) in self.looks.by_role(resources) {
+        for (role, part) in self.offer_cache.by_role(resources) {
             if self.give_back(framework, &role, number, &part, until).is_none() {
                 self.fault.get_or_insert_with(|| Violation {
                     name: "recovered-was-allocated",
@@ -253,7 +253,7 @@ impl Allocator for HierarchicalAllocator {
     }
 
     fn poll_timeout(&self) -> Option<u64> {
-        let ends = [self.due, self.refusals.next_end(), self.patience.next_end()];
+        let ends = [self.due, self.refusals.next_end(), self.hold_back.next_end()];
         ends.into_iter().flatten().min()
     }
 
@@ -267,7 +267,7 @@ impl Allocator for HierarchicalAllocator {
 }
 
 impl HierarchicalAllocator {
-    /// What a top-level role consumes on the agents that are there, counted from the beginning.
+    /// Computes from scratch the consumption of a top-level role on the registered agents.
     pub(super) fn consumed(&self, role: &str) -> Amounts {
         let mut consumed = Amounts::default();
         for (_, agent) in self.agents.iter() {

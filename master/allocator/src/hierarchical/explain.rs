@@ -1,4 +1,4 @@
-//! Answers from the books, by the rules that passes go by.
+//! Builds explanations with the same rules that allocation passes use.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -10,12 +10,12 @@ use super::agents::{Agent, AgentNo};
 use super::roles::{Client, NodeId, ROOT};
 use crate::{Claim, ClaimStanding, Explanation, Obstacle, QuotaBook, Subject, Verdict};
 
-/// Questions, of one agent to one framework, for one answer: some tens of milliseconds, in which nobody is offered
-/// anything. Whoever is served last is left out.
-const QUESTIONS: usize = 128 * 1024;
+/// Maximum agent-framework checks per explanation. They take tens of milliseconds, during which no offers are made.
+/// Clients at the end of the allocation order are omitted.
+const CHECKS: usize = 128 * 1024;
 
 impl HierarchicalAllocator {
-    /// `None`: there is no such framework, role or agent.
+    /// Returns `None` if the framework, role or agent is unknown.
     pub(super) fn explanation(&self, subject: &Subject) -> Option<Explanation> {
         let agent = match subject {
             Subject::Agent(id) => Some(self.numbers.get(id).copied()?),
@@ -31,7 +31,7 @@ impl HierarchicalAllocator {
         }
         let turns = self.turns();
         clients.sort_by_key(|client| turns.get(client).copied().unwrap_or(u64::MAX));
-        let most = (QUESTIONS / agents.len().max(1)).max(1);
+        let most = (CHECKS / agents.len().max(1)).max(1);
         let left_out = clients.len().saturating_sub(most) as u64;
         let mut explanation = Explanation { left_out, ..Explanation::default() };
         for client in clients.into_iter().take(most) {
@@ -54,7 +54,7 @@ impl HierarchicalAllocator {
         Some(explanation)
     }
 
-    /// The clients that a question is about; all of them, if it is about an agent.
+    /// Returns the clients relevant to `subject`; for an agent, all clients.
     fn concerned(&self, subject: &Subject) -> Vec<NodeId> {
         match subject {
             Subject::Framework(framework) => self.tree.clients_of(framework),
@@ -82,7 +82,7 @@ impl HierarchicalAllocator {
         Claim {
             framework: client.framework.clone(),
             role: client.role.clone(),
-            standing: match (&client.wishes, known.is_some_and(|known| known.active)) {
+            standing: match (&client.preferences, known.is_some_and(|known| known.active)) {
                 (Some(_), _) => ClaimStanding::Waiting { before },
                 (None, true) => ClaimStanding::Suppressed,
                 (None, false) => ClaimStanding::Disconnected,
@@ -94,19 +94,19 @@ impl HierarchicalAllocator {
         }
     }
 
-    /// What keeps agents with something free from the client.
+    /// Groups the agents with free resources by the reason why they are not offered to the client.
     fn verdicts(&self, id: NodeId, client: &Client, agents: &[(AgentNo, &Agent)]) -> Vec<Verdict> {
-        let Some(wishes) = &client.wishes else { return Vec::new() };
+        let Some(preferences) = &client.preferences else { return Vec::new() };
         let mut verdicts = Vec::<Verdict>::new();
         for (number, agent) in agents {
             if !agent.active || agent.left().resources.is_empty() {
                 continue;
             }
-            let eligible = self.eligible(agent, client, wishes);
-            let kept = self.patience.keeps(*number).filter(|other| *other != id);
+            let eligible = self.eligible(agent, client, preferences);
+            let kept = self.hold_back.keeps(*number).filter(|other| *other != id);
             let obstacle = match kept {
                 Some(_) => Some(Obstacle::Kept),
-                None => self.obstacle(*number, agent, id, wishes, &eligible),
+                None => self.obstacle(*number, agent, id, preferences, &eligible),
             };
             let is_like = |verdict: &&mut Verdict| match (&verdict.obstacle, &obstacle) {
                 (Some(one), Some(other)) => one.is_like(other),
@@ -124,7 +124,7 @@ impl HierarchicalAllocator {
         verdicts
     }
 
-    /// How many are served before each that wants offers.
+    /// Returns the position in the allocation order of each client that wants offers.
     fn turns(&self) -> BTreeMap<NodeId, u64> {
         let mut turns = BTreeMap::new();
         let _: ControlFlow<()> = self.tree.visit(ROOT, |client, _| {

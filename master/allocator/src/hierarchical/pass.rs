@@ -1,4 +1,4 @@
-//! One allocation pass: what is on the agenda, each agent offered to whoever is to be served first.
+//! The allocation pass: offers each agent on the agenda to the first eligible client in the allocation order.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -11,23 +11,23 @@ use super::HierarchicalAllocator;
 use super::agenda::Item;
 use super::agents::{Agent, AgentNo};
 use super::amounts::Amounts;
+use super::preferences::{Preferences, suffices};
 use super::quotas::{Standing, open};
 use super::roles::{Client, NodeId, ROOT};
 use super::trace;
-use super::wishes::{Wishes, suffices};
 use crate::{Allocation, Capabilities, Obstacle};
 
-/// Offers per pass: what keeps the caller's round within milliseconds when a whole large cluster is
-/// free. The rest is due at once, after the caller had its turn.
+/// Maximum offers per pass. This keeps a pass within milliseconds even when a large cluster is entirely free. The next
+/// pass is due immediately if work remains.
 const OFFERS: usize = 1024;
-/// Questions per pass, of one agent to one framework, for the same reason. A framework with regular expressions counts more
-/// than once.
-const QUESTIONS: usize = 16 * 1024;
+/// Maximum agent-framework checks per pass, for the same reason. A framework with regular expressions counts more than
+/// once.
+const CHECKS: usize = 16 * 1024;
 
-/// What one client may have of an agent.
+/// The client chosen for an agent, and the resources that it gets.
 struct Pick {
     client: NodeId,
-    /// `None`: all that is left.
+    /// `None` means all free resources.
     part: Option<Resources>,
 }
 
@@ -37,7 +37,7 @@ impl HierarchicalAllocator {
             self.agenda.ask(agent, client);
             self.schedule(now);
         }
-        for agent in self.patience.expire(now) {
+        for agent in self.hold_back.expire(now) {
             self.agenda.add(agent);
             self.schedule(now);
         }
@@ -48,17 +48,17 @@ impl HierarchicalAllocator {
         self.tree.refresh();
         self.follow_quotas();
         let mut offers = Vec::with_capacity(self.agenda.changed().min(OFFERS));
-        let mut questions = 0;
-        while offers.len() < OFFERS && questions < QUESTIONS {
+        let mut checks = 0;
+        while offers.len() < OFFERS && checks < CHECKS {
             let Some(item) = self.agenda.next() else { break };
             let (number, mut among) = match item {
                 Item::Everybody(number) => (number, vec![]),
                 Item::Some(number, clients) => (number, clients),
             };
-            while let Some(pick) = self.pick(now, number, &mut among, &mut questions) {
-                self.lose_patience(pick.client);
+            while let Some(pick) = self.pick(now, number, &mut among, &mut checks) {
+                self.end_hold_back(pick.client);
                 offers.extend(self.grant(number, pick));
-                // What is free decides what the next one may have.
+                // The next pick depends on the updated free resources.
                 self.reindex(number);
                 if self.quotas.has_turned() {
                     self.follow_quotas();
@@ -67,7 +67,7 @@ impl HierarchicalAllocator {
         }
         self.quotas.allow_more();
         self.due = None;
-        // The rest is due at once; what quotas gave way to now waits its turn.
+        // Remaining work is due immediately. Agents that quotas release now wait for the next regular pass.
         if !self.agenda.is_empty() {
             self.due = Some(now.mono_ns);
         }
@@ -75,46 +75,48 @@ impl HierarchicalAllocator {
         offers
     }
 
-    /// The first in order (of all, or `among` some) for whom the agent has something that it may and would take.
+    /// Returns the first client in the allocation order that can be offered resources of the agent. A non-empty `among`
+    /// restricts the search to those subtrees.
     fn pick(
         &mut self,
         now: Now,
         number: AgentNo,
         among: &mut [NodeId],
-        questions: &mut usize,
+        checks: &mut usize,
     ) -> Option<Pick> {
         if !self.agenda.is_candidate(number) {
             return None;
         }
         let agent = self.agents.get(number)?;
-        let kept = self.patience.keeps(number);
-        let (mut withheld, mut pinched) = (false, SmallVec::<[NodeId; 4]>::new());
+        let kept = self.hold_back.keeps(number);
+        let (mut withheld, mut limited) = (false, SmallVec::<[NodeId; 4]>::new());
         let mut patient = SmallVec::<[NodeId; 4]>::new();
-        // Frameworks of one role follow each other and are mostly alike.
+        // Frameworks of one role are adjacent and usually eligible for the same resources, so reuse the result.
         let mut last: Option<Eligible> = None;
         let mut ask = |id: NodeId, client| {
-            *questions += 1;
+            *checks += 1;
             if self.has_no_more_takers(agent, client) {
                 return ControlFlow::Break(None);
             }
-            let Some(wishes) = &client.wishes else { return ControlFlow::Continue(()) };
-            *questions += wishes.extra_work();
+            let Some(preferences) = &client.preferences else { return ControlFlow::Continue(()) };
+            *checks += preferences.extra_work();
             let eligible = match last.take() {
-                Some(last) if last.is_for(client, wishes) => last,
-                _ => self.eligible(agent, client, wishes),
+                Some(last) if last.is_for(client, preferences) => last,
+                _ => self.eligible(agent, client, preferences),
             };
             withheld |= eligible.by_headroom;
-            if eligible.by_limit && pinched.last() != Some(&client.top) {
-                pinched.push(client.top);
+            if eligible.by_limit && limited.last() != Some(&client.top) {
+                limited.push(client.top);
             }
-            match self.obstacle(number, agent, id, wishes, &eligible) {
+            match self.obstacle(number, agent, id, preferences, &eligible) {
                 None => {
                     let part = eligible.part.map(|(resources, _)| resources);
                     return ControlFlow::Break(Some(Pick { client: id, part }));
                 }
                 Some(obstacle) => {
                     trace::passed_over(agent, client, obstacle);
-                    if obstacle == Obstacle::TooLittle && self.would_suffice(agent, client, wishes)
+                    if obstacle == Obstacle::TooLittle
+                        && self.would_suffice(agent, client, preferences)
                     {
                         patient.push(id);
                     }
@@ -134,11 +136,11 @@ impl HierarchicalAllocator {
         if withheld {
             self.quotas.withhold(number, &agent.left().open);
         }
-        pinched.into_iter().for_each(|role| self.quotas.pinch(role));
-        // It was the turn of somebody who needs more than what is free: perhaps it is kept.
+        limited.into_iter().for_each(|role| self.quotas.mark_limited(role));
+        // A client was skipped because it needs more than is free; the agent may be held back for it.
         let agents = self.numbers.len();
         let mut patient = patient.into_iter().filter(|_| kept.is_none());
-        if patient.any(|client| self.patience.lacks(now, client, number, agents)) {
+        if patient.any(|client| self.hold_back.record_shortfall(now, client, number, agents)) {
             trace::kept(agent);
             return None;
         }
@@ -148,42 +150,43 @@ impl HierarchicalAllocator {
         }
     }
 
-    /// Whether a framework with a minimum of its own would take the agent if all of it were free.
-    fn would_suffice(&self, agent: &Agent, client: &Client, wishes: &Wishes) -> bool {
-        if !wishes.has_own_minimum || !wishes.allow(agent) {
+    /// Returns whether the agent, if entirely free, would meet the framework's own minimum offer size.
+    fn would_suffice(&self, agent: &Agent, client: &Client, preferences: &Preferences) -> bool {
+        if !preferences.has_own_minimum || !preferences.allow(agent) {
             return false;
         }
-        let whole = Amounts::of(agent.total(), |resource| wishes.can_use(&client.role, resource));
-        let mut minimum = wishes.minimum.iter();
+        let whole =
+            Amounts::of(agent.total(), |resource| preferences.can_use(&client.role, resource));
+        let mut minimum = preferences.minimum.iter();
         minimum.any(|least| whole.covers(least) && self.quotas.has_room(client.top, least))
     }
 
-    /// From the first full role on, all are full: of what is open to everybody they may have nothing.
+    /// Returns whether the search can stop at this client. Full roles sort last and get no open resources.
     fn has_no_more_takers(&self, agent: &Agent, client: &Client) -> bool {
         !self.quotas.is_empty()
-            && self.lenient == 0
+            && self.custom_minimums == 0
             && agent.left().plain
             && self.quotas.standing(client.top) == Standing::Full
     }
 
-    /// What is left of the agent that the client may use, understands and has room for.
+    /// Returns the agent's free resources that the client's role, capabilities and quota allow.
     pub(super) fn eligible<'a>(
         &self,
         agent: &Agent,
         client: &'a Client,
-        wishes: &Wishes,
+        preferences: &Preferences,
     ) -> Eligible<'a> {
         let all = &agent.left().resources;
         let mut eligible = Eligible {
             role: &client.role,
-            capabilities: wishes.capabilities,
+            capabilities: preferences.capabilities,
             part: None,
             by_limit: false,
             by_headroom: false,
         };
         let mut part = None;
         if !agent.left().plain && !is_on(Bug::AllocatorIgnoresReservations) {
-            part = Some(all.filter(|resource| wishes.can_use(&client.role, resource)));
+            part = Some(all.filter(|resource| preferences.can_use(&client.role, resource)));
         }
         if self.quotas.bind(client.top) {
             let chopped = self.quotas.chop(client.top, part.as_ref().unwrap_or(all));
@@ -198,33 +201,33 @@ impl HierarchicalAllocator {
         eligible
     }
 
-    /// Why the client is not offered what it is eligible for; `None` if it is.
+    /// Returns why the eligible resources cannot be offered to the client, or `None` if they can.
     pub(super) fn obstacle(
         &self,
         number: AgentNo,
         agent: &Agent,
         client: NodeId,
-        wishes: &Wishes,
+        preferences: &Preferences,
         eligible: &Eligible,
     ) -> Option<Obstacle> {
-        if agent.has_gpus() && self.config.filter_gpu_resources && !wishes.capabilities.gpu {
+        if agent.has_gpus() && self.config.filter_gpu_resources && !preferences.capabilities.gpu {
             return Some(Obstacle::Gpus);
         }
-        if agent.options.remote_region && !wishes.capabilities.region_aware {
+        if agent.options.remote_region && !preferences.capabilities.region_aware {
             return Some(Obstacle::Region);
         }
         let (resources, amounts) = match &eligible.part {
             Some((resources, amounts)) => (resources, amounts),
             None => (&agent.left().resources, &agent.left().amounts),
         };
-        if !suffices(amounts, &wishes.minimum, !resources.is_empty()) {
+        if !suffices(amounts, &preferences.minimum, !resources.is_empty()) {
             return Some(match eligible {
                 Eligible { by_limit: true, .. } => Obstacle::Limit,
                 Eligible { by_headroom: true, .. } => Obstacle::Headroom,
                 _ => Obstacle::TooLittle,
             });
         }
-        if !wishes.allow(agent) {
+        if !preferences.allow(agent) {
             return Some(Obstacle::Constraints);
         }
         let until_ns = self.refusals.blocks(client, number, resources)?;
@@ -238,13 +241,13 @@ impl HierarchicalAllocator {
         let (framework, role, top) = (who.framework.clone(), who.role.clone(), who.top);
         let resources;
         if part.is_none() && agent.left().plain {
-            resources = self.looks.allocated(&role, &agent.left().resources);
+            resources = self.offer_cache.allocated(&role, &agent.left().resources);
             let (all, new) = agent.take_all(client);
             self.tree.serve(client, &all, new);
             self.quotas.charge(top, &all);
         } else {
             let part = part.unwrap_or_else(|| agent.left().resources.clone());
-            resources = self.looks.allocated(&role, &part);
+            resources = self.offer_cache.allocated(&role, &part);
             let more = agent.counted(client, &part);
             let new = agent.take(client, &part);
             agent.lend(&part);
@@ -257,20 +260,20 @@ impl HierarchicalAllocator {
     }
 }
 
-/// What a client may have of an agent by role, capabilities and quotas.
+/// The resources of an agent that a client's role, capabilities and quota allow.
 pub(super) struct Eligible<'a> {
     role: &'a Arc<str>,
     capabilities: Capabilities,
-    /// And what it amounts to; `None`: all that is left.
+    /// The resources and their amounts; `None` means all free resources.
     part: Option<(Resources, Amounts)>,
-    /// A limit took something away.
+    /// True if a quota limit reduced the resources.
     pub(super) by_limit: bool,
-    /// It is kept free for guarantees of others.
+    /// True if resources were withheld for the guarantees of other roles.
     pub(super) by_headroom: bool,
 }
 
 impl Eligible<'_> {
-    fn is_for(&self, client: &Client, wishes: &Wishes) -> bool {
-        *self.role == client.role && self.capabilities == wishes.capabilities
+    fn is_for(&self, client: &Client, preferences: &Preferences) -> bool {
+        *self.role == client.role && self.capabilities == preferences.capabilities
     }
 }

@@ -1,16 +1,15 @@
-//! Quotas of top-level roles: what a role may have at most, and what is kept free for it.
+//! Quota limits and guarantees of top-level roles.
 //!
-//! A role consumes what is reserved for it or for a role below it, used or not, and what its subtree
-//! holds of the rest; revocable resources do not count (Mesos: `consumedQuota`). Two rules bound
-//! what one more offer may hold of a resource that is neither reserved nor revocable:
+//! A role consumes the reservations of its subtree, used or not, plus the unreserved resources allocated to the
+//! subtree. Revocable resources do not count (Mesos: `consumedQuota`). Two rules restrict the *open* (neither reserved
+//! nor revocable) resources in an offer:
 //!
-//! - **Limit**: no more than what is left of the role's limit.
-//! - **Headroom**: what is free on all active agents must go on covering every guarantee that is
-//!   not met. A role may always have what its own guarantee lacks.
+//! - **Limit**: the offer must fit into the remainder of the role's limit.
+//! - **Headroom**: the free resources of all active agents must still cover every unmet guarantee. A role may always
+//!   receive the unmet part of its own guarantee.
 //!
-//! When a role's limit leaves more than before, the role may have what others left. An agent of which
-//! the headroom held something back is remembered, and looked at again when more may be had, a few in
-//! each pass.
+//! When a role regains room under its limit, all free resources are considered for it again. Agents with resources
+//! withheld as headroom are remembered and revisited, a few per pass, when more becomes available.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,57 +23,57 @@ use super::check::require;
 use super::roles::{NodeId, RoleTree};
 use crate::{Quota, Violation};
 
-/// Agents that one pass takes up of those that a rule held back: what came free is rarely enough for
-/// more, and a pass stays short.
+/// Maximum number of withheld agents to revisit per pass. Freed resources rarely suffice for more agents, and the limit
+/// keeps passes short.
 const WOKEN_PER_PASS: usize = 64;
 
-/// See the module.
+/// Quota consumption and headroom of the cluster.
 #[derive(Default)]
 pub(super) struct Quotas {
-    /// By the node of the role.
-    books: IdMap<NodeId, Book>,
+    /// Quota state, keyed by the role's tree node.
+    books: IdMap<NodeId, RoleQuota>,
     awaited: BTreeMap<AgentId, Awaited>,
-    /// What is left on all active agents and is open to all.
+    /// Free open resources on all active agents.
     free: Amounts,
-    /// What all guarantees together lack.
+    /// Sum of all unmet guarantees.
     owed: Amounts,
-    /// What is worth an offer: a role that may have no more of it is full.
+    /// Minimum offer size. A role whose limit leaves less is full.
     minimum: Arc<[Amounts]>,
     headroom: Withheld,
-    /// Roles whose standing is another than it was.
+    /// Roles whose standing changed.
     turned: Vec<NodeId>,
-    /// Roles that may have more than they were offered.
+    /// Roles that were restricted by their limit and have regained room.
     relieved: BTreeSet<NodeId>,
 }
 
-/// When a role is served.
+/// The effect of a role's quota on its position in the allocation order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Standing {
-    /// Its guarantee is not met: before others.
+    /// The guarantee is unmet, so the role is served first.
     Owed,
     #[default]
     Usual,
-    /// Its limit leaves nothing that is worth an offer: after all others, for what is reserved.
+    /// The limit leaves too little for an offer. The role is served last, for its reserved resources.
     Full,
 }
 
 /// A role with a quota.
 #[derive(Default)]
-struct Book {
+struct RoleQuota {
     quota: Quota,
     guarantees: Amounts,
     consumed: Amounts,
-    /// What the guarantees lack.
+    /// Unmet part of the guarantees.
     unmet: Amounts,
     standing: Standing,
-    /// The limit took something of an offer since it last gave way.
-    pinched: bool,
+    /// True if the limit reduced an offer since the role's consumption last decreased.
+    limited: bool,
 }
 
-impl Book {
+impl RoleQuota {
     fn new(quota: Quota, consumed: Amounts) -> Self {
         let guarantees = Amounts::from(&quota.guarantees);
-        Book { quota, guarantees, consumed, ..Book::default() }
+        RoleQuota { quota, guarantees, consumed, ..RoleQuota::default() }
     }
 
     fn recount(&mut self, minimum: &[Amounts]) {
@@ -93,42 +92,42 @@ impl Book {
         };
     }
 
-    /// Whether the limit leaves so much.
+    /// Returns whether `least` fits into the remainder of the limit.
     fn has_room(&self, least: &Amounts) -> bool {
         least.iter().all(|(name, least)| self.left(&name).is_none_or(|left| left >= least))
     }
 
-    /// What is left of the limit; `None` where there is none.
+    /// Returns the remainder of the limit, or `None` if the resource has no limit.
     fn left(&self, name: &ResourceName) -> Option<i64> {
         let limit = self.quota.limits.get(name)?.thousandths();
         Some(limit.saturating_sub(self.consumed.get(name)).max(0))
     }
 }
 
-/// An agent that a new leader knows from before and that did not come back yet.
+/// An agent that is known from before a failover and has not reregistered yet.
 struct Awaited {
     total: Resources,
     used: BTreeMap<String, Resources>,
 }
 
-/// The agents of which the headroom held something back.
+/// Agents with resources that were withheld as headroom.
 #[derive(Default)]
 struct Withheld {
-    /// Looked at since it last gave way.
+    /// Agents visited since the headroom was last relaxed.
     seen: BTreeSet<AgentNo>,
-    /// To be looked at again, from `next` on and around.
+    /// Agents to revisit, round-robin from `next`.
     unseen: BTreeSet<AgentNo>,
     next: AgentNo,
-    /// So many more may be taken up before the next pass.
+    /// Number of agents that may still be requeued before the next pass.
     allowed: usize,
-    /// What was held back.
+    /// Names of the withheld resources.
     names: SmallVec<[ResourceName; 2]>,
-    /// A guarantee lacks more than before: its role may have what is kept for it.
+    /// True if an unmet guarantee grew, so that its role may receive withheld resources.
     owes_more: bool,
 }
 
 impl Withheld {
-    fn give_way(&mut self) {
+    fn relax(&mut self) {
         match self.unseen.is_empty() {
             true => self.unseen = std::mem::take(&mut self.seen),
             false => self.unseen.extend(std::mem::take(&mut self.seen)),
@@ -140,7 +139,7 @@ impl Withheld {
         self.seen.insert(agent);
     }
 
-    /// The next agents to look at; empty once each had its turn.
+    /// Returns the next agents to revisit; empty once all were visited.
     fn next(&mut self) -> Vec<AgentNo> {
         let around = self.unseen.range(self.next..).chain(self.unseen.range(..self.next));
         let some = Vec::from_iter(around.take(self.allowed).copied());
@@ -159,7 +158,7 @@ impl Withheld {
     }
 }
 
-/// What is left of an agent's eligible part, and whose rule took the rest.
+/// Resources that remain after applying quotas, and the rules that reduced them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Chopped {
     pub(super) resources: Resources,
@@ -176,7 +175,7 @@ impl Quotas {
         self.books.is_empty()
     }
 
-    /// Whether anything of an offer in the role could be held back.
+    /// Returns whether quotas could reduce an offer in the role.
     pub(super) fn bind(&self, role: NodeId) -> bool {
         !self.owed.is_zero() || self.books.contains_key(&role)
     }
@@ -193,29 +192,29 @@ impl Quotas {
         self.books.get(&role).map(|book| &book.consumed)
     }
 
-    /// Replaces the quota of a role. `consumed` is what the role consumes, if it had none before.
+    /// Replaces the quota of a role. `consumed` is used only if the role had no quota before.
     pub(super) fn set(&mut self, role: NodeId, quota: Quota, consumed: Amounts) {
         let consumed = self.drop(role).map_or(consumed, |before| before.consumed);
-        self.books.insert(role, Book::new(quota, consumed));
+        self.books.insert(role, RoleQuota::new(quota, consumed));
         self.change(role, |_| {});
     }
 
-    /// The role has none any more.
+    /// Removes the role's quota.
     pub(super) fn remove(&mut self, role: NodeId) {
         if self.drop(role).is_some() {
-            self.headroom.give_way();
+            self.headroom.relax();
         }
     }
 
-    fn drop(&mut self, role: NodeId) -> Option<Book> {
+    fn drop(&mut self, role: NodeId) -> Option<RoleQuota> {
         let gone = self.books.swap_remove(&role)?;
         self.owed.subtract(&gone.unmet);
         self.turned.push(role);
         Some(gone)
     }
 
-    /// Changes what a role consumes. If it has no quota, nobody counts.
-    fn change(&mut self, role: NodeId, change: impl FnOnce(&mut Book)) {
+    /// Updates a role's consumption. Roles without a quota are not tracked.
+    fn change(&mut self, role: NodeId, change: impl FnOnce(&mut RoleQuota)) {
         let Some(book) = self.books.get_mut(&role) else { return };
         change(book);
         let (unmet, standing) = (std::mem::take(&mut book.unmet), book.standing);
@@ -228,47 +227,47 @@ impl Quotas {
         }
     }
 
-    /// Somebody in the role got what is open of these.
+    /// Adds allocated open resources to the role's consumption.
     pub(super) fn charge(&mut self, role: NodeId, open: &Amounts) {
         self.change(role, |book| book.consumed.add(open));
     }
 
-    /// Somebody in the role gave it back: its limit leaves more, and its guarantee may lack more.
+    /// Subtracts released open resources from the role's consumption.
     pub(super) fn discharge(&mut self, role: NodeId, open: &Amounts) {
         if self.books.contains_key(&role) {
             self.relieve(role, |consumed| consumed.subtract(open));
-            self.headroom.give_way();
+            self.headroom.relax();
         }
     }
 
-    /// Changes what the role consumes to less. If it was kept from something, it may have more.
+    /// Lowers the role's consumption, and marks the role as relieved if its limit had restricted it.
     fn relieve(&mut self, role: NodeId, change: impl FnOnce(&mut Amounts)) {
         let was_full = self.standing(role) == Standing::Full;
         self.change(role, |book| change(&mut book.consumed));
         let Some(book) = self.books.get_mut(&role) else { return };
-        if was_full || std::mem::take(&mut book.pinched) {
+        if was_full || std::mem::take(&mut book.limited) {
             self.relieved.insert(role);
         }
     }
 
-    /// An agent with these resources came.
+    /// Adds the reservations in `total` to the consumption of their roles.
     pub(super) fn reserve(&mut self, total: &Resources, tree: &RoleTree) {
         for (role, amounts) in self.reserved(total, tree) {
             self.change(role, |book| book.consumed.add(&amounts));
         }
-        // Less may be owed.
-        self.headroom.give_way();
+        // The unmet guarantees may have shrunk.
+        self.headroom.relax();
     }
 
-    /// It left, or they changed.
+    /// Subtracts the reservations in `total` from the consumption of their roles.
     pub(super) fn unreserve(&mut self, total: &Resources, tree: &RoleTree) {
         for (role, amounts) in self.reserved(total, tree) {
             self.relieve(role, |consumed| consumed.subtract(&amounts));
         }
-        self.headroom.give_way();
+        self.headroom.relax();
     }
 
-    /// What is reserved for roles that may have a quota, one entry a resource.
+    /// Returns the top-level role and the amount of each reserved scalar resource in `total`.
     fn reserved(&self, total: &Resources, tree: &RoleTree) -> Vec<(NodeId, Amounts)> {
         if self.books.is_empty() {
             return Vec::new();
@@ -283,14 +282,14 @@ impl Quotas {
         total.iter().filter_map(amount).collect()
     }
 
-    /// An agent of before counts as it was when it was last heard of.
+    /// Counts the last known reservations of an agent that has not reregistered yet.
     pub(super) fn wait_for(&mut self, agent: AgentId, total: Resources, tree: &RoleTree) {
         self.settle(&agent, tree);
         self.reserve(&total, tree);
         self.awaited.insert(agent, Awaited { total, used: BTreeMap::new() });
     }
 
-    /// More is held in the role on an agent that is waited for.
+    /// Adds to the resources that the role uses on an awaited agent.
     pub(super) fn charge_awaited(
         &mut self,
         agent: &AgentId,
@@ -306,7 +305,7 @@ impl Quotas {
         }
     }
 
-    /// Less is.
+    /// Subtracts from the resources that the role uses on an awaited agent.
     pub(super) fn discharge_awaited(
         &mut self,
         agent: &AgentId,
@@ -324,7 +323,7 @@ impl Quotas {
         }
     }
 
-    /// It came back, or will not.
+    /// Stops counting an awaited agent because it reregistered or was removed.
     pub(super) fn settle(&mut self, agent: &AgentId, tree: &RoleTree) {
         let Some(Awaited { total, used }) = self.awaited.remove(agent) else { return };
         self.unreserve(&total, tree);
@@ -335,7 +334,7 @@ impl Quotas {
         }
     }
 
-    /// What the role consumes on awaited agents.
+    /// Returns the role's consumption on awaited agents.
     pub(super) fn awaited(&self, role: &str) -> Amounts {
         let mut consumed = Amounts::default();
         for Awaited { total, used } in self.awaited.values() {
@@ -347,16 +346,16 @@ impl Quotas {
         consumed
     }
 
-    /// What is left and open on an active agent changed.
+    /// Records a change in the free open resources of an active agent.
     pub(super) fn change_free(&mut self, before: &Amounts, after: &Amounts) {
         self.free.subtract(before);
         self.free.add(after);
         if !self.books.is_empty() && !before.covers(after) {
-            self.headroom.give_way();
+            self.headroom.relax();
         }
     }
 
-    /// The roles whose standing changed since this was last asked, and what it is now.
+    /// Returns the roles whose standing changed since the last call, with their new standing.
     pub(super) fn turned(&mut self) -> Vec<(NodeId, Standing)> {
         let turned = std::mem::take(&mut self.turned);
         turned.into_iter().map(|role| (role, self.standing(role))).collect()
@@ -366,12 +365,12 @@ impl Quotas {
         !self.turned.is_empty()
     }
 
-    /// The roles that may have more than when this was last asked.
+    /// Returns the roles that regained room under their limit since the last call.
     pub(super) fn relieved(&mut self) -> BTreeSet<NodeId> {
         std::mem::take(&mut self.relieved)
     }
 
-    /// What the rules let the role have of these resources.
+    /// Reduces `resources` to the part that the limit and the headroom allow for the role.
     pub(super) fn chop(&self, role: NodeId, resources: &Resources) -> Chopped {
         let book = self.books.get(&role);
         let mut taken = Amounts::default();
@@ -403,9 +402,9 @@ impl Quotas {
         chopped
     }
 
-    /// What is free beyond all guarantees that are not met, and what the own one lacks; `None` where
-    /// nobody waits for any.
-    fn spare(&self, own: Option<&Book>, name: &ResourceName) -> Option<i64> {
+    /// Returns the free amount beyond all unmet guarantees, plus the unmet guarantee of `own`. Returns `None` if no
+    /// guarantee for the resource is unmet.
+    fn spare(&self, own: Option<&RoleQuota>, name: &ResourceName) -> Option<i64> {
         let owed = self.owed.get(name);
         if owed == 0 {
             return None;
@@ -414,7 +413,7 @@ impl Quotas {
         Some(self.free.get(name).saturating_sub(owed).max(0).saturating_add(own))
     }
 
-    /// The headroom held something back of an agent that has `open` left.
+    /// Records that resources were withheld as headroom on an agent that has `open` free.
     pub(super) fn withhold(&mut self, agent: AgentNo, open: &Amounts) {
         self.headroom.add(agent);
         for (name, left) in open.iter() {
@@ -425,38 +424,37 @@ impl Quotas {
         }
     }
 
-    /// The limit of the role held something back.
-    pub(super) fn pinch(&mut self, role: NodeId) {
+    /// Records that the role's limit reduced an offer.
+    pub(super) fn mark_limited(&mut self, role: NodeId) {
         if let Some(book) = self.books.get_mut(&role) {
-            book.pinched = true;
+            book.limited = true;
         }
     }
 
-    /// Whether the role's limit leaves so much.
+    /// Returns whether `least` fits into the remainder of the role's limit.
     pub(super) fn has_room(&self, role: NodeId, least: &Amounts) -> bool {
         self.books.get(&role).is_none_or(|book| book.has_room(least))
     }
 
-    /// The agent is gone, or nothing is left of it.
+    /// Forgets an agent that was removed or has nothing left to offer.
     pub(super) fn forget_agent(&mut self, agent: AgentNo) {
         self.headroom.forget(agent);
     }
 
-    /// Agents to look at again because the headroom gave way; none while there is nothing more to give of
-    /// what was held back: mostly somebody got at once what another left.
+    /// Returns agents to revisit because the headroom was relaxed. The list is empty while no withheld resource can be
+    /// offered. That is common, because freed resources are usually reallocated immediately.
     pub(super) fn woken(&mut self) -> Vec<AgentNo> {
         let mut names = self.headroom.names.iter();
         let gives = names.any(|name| self.spare(None, name).is_none_or(|spare| spare > 0));
         if gives || self.headroom.owes_more { self.headroom.next() } else { Vec::new() }
     }
 
-    /// A pass is over: the next may take up some more.
+    /// Resets the number of agents that may be requeued. Called after each pass.
     pub(super) fn allow_more(&mut self) {
         self.headroom.allowed = WOKEN_PER_PASS;
     }
 
-    /// The books say what a count from the beginning says: `consumed` counts on the agents that are
-    /// there, `free` is what is left on them.
+    /// Compares the running totals with recomputed values: `consumed` and `free` cover the registered agents.
     pub(super) fn check(
         &self,
         tree: &RoleTree,
@@ -469,7 +467,10 @@ impl Quotas {
             let mut counted = consumed(role);
             counted.add(&self.awaited(role));
             require(counted == book.consumed, "quota-consumption-is-the-sum", || {
-                format!("`{role}` consumes {counted:?}, its book says {:?}", book.consumed)
+                format!(
+                    "`{role}` consumes {counted:?}, but the quota state has {:?}",
+                    book.consumed
+                )
             })?;
             owed.add(&book.unmet);
         }
@@ -482,7 +483,7 @@ impl Quotas {
     }
 }
 
-/// The part of a role's path that quotas are set on.
+/// Returns the top-level role of a role path.
 pub(super) fn top(role: &str) -> &str {
     role.split('/').next().unwrap_or(role)
 }
@@ -491,7 +492,7 @@ pub(super) fn open(resources: &Resources) -> Amounts {
     Amounts::of(resources, is_open)
 }
 
-/// What is reserved for a top-level role and those below it.
+/// Returns the amounts reserved for a top-level role and its descendants.
 pub(super) fn reserved_below(role: &str, total: &Resources) -> Amounts {
     Amounts::of(total, |resource| reserved_for(resource).is_some_and(|other| top(other) == role))
 }
@@ -501,7 +502,7 @@ fn reserved_for(resource: &Resource) -> Option<&str> {
     resource.reservation_role().filter(|_| !resource.revocable)
 }
 
-/// Given out whole or not at all.
+/// Returns whether the resource is indivisible.
 fn is_whole(resource: &Resource) -> bool {
     let disk = resource.disk.as_ref();
     disk.is_some_and(|disk| {

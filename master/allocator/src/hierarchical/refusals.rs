@@ -1,8 +1,8 @@
-//! What was refused, by whom, and until when.
+//! Refusals (decline filters) by client and agent.
 //!
-//! A refusal by a client on an agent blocks offers of what it refused, or less; more than that (a
-//! task ended meanwhile) is offered in spite of it. There may be as many as clients times agents, so
-//! that each is a few words: its resources are those of the offer, not a copy.
+//! A refusal blocks offers of the declined resources or a subset. A larger offer, for example after a task ended, is
+//! not blocked. There can be clients times agents refusals, so each takes only a few words and shares its resources
+//! with the offer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,25 +12,25 @@ use super::agent_set::AgentSet;
 use super::agents::AgentNo;
 use super::roles::NodeId;
 
-/// Refusals of one client on one agent. A framework that refuses ever new combinations costs no
-/// more than this; the one that would end first makes room.
+/// Maximum refusals of one client on one agent. This bounds the cost of a framework that keeps declining different
+/// combinations. The refusal that expires first is evicted.
 const PER_PAIR: usize = 8;
 
 struct Refusal {
     client: NodeId,
     refused: Resources,
-    /// Monotonic nanoseconds; at this time it no longer blocks.
+    /// Expiry time, in monotonic nanoseconds.
     until: u64,
 }
 
-/// See the module.
+/// All refusals in effect.
 #[derive(Default)]
 pub(super) struct Refusals {
-    /// By agent, there in the order of the clients.
+    /// Refusals indexed by agent, then sorted by client.
     on: Vec<Vec<Refusal>>,
-    /// The first end on each agent that has any.
+    /// The earliest expiry on each agent that has refusals.
     ends: BTreeSet<(u64, AgentNo)>,
-    /// On which agents a client refused something.
+    /// The agents on which each client has refusals.
     by: BTreeMap<NodeId, AgentSet>,
 }
 
@@ -69,14 +69,14 @@ impl Refusals {
         self.by.entry(client).or_default().insert(agent);
     }
 
-    /// Until when the client's refusals cover such an offer; `None` if they do not.
+    /// Returns until when the client's refusals block the offer, or `None` if they do not block it.
     pub(super) fn blocks(&self, client: NodeId, agent: AgentNo, offer: &Resources) -> Option<u64> {
         let all = self.on.get(agent.at()).filter(|all| !all.is_empty())?;
         let own = all[of(all, client)].iter();
         own.filter(|refusal| refusal.refused.contains(offer)).map(|refusal| refusal.until).max()
     }
 
-    /// Drops what has ended; whose it was, and on which agents.
+    /// Removes expired refusals and returns their agents and clients.
     pub(super) fn expire(&mut self, now_ns: u64) -> Vec<(AgentNo, NodeId)> {
         let mut ended = Vec::new();
         while let Some(&(until, agent)) = self.ends.first()
@@ -119,7 +119,7 @@ impl Refusals {
         }
     }
 
-    /// Whether the client still has a refusal on the agent.
+    /// Removes the agent from the client's index if the client has no refusal left there.
     fn settle(&mut self, client: NodeId, agent: AgentNo) {
         if self.on.get(agent.at()).is_some_and(|all| !of(all, client).is_empty()) {
             return;
@@ -132,7 +132,7 @@ impl Refusals {
         }
     }
 
-    /// Changes an agent's refusals, and says when the first of them ends.
+    /// Changes an agent's refusals and updates its earliest expiry.
     fn change(&mut self, agent: AgentNo, change: impl FnOnce(&mut Vec<Refusal>)) {
         let Some(all) = self.on.get_mut(agent.at()) else { return };
         let first = |all: &[Refusal]| all.iter().map(|refusal| refusal.until).min();
@@ -148,7 +148,7 @@ impl Refusals {
     }
 }
 
-/// Where the client's refusals are among those of an agent.
+/// Returns the range of the client's refusals in an agent's list.
 fn of(all: &[Refusal], client: NodeId) -> std::ops::Range<usize> {
     let start = all.partition_point(|refusal| refusal.client < client);
     let own = all[start..].iter().take_while(|refusal| refusal.client == client);

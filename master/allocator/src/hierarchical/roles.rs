@@ -7,11 +7,10 @@
 //!       └─ role `ops` ── own ── framework A in `ops`
 //! ```
 //!
-//! Frameworks of an inner role hang below its `own` node, which competes with the role's children
-//! as one more of them, with weight 1. Every node counts what its subtree holds, and keeps its
-//! *live* children (those with somebody below who wants offers) in the order in which they are
-//! served, see [`Rank`]. A change re-files one node per level; only a change of the cluster's total
-//! that is not even re-files all, once, before the next pass.
+//! The frameworks of a role are children of its `own` node, which competes with the child roles at weight 1. Every node
+//! tracks the allocations of its subtree. It keeps its *live* children (subtrees with a client that wants offers) in
+//! allocation order, see [`Rank`]. A change re-sorts one node per level. Only a non-proportional change of the
+//! cluster's total re-sorts all nodes, once, before the next pass.
 
 mod check;
 mod order;
@@ -27,11 +26,11 @@ use slab::Slab;
 use self::order::Rank;
 use self::siblings::Siblings;
 use super::amounts::{Amounts, Cluster, Weight};
+use super::preferences::Preferences;
 use super::quotas::{Standing, top};
-use super::wishes::Wishes;
 use crate::Sorter;
 
-/// A node. Numbers are used again.
+/// Index of a tree node. Indexes are reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct NodeId(u32);
 
@@ -49,11 +48,11 @@ impl From<u32> for NodeId {
 }
 
 pub(super) const ROOT: NodeId = NodeId(0);
-/// The name of an `own` node: no role's, so that it clashes with none.
+/// The name of an `own` node. It is not a valid role name, so it cannot collide with a role.
 const OWN: &str = ".";
-/// Between the places of siblings that come in the order of their names.
+/// Distance between the sort keys (`place`) of siblings that are inserted in name order.
 const STEP: u64 = 1 << 32;
-/// Least room that a sibling which has to move gets for each of those that move with it.
+/// Minimum distance between reassigned sort keys, to be multiplied by the number of siblings that move.
 const GAP: u64 = 1 << 8;
 
 /// A leaf of the tree: one framework in one role.
@@ -61,16 +60,16 @@ const GAP: u64 = 1 << 8;
 pub(super) struct Client {
     pub(super) framework: FrameworkId,
     pub(super) role: Arc<str>,
-    /// The role's first component, which quotas are about.
+    /// The top-level role, to which quotas apply.
     pub(super) top: NodeId,
-    /// What it wants; `None` while it wants no offers.
-    pub(super) wishes: Option<Wishes>,
-    /// On how many agents it holds something.
+    /// Offer preferences; `None` while the client wants no offers.
+    pub(super) preferences: Option<Preferences>,
+    /// Number of agents on which the client holds resources.
     pub(super) spread: u32,
 }
 
 enum Kind {
-    /// Also the root, whose path is empty.
+    /// A role, or the root, whose path is empty.
     Role {
         path: Arc<str>,
     },
@@ -81,34 +80,35 @@ enum Kind {
 struct Node {
     kind: Kind,
     parent: NodeId,
-    /// Its name among its siblings.
+    /// Name, unique among the siblings.
     name: Arc<str>,
-    /// Sorts as the name does among the siblings.
+    /// Integer key that orders siblings like their names.
     place: u64,
     weight: Weight,
-    /// What the subtree holds.
+    /// Resources allocated to the subtree.
     held: Amounts,
-    /// How often `allocate` served somebody of the subtree.
+    /// Number of allocations that `allocate` made to the subtree.
     served: u64,
-    /// For the random order: when it is its turn, and when the last of its children had one.
+    /// Virtual time of the node's next turn in the random order. `time` is that of the last turn of any child.
     turn: f64,
     time: f64,
-    /// Of a top-level role: what its quota says about its turn.
+    /// Quota standing; used for top-level roles only.
     standing: Standing,
-    /// A top-level role with a quota: kept though nobody is in it.
+    /// True for a top-level role with a quota, which stays in the tree even when empty.
     kept: bool,
     /// Children of any kind, live or not.
     children: BTreeMap<Arc<str>, NodeId>,
-    /// The live ones, in order.
+    /// Live children, in allocation order.
     order: Siblings,
-    /// Under which rank the parent has filed this node; `None` when it is not live. Out of date while
-    /// it is the only one, which saves most of the work in trees that are mostly paths.
+    /// The node's key in its parent's `order`; `None` if the node is not live. The key is not updated while the node
+    /// has no live sibling, which saves most of the work in trees with few branches.
     filed: Option<Rank>,
 }
 
 impl Node {
     fn is_live(&self) -> bool {
-        matches!(&self.kind, Kind::Client(Client { wishes: Some(_), .. })) || !self.order.is_empty()
+        matches!(&self.kind, Kind::Client(Client { preferences: Some(_), .. }))
+            || !self.order.is_empty()
     }
 
     fn is_needed(&self) -> bool {
@@ -117,7 +117,7 @@ impl Node {
     }
 }
 
-/// See the module.
+/// The tree of roles and frameworks.
 pub(super) struct RoleTree {
     nodes: Slab<Node>,
     /// The leaves of each framework, by role.
@@ -127,7 +127,7 @@ pub(super) struct RoleTree {
     roles: Sorter,
     frameworks: Sorter,
     random: IdSource,
-    /// How many nodes got a new place because there was no room between others.
+    /// Number of nodes whose sort key was reassigned to make room.
     #[cfg(test)]
     moved: usize,
 }
@@ -149,7 +149,7 @@ impl RoleTree {
         tree
     }
 
-    /// The client's node, made if need be.
+    /// Returns the client's node, creating it if necessary.
     pub(super) fn client(&mut self, framework: &FrameworkId, role: &str) -> NodeId {
         if let Some(known) = self.find(framework, role) {
             return known;
@@ -164,7 +164,7 @@ impl RoleTree {
             framework: framework.clone(),
             role: role_path.clone(),
             top: self.top(role).unwrap_or(home),
-            wishes: None,
+            preferences: None,
             spread: 0,
         };
         let name = framework.as_str().into();
@@ -182,19 +182,19 @@ impl RoleTree {
         self.child(ROOT, top(role))
     }
 
-    /// The node of a top-level role, which stays until it is let go.
-    pub(super) fn keep(&mut self, role: &str) -> NodeId {
+    /// Returns the node of a top-level role and pins it in the tree until `unpin` is called.
+    pub(super) fn pin(&mut self, role: &str) -> NodeId {
         let node = self.role(role);
         self.nodes[node.at()].kept = true;
         node
     }
 
-    pub(super) fn let_go(&mut self, role: NodeId) {
+    pub(super) fn unpin(&mut self, role: NodeId) {
         self.nodes[role.at()].kept = false;
         self.prune(role);
     }
 
-    /// Who the node stands for.
+    /// Returns the client of a leaf node.
     pub(super) fn who(&self, node: NodeId) -> Option<&Client> {
         match &self.nodes.get(node.at())?.kind {
             Kind::Client(client) => Some(client),
@@ -218,7 +218,7 @@ impl RoleTree {
         self.clients.get(framework).into_iter().flat_map(BTreeMap::values).copied().collect()
     }
 
-    /// Forgets a node that wants nothing and holds nothing, and those above that are empty then.
+    /// Removes a node that wants no offers and holds no resources, and any ancestors that become empty.
     pub(super) fn prune(&mut self, node: NodeId) {
         let mut id = node;
         while id != ROOT && self.nodes.get(id.at()).is_some_and(|node| !node.is_needed()) {
@@ -237,10 +237,10 @@ impl RoleTree {
         }
     }
 
-    /// What the client wants of the next passes; nothing takes it out of them.
-    pub(super) fn set_wishes(&mut self, client: NodeId, wishes: Option<Wishes>) {
+    /// Sets the client's offer preferences. `None` excludes the client from allocation.
+    pub(super) fn set_preferences(&mut self, client: NodeId, preferences: Option<Preferences>) {
         if let Kind::Client(client) = &mut self.nodes[client.at()].kind {
-            client.wishes = wishes;
+            client.preferences = preferences;
         }
         self.walk_up(client, |_| {});
     }
@@ -265,13 +265,13 @@ impl RoleTree {
         }
     }
 
-    /// Counts what the client got, or was found to have. `new`: it held nothing on that agent before.
+    /// Adds to the client's allocation. `new` is true if the client held nothing on that agent before.
     pub(super) fn charge(&mut self, client: NodeId, held: &Amounts, new: bool) {
         self.spread(client, |spread| spread + u32::from(new));
         self.walk_up(client, |node| node.held.add(held));
     }
 
-    /// The same, since `allocate` served the client.
+    /// Like `charge`, but also counts a turn. Used for allocations that `allocate` makes.
     pub(super) fn serve(&mut self, client: NodeId, held: &Amounts, new: bool) {
         self.spread(client, |spread| spread + u32::from(new));
         if self.roles == Sorter::Random || self.frameworks == Sorter::Random {
@@ -283,7 +283,7 @@ impl RoleTree {
         });
     }
 
-    /// Counts what the client gave back. `last`: it holds nothing on that agent any more.
+    /// Subtracts from the client's allocation. `last` is true if the client holds nothing more on that agent.
     pub(super) fn discharge(&mut self, client: NodeId, held: &Amounts, last: bool) {
         self.spread(client, |spread| spread - u32::from(last));
         self.walk_up(client, |node| node.held.subtract(held));
@@ -301,7 +301,7 @@ impl RoleTree {
         path.split('/').try_fold(ROOT, |above, name| self.child(above, name))
     }
 
-    /// The node of a role, made if need be with those above it.
+    /// Returns the node of a role, creating it and its ancestors if necessary.
     fn role(&mut self, path: &str) -> NodeId {
         let mut node = ROOT;
         let mut end = 0;
@@ -348,7 +348,7 @@ impl RoleTree {
         id
     }
 
-    /// A place for one more child between those whose names are next to its own.
+    /// Returns a sort key for a new child, between the keys of its neighbours by name.
     fn place(&mut self, parent: NodeId, name: &str) -> u64 {
         let children = &self.nodes[parent.at()].children;
         let place = |child: Option<(&Arc<str>, &NodeId)>| Some(self.nodes[child?.1.at()].place);
@@ -370,8 +370,8 @@ impl RoleTree {
         })
     }
 
-    /// Makes room beside a name: gives new places to as many of its neighbours as are needed to find enough of it. To give them
-    /// to all children would make each new role cost as much as there are roles.
+    /// Makes room for a sort key at `name` by spreading out as few neighbours as necessary. Renumbering all children
+    /// would make each insertion linear in the number of roles.
     fn make_room(&mut self, parent: NodeId, name: &str) {
         let mut reach = 4;
         loop {
@@ -386,7 +386,7 @@ impl RoleTree {
             let last = after.next().map_or(u64::MAX, |(_, id)| self.nodes[id.at()].place);
             let count = neighbours.len() as u64;
             let gap = (last - first) / (count + 1);
-            // The more neighbours had to move, the longer this has to last.
+            // Require larger gaps when more neighbours move, to amortise the cost.
             if gap >= count * GAP {
                 return self.move_apart(&neighbours, first, gap);
             }
@@ -397,7 +397,7 @@ impl RoleTree {
     fn move_apart(&mut self, children: &[NodeId], first: u64, gap: u64) {
         let live = children.iter().filter(|child| self.nodes[child.at()].filed.is_some()).copied();
         let live = Vec::from_iter(live);
-        // All leave before any comes back: one's new place may be another's old one.
+        // Remove all nodes before reinserting any, because a new key may equal another node's old key.
         live.iter().for_each(|child| self.unfile(*child));
         let mut place = first;
         for child in children {
@@ -434,8 +434,8 @@ impl RoleTree {
 mod tests {
     use super::*;
 
-    /// Roles in the order of their names, between others, once cost as much as there were roles: a few hundred frameworks with a
-    /// thousand roles each stopped a master.
+    /// Regression test: inserting sorted names between existing roles took linear time per role. A few hundred
+    /// frameworks with a thousand roles each stalled the master.
     #[test]
     fn new_roles_cost_the_same_however_many_there_are() {
         const ROLES: usize = 20_000;

@@ -1,9 +1,9 @@
-//! Each behaviour by example, then the whole against a slow reference and against its own books.
+//! Example tests, and property tests against a slow reference implementation and the invariants.
 
 mod examples;
 mod explain;
 mod fairness;
-mod patience;
+mod hold_back;
 mod properties;
 mod quotas;
 mod reference;
@@ -27,7 +27,7 @@ fn at(ms: u64) -> Now {
     Now::default().advanced(MS * u32::try_from(ms).unwrap())
 }
 
-/// CPUs and memory in MB; zero is none.
+/// Returns CPUs and memory in MB, omitting zero amounts.
 fn room(cpus: u32, mem: u32) -> Resources {
     let amounts = [(ResourceName::CPUS, cpus), (ResourceName::MEM, mem)];
     amounts.into_iter().map(|(name, amount)| scalar(name, amount)).collect()
@@ -50,7 +50,7 @@ fn allocator() -> HierarchicalAllocator {
     HierarchicalAllocator::new(AllocatorConfig::default())
 }
 
-/// With roles and frameworks in this order.
+/// Returns an allocator that uses `sorter` for both roles and frameworks.
 fn ordered(sorter: Sorter) -> HierarchicalAllocator {
     let config =
         AllocatorConfig { roles: sorter, frameworks: sorter, ..AllocatorConfig::default() };
@@ -61,7 +61,7 @@ fn add_agent(allocator: &mut HierarchicalAllocator, now: Now, id: &str, total: R
     allocator.add_agent(now, &id.into(), total, BTreeMap::new(), AgentOptions::default());
 }
 
-/// Everything that is due by then, one line per allocation: `framework role agent resources`.
+/// Runs a pass and returns one line per allocation: `framework role agent resources`.
 fn allocate(allocator: &mut HierarchicalAllocator, now: Now) -> Vec<String> {
     let allocations = allocator.allocate(now);
     allocator.check_invariants().unwrap();

@@ -1,6 +1,6 @@
-//! The allocation trace: every offer, and whoever was passed over before it, as `tracing` events.
+//! The allocation trace: `tracing` events for every offer and every skipped client.
 //!
-//! Nobody listens as a rule; then each of these costs one look at a number.
+//! The trace is normally disabled, and each call then costs one level check.
 
 use tracing::trace;
 
@@ -8,7 +8,7 @@ use super::agents::Agent;
 use super::roles::Client;
 use crate::{Allocation, Obstacle};
 
-/// What the events are found by, as in `--log-level info,mezzo::allocation=trace`.
+/// Target of the events, as in `--log-level info,mezzo::allocation=trace`.
 const TARGET: &str = "mezzo::allocation";
 
 pub(super) fn offered(allocation: &Allocation) {
@@ -16,7 +16,7 @@ pub(super) fn offered(allocation: &Allocation) {
     trace!(target: TARGET, %agent, %framework, %role, %resources, "offered");
 }
 
-/// It was the framework's turn, but the agent is nothing for it.
+/// Records that a client was skipped for an agent.
 pub(super) fn passed_over(agent: &Agent, client: &Client, why: Obstacle) {
     let Client { framework, role, .. } = client;
     trace!(target: TARGET, agent = %agent.id, %framework, %role, %why, "passed over");

@@ -1,4 +1,4 @@
-//! The tree against itself.
+//! Invariant checks of the role tree.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use super::{Kind, NodeId, ROOT, RoleTree};
 use crate::Violation;
 
 impl RoleTree {
-    /// Every node counts what its children do, and is filed where it belongs.
+    /// Checks that every node holds the sum of its children and is sorted correctly.
     pub(in super::super) fn check(&self) -> Result<(), Violation> {
         for (at, node) in &self.nodes {
             let id = NodeId(at as u32);

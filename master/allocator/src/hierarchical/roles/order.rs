@@ -1,4 +1,4 @@
-//! The order in which siblings are served, and the way through the tree that follows it.
+//! The allocation order of siblings, and tree traversal in that order.
 
 use std::ops::ControlFlow;
 
@@ -9,19 +9,19 @@ use super::super::quotas::Standing;
 use super::{Client, Kind, Node, NodeId, ROOT, RoleTree};
 use crate::Sorter;
 
-/// Levels of most trees on which ways part.
+/// Number of branching levels that suffices for most trees.
 const LEVELS: usize = 4;
 
-/// The place among the siblings; the smallest is served first, and no two are the same.
+/// A node's unique sort key among its siblings. The smallest rank is served first.
 ///
-/// Two numbers in each of two words, the first in the upper half: every grant compares a dozen ranks, most of
-/// them equal at the beginning.
+/// Each word packs two numbers, the first in the upper half. This is faster because every allocation compares about a
+/// dozen ranks, most of which start with equal numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
-    /// The turn, by the role's quota, then by priority, if that is the order. Then the bits of a
-    /// non-negative double, which sort as it does: the share, or what chance said.
+    /// Upper half: quota standing, then priority if that sorter is used. Lower half: the share or the random turn, as
+    /// the bits of a non-negative `f64`, which sort like its value.
     pub(super) turn_and_share: u128,
-    /// How often it was served, so that equals take turns; then by name.
+    /// Upper half: number of allocations, so that tied nodes alternate. Lower half: name order.
     pub(super) served_and_place: u128,
 }
 
@@ -38,7 +38,7 @@ impl RoleTree {
         }
     }
 
-    /// Visits the clients below `from`, or itself, that want offers, in the order in which they are served.
+    /// Visits, in allocation order, the clients in the subtree of `from` that want offers.
     pub(in super::super) fn visit<'a, B>(
         &'a self,
         from: NodeId,
@@ -67,7 +67,7 @@ impl RoleTree {
         ControlFlow::Continue(())
     }
 
-    /// Down to where the ways part, or to the client at the end of the only one.
+    /// Descends to the first node with several live children, or to the only live client.
     fn fork(&self, from: NodeId) -> NodeId {
         let mut id = from;
         while let Some(only) = self.nodes[id.at()].order.only() {
@@ -92,7 +92,7 @@ impl RoleTree {
         }
     }
 
-    /// Whether anybody below the node, or itself, wants offers.
+    /// Returns whether any client in the node's subtree wants offers.
     pub(in super::super) fn is_live(&self, node: NodeId) -> bool {
         self.nodes.get(node.at()).is_some_and(Node::is_live)
     }
@@ -169,11 +169,10 @@ impl RoleTree {
         }
     }
 
-    // The random order is a race: each node's turns are a Poisson process with its weight as the rate, and
-    // whose turn comes first is served. Of all turns each sibling then has its weight's part, whoever
-    // had the last one.
+    // In the random order, each node's turns are a Poisson process with its weight as the rate, and the node with the
+    // earliest turn is served. Each sibling thus gets turns in proportion to its weight, independently of history.
 
-    /// Whoever was served waits for its next turn.
+    /// Draws the next turn for a client that was served, and for its ancestors.
     pub(super) fn take_turns(&mut self, client: NodeId) {
         let mut id = client;
         while id != ROOT {
@@ -186,7 +185,7 @@ impl RoleTree {
         }
     }
 
-    /// Whoever comes, or comes back, begins to wait now.
+    /// Draws a turn, from the current virtual time, for a node that becomes live.
     fn join(&mut self, id: NodeId) {
         let node = &self.nodes[id.at()];
         let time = self.nodes[node.parent.at()].time;

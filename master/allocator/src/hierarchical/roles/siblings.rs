@@ -7,13 +7,14 @@ use std::iter::Peekable;
 use super::NodeId;
 use super::order::Rank;
 
-/// Machines are mostly alike, so that whoever was served goes to the end. Ranks that come in ascending
-/// order therefore stand in a queue, where the first and the last cost nothing, and all others in a tree.
+/// An ordered collection of siblings. Machines are usually similar, so a served node usually moves to the end. Ranks
+/// that arrive in ascending order are therefore kept in a queue, whose ends take constant time; the rest go into a
+/// B-tree.
 #[derive(Debug, Default)]
 pub(super) struct Siblings {
-    /// Those that left from its middle have no number.
+    /// Entries removed from the middle remain as tombstones (`None`).
     queue: VecDeque<(Rank, Option<NodeId>)>,
-    /// How many of them there are. The first and the last are none.
+    /// Number of tombstones. The first and last entries of the queue are never tombstones.
     gaps: usize,
     tree: BTreeMap<Rank, NodeId>,
 }
@@ -27,7 +28,7 @@ impl Siblings {
         self.queue.is_empty() && self.tree.is_empty()
     }
 
-    /// The one that there is; `None` if there are more, or none.
+    /// Returns the node if there is exactly one.
     pub(super) fn only(&self) -> Option<NodeId> {
         match (self.queue.len(), self.tree.len()) {
             (1, 0) => self.queue.front()?.1,
@@ -45,7 +46,7 @@ impl Siblings {
     }
 
     pub(super) fn remove(&mut self, rank: Rank) {
-        // It is mostly the first: whoever is served moves back.
+        // Check the front first: the removed node is usually the node that was just served.
         let at = match (self.queue.front(), self.tree.first_key_value()) {
             (Some((first, _)), _) if *first == rank => Ok(0),
             (_, Some((first, _))) if *first == rank => {
@@ -75,7 +76,7 @@ impl Siblings {
         }
     }
 
-    /// The first is served first.
+    /// Iterates in allocation order.
     pub(super) fn iter(&self) -> Iter<'_> {
         Iter { queue: self.queue.iter().peekable(), tree: self.tree.iter().peekable() }
     }
@@ -114,7 +115,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn whoever_comes_and_goes_the_rest_keep_their_order(
+        fn stays_sorted_under_inserts_and_removals(
             steps in proptest::collection::vec((0_u64..24, any::<bool>()), 0..200),
         ) {
             let (mut siblings, mut plain) = (Siblings::default(), BTreeMap::new());

@@ -1,4 +1,4 @@
-//! One behaviour each.
+//! Example tests, each for one behaviour.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::{Constraints, ExpressionMemory};
 const NONE: [&str; 0] = [];
 
 #[test]
-fn the_first_event_is_served_at_once_and_the_next_ones_together() {
+fn first_event_is_immediate_and_later_events_are_coalesced() {
     let mut a = allocator();
     assert_eq!(a.poll_timeout(), None);
     a.add_framework(at(100), &"A".into(), in_roles(&["r"]));
@@ -35,11 +35,11 @@ fn the_first_event_is_served_at_once_and_the_next_ones_together() {
     assert_eq!(allocate(&mut a, at(105)), ["A r s2 cpus:2; mem:64", "A r s3 cpus:3; mem:64"]);
 
     add_agent(&mut a, at(200), "s4", room(1, 64));
-    assert_eq!(a.poll_timeout(), Some(at(200).mono_ns), "it was quiet");
+    assert_eq!(a.poll_timeout(), Some(at(200).mono_ns), "the allocator was idle");
 }
 
 #[test]
-fn a_freed_crumb_is_offered_with_the_remainder_and_only_its_agent_is_looked_at() {
+fn recovery_requeues_only_its_agent_and_offers_all_free_resources() {
     let mut a = allocator();
     a.add_framework(at(0), &"A".into(), in_roles(&["r"]));
     for agent in ["s1", "s2", "s3"] {
@@ -55,7 +55,7 @@ fn a_freed_crumb_is_offered_with_the_remainder_and_only_its_agent_is_looked_at()
 }
 
 #[test]
-fn a_refusal_holds_for_its_time_and_for_no_more_than_was_refused() {
+fn refusal_blocks_only_declined_resources_until_it_expires() {
     let mut a = allocator();
     a.add_framework(at(0), &"A".into(), in_roles(&["r"]));
     add_agent(&mut a, at(0), "s1", room(4, 400));
@@ -76,7 +76,7 @@ fn a_refusal_holds_for_its_time_and_for_no_more_than_was_refused() {
 }
 
 #[test]
-fn what_one_refuses_another_is_offered() {
+fn declined_resources_go_to_another_framework() {
     let mut a = allocator();
     a.add_framework(at(0), &"A".into(), in_roles(&["r"]));
     a.add_framework(at(0), &"B".into(), in_roles(&["r"]));
@@ -87,7 +87,7 @@ fn what_one_refuses_another_is_offered() {
 }
 
 #[test]
-fn refusing_for_no_time_is_paced() {
+fn zero_refusal_lasts_for_minimum_pause() {
     let mut a = allocator();
     a.add_framework(at(0), &"A".into(), in_roles(&["r"]));
     add_agent(&mut a, at(0), "s1", room(4, 400));
@@ -113,7 +113,7 @@ fn reviving_forgets_the_refusals_of_the_named_roles() {
 }
 
 #[test]
-fn the_suppressed_the_inactive_and_the_gone_are_offered_nothing() {
+fn no_offers_while_suppressed_inactive_or_removed() {
     let mut a = allocator();
     a.add_framework(at(0), &"A".into(), in_roles(&["r"]));
     a.suppress(&"A".into(), &[]);
@@ -139,11 +139,11 @@ fn the_suppressed_the_inactive_and_the_gone_are_offered_nothing() {
     recover(&mut a, at(60), "A", "s1", &room(4, 400).allocate("r"), Some(MS * 1000));
     assert_eq!(allocate(&mut a, at(70)), NONE);
     assert_eq!(a.tree.clients().count(), 0);
-    assert_eq!(a.poll_timeout(), None, "no filter of the gone is waited for");
+    assert_eq!(a.poll_timeout(), None, "a removed framework sets no filter");
 }
 
 #[test]
-fn suppression_at_subscription_is_for_the_role_that_it_names() {
+fn initial_suppression_applies_only_to_listed_roles() {
     let mut a = allocator();
     let mut options = in_roles(&["q", "r"]);
     options.suppressed.insert("q".to_owned());
@@ -153,7 +153,7 @@ fn suppression_at_subscription_is_for_the_role_that_it_names() {
 }
 
 #[test]
-fn leaving_a_role_ends_its_offers_and_joining_one_begins_them() {
+fn offers_follow_role_changes() {
     let mut a = allocator();
     a.add_framework(at(0), &"A".into(), in_roles(&["q"]));
     add_agent(&mut a, at(0), "s1", room(4, 400));
@@ -165,7 +165,7 @@ fn leaving_a_role_ends_its_offers_and_joining_one_begins_them() {
 }
 
 #[test]
-fn agents_with_gpus_are_for_those_who_know_what_to_do_with_them() {
+fn gpu_agents_require_gpu_capability() {
     let mut a = allocator();
     let with_gpu = room(4, 400) + Resources::from(scalar(ResourceName::GPUS, 1));
     a.add_framework(at(0), &"A".into(), in_roles(&["r"]));
@@ -183,7 +183,7 @@ fn agents_with_gpus_are_for_those_who_know_what_to_do_with_them() {
 }
 
 #[test]
-fn revocable_resources_and_far_agents_need_their_capability() {
+fn revocable_resources_and_remote_agents_require_capabilities() {
     let revocable = || room(2, 0).map(|resource| resource.revocable = true);
     let all = Capabilities { revocable: true, region_aware: true, ..Capabilities::default() };
     for (capabilities, near, far) in [
@@ -201,7 +201,7 @@ fn revocable_resources_and_far_agents_need_their_capability() {
 }
 
 #[test]
-fn a_reservation_is_for_its_role_and_those_below() {
+fn reservations_are_offered_to_role_and_descendants() {
     let mut a = allocator();
     add_agent(&mut a, at(0), "s1", room(1, 64) + reserved(room(2, 128), "eng"));
     a.add_framework(at(0), &"A".into(), in_roles(&["ops"]));
@@ -212,7 +212,7 @@ fn a_reservation_is_for_its_role_and_those_below() {
 }
 
 #[test]
-fn too_little_is_no_offer_unless_the_framework_says_otherwise() {
+fn minimum_offer_size_applies_unless_overridden() {
     let crumb: Resources = [
         Resource::new(ResourceName::CPUS, Value::Scalar(Scalar::from_thousandths(9))),
         scalar(ResourceName::MEM, 31),
@@ -223,7 +223,7 @@ fn too_little_is_no_offer_unless_the_framework_says_otherwise() {
     a.add_framework(at(0), &"A".into(), in_roles(&["r"]));
     add_agent(&mut a, at(0), "s1", crumb);
     assert_eq!(allocate(&mut a, at(0)), NONE);
-    assert_eq!(a.poll_timeout(), None, "a crumb keeps nobody busy");
+    assert_eq!(a.poll_timeout(), None, "a tiny remainder schedules no pass");
     let mut modest = in_roles(&["r"]);
     modest.min_allocatable.insert("r".to_owned(), Vec::new());
     a.add_framework(at(10), &"B".into(), modest);
@@ -246,7 +246,7 @@ fn twice_the_weight_is_twice_the_share() {
 }
 
 #[test]
-fn siblings_share_what_their_parent_got() {
+fn child_roles_split_share_of_parent() {
     let mut a = allocator();
     for (id, role) in [("A", "eng/a"), ("B", "eng/b"), ("C", "eng"), ("O", "ops")] {
         a.add_framework(at(0), &id.into(), in_roles(&[role]));
@@ -260,7 +260,7 @@ fn siblings_share_what_their_parent_got() {
 }
 
 #[test]
-fn what_runs_already_counts_even_before_its_framework_is_known() {
+fn existing_usage_counts_before_framework_is_added() {
     let mut a = allocator();
     let used = BTreeMap::from([(("A".into(), "r".to_owned()), room(3, 300).allocate("r"))]);
     a.add_agent(at(0), &"s1".into(), room(4, 400), used, AgentOptions::default());
@@ -287,7 +287,7 @@ fn an_agent_that_shrank_is_offered_again_when_it_fits() {
 }
 
 #[test]
-fn a_removed_agent_leaves_nothing_behind() {
+fn removing_agent_drops_allocations_and_filters() {
     let mut a = allocator();
     a.add_framework(at(0), &"A".into(), in_roles(&["r"]));
     add_agent(&mut a, at(0), "s1", room(4, 400));
@@ -297,11 +297,11 @@ fn a_removed_agent_leaves_nothing_behind() {
     a.check_invariants().unwrap();
     assert_eq!(a.poll_timeout(), None);
     recover(&mut a, at(10), "A", "s1", &room(3, 300).allocate("r"), None);
-    assert_eq!(a.check_invariants(), Ok(()), "late news of it is no fault");
+    assert_eq!(a.check_invariants(), Ok(()), "a late call for a removed agent is ignored");
 }
 
 #[test]
-fn giving_back_what_was_not_given_shows_and_changes_nothing() {
+fn recovering_unallocated_resources_reports_violation() {
     let mut a = allocator();
     a.add_framework(at(0), &"A".into(), in_roles(&["r"]));
     add_agent(&mut a, at(0), "s1", room(4, 400));
@@ -312,12 +312,12 @@ fn giving_back_what_was_not_given_shows_and_changes_nothing() {
 }
 
 #[test]
-fn offering_twice_is_noticed() {
+fn invariant_check_detects_double_offer() {
     let mut a = allocator();
     a.add_framework(at(0), &"A".into(), in_roles(&["r"]));
     add_agent(&mut a, at(0), "s1", room(4, 400));
     assert_eq!(allocate(&mut a, at(0)).len(), 1);
-    // What a faulty pass would leave behind: something given out that still counts as left.
+    // Simulate a faulty pass: allocated resources still count as free.
     let number = a.numbers[&AgentId::from("s1")];
     let agent = a.agents.get_mut(number).unwrap();
     agent.forge_left(room(1, 0));
@@ -337,7 +337,7 @@ fn shared_volume() -> Resource {
 }
 
 #[test]
-fn a_shared_volume_is_in_one_offer_at_a_time_whoever_uses_it() {
+fn shared_volume_is_in_one_offer_at_a_time() {
     let mut allocator = allocator();
     let shared = Capabilities { shared: true, ..Capabilities::default() };
     allocator.add_framework(at(0), &"f".into(), capable(in_roles(&["web"]), shared));
@@ -353,21 +353,21 @@ fn a_shared_volume_is_in_one_offer_at_a_time_whoever_uses_it() {
     recover(&mut allocator, at(10), "f", "s", &room(1, 64).allocate("web"), Some(MS * 1000));
     let lines = allocate(&mut allocator, at(20));
     assert_eq!(lines, ["g web s cpus:1; disk(web)[volume v]<shared>:10; mem:64"]);
-    // A second task of f uses it once more: that is no more of the cluster.
+    // A second task of f uses the volume, which does not increase f's share.
     allocator.charge(&"f".into(), &agent, &Resources::from(shared_volume()).allocate("web"));
     allocator.check_invariants().unwrap();
     let copy = Resources::from(shared_volume()).allocate("web");
     recover(&mut allocator, at(30), "f", "s", &copy, None);
     recover(&mut allocator, at(30), "f", "s", &copy, None);
     allocator.check_invariants().unwrap();
-    // It is in g's offer still.
+    // The volume is still offered to g.
     recover(&mut allocator, at(30), "f", "s", &room(1, 64).allocate("web"), None);
     let lines = allocate(&mut allocator, at(2000));
     assert_eq!(lines, ["f web s cpus:1; mem:64"]);
 }
 
 #[test]
-fn operations_turn_held_and_free_resources_into_others() {
+fn converts_allocated_and_free_resources() {
     let mut allocator = allocator();
     allocator.add_framework(at(0), &"f".into(), in_roles(&["web"]));
     add_agent(&mut allocator, at(0), "s", room(4, 256));
@@ -393,14 +393,14 @@ fn operations_turn_held_and_free_resources_into_others() {
     recover(&mut allocator, at(2), "f", "s", &rest, None);
     allocator.convert_available(at(2), &agent, &[step(64)]).unwrap();
     assert_eq!(allocate(&mut allocator, at(20)), ["f web s cpus:4; mem:128; mem(web):128"]);
-    // What is held by nobody of that name cannot be converted for it.
+    // A framework cannot convert resources that it does not hold.
     let stranger = allocator.convert_allocated(at(21), &"g".into(), &agent, steps);
     assert!(stranger.is_err());
     allocator.check_invariants().unwrap();
 }
 
 #[test]
-fn by_priority_the_heaviest_role_is_served_until_it_has_enough() {
+fn priority_sorter_serves_highest_weight_first() {
     let mut a = ordered(Sorter::Priority);
     a.set_weight(at(0), "first", 2.0);
     a.add_framework(at(0), &"H".into(), in_roles(&["first"]));
@@ -415,7 +415,7 @@ fn by_priority_the_heaviest_role_is_served_until_it_has_enough() {
 }
 
 #[test]
-fn by_chance_turns_are_as_the_weights() {
+fn random_sorter_allocates_in_proportion_to_weights() {
     let mut a = ordered(Sorter::Random);
     a.set_weight(at(0), "heavy", 3.0);
     a.add_framework(at(0), &"H".into(), in_roles(&["heavy"]));
@@ -425,14 +425,14 @@ fn by_chance_turns_are_as_the_weights() {
     }
     let lines = allocate(&mut a, at(0));
     let heavy = lines.iter().filter(|line| line.starts_with("H heavy")).count();
-    // Three quarters; four deviations of sqrt(1000 * 3/16).
+    // Expect 750, within four standard deviations of sqrt(1000 * 3/16).
     assert!((695..=805).contains(&heavy), "{heavy} of {}", lines.len());
     let alternates = lines.windows(2).any(|two| two[0][..1] != two[1][..1]);
-    assert!(alternates, "not all of one and then all of the other");
+    assert!(alternates, "the roles alternate");
 }
 
 #[test]
-fn a_minimum_of_nothing_is_no_offer_of_nothing() {
+fn zero_minimum_does_not_produce_empty_offers() {
     let mut a = allocator();
     let mut modest = in_roles(&["r"]);
     let nothing = mezzo_types::Quantities::from_iter([(ResourceName::CPUS, Scalar::ZERO)]);
@@ -443,7 +443,7 @@ fn a_minimum_of_nothing_is_no_offer_of_nothing() {
 }
 
 #[test]
-fn whoever_goes_round_misses_nothing_that_comes_free_meanwhile() {
+fn round_visits_all_agents_when_candidate_is_added() {
     let mut a = allocator();
     let gpus = Capabilities { gpu: true, ..Capabilities::default() };
     a.add_framework(at(0), &"X".into(), capable(in_roles(&["x"]), gpus));
@@ -462,7 +462,7 @@ fn whoever_goes_round_misses_nothing_that_comes_free_meanwhile() {
 }
 
 #[test]
-fn nobody_is_lost_where_names_crowd() {
+fn serves_all_roles_after_sort_keys_are_reassigned() {
     let mut a = allocator();
     let crowd = (1..=40).map(|number| format!("x{number:02}"));
     let roles = Vec::from_iter(["z", "y", "x"].map(str::to_owned).into_iter().chain(crowd));
@@ -476,7 +476,7 @@ fn nobody_is_lost_where_names_crowd() {
 }
 
 #[test]
-fn volumes_that_count_as_equal_are_offered_as_they_are() {
+fn equal_volumes_keep_their_own_paths_in_offers() {
     let mut a = allocator();
     a.add_framework(at(0), &"A".into(), in_roles(&["web"]));
     let on = |path: &str| {
@@ -499,7 +499,7 @@ fn volumes_that_count_as_equal_are_offered_as_they_are() {
 
 /// Regular expressions of one framework that match no agent must not hold up the master.
 #[test]
-fn a_pass_with_many_regular_expressions_asks_about_few_agents() {
+fn expensive_constraints_shorten_passes() {
     let predicate = Predicate::TextMatches(TextMatches { regex: r"[a-f]+-[0-9]+x".to_owned() });
     let constraint = AttributeConstraint {
         selector: Selector {

@@ -1,4 +1,4 @@
-//! The allocator says of itself what it does.
+//! Tests of `Allocator::explain`.
 
 use super::*;
 use crate::{ClaimStanding, Obstacle, Quota, Subject};
@@ -10,7 +10,7 @@ fn verdicts(a: &HierarchicalAllocator, framework: &str) -> Vec<(Option<Obstacle>
     agents.map(|verdict| (verdict.obstacle, verdict.agents, verdict.example.to_string())).collect()
 }
 
-/// What keeps an agent from the framework `F`.
+/// Returns why the agent is not offered to framework `F`.
 fn why(a: &HierarchicalAllocator, agent: &str) -> Option<Obstacle> {
     let claims = a.explain(&Subject::Agent(agent.into())).expect("known").claims;
     let own = claims.into_iter().find(|claim| claim.framework.as_str() == "F").expect("known");
@@ -18,7 +18,7 @@ fn why(a: &HierarchicalAllocator, agent: &str) -> Option<Obstacle> {
 }
 
 #[test]
-fn each_obstacle_is_named() {
+fn reports_each_kind_of_obstacle() {
     let mut a = allocator();
     let gpus = room(1, 64) + Resources::from(scalar(ResourceName::GPUS, 1));
     let far = AgentOptions { remote_region: true, ..AgentOptions::default() };
@@ -56,7 +56,7 @@ fn each_obstacle_is_named() {
 }
 
 #[test]
-fn claims_come_in_the_order_in_which_they_are_served() {
+fn lists_claims_in_allocation_order() {
     let mut a = allocator();
     a.set_weight(at(0), "eng", 2.0);
     for (framework, role) in [("A", "eng"), ("B", "eng/web"), ("C", "ops"), ("D", "ops")] {
@@ -85,7 +85,7 @@ fn claims_come_in_the_order_in_which_they_are_served() {
 }
 
 #[test]
-fn a_large_cluster_is_asked_for_those_who_are_served_first() {
+fn truncates_claims_in_large_cluster() {
     let mut a = allocator();
     for number in 0..200 {
         a.add_framework(at(0), &format!("F{number:03}").as_str().into(), in_roles(&["r"]));

@@ -1,19 +1,19 @@
-//! What the paper on dominant resource fairness promises (Ghodsi et al., NSDI 2011), of users that launch
-//! what fits and keep it: its example to the number, its theorems over random demands. Tasks are whole, so
-//! that the theorems hold up to one task.
+//! Tests the claims of the paper on dominant resource fairness (Ghodsi et al., NSDI 2011): its example exactly, and its
+//! theorems with random demands. Users launch every task that fits and keep it running. Tasks are indivisible, so the
+//! theorems hold to within one task.
 
 use proptest::prelude::*;
 
 use super::*;
 
-/// One user: what a task takes, in CPUs and MB.
+/// A user's demand per task, in CPUs and MB.
 type Demand = (u32, u32);
 
 fn task((cpus, mem): Demand) -> Resources {
     room(cpus, mem)
 }
 
-/// Users launch one task of each offer that has room for it; how many each has when nobody can any more.
+/// Launches one task per sufficient offer until no task fits. Returns the number of tasks per user.
 fn fill(total: Demand, demands: &[Demand], weights: &[u32]) -> Vec<u32> {
     let config = AllocatorConfig { min_allocatable: Vec::new(), ..AllocatorConfig::default() };
     let mut a = HierarchicalAllocator::new(config);
@@ -48,7 +48,7 @@ fn fill(total: Demand, demands: &[Demand], weights: &[u32]) -> Vec<u32> {
 }
 
 #[test]
-fn the_example_of_the_paper() {
+fn reproduces_example_from_drf_paper() {
     // Section 4.1: 9 CPUs and 18 GB; A's tasks take 1 CPU and 4 GB, B's 3 CPUs and 1 GB.
     let demands = [(1, 4096), (3, 1024)];
     assert_eq!(fill((9, 18 * 1024), &demands, &[1, 1]), [3, 2]);
@@ -62,7 +62,7 @@ fn demand() -> impl Strategy<Value = Demand> {
 
 const TOTAL: Demand = (240, 240);
 
-/// How many such tasks fit into so much.
+/// Returns how many tasks with this demand fit.
 fn fitting(room: (u32, u32), demand: Demand) -> u32 {
     (room.0 / demand.0).min(room.1 / demand.1)
 }
@@ -70,12 +70,12 @@ fn fitting(room: (u32, u32), demand: Demand) -> u32 {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Nobody has fewer tasks than in a cluster of its own of one n-th.
+    /// Sharing incentive: each of n users runs at least as many tasks as with a private 1/n of the cluster.
     #[test]
-    fn sharing_is_no_loss(demands in prop::collection::vec(demand(), 2..5)) {
+    fn allocation_has_sharing_incentive(demands in prop::collection::vec(demand(), 2..5)) {
         let tasks = fill(TOTAL, &demands, &vec![1; demands.len()]);
         for (user, demand) in demands.iter().enumerate() {
-            // Each of the others may be ahead by a task.
+            // Every other user may be ahead by one task.
             let ahead = |of: fn(&Demand) -> u32| demands.iter().map(of).sum::<u32>() - of(demand);
             let part = |total: u32, ahead: u32| (total / demands.len() as u32).saturating_sub(ahead);
             let part = (part(TOTAL.0, ahead(|d| d.0)), part(TOTAL.1, ahead(|d| d.1)));
@@ -83,22 +83,22 @@ proptest! {
         }
     }
 
-    /// Nobody would have more tasks with what another has.
+    /// Envy-freeness: no user could run more tasks with another user's allocation.
     #[test]
-    fn nobody_envies_anybody(demands in prop::collection::vec(demand(), 2..5)) {
+    fn allocation_is_envy_free(demands in prop::collection::vec(demand(), 2..5)) {
         let tasks = fill(TOTAL, &demands, &vec![1; demands.len()]);
         for (user, demand) in demands.iter().enumerate() {
             for (other, theirs) in demands.iter().enumerate() {
-                // One task more or less of the other makes up for whole numbers.
+                // Allow one task of slack, because tasks are indivisible.
                 let theirs = (tasks[other].saturating_sub(1) * theirs.0, tasks[other].saturating_sub(1) * theirs.1);
                 prop_assert!(tasks[user] + 1 >= fitting(theirs, *demand), "{user} envies {other}: {tasks:?}");
             }
         }
     }
 
-    /// Who claims to need more than it does gets no more tasks that it can use.
+    /// Strategy-proofness: overstating a demand does not yield more tasks.
     #[test]
-    fn lying_does_not_pay(
+    fn allocation_is_strategy_proof(
         demands in prop::collection::vec(demand(), 2..5),
         more in (0..6u32, 0..6u32),
     ) {
@@ -110,9 +110,9 @@ proptest! {
         prop_assert!(lying <= honest + 1, "{lying} instead of {honest}");
     }
 
-    /// Whoever declines all that it is offered, as often as it likes, keeps nobody from anything.
+    /// Frameworks that decline every offer do not starve other frameworks.
     #[test]
-    fn declining_starves_nobody(refuse_ms in 0..200u64, agents in 1..20u32) {
+    fn declining_does_not_starve_other_frameworks(refuse_ms in 0..200u64, agents in 1..20u32) {
         let mut a = allocator();
         for id in ["bad1", "bad2", "good"] {
             a.add_framework(at(0), &id.into(), in_roles(&[id]));

@@ -1,4 +1,4 @@
-//! Random histories: against the reference, and against what must hold in any of them.
+//! Checks random event sequences against the reference implementation and the invariants.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -8,7 +8,7 @@ use super::*;
 
 const ROLES: [&str; 6] = ["a", "a/x", "a/x/deep", "a/y", "b", "c"];
 
-/// One thing that happens. Numbers pick among what exists, so that every history makes sense.
+/// A test event. Indexes wrap around the existing items, so that every sequence is valid.
 #[derive(Clone, Debug)]
 enum Event {
     AddAgent {
@@ -49,12 +49,12 @@ enum Event {
         all: bool,
         refuse_ms: Option<u64>,
     },
-    /// Of something that was given a part is reserved, or is so no more.
+    /// Reserves or unreserves part of an allocation.
     ConvertGiven {
         allocation: usize,
         back: bool,
     },
-    /// The same of what nobody holds, for a role.
+    /// Reserves or unreserves free resources for a role.
     ConvertLeft {
         agent: usize,
         role: usize,
@@ -65,7 +65,7 @@ enum Event {
     },
 }
 
-/// What holds, holds in whatever order siblings are served.
+/// Picks any sorter, because the properties must hold for all sorters.
 pub(super) fn sorter() -> impl Strategy<Value = Sorter> {
     prop_oneof![Just(Sorter::Fair), Just(Sorter::Random), Just(Sorter::Priority)]
 }
@@ -104,7 +104,7 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// Also with operations that turn resources into others.
+/// Like `event`, but includes resource conversions.
 fn event_or_operation() -> impl Strategy<Value = Event> {
     prop_oneof![
         6 => event(),
@@ -115,7 +115,7 @@ fn event_or_operation() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// One CPU becomes the role's, or back.
+/// Returns a conversion that reserves one CPU for the role, or unreserves it if `back` is set.
 fn conversion(role: &str, back: bool) -> Conversion {
     let dynamic = Reservation {
         role: role.into(),
@@ -132,7 +132,7 @@ fn conversion(role: &str, back: bool) -> Conversion {
     if back { step.reversed() } else { step }
 }
 
-/// Plays a history and keeps, apart from the allocator, what it gave and what was refused.
+/// Replays events, tracking allocations and refusals independently of the allocator.
 struct Play {
     allocator: HierarchicalAllocator,
     ms: u64,
@@ -251,7 +251,7 @@ impl Play {
                 };
                 let steps = std::slice::from_ref(&step);
                 let allocator = &mut self.allocator;
-                // The framework may hold it on the agent by another allocation.
+                // Check this allocation itself, because the framework may hold the resource through another allocation.
                 let here = given.resources.convert(steps).is_ok();
                 if here
                     && allocator
@@ -307,7 +307,7 @@ impl Play {
         self.refused.retain(|(refused, _)| refused.framework != framework || !role(&refused.role));
     }
 
-    /// What comes out, and whether it may.
+    /// Runs a pass and checks that every allocation is allowed.
     fn allocate(&mut self) -> Result<(), TestCaseError> {
         let allocations = self.allocator.allocate(at(self.ms));
         prop_assert_eq!(self.allocator.check_invariants(), Ok(()));
@@ -343,8 +343,8 @@ proptest! {
         let mut reference = Reference::default();
         let mut known = BTreeSet::new();
         for event in &events {
-            // Who leaves a role is forgotten with how often it was served; the reference never
-            // forgets, so nobody leaves here.
+            // Leaving a role resets the allocation count in the allocator but not in the reference, so no framework
+            // leaves here.
             if let Event::AddFramework { framework, .. } = event
                 && !known.insert(*framework)
             {
@@ -383,7 +383,7 @@ proptest! {
                 let from = play.log.len();
                 play.allocate()?;
                 let time = format!("{} ", play.ms);
-                // Which agent comes first is the allocator's choice, who gets it is not.
+                // The allocator chooses the order of agents; the recipients must match the reference.
                 for line in &play.log[from..] {
                     let line = line.trim_start_matches(&time);
                     let agent = line.split(' ').nth(2).unwrap_or_default();
@@ -398,12 +398,12 @@ proptest! {
 
 proptest! {
     #[test]
-    fn never_gives_twice_nor_what_was_refused(sorter in sorter(), events in vec(event(), 1..120)) {
+    fn never_offers_allocated_or_refused_resources(sorter in sorter(), events in vec(event(), 1..120)) {
         Play::all(sorter, &events)?;
     }
 
     #[test]
-    fn never_gives_twice_what_operations_made(
+    fn never_offers_converted_resources_twice(
         sorter in sorter(),
         events in vec(event_or_operation(), 1..120),
     ) {
@@ -417,7 +417,7 @@ proptest! {
 
     /// Nothing that could be offered lies idle once every refusal has ended.
     #[test]
-    fn all_is_offered_in_the_end(sorter in sorter(), events in vec(event(), 1..80)) {
+    fn eventually_offers_all_free_resources(sorter in sorter(), events in vec(event(), 1..80)) {
         let mut play = Play::all(sorter, &events)?;
         play.play(&Event::AddFramework { framework: 0, roles: vec![0] });
         while let Some(next) = play.allocator.poll_timeout() {

@@ -21,7 +21,7 @@ fn framework(allocator: &mut HierarchicalAllocator, id: &str, role: &str) {
 }
 
 #[test]
-fn a_role_and_those_below_it_share_one_limit() {
+fn role_and_descendants_share_one_limit() {
     let mut allocator = allocator();
     allocator.set_quota(at(0), "a", quota(None, Some(5)));
     framework(&mut allocator, "f", "a/x");
@@ -30,13 +30,13 @@ fn a_role_and_those_below_it_share_one_limit() {
     add_agent(&mut allocator, at(0), "s2", room(4, 64));
     let lines = allocate(&mut allocator, at(0));
     assert_eq!(lines, ["g a s1 cpus:4; mem:64", "f a/x s2 cpus:1; mem:64"]);
-    // What is given back may be had by whoever is held back.
+    // Resources beyond the limit go to other roles.
     allocator.add_framework(at(0), &"h".into(), in_roles(&["b"]));
     assert_eq!(allocate(&mut allocator, at(10)), ["h b s2 cpus:3"]);
 }
 
 #[test]
-fn what_is_reserved_counts_even_unused() {
+fn unused_reservations_count_towards_limit() {
     let mut allocator = allocator();
     allocator.set_quota(at(0), "a", quota(None, Some(5)));
     framework(&mut allocator, "f", "a");
@@ -47,7 +47,7 @@ fn what_is_reserved_counts_even_unused() {
 }
 
 #[test]
-fn room_under_a_limit_is_given_out_wherever_it_was_held_back() {
+fn regained_quota_is_offered_on_other_agents() {
     let mut allocator = allocator();
     allocator.set_quota(at(0), "a", quota(None, Some(4)));
     framework(&mut allocator, "f", "a");
@@ -64,7 +64,7 @@ fn room_under_a_limit_is_given_out_wherever_it_was_held_back() {
 }
 
 #[test]
-fn a_limit_of_zero_is_nothing_of_it() {
+fn zero_limit_excludes_resource() {
     let mut allocator = allocator();
     allocator.set_quota(at(0), "a", quota(None, Some(0)));
     framework(&mut allocator, "f", "a");
@@ -79,25 +79,25 @@ fn a_guarantee_is_served_first_and_kept_free() {
     framework(&mut allocator, "g", "b");
     add_agent(&mut allocator, at(0), "s1", room(4, 64));
     add_agent(&mut allocator, at(0), "s2", room(4, 64));
-    // 8 are free, 6 are owed.
+    // 8 CPUs are free, and 6 are guaranteed.
     let lines = allocate(&mut allocator, at(0));
     assert_eq!(lines, ["g b s1 cpus:2; mem:64", "g b s2 mem:64"]);
     framework(&mut allocator, "f", "a");
     assert_eq!(allocate(&mut allocator, at(10)), ["f a s1 cpus:2", "f a s2 cpus:4"]);
-    // What comes is nobody's guarantee any more: it goes by share, and b has most of the memory.
+    // The guarantee is met, so new resources are allocated by share, and b holds most of the memory.
     add_agent(&mut allocator, at(20), "s3", room(4, 64));
     let lines = allocate(&mut allocator, at(30));
     assert_eq!(lines, ["f a s3 cpus:4; mem:64"]);
 }
 
 #[test]
-fn what_was_kept_free_is_given_out_when_the_guarantee_is_met_elsewhere() {
+fn releases_headroom_when_other_agents_cover_guarantee() {
     let mut allocator = allocator();
     allocator.set_quota(at(0), "a", quota(Some(4), None));
     framework(&mut allocator, "g", "b");
     add_agent(&mut allocator, at(0), "s1", room(4, 0));
     assert_eq!(allocate(&mut allocator, at(0)), [""; 0]);
-    // Others are looked at again when more is free than is owed.
+    // Withheld agents are revisited once more is free than the guarantees need.
     add_agent(&mut allocator, at(10), "s2", room(4, 0));
     assert_eq!(allocate(&mut allocator, at(20)), ["g b s1 cpus:4"]);
     allocator.set_quota(at(30), "a", Quota::default());
@@ -105,7 +105,7 @@ fn what_was_kept_free_is_given_out_when_the_guarantee_is_met_elsewhere() {
 }
 
 #[test]
-fn a_role_that_lost_what_its_guarantee_wants_may_have_what_was_held_back() {
+fn role_below_guarantee_receives_withheld_resources() {
     let mut allocator = allocator();
     allocator.set_quota(at(0), "b", quota(Some(1), None));
     framework(&mut allocator, "f", "a");
@@ -119,7 +119,7 @@ fn a_role_that_lost_what_its_guarantee_wants_may_have_what_was_held_back() {
 }
 
 #[test]
-fn who_is_content_with_little_gets_what_a_full_role_may_have_again() {
+fn framework_without_minimum_uses_small_remainder_of_limit() {
     let mut allocator = allocator();
     let limits = [(ResourceName::CPUS, 4), (ResourceName::MEM, 64)];
     let limits = limits.map(|(name, units)| (name, Scalar::from_units(units))).into();
@@ -136,7 +136,7 @@ fn who_is_content_with_little_gets_what_a_full_role_may_have_again() {
 }
 
 #[test]
-fn agents_of_before_count_until_they_are_back() {
+fn awaited_agents_count_towards_quota() {
     let mut allocator = allocator();
     allocator.set_quota(at(0), "a", quota(None, Some(4)));
     framework(&mut allocator, "f", "a");
@@ -179,7 +179,7 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// What the reference counts: open CPUs that a role's subtree holds, and all that is reserved for it.
+/// Returns the expected consumption: unreserved CPUs that the role's subtree holds, plus its reservations.
 fn consumed(role: &str, given: &[Allocation], agents: &[(AgentId, Resources)]) -> i64 {
     let below = |of: &str| of == role || of.starts_with(&format!("{role}/"));
     let cpus = |resources: &Resources| resources.cpus().thousandths();
@@ -200,10 +200,10 @@ fn free(given: &[Allocation], agents: &[(AgentId, Resources)]) -> i64 {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
-    /// No offer takes a role over its limit, and none takes what is owed to others; and once all is
-    /// quiet, nobody who may have more is left without.
+    /// No offer exceeds a limit or uses headroom for another role's guarantee. In the end, every role has received all
+    /// that the quotas allow.
     #[test]
-    fn offers_keep_to_the_quotas(
+    fn offers_respect_quotas(
         sorter in super::properties::sorter(),
         events in vec(event(), 1..60),
     ) {
@@ -270,7 +270,7 @@ proptest! {
             let short = |given: &[Allocation]| (owed(given) - free(given, &agents)).max(0);
             prop_assert!(short(&given) <= short(&before), "{} is owed, {} is free", owed(&given), free(&given, &agents));
         }
-        // Refusals are over by then.
+        // Let all refusals expire.
         for _ in 0..20 {
             ms += 300;
             given.extend(allocator.allocate(at(ms)));

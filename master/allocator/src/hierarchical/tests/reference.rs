@@ -1,5 +1,5 @@
-//! Progressive filling, written as plainly as it can be said: no tree, no order kept, exact
-//! fractions, everything looked at each time.
+//! A naive reference implementation of progressive filling: no tree, no cached order, exact fractions, and a full scan
+//! for each offer.
 
 use std::cmp::Ordering;
 
@@ -11,9 +11,9 @@ type Fraction = (u128, u128);
 #[derive(Default)]
 pub(super) struct Reference {
     pub(super) weights: BTreeMap<String, u32>,
-    /// Whose turn it may be: (role, framework).
+    /// All clients, as (role, framework).
     pub(super) clients: BTreeSet<(String, String)>,
-    /// In the order of arrival: id, total, left.
+    /// Agents in order of arrival, as (id, total, free).
     agents: Vec<(String, Resources, Resources)>,
     held: BTreeMap<(String, String), Resources>,
     served: BTreeMap<(String, String), u64>,
@@ -32,7 +32,7 @@ impl Reference {
         found.2 += what;
     }
 
-    /// Gives out what is left of the agent; the line that [`line`] makes of it.
+    /// Allocates the agent's free resources. Returns the allocation in the format of [`line`].
     pub(super) fn offer(&mut self, agent: &str) -> Option<String> {
         let at = self.agents.iter().position(|(id, _, _)| id == agent)?;
         let left = self.agents[at].2.clone();
@@ -48,13 +48,13 @@ impl Reference {
         Some(line)
     }
 
-    /// Gives out all that is left; in the end there should be nothing.
+    /// Allocates the free resources of all agents.
     pub(super) fn offer_all(&mut self) -> Vec<String> {
         let agents = Vec::from_iter(self.agents.iter().map(|(id, _, _)| id.clone()));
         agents.iter().filter_map(|agent| self.offer(agent)).collect()
     }
 
-    /// Who below this role (`` for all of them) is to be served next.
+    /// Returns the next client to serve below the role `above`; an empty string means the root.
     fn next(&self, above: &str) -> Option<(String, String)> {
         let below = |role: &str| match above {
             "" => Some(role.to_owned()),

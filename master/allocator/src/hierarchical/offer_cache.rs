@@ -1,24 +1,24 @@
-//! Outside, resources name the role that they are allocated to; in the books they do not.
+//! Adds and strips allocation roles: resources carry them in the allocator's API, but not in its internal state.
 
 use std::sync::Arc;
 
 use mezzo_types::{IdMap, Resources, UNRESERVED_ROLE};
 use smallvec::{SmallVec, smallvec};
 
-/// Roles of which something is remembered.
+/// Maximum number of cached roles.
 ///
-/// Clients choose the names: should all of these collide on purpose, finding one still takes microseconds.
+/// Clients choose the names. Even if all of them are made to collide, a lookup takes only microseconds.
 const ROLES: usize = 4096;
 
-/// Agents of one kind make many offers alike, most of which come back as they are: what was offered last
-/// in each role, without and with it.
+/// Cache of the last offer in each role, without and with the allocation role. Identical agents produce identical
+/// offers, and most offers are returned unchanged.
 #[derive(Default)]
-pub(super) struct Looks {
+pub(super) struct OfferCache {
     last: IdMap<Arc<str>, (Resources, Resources)>,
 }
 
-impl Looks {
-    /// The resources as they are offered in the role.
+impl OfferCache {
+    /// Returns `bare` with `role` as the allocation role.
     pub(super) fn allocated(&mut self, role: &Arc<str>, bare: &Resources) -> Resources {
         if let Some((known, allocated)) = self.last.get(role)
             && known == bare
@@ -26,7 +26,7 @@ impl Looks {
             return allocated.clone();
         }
         let allocated = bare.allocate(role.clone());
-        if tells_more(bare) {
+        if has_uncompared_fields(bare) {
             return allocated;
         }
         if self.last.len() >= ROLES {
@@ -36,7 +36,7 @@ impl Looks {
         allocated
     }
 
-    /// The resources by the role that they name, without it. Those that name none count for `*`.
+    /// Splits resources by allocation role and strips the role. Resources without a role count as `*`.
     pub(super) fn by_role(&self, resources: &Resources) -> SmallVec<[(Arc<str>, Resources); 1]> {
         let first = resources.iter().next().and_then(|first| first.allocation_role.as_ref());
         if let Some((role, (bare, allocated))) =
@@ -58,8 +58,8 @@ impl Looks {
     }
 }
 
-/// Whether equal resources may differ in what they tell: a volume's path, and who made it.
-pub(super) fn tells_more(resources: &Resources) -> bool {
+/// Returns whether the resources may have fields that equality ignores, such as a volume's path and creator.
+pub(super) fn has_uncompared_fields(resources: &Resources) -> bool {
     resources.iter().any(|resource| resource.disk.is_some())
 }
 
@@ -68,16 +68,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_offered_comes_back_without_its_role() {
+    fn by_role_splits_resources_and_strips_role() {
         let bare = Resources::parse("cpus:2;mem:64", "*").unwrap();
-        let mut looks = Looks::default();
-        let offer = looks.allocated(&"eng".into(), &bare);
+        let mut offer_cache = OfferCache::default();
+        let offer = offer_cache.allocated(&"eng".into(), &bare);
         assert_eq!(offer, bare.allocate("eng"));
-        assert_eq!(*looks.by_role(&offer), [("eng".into(), bare.clone())]);
-        // More than one role, and none.
+        assert_eq!(*offer_cache.by_role(&offer), [("eng".into(), bare.clone())]);
+        // Several roles, and resources without a role.
         let one = Resources::parse("cpus:1", "*").unwrap();
         let mixed = offer + one.allocate("ops") + one.clone();
         let parts = [("eng".into(), bare), ("ops".into(), one.clone()), ("*".into(), one)];
-        assert_eq!(*looks.by_role(&mixed), parts);
+        assert_eq!(*offer_cache.by_role(&mixed), parts);
     }
 }

@@ -1,9 +1,9 @@
-//! Frameworks that need much at once.
+//! Prevents starvation of frameworks that need large offers.
 //!
-//! What is freed in crumbs is given out in crumbs, so that a framework which takes nothing less than half
-//! an agent could wait for ever beside those that take anything. When it was its turn for some time and
-//! only the size was wrong, an agent is kept for it: what is freed there is offered to nobody else until
-//! it is enough, the framework wants no more, or it took too long; then another agent is tried.
+//! Resources that are freed in small pieces are offered in small pieces, so a framework that needs half an agent could
+//! wait forever. If a framework is skipped for some time only because offers are too small, an agent is held back for
+//! it. The agent is offered to no other framework until enough is free, the framework stops waiting, or a timeout
+//! expires. After a timeout, another agent is tried.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,34 +13,34 @@ use mezzo_types::Now;
 use super::agents::AgentNo;
 use super::roles::NodeId;
 
-/// One in so many agents is kept at most, but always one.
+/// The limit on held-back agents is one per `SHARE` agents, and at least one.
 const SHARE: usize = 20;
 
-/// An agent that was kept is for everybody for so many times as long. Otherwise frameworks with wishes that cannot come true
-/// would keep the only agent of a small cluster from all others.
-const REST: u32 = 9;
+/// Cooldown before an agent can be held back again, as a multiple of the hold-back time. Without it, unsatisfiable
+/// frameworks would block the only agent of a small cluster.
+const COOLDOWN: u32 = 9;
 
-/// See the module.
+/// Clients that wait for large offers, and the agents held back for them.
 #[derive(Default)]
-pub(super) struct Patience {
-    /// So long it waits before an agent is kept, and for that agent; `None`: for ever.
+pub(super) struct HoldBack {
+    /// Time until an agent is held back, and the maximum time that it is held. `None` disables holding back.
     limit: Option<Duration>,
-    /// Since when, by the monotonic clock.
+    /// Monotonic time at which each client started waiting.
     waiting: BTreeMap<NodeId, u64>,
-    /// For whom, and until when.
+    /// Held-back agents, each with its client and deadline.
     kept: BTreeMap<AgentNo, (NodeId, u64)>,
-    /// Agents that were kept lately, and until when they are not kept again.
-    resting: BTreeMap<AgentNo, u64>,
+    /// Recently held-back agents, with the end of their cooldown.
+    cooldowns: BTreeMap<AgentNo, u64>,
 }
 
-impl Patience {
+impl HoldBack {
     pub(super) fn new(limit: Option<Duration>) -> Self {
-        Patience { limit, ..Patience::default() }
+        HoldBack { limit, ..HoldBack::default() }
     }
 
-    /// It was the client's turn, and what is free of the agent was too little, though all of it would do.
-    /// Whether the agent is kept for it from now on.
-    pub(super) fn lacks(
+    /// Records that the client was skipped because too little is free on an agent whose total would suffice. Returns
+    /// whether the agent is now held back for the client.
+    pub(super) fn record_shortfall(
         &mut self,
         now: Now,
         client: NodeId,
@@ -51,22 +51,22 @@ impl Patience {
         let since = *self.waiting.entry(client).or_insert(now.mono_ns);
         let has_one = self.kept.values().any(|(other, _)| *other == client);
         let is_over = now.since(since) >= limit;
-        self.resting.retain(|_, until| !now.reached(*until));
-        let is_free = !has_one && !self.resting.contains_key(&agent);
+        self.cooldowns.retain(|_, until| !now.reached(*until));
+        let is_free = !has_one && !self.cooldowns.contains_key(&agent);
         let keeps = is_over && is_free && self.kept.len() < (agents / SHARE).max(1);
         if keeps {
             self.kept.insert(agent, (client, now.plus(limit)));
-            self.resting.insert(agent, now.plus(limit + limit * REST));
+            self.cooldowns.insert(agent, now.plus(limit + limit * COOLDOWN));
         }
         keeps
     }
 
-    /// For whom the agent is kept.
+    /// Returns the client for which the agent is held back.
     pub(super) fn keeps(&self, agent: AgentNo) -> Option<NodeId> {
         self.kept.get(&agent).map(|(client, _)| *client)
     }
 
-    /// The client was served, or wants nothing any more; the agent that was kept for it.
+    /// Ends the client's wait. Returns the agent that was held back for it, if any.
     pub(super) fn end(&mut self, client: NodeId) -> Option<AgentNo> {
         self.waiting.remove(&client)?;
         let agent = self.kept.iter().find(|(_, (other, _))| *other == client)?;
@@ -77,10 +77,10 @@ impl Patience {
 
     pub(super) fn forget_agent(&mut self, agent: AgentNo) {
         self.kept.remove(&agent);
-        self.resting.remove(&agent);
+        self.cooldowns.remove(&agent);
     }
 
-    /// Agents that were kept for too long: others may have them.
+    /// Releases and returns the agents whose hold-back deadline has passed.
     pub(super) fn expire(&mut self, now: Now) -> Vec<AgentNo> {
         let over = self.kept.iter().filter(|(_, (_, until))| *until <= now.mono_ns);
         let over = Vec::from_iter(over.map(|(agent, _)| *agent));

@@ -1,13 +1,13 @@
-//! A framework that needs much at once, beside one that takes anything.
+//! A framework that needs large offers competes with a framework that accepts any offer.
 
 use super::*;
 
-/// What the large framework takes at least, and the small one's tasks.
+/// Returns a quantity of CPUs.
 fn amounts(cpus: u32) -> mezzo_types::Quantities {
     room(cpus, 0).quantities()
 }
 
-/// One agent of four CPUs, of which `small` has all in tasks of one, and `large`, which needs four.
+/// Sets up an agent with four CPUs, all used by one-CPU tasks of `small`, while `large` needs all four.
 fn contended(hold_back: Option<Duration>) -> HierarchicalAllocator {
     let config = AllocatorConfig { hold_back, ..AllocatorConfig::default() };
     let mut a = HierarchicalAllocator::new(config);
@@ -20,7 +20,7 @@ fn contended(hold_back: Option<Duration>) -> HierarchicalAllocator {
     a
 }
 
-/// A task of one CPU ends each second, and whoever is offered the CPU takes it.
+/// Ends a one-CPU task each second. Every resulting offer is accepted.
 fn churn(a: &mut HierarchicalAllocator, seconds: std::ops::Range<u64>) -> Vec<String> {
     let mut lines = Vec::new();
     let mut held = 4;
@@ -38,23 +38,23 @@ fn churn(a: &mut HierarchicalAllocator, seconds: std::ops::Range<u64>) -> Vec<St
 }
 
 #[test]
-fn without_patience_crumbs_are_given_out_for_ever() {
+fn large_framework_starves_without_hold_back() {
     let lines = churn(&mut contended(None), 1..100);
     assert_eq!(lines.len(), 99);
     assert!(lines.iter().all(|line| line == "small r s1 cpus:1; mem:100"), "{lines:?}");
 }
 
 #[test]
-fn an_agent_is_kept_for_whoever_waited_long_enough() {
+fn holds_back_agent_after_waiting_time() {
     let mut a = contended(Some(Duration::from_secs(10)));
     let lines = churn(&mut a, 1..30);
-    // Since the first second it is large's turn; from the eleventh on the crumbs are kept.
+    // `large` waits from second 1; from second 11, freed resources are held back for it.
     assert_eq!(lines.len(), 11, "{lines:?}");
     assert_eq!(lines[10], "large r s1 cpus:4; mem:400");
 }
 
 #[test]
-fn what_was_kept_in_vain_is_for_everybody_again() {
+fn hold_back_expires_and_has_cooldown() {
     let mut a = contended(Some(Duration::from_secs(10)));
     // The other tasks never end.
     for second in [1, 11] {
@@ -65,8 +65,7 @@ fn what_was_kept_in_vain_is_for_everybody_again() {
     assert_eq!(a.poll_timeout(), Some(at(21_000).mono_ns));
     assert_eq!(allocate(&mut a, at(21_000)), ["small r s1 cpus:1; mem:100"]);
 
-    // Not again before it was for everybody for nine times as long: small frameworks would starve beside a wish that never comes
-    // true.
+    // The cooldown is nine times the hold-back time, so that an unsatisfiable framework cannot starve small frameworks.
     recover(&mut a, at(110_000), "small", "s1", &room(1, 100).allocate("r"), None);
     assert_eq!(allocate(&mut a, at(110_000)), ["small r s1 cpus:1; mem:100"]);
     recover(&mut a, at(111_000), "small", "s1", &room(1, 100).allocate("r"), None);

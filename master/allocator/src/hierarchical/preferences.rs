@@ -1,4 +1,4 @@
-//! What a framework wants of its offers in one role, and can handle.
+//! Offer preferences of clients.
 
 use std::sync::Arc;
 
@@ -8,22 +8,22 @@ use super::agents::Agent;
 use super::amounts::Amounts;
 use crate::{Capabilities, Constraints, FrameworkOptions};
 
-/// See the module.
+/// A framework's capabilities, minimum offer size and constraints in one role.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Wishes {
+pub(super) struct Preferences {
     pub(super) capabilities: Capabilities,
-    /// An offer holds one of these at least; with none given, anything at all.
+    /// An offer must contain at least one of these alternatives. Empty means no minimum.
     pub(super) minimum: Arc<[Amounts]>,
-    /// The minimum is not that of all others.
+    /// True if the framework overrides the default minimum.
     pub(super) has_own_minimum: bool,
-    /// Which agents it wants; `None`: any.
+    /// Offer constraints; `None` accepts any agent.
     pub(super) constraints: Option<Arc<Constraints>>,
 }
 
-impl Wishes {
+impl Preferences {
     pub(super) fn new(options: &FrameworkOptions, role: &str, minimum: &Arc<[Amounts]>) -> Self {
         let own = options.min_allocatable.get(role);
-        Wishes {
+        Preferences {
             capabilities: options.capabilities,
             minimum: match own {
                 Some(own) => own.iter().map(Amounts::from).collect(),
@@ -34,7 +34,7 @@ impl Wishes {
         }
     }
 
-    /// Whether the framework may have such a resource in the role, and understands it.
+    /// Returns whether the role and the framework's capabilities allow the resource.
     pub(super) fn can_use(&self, role: &str, resource: &Resource) -> bool {
         let capabilities = self.capabilities;
         resource.reservation_role().is_none_or(|owner| is_same_or_subrole(role, owner))
@@ -43,20 +43,20 @@ impl Wishes {
             && (capabilities.reservation_refinement || resource.reservations.len() < 2)
     }
 
-    /// Returns how much work the regular expressions are, in questions without any.
+    /// Returns the cost of matching the regular expressions, in plain agent-framework checks.
     pub(super) fn extra_work(&self) -> usize {
         self.constraints.as_ref().map_or(0, |constraints| constraints.extra_work())
     }
 
-    /// Whether its constraints allow the agent.
+    /// Returns whether the agent satisfies the constraints.
     pub(super) fn allow(&self, agent: &Agent) -> bool {
         let allows = |constraints: &Arc<Constraints>| constraints.allow(&agent.options);
         self.constraints.as_ref().is_none_or(allows)
     }
 }
 
-/// Whether there is `anything`, and it holds one of the alternatives, if any are given. One may ask for no
-/// amount of anything.
+/// Returns whether an offer is not empty (`anything`) and covers one of the alternatives in `minimum`, if there are
+/// any. `anything` is needed because an alternative can be all zeros.
 pub(super) fn suffices(amounts: &Amounts, minimum: &[Amounts], anything: bool) -> bool {
     anything && (minimum.is_empty() || minimum.iter().any(|least| amounts.covers(least)))
 }
