@@ -244,7 +244,7 @@ async fn what_is_no_check_is_refused_with_a_sentence() {
     let check = HealthCheck::tcp(CheckPort::Own(0));
     let ending = probe.run(task("t").shell("true").health_check(check)).await;
     assert_eq!((ending.state(), ending.reason()), (TaskState::TaskError, Reason::TaskInvalid));
-    let expected = "task 't' has health_check.tcp.port 0, but ports are 1 to 65535";
+    let expected = "task 't' has health_check.tcp.port 0, but it must be between 1 and 65535";
     assert_eq!(ending.message(), expected);
 }
 

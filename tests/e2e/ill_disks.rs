@@ -41,7 +41,7 @@ fn meets_another_cluster(cluster: &mut Cluster) {
     let refused = |cluster: &Cluster| {
         let text = cluster.logs();
         let told = text.contains("belongs to the cluster '")
-            && text.contains("give the agent its own master with --master");
+            && text.contains("set --master to a master of the agent's cluster");
         told.then_some(())
     };
     cluster.wait("the agent to be refused", refused).expect("is refused");

@@ -1,6 +1,6 @@
 //! Agents: registration, pings, disconnection, return and removal.
 //!
-//! | module | what lives there |
+//! | module | contents |
 //! |---|---|
 //! | here | messages and pings, and the end of a connection |
 //! | `table` | all known agents, with their indexes and budgets |
@@ -36,7 +36,7 @@ use mezzo_proto::v1::scheduler::{Event, event};
 use mezzo_types::{AgentId, Now, Position};
 
 pub(crate) use self::absence::RemovalRate;
-pub(crate) use self::departure::downed;
+pub(crate) use self::departure::machine_down_message;
 pub(crate) use self::description::Descriptions;
 pub(crate) use self::table::{Agent, Agents, identity};
 use crate::input::LinkId;
@@ -44,7 +44,7 @@ use crate::master::Master;
 use crate::timers::Timer;
 
 impl Master {
-    /// A message of an agent; before its registration only `Register` is taken.
+    /// Handles a message from an agent. Only `Register` is accepted before registration.
     pub(crate) fn agent_message(
         &mut self,
         now: Now,
@@ -71,7 +71,8 @@ impl Master {
             }
             (Some(FromAgent::Pong(_)), Some(_)) => {}
             (Some(FromAgent::Unregister(_)), Some(agent)) => self.unregister(now, &agent),
-            // A newer agent's message we do not know: harmless, it must not need an answer.
+            // An unknown message from a newer agent. Ignoring it is safe, because new messages must not require a
+            // reply.
             (None, Some(_)) => {}
             (Some(FromAgent::ExecutorMessage(message)), Some(agent)) => {
                 self.message_of_executor(&agent, message);
@@ -103,7 +104,7 @@ impl Master {
         }
     }
 
-    /// Anything that arrives is a sign of life.
+    /// Records that the agent is alive. Any message counts.
     fn heard(&mut self, now: Now, id: &AgentId) {
         let Some(agent) = self.agents.get_mut(id) else { return };
         agent.heard = true;
@@ -133,9 +134,8 @@ impl Master {
         self.output.close_link(link, Position(0));
     }
 
-    /// Looks whether the agent was heard since the last ping, and sends the next one. An agent that
-    /// was silent for too long is to be marked unreachable; it is pinged on until its turn comes, as
-    /// it may answer yet.
+    /// Checks whether the agent sent anything since the last ping, and sends the next ping. An agent that was silent
+    /// for too long is queued to be marked unreachable. Pings continue meanwhile, because it may still answer.
     pub(crate) fn ping(&mut self, now: Now, link: LinkId) {
         let Some(id) = self.agents.of_link(link).cloned() else { return };
         let interval = self.config.agent_ping_timeout;
@@ -154,7 +154,7 @@ impl Master {
         }
     }
 
-    /// The connection ended: no offers of this agent until it is back.
+    /// Handles a closed connection. The agent is not offered until it reregisters.
     pub(crate) fn link_closed(&mut self, now: Now, link: LinkId) {
         let Some(id) = self.agents.of_link(link).cloned() else { return };
         self.unlink(now, &id);
@@ -170,7 +170,7 @@ impl Master {
         }
     }
 
-    /// Unbinds the link and takes every offer of the agent back.
+    /// Detaches the agent from its link and rescinds its offers.
     pub(crate) fn unlink(&mut self, now: Now, id: &AgentId) {
         let Some(link) = self.agents.disconnect(now, id) else { return };
         let due = self.agents.get(id).map_or(0, |agent| agent.ping_due_ns);
@@ -182,7 +182,7 @@ impl Master {
         self.view_agent(id);
     }
 
-    /// FAILURE to every connected framework, as Mesos tells of a lost agent.
+    /// Sends FAILURE to every connected framework, as Mesos does for a lost agent.
     fn send_agent_lost(&mut self, id: &AgentId, after: Position) {
         let streams: Vec<_> = self.frameworks.iter().filter_map(|f| f.stream()).collect();
         for stream in streams {

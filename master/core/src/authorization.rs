@@ -1,5 +1,5 @@
-//! What frameworks, and operators with resources, may do by the access control lists. What operators may do else is decided
-//! before it comes here, with all that they may see.
+//! ACL checks for frameworks, and for operators who act on frameworks or resources. The shell authorizes all other
+//! operator calls, including reads.
 
 use std::collections::BTreeSet;
 
@@ -9,10 +9,10 @@ use mezzo_types::{Resource, ResourceOperation, Resources, UNRESERVED_ROLE};
 
 use crate::frameworks::Framework;
 
-/// Puts the authenticated principal into what a framework says of itself. Agents and executors get it from there.
+/// Stores the authenticated principal in the `FrameworkInfo`, where agents and executors read it.
 ///
 /// # Errors
-/// The framework says that it is another one.
+/// Fails if the framework claims a different principal.
 pub(crate) fn put_principal(
     info: &mut v1::FrameworkInfo,
     principal: Option<&str>,
@@ -28,22 +28,26 @@ pub(crate) fn put_principal(
 }
 
 impl Framework {
-    /// Who it is to the lists: as it proved, or else as it says.
-    pub(crate) fn known_as(&self) -> Option<&str> {
+    /// Returns the principal for ACL checks: the authenticated principal, or else the claimed principal.
+    pub(crate) fn acl_principal(&self) -> Option<&str> {
         self.info().principal.as_deref()
     }
 
-    /// Whether `principal`, an operator, may end it or a task of it.
+    /// Checks whether the operator `principal` may tear down the framework or kill its tasks.
     pub(crate) fn may_be_ended(&self, acls: &Acls, principal: Option<&str>) -> Result<(), Denied> {
-        acls.check(principal, Action::TeardownFrameworks, Some(self.known_as().unwrap_or_default()))
+        acls.check(
+            principal,
+            Action::TeardownFrameworks,
+            Some(self.acl_principal().unwrap_or_default()),
+        )
     }
 
-    /// Whether it may go on in these roles.
+    /// Checks whether the framework may subscribe to these roles.
     pub(crate) fn may_be_in(&self, acls: &Acls, roles: &BTreeSet<String>) -> Result<(), Denied> {
-        may_subscribe(acls, self.known_as(), roles)
+        may_subscribe(acls, self.acl_principal(), roles)
     }
 
-    /// Whether it may launch the task. `executor` is the one of its group, if it has one.
+    /// Checks whether the framework may launch the task. `executor` is the executor of its task group, if any.
     pub(crate) fn may_run(
         &self,
         acls: &Acls,
@@ -53,27 +57,27 @@ impl Framework {
         let executor = task.executor.as_ref().or(executor);
         let commands = [task.command.as_ref(), executor.and_then(|e| e.command.as_ref())];
         let user = commands.into_iter().flatten().find_map(|command| command.user.as_deref());
-        acls.check(self.known_as(), Action::RunTasks, Some(user.unwrap_or(&self.info().user)))
+        acls.check(self.acl_principal(), Action::RunTasks, Some(user.unwrap_or(&self.info().user)))
     }
 
-    /// Whether it may start the executor of a group, which runs beside the tasks as a user of its own.
+    /// Checks whether the framework may start a task group's executor, whose user can differ from the tasks' users.
     pub(crate) fn may_start(&self, acls: &Acls, executor: &v1::ExecutorInfo) -> Result<(), Denied> {
         let user = executor.command.as_ref().and_then(|command| command.user.as_deref());
-        acls.check(self.known_as(), Action::RunTasks, Some(user.unwrap_or(&self.info().user)))
+        acls.check(self.acl_principal(), Action::RunTasks, Some(user.unwrap_or(&self.info().user)))
     }
 
-    /// Checks whether it may do that on an agent with the resources `total`.
+    /// Checks whether the framework may apply the operation to an agent with the resources `total`.
     pub(crate) fn may_operate(
         &self,
         acls: &Acls,
         operation: &ResourceOperation,
         total: &Resources,
     ) -> Result<(), Denied> {
-        may_operate(acls, self.known_as(), operation, total)
+        may_operate(acls, self.acl_principal(), operation, total)
     }
 }
 
-/// Whether a framework of that principal may be in the roles.
+/// Checks whether `principal` may subscribe a framework to the roles.
 pub(crate) fn may_subscribe(
     acls: &Acls,
     principal: Option<&str>,
@@ -83,7 +87,7 @@ pub(crate) fn may_subscribe(
     roles.iter().try_for_each(each)
 }
 
-/// Checks whether `principal` may change resources so on an agent with the resources `total`.
+/// Checks whether `principal` may apply the operation to an agent with the resources `total`.
 pub(crate) fn may_operate(
     acls: &Acls,
     principal: Option<&str>,
@@ -95,7 +99,7 @@ pub(crate) fn may_operate(
         |resource: &Resource| resource.reservation_role().unwrap_or(UNRESERVED_ROLE).to_owned();
     match operation {
         ResourceOperation::Reserve { source, resources } => {
-            // What was reserved for others is taken from them.
+            // Replacing a reservation requires permission to unreserve it.
             let taken = levels_beyond(source, resources);
             taken
                 .iter()
@@ -112,7 +116,7 @@ pub(crate) fn may_operate(
         }
         ResourceOperation::Destroy { volumes } => {
             volumes.unallocated().iter().try_for_each(|volume| {
-                // Volumes are the same whatever the caller says of their creator, so the agent's own one is asked.
+                // Volume equality ignores the creator, so read it from the agent's copy, not from the request.
                 let own = total.iter().find(|own| own.is_alike(volume)).unwrap_or(volume);
                 let persistence = own.disk.as_ref().and_then(|disk| disk.persistence.as_ref());
                 let creator = persistence.and_then(|persistence| persistence.principal.as_deref());

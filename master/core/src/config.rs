@@ -1,4 +1,4 @@
-//! What an operator may set, as the core needs it.
+//! Configuration of the master's core.
 
 use std::time::Duration;
 
@@ -9,51 +9,50 @@ use crate::frameworks::CallRates;
 /// Settings of the master's core. Durations are those of Mesos 1.11 unless noted.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// What SUBSCRIBED says of this master.
+    /// Description of this master, sent in SUBSCRIBED.
     pub master_info: v1::MasterInfo,
-    /// Whether frameworks and tasks may run as root (`--root-submissions`).
+    /// Allow frameworks and tasks to run as root (`--root-submissions`).
     pub root_submissions: bool,
-    /// Whether agents must say where they stand (`--require-agent-domain`).
+    /// Require agents to have a fault domain (`--require-agent-domain`).
     pub require_agent_domain: bool,
-    /// Events of type HEARTBEAT leave this often on every subscription.
+    /// Interval between HEARTBEAT events on each subscription.
     pub heartbeat_interval: Duration,
-    /// An offer that nobody answers is taken back after this long; `None` is never.
+    /// Time after which an unanswered offer is rescinded; `None` means never.
     pub offer_timeout: Option<Duration>,
-    /// A PING goes to every linked agent this often.
+    /// Interval between pings to each connected agent.
     pub agent_ping_timeout: Duration,
-    /// So many PINGs without an answer make the agent unreachable.
+    /// Number of consecutive unanswered pings after which an agent is unreachable.
     pub max_agent_ping_timeouts: u32,
-    /// An agent whose link broke, or that a new leader knows from its registry only, is marked
-    /// unreachable after this long. Frameworks known from the registry only get at least this long
-    /// to come back, too.
+    /// Time after which a disconnected agent, or an agent recovered from the registry, is marked unreachable.
+    /// Frameworks recovered from the registry also get at least this long to resubscribe.
     pub agent_reregister_timeout: Duration,
-    /// How fast agents may be marked unreachable; `None` is at once.
+    /// Maximum rate at which agents are marked unreachable; `None` means unlimited.
     pub agent_removal_rate_limit: Option<RateLimit>,
-    /// Of the agents that a new leader knows from its registry, at most this share (in percent, 0 to
-    /// 100) may be marked unreachable for not coming back; beyond it the master halts.
+    /// Maximum percentage (0 to 100) of recovered agents that a new leader may mark unreachable for not reregistering.
+    /// Beyond it, the master halts.
     pub recovery_agent_removal_limit_percent: f64,
-    /// How fast the calls of frameworks are carried out (`--rate-limits`).
+    /// Rate limits for framework calls (`--rate-limits`).
     pub call_rates: CallRates,
-    /// So many frameworks that have ended are still counted in the statistics (`--max-completed-frameworks`).
+    /// Number of completed frameworks to keep in the statistics (`--max-completed-frameworks`).
     pub completed_frameworks: usize,
-    /// The lists of unreachable and of gone agents are pruned this often.
+    /// Interval at which the lists of unreachable and gone agents are pruned.
     pub registry_gc_interval: Duration,
-    /// Entries of these lists older than this are dropped.
+    /// Maximum age of entries in the lists of unreachable and gone agents.
     pub registry_max_agent_age: Duration,
-    /// The oldest entries of each of these lists beyond so many are dropped.
+    /// Maximum length of each of those lists; the oldest entries are dropped first.
     pub registry_max_agent_count: usize,
 }
 
-/// So many of something in so much time, spread evenly.
+/// A number of permits per period, spread evenly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RateLimit {
-    /// At least 1.
+    /// Number of permits; at least 1.
     pub permits: u32,
     pub per: Duration,
 }
 
 impl RateLimit {
-    /// The least time between two permits.
+    /// Returns the minimum interval between two permits.
     pub fn interval(self) -> Duration {
         self.per / self.permits.max(1)
     }

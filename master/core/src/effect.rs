@@ -1,4 +1,4 @@
-//! What the master wants done.
+//! Effects: the outputs of the master's state machine.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,19 +14,19 @@ use mezzo_types::{AgentId, ExecutorId, FrameworkId, Now, OfferId, Position, Reso
 
 use crate::input::{LinkId, RequestId, StreamId};
 
-/// One order to the shell. Effects are carried out in order; those with `after` wait until that
-/// position is committed, and later ones to the same destination wait behind them.
+/// An action for the shell to perform. Effects are performed in order. An effect with `after` waits until that position
+/// is committed, and later effects for the same destination wait behind it.
 #[derive(Debug)]
 pub enum Effect {
-    /// Append to the replicated log. The n-th of these has position n.
+    /// Append a command to the replicated log. The n-th command has position n.
     Persist(Box<Command>),
     /// An event for a framework.
     Event { stream: StreamId, event: Box<Event>, after: Position },
-    /// End a framework's stream once what was sent before has left.
+    /// Close a framework's stream after all earlier events are sent.
     CloseStream { stream: StreamId, after: Position },
     /// A message for an agent.
     Agent { link: LinkId, message: Box<MasterToAgent>, after: Position },
-    /// End an agent's connection once what was sent before has left.
+    /// Close an agent's connection after all earlier messages are sent.
     CloseLink { link: LinkId, after: Position },
     /// The answer to a call.
     Reply { request: RequestId, result: Result<Answer, Refusal>, after: Position },
@@ -34,26 +34,26 @@ pub enum Effect {
     View(Box<ViewChange>),
     /// A line for the audit log.
     Audit(Box<Decision>),
-    /// Stop leading and end, and say why: going on would do more harm than an operator wants.
+    /// Stop leading and exit with this reason, because continuing would exceed a safety limit.
     Halt(String),
 }
 
-/// A call that was taken.
+/// The result of a successful call.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Answer {
-    /// Taken; its consequences come as events (HTTP 202).
+    /// Accepted; the results follow as events (HTTP 202).
     Accepted,
     /// Done (HTTP 200).
     Done,
-    /// The order to end this task is on its way.
+    /// The kill request is being delivered to the task's agent.
     Killing { framework: FrameworkId, agent: AgentId },
-    /// The number of the master that may join now.
+    /// The node id assigned to a joining master.
     Master { node_id: u64 },
-    /// How the allocator sees it, and when that was.
+    /// The allocator's explanation, and the time at which it was made.
     Explanation(Now, Box<Explanation>),
 }
 
-/// A call that was not taken, with one sentence for the caller.
+/// A rejected call, with an error message for the caller.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// HTTP 400.
@@ -74,7 +74,7 @@ pub enum Refusal {
     /// HTTP 501.
     #[error("{0}")]
     NotImplemented(String),
-    /// HTTP 503: later it may work.
+    /// HTTP 503: a retry may succeed.
     #[error("{0}")]
     Unavailable(String),
 }
@@ -100,117 +100,118 @@ impl Refusal {
     }
 }
 
-/// What became of something that a framework wanted.
+/// An audit record of a framework's request and its outcome.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Decision {
-    /// Who the framework is to the access control lists.
+    /// The framework's principal, as used for ACL checks.
     pub principal: Option<String>,
-    /// As it is to be read.
+    /// Human-readable description of the request.
     pub order: String,
     pub outcome: Result<(), String>,
 }
 
-/// Where an agent stands.
+/// The connection state of an agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AgentState {
-    /// Registered, and linked.
+    /// Registered and connected.
     Active,
-    /// Registered, but its link broke: it is expected back.
+    /// Registered, but disconnected; expected to reconnect.
     Disconnected,
-    /// Known from the registry since this master took the lead, and not back yet.
+    /// Recovered from the registry after a failover, and not reregistered yet.
     Recovered,
-    /// Given up until it returns.
+    /// Marked unreachable; the agent may still return.
     Unreachable,
-    /// Marked gone by an operator: barred.
+    /// Marked gone by an operator; the id is banned.
     Gone,
 }
 
-/// What changed of a task. The rest of it, which may be large, is with the readers and need not be said again.
+/// A change to a task. It omits the unchanged fields, which can be large and which the view already has.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TaskNews {
     pub framework: FrameworkId,
     pub task: TaskId,
     pub state: v1::TaskState,
-    /// Joins those that are known; its executor is the task's.
+    /// A status to append to the task's history. Its executor id becomes the task's executor id.
     pub status: Option<Arc<v1::TaskStatus>>,
-    /// Of the newest update by the agent.
+    /// State in the latest update from the agent.
     pub status_update_state: Option<i32>,
-    /// Of the update that waits for its acknowledgement.
+    /// UUID of the update that awaits acknowledgement.
     pub status_update_uuid: Option<Bytes>,
 }
 
-/// An offer that is out now.
+/// A new outstanding offer.
 #[derive(Debug, Clone, PartialEq)]
 pub struct OfferNews {
     pub id: OfferId,
     pub framework: FrameworkId,
     pub agent: AgentId,
-    /// Allocated to the role that they are offered to.
+    /// The resources, with the offer's role as their allocation role.
     pub resources: Resources,
-    /// The `v1::Offer` as the framework is told it: a tenth of the message, and what readers pass on.
+    /// The encoded `v1::Offer`. It takes a tenth of the decoded message's memory, and readers can forward it as is.
     pub encoded: Bytes,
 }
 
-/// What changed for readers: whole values, so that applying one twice does no harm.
+/// An update to the view, the copy of the state that serves read requests. Updates carry whole values, so they are
+/// idempotent.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ViewChange {
-    /// A framework came or changed.
+    /// A framework was added or changed.
     Framework {
         info: v1::FrameworkInfo,
         offer_constraints: Arc<OfferConstraints>,
         connected: bool,
         active: bool,
-        /// Known from before this master took the lead, and not back yet.
+        /// True if the framework is known from before the failover and has not resubscribed yet.
         recovered: bool,
         registered_unix_ns: i64,
-        /// When it subscribed last, if that was not the first time.
+        /// Time of the latest resubscription, if any.
         reregistered_unix_ns: Option<i64>,
     },
-    /// A framework was removed for good at that time; its tasks are history.
+    /// A framework was removed permanently at `unix_ns`; its tasks are completed.
     FrameworkCompleted { id: FrameworkId, unix_ns: i64 },
-    /// An agent came or changed.
+    /// An agent was added or changed.
     Agent {
         info: v1::AgentInfo,
         version: String,
         state: AgentState,
-        /// When `state` was entered.
+        /// Time at which the agent entered `state`.
         since_unix_ns: i64,
         registered_unix_ns: i64,
-        /// What it has, with the reservations and volumes that operations made of it.
+        /// Total resources, including dynamic reservations and volumes.
         total: Vec<v1::Resource>,
-        /// By an operator's order it is offered to nobody.
+        /// True if an operator stopped offers of the agent.
         deactivated: bool,
-        /// While it is being drained, or has been, and since when.
+        /// State and start time of the drain, if the agent is draining or drained.
         drain: Option<(v1::DrainInfo, i64)>,
     },
     /// An agent left, or was unreachable or gone for so long that the registry forgot it.
     AgentRemoved(AgentId),
-    /// A task came, or came to be known better.
+    /// A task was added, or its details became known.
     Task(v1::Task),
-    /// A task that readers know changed its state, or there is a status of it.
+    /// A known task changed state or received a status.
     TaskNews(TaskNews),
-    /// The task's terminal update was acknowledged: history from now on.
+    /// The task's terminal update was acknowledged; the task is completed.
     TaskCompleted(FrameworkId, TaskId),
-    /// An offer is out.
+    /// An offer was made.
     Offer(OfferNews),
-    /// An offer is gone.
+    /// An offer was removed.
     OfferRemoved(OfferId),
-    /// An inverse offer is out: somebody is asked to leave an agent.
+    /// An inverse offer was made, asking a framework to vacate an agent.
     InverseOffer(v1::InverseOffer),
-    /// An inverse offer is gone.
+    /// An inverse offer was removed.
     InverseOfferRemoved(v1::OfferId),
-    /// An executor came to an agent.
+    /// An executor was added to an agent.
     Executor { framework: FrameworkId, agent: AgentId, info: v1::ExecutorInfo },
     /// An executor ended, or its agent was removed.
     ExecutorRemoved { framework: FrameworkId, agent: AgentId, executor: ExecutorId },
-    /// An operation on an agent's resources came or changed state. Its `uuid` is its key.
+    /// An operation was added or changed state. Its `uuid` is its key.
     Operation(v1::Operation),
-    /// Its ending is known and, where somebody wants to hear of it, acknowledged.
+    /// An operation ended and, if the framework requested feedback, was acknowledged.
     OperationRemoved(v1::Uuid),
     /// All weights that are not 1, by role.
     Weights(BTreeMap<String, f64>),
     /// All quotas, by role.
     Quotas(BTreeMap<String, v1::quota::QuotaConfig>),
-    /// The whole of what is planned, and who answered what.
+    /// The complete maintenance schedule, with the frameworks' responses to inverse offers.
     Maintenance { schedule: v1::maintenance::Schedule, status: v1::maintenance::ClusterStatus },
 }

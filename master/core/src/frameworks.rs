@@ -1,14 +1,14 @@
 //! Frameworks: subscriptions, calls, disconnection and removal.
 //!
-//! | module | what lives there |
+//! | module | contents |
 //! |---|---|
 //! | `table` | all known frameworks, with their indexes and budgets |
-//! | `subscribe` | frameworks that subscribe, come back, or describe themselves anew |
-//! | `calls` | scheduler calls: who may call, and where each goes |
-//! | `throttle` | how fast calls are carried out |
-//! | `disconnected` | frameworks that disconnect, and how long they are kept |
-//! | `removal` | frameworks that are removed for good |
-//! | `unattended` | frameworks whose scheduler does not come back |
+//! | `subscribe` | subscription, resubscription and updates |
+//! | `calls` | validation and dispatch of scheduler calls |
+//! | `throttle` | rate limits for calls |
+//! | `disconnected` | disconnection and failover timeouts |
+//! | `removal` | permanent removal |
+//! | `unattended` | frameworks that run without a scheduler |
 
 mod calls;
 mod disconnected;

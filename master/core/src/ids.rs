@@ -1,7 +1,7 @@
-//! Numbers in the ids of frameworks and agents. The master gives each number once.
+//! Generates unique ids for frameworks and agents.
 //!
-//! A framework or an agent can bring an id that this master has not given yet: the registry may come from a backup that is
-//! older than the id. The master then continues behind that number.
+//! A framework or agent can present an id that this master has not issued, if the registry was restored from an older
+//! backup. The master then continues after that number.
 
 use mezzo_proto::storage::v1::command::Command as CommandKind;
 use mezzo_proto::storage::v1::{Counters, PutCounters};
@@ -9,11 +9,11 @@ use mezzo_types::{AgentId, FrameworkId, Now, Position};
 
 use crate::master::Master;
 
-/// Largest distance between the next free number and the number of an unknown id. Without a limit one client could use up all
-/// numbers.
+/// Largest distance between the next free number and the number of an unknown id. Without a limit one client could use
+/// up all numbers.
 const SKIPPED_MAX: u64 = 1 << 20;
 
-/// A counter beyond this was moved there by an agent that had invented an id, which earlier releases allowed.
+/// A counter above this value was advanced by a forged agent id, which earlier releases accepted.
 const LOST: u64 = 1 << 62;
 
 /// The cluster's id, and the numbers that come next.
@@ -23,7 +23,7 @@ pub(crate) struct Ids {
 }
 
 impl Ids {
-    /// Goes on where the registry stands. A new cluster gets the id of its first leader.
+    /// Continues from the registry's counters. A new cluster takes the id of its first leader.
     pub(crate) fn recover(counters: &Counters, master_id: &str) -> Self {
         let mut counters = counters.clone();
         if counters.cluster_id.is_empty() {
@@ -36,13 +36,13 @@ impl Ids {
         &self.counters.cluster_id
     }
 
-    /// Returns whether the number of the framework is so high that this cluster cannot have given it.
+    /// Returns whether the framework's number is too high to have been issued by this cluster.
     pub(crate) fn is_invented_framework(&self, now: Now, id: &FrameworkId) -> bool {
         let number = self.number_in(id.as_str(), "-");
         number.is_some_and(|number| number >= end_of_numbers(now, self.counters.next_framework))
     }
 
-    /// Returns whether this cluster cannot have given the id to an agent.
+    /// Returns whether this cluster cannot have issued the agent id.
     pub(crate) fn is_invented_agent(&self, now: Now, id: &AgentId) -> bool {
         // Without this comparison `S7` and `S007` would be two agents.
         let number = self.number_in(id.as_str(), "-S");
@@ -76,7 +76,7 @@ impl Master {
         (id, self.persist_counters())
     }
 
-    /// Returns the number of a master that joins. `highest` is the highest number that a master has.
+    /// Returns the node id for a joining master. `highest` is the highest node id in use.
     pub(crate) fn next_master_id(&mut self, highest: u64) -> u64 {
         let node_id = self.ids.counters.next_master.max(highest) + 1;
         self.ids.counters.next_master = node_id;
@@ -84,7 +84,8 @@ impl Master {
         node_id
     }
 
-    /// Gives the framework's number to no other framework. An invented one is left alone: the counter never gets there.
+    /// Advances the counter past the framework's number. A forged number is ignored, because the counter never reaches
+    /// it.
     pub(crate) fn skip_framework_id(&mut self, now: Now, id: &FrameworkId) {
         if self.ids.is_invented_framework(now, id) {
             return;
@@ -96,7 +97,7 @@ impl Master {
         }
     }
 
-    /// Gives the agent's number to no other agent.
+    /// Advances the counter past the agent's number.
     pub(crate) fn skip_agent_id(&mut self, id: &AgentId) {
         let number = self.ids.number_in(id.as_str(), "-S");
         if let Some(taken) = number.filter(|number| *number >= self.ids.counters.next_agent) {
@@ -111,7 +112,7 @@ impl Master {
     }
 }
 
-/// Returns the first number that this cluster cannot have given.
+/// Returns the first number that this cluster cannot have issued.
 fn end_of_numbers(now: Now, next: u64) -> u64 {
     next.saturating_add(SKIPPED_MAX).max(number_of_clock(now))
 }

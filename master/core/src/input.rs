@@ -1,4 +1,4 @@
-//! What can happen to the master.
+//! Inputs of the master's state machine.
 
 use std::sync::Arc;
 
@@ -24,30 +24,31 @@ pub struct LinkId(pub u64);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);
 
-/// One thing that happened.
+/// An event for the master to handle.
 #[derive(Debug)]
 pub enum Input {
-    /// A SUBSCRIBE call. The stream is open from the shell's point of view; what is wrong with the
-    /// subscription is told as an ERROR event.
+    /// A SUBSCRIBE call. The shell has already opened the stream, so errors are sent as ERROR events.
     Subscribe { stream: StreamId, call: Box<Call>, principal: Option<String> },
     /// Any other scheduler call.
     ///
-    /// `stream` is the subscription the caller names (HTTP: by `Mesos-Stream-Id`, gRPC: its own);
-    /// `None` if it names none or one that does not exist. `task_infos` are the received bytes of
-    /// each TaskInfo in the call, in order, so that fields we do not know reach the agent.
+    /// `stream` is the caller's subscription (HTTP: from `Mesos-Stream-Id`; gRPC: the call's stream), or `None` if it
+    /// is missing or unknown. `task_infos` holds the raw bytes of each TaskInfo in the call, in order, so that unknown
+    /// fields reach the agent.
     Call { request: RequestId, stream: Option<StreamId>, call: Box<Call>, task_infos: Vec<Bytes> },
-    /// The peer closed the stream, or was too slow to be kept.
+    /// The peer closed the stream, or was disconnected for being too slow.
     StreamClosed { stream: StreamId },
-    /// A message of an agent. The first on a link must be `Register`. `principal` is who sent it, if that is known.
+    /// A message from an agent. The first message on a link must be `Register`. `principal` is the authenticated
+    /// sender, if any.
     AgentMessage { link: LinkId, principal: Option<Arc<str>>, message: Box<AgentToMaster> },
     /// The agent's connection ended.
     LinkClosed { link: LinkId },
-    /// Whether the disk has room for new promises: the sentence for those who want some, or nothing.
+    /// The disk space status changed. While space is short, `shortage` is the error message for requests that would add
+    /// state.
     Room { shortage: Option<String> },
-    /// What frameworks and operators may do from now on (`--acls`); before the first of these, everything.
+    /// New ACLs (`--acls`). Everything is allowed until the first ACLs arrive.
     Acls(Arc<Acls>),
-    /// An operator wants a task ended. Without `framework` the task id must be unique. `principal` is who asks, if that is
-    /// known; it may if it may tear the framework down.
+    /// An operator kills a task. Without `framework`, the task id must be unique. The caller, `principal`, needs
+    /// permission to tear down the framework.
     KillTask {
         request: RequestId,
         principal: Option<String>,
@@ -55,20 +56,20 @@ pub enum Input {
         task: TaskId,
         policy: Option<v1::KillPolicy>,
     },
-    /// An operator wants a framework gone with all its tasks.
+    /// An operator removes a framework with all its tasks.
     Teardown { request: RequestId, principal: Option<String>, framework: FrameworkId },
-    /// An operator asserts that an agent will never come back: its id is barred.
+    /// An operator declares that an agent will never return, which bans its id.
     MarkAgentGone { request: RequestId, agent: AgentId },
-    /// An operator wants resources of an agent that nobody holds reserved, made a volume, and so on.
-    /// `principal` is who asks, if that is known.
+    /// An operator applies an operation, such as RESERVE or CREATE, to unused resources of an agent. `principal` is the
+    /// authenticated caller, if any.
     Operate {
         request: RequestId,
         agent: AgentId,
         operation: Box<v1::offer::Operation>,
         principal: Option<String>,
     },
-    /// Somebody wants to know why a framework, a role or an agent is offered what it is.
+    /// A request to explain the allocation for a framework, role or agent.
     Explain { request: RequestId, subject: Subject },
-    /// An operator decides something about roles, machines or agents.
+    /// An operator changes roles, machines, agents or masters.
     Command { request: RequestId, command: Box<OperatorCommand> },
 }

@@ -1,4 +1,4 @@
-//! What must hold after every input, whatever came in.
+//! Invariants that must hold after every input.
 
 use mezzo_proto::memory_of;
 use mezzo_types::{Resources, Uuid16};
@@ -6,7 +6,7 @@ use mezzo_types::{Resources, Uuid16};
 use crate::frameworks::Framework;
 use crate::master::Master;
 
-/// A broken invariant: its name in the design, and what was found.
+/// A broken invariant, with its name from `ARCHITECTURE.md` and the details.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invariant `{name}` is broken: {detail}")]
 pub struct Violation {
@@ -15,10 +15,10 @@ pub struct Violation {
 }
 
 impl Master {
-    /// Checks everything against everything. Slow: for tests, simulation and sampled checks.
+    /// Checks that the whole state is consistent. Slow; meant for tests, simulation and sampled checks.
     ///
     /// # Errors
-    /// The first contradiction found.
+    /// Returns the first violation found.
     pub fn check_invariants(&self) -> Result<(), Violation> {
         self.no_double_offer()?;
         self.no_dangling()?;
@@ -44,11 +44,11 @@ impl Master {
         executors.sum()
     }
 
-    /// Per linked agent: offered + held by tasks and executors ≤ total. Of one that has not spoken since this master
-    /// took the lead only the ledger is known, which also has tasks that ended; nothing of it is offered.
+    /// Checks for each connected agent: offered + held by tasks and executors ≤ total. Recovered agents are skipped,
+    /// because they are not offered and their ledger entries can include finished tasks.
     ///
-    /// A shared volume may be used by any number of tasks, but is in one offer at most. While an
-    /// operation that failed may have users, only the quantities must be there.
+    /// Any number of tasks may use a shared volume, but it is in at most one offer. While tasks may depend on a failed
+    /// operation, only the quantities are compared.
     fn no_double_offer(&self) -> Result<(), Violation> {
         for agent in self.agents.iter().filter(|agent| agent.link().is_some()) {
             let mut used = Resources::default();
@@ -79,15 +79,18 @@ impl Master {
             if !enough {
                 return Err(Violation {
                     name: "no-double-offer",
-                    detail: format!("agent '{}' has {} but {} is out", agent.id, agent.total, used),
+                    detail: format!(
+                        "agent '{}' has {} but {} is offered or in use",
+                        agent.id, agent.total, used
+                    ),
                 });
             }
         }
         Ok(())
     }
 
-    /// An operation is on exactly one agent's list, in order; what agents have for certain, and with
-    /// the operations in flight, is as much as was configured.
+    /// Checks that each operation is on exactly one agent's list, in order, and that an agent's confirmed and
+    /// speculative totals have equal quantities.
     fn operations_add_up(&self) -> Result<(), Violation> {
         let broken = |detail: String| Err(Violation { name: "no-operation-lost", detail });
         for operation in self.operations.iter() {
@@ -119,7 +122,7 @@ impl Master {
             }
             if agent.total.quantities() != agent.confirmed.quantities() {
                 return broken(format!(
-                    "agent '{}' has {} for certain but is believed to have {}",
+                    "agent '{}' has the confirmed total {} but the speculative total {}",
                     agent.id, agent.confirmed, agent.total
                 ));
             }
@@ -127,7 +130,7 @@ impl Master {
         Ok(())
     }
 
-    /// Every reference has its other end; a task is on exactly one agent's list.
+    /// Checks that all cross-references are mutual, and that each task is on exactly one agent's list.
     fn no_dangling(&self) -> Result<(), Violation> {
         let broken = |detail: String| Err(Violation { name: "no-task-lost", detail });
         for framework in self.frameworks.iter() {
@@ -149,7 +152,10 @@ impl Master {
                 }
             }
             if framework.stream().is_none() && !framework.offers.is_empty() {
-                return broken(format!("framework '{}' is away and has offers", framework.id));
+                return broken(format!(
+                    "framework '{}' is disconnected and has offers",
+                    framework.id
+                ));
             }
         }
         for agent in self.agents.iter() {
@@ -159,7 +165,7 @@ impl Master {
                 }
             }
             if agent.link().is_none() && !agent.offers.is_empty() {
-                return broken(format!("agent '{}' is away and offered", agent.id));
+                return broken(format!("agent '{}' is disconnected and offered", agent.id));
             }
             if agent.deactivated && !agent.offers.is_empty() {
                 return broken(format!("agent '{}' is deactivated and offered", agent.id));

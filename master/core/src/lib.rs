@@ -4,28 +4,34 @@
 //! [`Master::handle`] with the time, and carries out every [`Effect`] that [`Master::poll_effect`]
 //! returns. Nothing in here reads a clock, draws a random number or waits.
 //!
-//! | module | what lives there |
+//! | module | contents |
 //! |---|---|
-//! | `master` | [`Master`]: its parts, and how inputs and timers reach them |
+//! | `master` | [`Master`], and the dispatch of inputs and timers |
 //! | `frameworks` | subscriptions, calls, disconnection and removal of frameworks |
-//! | `agents` | agents that register, go silent, return, are drained or removed |
-//! | `tasks` | tasks and executors, their updates and their end |
-//! | `offers` | offers, ACCEPT, and inverse offers |
-//! | `operations` | reservations and volumes, from the order to the acknowledged ending |
-//! | `operator` | what operators decide: weights, quotas, maintenance, and the masters of the cluster |
-//! | `output` | effects, in order, and positions in the log |
-//! | `registry` | the replicated state: commands and their deterministic application |
+//! | `agents` | registration, pings, draining and removal of agents |
+//! | `tasks` | tasks, executors and status updates |
+//! | `offers` | offers, ACCEPT and inverse offers |
+//! | `operations` | reservations and volumes, from request to acknowledgement |
+//! | `operator` | weights, quotas, maintenance and master membership |
+//! | `output` | the queue of effects, and log positions |
+//! | `registry` | the replicated state and its commands |
 //! | `standby` | a master that follows the log, ready to lead |
-//! | `ids` | numbers of frameworks and agents, each given once |
-//! | `authorization` | what access control lists say of frameworks and resources |
-//! | `validation` | what a user can get wrong, and the sentence that says so |
-//! | `size` | how large records and tasks may be |
-//! | `statistics` | counts for the metrics endpoints |
-//! | `invariants` | what must hold after every input |
+//! | `ids` | unique ids for frameworks and agents |
+//! | `authorization` | ACL checks for frameworks and resources |
+//! | `validation` | validation of user input, with error messages |
+//! | `size` | size limits of records and tasks |
+//! | `statistics` | counters for the metrics endpoints |
+//! | `invariants` | checks that must pass after every input |
 //!
-//! Durability: every [`Effect::Persist`] has a [`Position`](mezzo_types::Position), counted from 1.
-//! A message that promises something carries the position it depends on and leaves only once that
-//! position is committed; the shell keeps messages to one destination in order.
+//! # Terms
+//! - The *ledger* is the part of the registry that records which task is placed on which agent.
+//! - A *link* is an agent's connection; a *stream* is a framework's event stream.
+//! - The *view* is the shell's copy of the state, which serves *readers* (read-only API requests).
+//!
+//! # Durability
+//! Every [`Effect::Persist`] has a [`Position`](mezzo_types::Position), counted from 1. A message that depends on
+//! persisted state carries that position and is sent only after the position is committed. The shell keeps messages to
+//! one destination in order.
 
 mod agents;
 mod authorization;

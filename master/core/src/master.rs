@@ -23,8 +23,8 @@ use crate::timers::{Timer, Timers};
 
 /// The leading master. See the crate's documentation for how it is driven.
 ///
-/// Each part owns its fields: it changes them together with the indexes over them. The methods of `Master`, which are in the
-/// modules of the parts, coordinate between them.
+/// Each part owns its fields: it changes them together with the indexes over them. The methods of `Master`, which are
+/// in the modules of the parts, coordinate between them.
 pub struct Master {
     pub(crate) config: Config,
     /// Permissions of frameworks and operators.
@@ -82,7 +82,7 @@ impl Master {
         }
     }
 
-    /// Takes one input. What it leads to is read with [`Master::poll_effect`].
+    /// Handles one input. Read the resulting effects with [`Master::poll_effect`].
     pub fn handle(&mut self, now: Now, input: Input) {
         match input {
             Input::Subscribe { stream, call, principal } => {
@@ -117,7 +117,7 @@ impl Master {
         self.follow_up(now);
     }
 
-    /// Does what is due at `now`; call it when [`Master::poll_timeout`] has passed.
+    /// Runs the timers that are due at `now`. Call it when the time from [`Master::poll_timeout`] has passed.
     pub fn handle_timeout(&mut self, now: Now) {
         while let Some(timer) = self.timers.pop_due(now.mono_ns) {
             match timer {
@@ -129,7 +129,7 @@ impl Master {
                 Timer::Removal => self.run_removals(now),
                 Timer::RegistryGc => self.prune_registry(now),
                 Timer::OfferTimeout(offer) => self.offer_timeout(now, &offer),
-                Timer::InverseOffer(agent) => self.ask_to_leave_later(&agent),
+                Timer::InverseOffer(agent) => self.inverse_filter_expired(&agent),
                 Timer::Throttle(limit) => self.throttle_timeout(now, limit),
             }
         }
@@ -141,7 +141,7 @@ impl Master {
         self.settle_drains(now);
         self.ask_for_descriptions();
         self.allocate_if_due(now);
-        self.ask_to_leave(now);
+        self.send_inverse_offers(now);
     }
 
     /// Returns the monotonic time at which [`Master::handle_timeout`] has to be called.
@@ -235,7 +235,7 @@ impl Master {
         outcome: Result<(), String>,
     ) {
         let Some(framework) = self.frameworks.get(framework) else { return };
-        let principal = framework.known_as().map(str::to_owned);
+        let principal = framework.acl_principal().map(str::to_owned);
         self.output.audit(Decision { principal, order, outcome });
     }
 

@@ -1,4 +1,4 @@
-//! Offers: made from allocations, taken back when something they rest on goes.
+//! Creates offers from allocations, and rescinds offers that become invalid.
 
 mod accept;
 mod inverse;
@@ -25,17 +25,17 @@ use crate::timers::Timer;
 /// Size of an ordinary offer, as it is sent.
 const ORDINARY_BYTES: usize = 640;
 
-/// Maximum number of bytes that the unanswered offers of a framework have beyond the ordinary size. An agent can describe itself in
-/// 128 KiB, and offers of hundreds of such agents would be more than the connection to a framework may keep waiting.
+/// Maximum total bytes by which a framework's outstanding offers may exceed the ordinary size. An agent's description
+/// can take 128 KiB, and offers of hundreds of such agents would overflow the framework's send queue.
 pub(crate) const EXCESS_BYTES_MAX: usize = 16 << 20;
 
-/// Size of an OFFERS event at which another one begins. Clients with gRPC's own library refuse messages over 4 MiB.
+/// Size at which OFFERS events are split. The standard gRPC client library rejects messages over 4 MiB.
 pub(crate) const EVENT_BYTES: usize = 1 << 20;
 
-/// How long a refused resource is not offered again unless the filter says otherwise (Mesos).
+/// Default duration of a decline filter, as in Mesos.
 const DEFAULT_REFUSE: Duration = Duration::from_secs(5);
 
-/// What `Filters.refuse_seconds` means: absent or nonsense 5 s, at most a year; zero is no filter.
+/// Interprets `Filters.refuse_seconds`: 5 s if absent or invalid, and at most a year. Zero means no filter.
 pub(crate) fn refuse_duration(filters: Option<&v1::Filters>) -> Duration {
     let Some(seconds) = filters.and_then(|f| f.refuse_seconds) else {
         return DEFAULT_REFUSE;
@@ -56,7 +56,7 @@ struct Batch {
 impl Master {
     /// Turns allocations into offers, and sends them in as few OFFERS events as their size allows.
     pub(crate) fn make_offers(&mut self, now: Now, allocations: Vec<Allocation>) {
-        // With what the offers rest on: an agent that a crash could take back is not offered.
+        // Track the log position that the offers depend on, so that an agent is not offered before it is committed.
         let mut by_framework: BTreeMap<FrameworkId, (Position, Vec<Batch>)> = BTreeMap::new();
         for allocation in allocations {
             let unavailability = self.unavailability_of(&allocation.agent);
@@ -147,7 +147,7 @@ impl Master {
         }
     }
 
-    /// Forgets an offer; what becomes of its resources is the caller's business.
+    /// Removes an offer. The caller must use or recover its resources.
     pub(crate) fn take_offer(&mut self, now: Now, id: &OfferId) -> Option<Offer> {
         let offer = self.offers.remove(&mut self.agents, &mut self.frameworks, id)?;
         self.allocator.offer_ended(now, &offer.agent, &offer.resources);
@@ -158,7 +158,7 @@ impl Master {
         Some(offer)
     }
 
-    /// RESCIND to the framework that has the offer.
+    /// Removes an offer, recovers its resources and sends RESCIND to its framework.
     pub(crate) fn rescind_offer(&mut self, now: Now, id: &OfferId) {
         let Some(offer) = self.take_offer(now, id) else { return };
         self.statistics.offers_rescinded += 1;
@@ -206,7 +206,7 @@ impl Master {
         }
     }
 
-    /// The framework went away: nothing need be told.
+    /// Removes the offers of a disconnected framework without sending RESCIND.
     pub(crate) fn remove_offers_of_framework(&mut self, now: Now, id: &FrameworkId) {
         let offers: Vec<OfferId> = match self.frameworks.get(id) {
             Some(framework) => framework.offers.iter().cloned().collect(),
@@ -219,7 +219,7 @@ impl Master {
         }
     }
 
-    /// RESCIND of what was offered to roles in which the framework is no longer.
+    /// Rescinds the framework's offers in roles that it left.
     pub(crate) fn rescind_offers_of_left_roles(&mut self, now: Now, id: &FrameworkId) {
         let Some(framework) = self.frameworks.get(id) else { return };
         let left = |offer: &OfferId| {
@@ -231,7 +231,7 @@ impl Master {
         }
     }
 
-    /// The agent went away: RESCIND to every framework that has an offer of it.
+    /// Rescinds all offers of an agent.
     pub(crate) fn rescind_offers_of_agent(&mut self, now: Now, id: &AgentId) {
         let offers: Vec<OfferId> = match self.agents.get(id) {
             Some(agent) => agent.offers.iter().cloned().collect(),
@@ -242,7 +242,7 @@ impl Master {
         }
     }
 
-    /// Nobody answered the offer for as long as an operator lets it be out.
+    /// Rescinds an offer that was not answered within `--offer-timeout`.
     pub(crate) fn offer_timeout(&mut self, now: Now, id: &OfferId) {
         self.rescind_offer(now, id);
     }
@@ -257,8 +257,8 @@ fn on_the_wire(info: &v1::FrameworkInfo, resources: &Resources) -> Vec<v1::Resou
     resources.to_proto_unrefined().unwrap_or_else(|| resources.to_proto())
 }
 
-/// Takes out what the framework does not know: without MULTI_ROLE that is the role of an allocation (MESOS-8237). Such frameworks
-/// compare whole resources, and would not find theirs.
+/// Strips `allocation_info` for frameworks without MULTI_ROLE (MESOS-8237). They compare whole resources, and the extra
+/// field would break the comparison.
 fn as_known_to(info: &v1::FrameworkInfo, mut offer: v1::Offer) -> v1::Offer {
     if !has_capability(info, Capability::MultiRole) {
         offer.allocation_info = None;
@@ -267,7 +267,7 @@ fn as_known_to(info: &v1::FrameworkInfo, mut offer: v1::Offer) -> v1::Offer {
     offer
 }
 
-/// Where an agent serves its API.
+/// Returns the URL of an agent's API.
 pub(crate) fn agent_url(agent: &Agent) -> v1::Url {
     let Agent { info, ip, .. } = agent;
     v1::Url {

@@ -1,21 +1,21 @@
-//! Operations on resources: from the order to the agent to the acknowledged ending.
+//! Operations on resources, from the request to the acknowledged terminal status.
 //!
-//! As in Mesos the master believes at once that an operation will succeed: what it converts can be used
-//! by the next operation and is offered, and the agent, which gets all orders in order, refuses what
-//! rests on one that failed. So an agent has two totals: what it is known to have, and that with every
-//! operation in flight. When one fails the second is made anew from the first.
+//! As in Mesos, the master applies operations speculatively: the result is offered and available to the next operation
+//! before the agent confirms it. The agent receives all requests in order and rejects any that depend on a failed
+//! operation. An agent therefore has a confirmed total, and a speculative total that includes pending operations. When
+//! an operation fails, the speculative total is rebuilt from the confirmed total.
 //!
-//! | module | what lives there |
+//! | module | contents |
 //! |---|---|
-//! | here | an operation enters the books and leaves them |
-//! | `operation` | an operation as the master knows it |
-//! | `updates` | what agents report, what frameworks acknowledge |
+//! | here | starting, ending and forgetting operations |
+//! | `operation` | the master's record of an operation |
+//! | `updates` | status updates and acknowledgements |
 //! | `reconcile` | RECONCILE_OPERATIONS |
-//! | `settlement` | agents that come back, become unreachable or leave |
-//! | `order` | operators' operations |
+//! | `settlement` | agents that reregister, become unreachable or are removed |
+//! | `operator` | operations that operators request |
 
 mod operation;
-mod order;
+mod operator;
 mod reconcile;
 mod settlement;
 mod table;
@@ -37,9 +37,8 @@ use crate::effect::ViewChange;
 use crate::master::Master;
 
 impl Master {
-    /// Believes in an operation on the agent's resources and gives it a place among the orders to the
-    /// agent. Whoever calls has checked that `agent.total` allows it and has told the allocator. What
-    /// comes back is to be committed, and sent then.
+    /// Applies an operation speculatively and assigns its launch position. The caller must have checked it against
+    /// `agent.total` and updated the allocator. Returns the placement to commit and the message to send afterwards.
     pub(crate) fn begin_operation(
         &mut self,
         framework: Option<&FrameworkId>,
@@ -48,7 +47,7 @@ impl Master {
         operation: &ResourceOperation,
     ) -> Option<(OperationPlacement, master_to_agent::Message)> {
         let steps = operation.unallocated().conversions();
-        let order = self.next_order(agent_id)?;
+        let order = self.next_launch_position(agent_id)?;
         let uuid = self.operations.next_uuid(self.term);
         let agent = self.agents.get_mut(agent_id)?;
         if let Ok(total) = agent.total.convert(&steps) {
@@ -72,7 +71,7 @@ impl Master {
         Some((placement, master_to_agent::Message::ApplyOperation(Box::new(message))))
     }
 
-    /// What operations made is offered once they are committed.
+    /// Delays offers of the agent until `position` is committed.
     pub(crate) fn offer_after(&mut self, id: &AgentId, position: Position) {
         if let Some(agent) = self.agents.get_mut(id) {
             agent.admitted = agent.admitted.max(position);
@@ -85,7 +84,7 @@ impl Master {
         self.operations.insert(&mut self.agents, &mut self.frameworks, operation);
     }
 
-    /// Takes operations out of memory and log.
+    /// Removes operations from memory and from the registry.
     pub(crate) fn forget_operations(&mut self, uuids: &[Uuid16]) -> Position {
         let mut forgotten = Vec::new();
         for uuid in uuids {
@@ -107,7 +106,7 @@ impl Master {
             .persist(CommandKind::ForgetOperations(ForgetOperations { operation_uuids: forgotten }))
     }
 
-    /// The operation's ending is known: the agent's resources are what it made of them.
+    /// Records an operation's terminal status and updates the agent's resources.
     fn end_operation(&mut self, now: Now, uuid: Uuid16, status: v1::OperationStatus) {
         let Some(operation) = self.operations.get_mut(&uuid) else { return };
         let finished = status.state() == OperationState::OperationFinished;
@@ -119,7 +118,7 @@ impl Master {
         if finished {
             match agent.confirmed.convert(&steps) {
                 Ok(confirmed) => agent.confirmed = confirmed,
-                // An agent that did what its resources do not allow; its next registration tells.
+                // The result does not match the agent's known resources. Its next registration corrects them.
                 Err(_) => agent.doubtful = true,
             }
             self.persist_total(now, &agent_id);
@@ -130,7 +129,7 @@ impl Master {
         self.replace_total(now, &agent_id, total);
     }
 
-    /// What the agent will have if all operations in flight succeed that still can.
+    /// Returns the agent's total if all pending operations that are still applicable succeed.
     fn total_in_flight(&self, id: &AgentId) -> Resources {
         let Some(agent) = self.agents.get(id) else { return Resources::default() };
         let mut total = agent.confirmed.clone();
@@ -143,7 +142,7 @@ impl Master {
         total
     }
 
-    /// The agent has something else than was believed: nothing of before may stay offered.
+    /// Corrects the agent's speculative total, and rescinds its offers if the total changed.
     fn replace_total(&mut self, now: Now, id: &AgentId, total: Resources) {
         let Some(agent) = self.agents.get_mut(id) else { return };
         if agent.total == total {
@@ -155,7 +154,7 @@ impl Master {
         self.view_agent(id);
     }
 
-    /// The registry is told what the agent has now, for a master that has not heard it yet.
+    /// Persists the agent's confirmed total for future leaders.
     fn persist_total(&mut self, now: Now, id: &AgentId) {
         let Some(agent) = self.agents.get(id) else { return };
         if agent.is_unreachable() {
@@ -165,13 +164,13 @@ impl Master {
         self.persist_agent(since, id, agent_record::State::Admitted);
     }
 
-    /// Whether the framework is there to acknowledge the operation's ending, or may come back to.
+    /// Returns whether the operation has an id and its framework still exists to acknowledge statuses.
     fn wants_feedback(&self, operation: &Operation) -> bool {
         let framework = operation.framework.as_ref();
         operation.id().is_some() && framework.is_some_and(|id| self.frameworks.contains(id))
     }
 
-    /// UPDATE_OPERATION_STATUS, if the framework listens.
+    /// Sends UPDATE_OPERATION_STATUS if the framework is connected.
     pub(crate) fn send_operation_status(
         &mut self,
         framework: &FrameworkId,
@@ -187,7 +186,7 @@ impl Master {
         self.send_event(stream, event, after);
     }
 
-    /// The agent may forget the operation.
+    /// Acknowledges a status to the agent, which may then forget a finished operation.
     fn acknowledge_to_agent(
         &mut self,
         agent: &AgentId,
@@ -218,7 +217,7 @@ impl Master {
     }
 }
 
-/// Whether the steps need something that one of the resources is part of: the same but for the amount.
+/// Returns whether any step consumes a resource that matches one of `resources`, ignoring amounts.
 pub(crate) fn touches(steps: &[Conversion], resources: &Resources) -> bool {
     steps.iter().any(|step| {
         step.consumed

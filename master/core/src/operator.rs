@@ -1,6 +1,6 @@
 //! Requests of operators that change the cluster, and the settings that they change.
 //!
-//! | module | what lives there |
+//! | module | contents |
 //! |---|---|
 //! | here | explanations, kills and teardowns |
 //! | `command` | decisions about roles, machines and agents |
@@ -30,7 +30,7 @@ use crate::input::RequestId;
 use crate::master::Master;
 
 impl Master {
-    /// `mezzo explain`: nothing changes.
+    /// Answers `mezzo explain` without changing state.
     pub(crate) fn explain(&mut self, now: Now, request: RequestId, subject: &Subject) {
         let unknown = || {
             Refusal::NotFound(match subject {
@@ -44,7 +44,7 @@ impl Master {
             .reply(request, explanation.map(|found| Answer::Explanation(now, Box::new(found))));
     }
 
-    /// Ends a task on an operator's behalf; the framework hears of it as of any ending.
+    /// Kills a task for an operator. The framework receives the usual terminal update.
     pub(crate) fn operator_kill(
         &mut self,
         principal: Option<&str>,
@@ -62,7 +62,7 @@ impl Master {
                 .collect(),
         };
         if owners.len() > 1 {
-            // The others are not this operator's business.
+            // Ignore frameworks whose tasks this operator may not kill.
             let may_end = |id: &FrameworkId| {
                 let owner = self.frameworks.get(id);
                 owner.is_some_and(|f| f.may_be_ended(&self.acls, principal).is_ok())
@@ -93,11 +93,11 @@ impl Master {
         };
         known.may_be_ended(&self.acls, principal)?;
         let agent = found.agent.clone();
-        self.order_kill(owner, task, policy);
+        self.request_kill(owner, task, policy);
         Ok(Answer::Killing { framework: owner.clone(), agent })
     }
 
-    /// Removes a framework; its stream, if open, is told why and ends.
+    /// Removes a framework. An open stream receives an ERROR event and is closed.
     pub(crate) fn operator_teardown(
         &mut self,
         now: Now,

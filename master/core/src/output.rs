@@ -11,8 +11,8 @@ use mezzo_types::Position;
 use crate::effect::{Answer, Decision, Effect, Refusal, ViewChange};
 use crate::input::{LinkId, RequestId, StreamId};
 
-/// Effects that the shell has not taken yet. Positions count the commands among all effects so far, therefore only this module
-/// adds effects.
+/// Effects that the shell has not taken yet. Positions count the commands among all effects so far, therefore only this
+/// module adds effects.
 #[derive(Debug, Default)]
 pub(crate) struct Output {
     effects: VecDeque<Effect>,

@@ -17,8 +17,7 @@ use mezzo_proto::v1::WeightInfo;
 use mezzo_proto::v1::quota::QuotaConfig;
 use mezzo_types::{AgentId, FrameworkId, TaskId};
 
-/// Admitted agents, frameworks, the placement ledger, operations in flight, what operators decided
-/// about roles and machines, and the id counters.
+/// Admitted agents, frameworks, the placement ledger, pending operations, operator settings and id counters.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Registry {
     pub agents: BTreeMap<AgentId, AgentRecord>,
@@ -26,12 +25,12 @@ pub struct Registry {
     pub placements: BTreeMap<(FrameworkId, TaskId), Placement>,
     /// Operations in flight, by the uuid between master and agent.
     pub operations: BTreeMap<Bytes, OperationPlacement>,
-    /// By role; roles of weight 1 are not here.
+    /// Weights by role; roles with weight 1 are omitted.
     pub weights: BTreeMap<String, f64>,
-    /// By role.
+    /// Quotas by role.
     pub quotas: BTreeMap<String, QuotaConfig>,
     pub maintenance: PutMaintenance,
-    /// The masters of the cluster, by their number in the log.
+    /// The masters of the cluster, by raft node id.
     pub masters: BTreeMap<u64, MasterRecord>,
     /// See [`Registry::format`].
     pub format: PutFormat,
@@ -39,8 +38,7 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// Applies one committed command, which the caller has looked at with [`check_known`](crate::check_known): one that is
-    /// not known changes nothing.
+    /// Applies a committed command that passed [`check_known`](crate::check_known). An unknown command changes nothing.
     pub fn apply(&mut self, command: &Command) {
         let Some(kind) = &command.command else { return };
         match kind {
@@ -131,12 +129,12 @@ impl Registry {
     }
 }
 
-/// A weight that need not be remembered: it is what every role has.
+/// Returns whether the weight is the default, which is not stored.
 pub fn is_default_weight(weight: &WeightInfo) -> bool {
     weight.weight == 1.0
 }
 
-/// A quota that need not be remembered: it grants and limits nothing.
+/// Returns whether the quota has neither guarantees nor limits, in which case it is not stored.
 pub fn is_no_quota(quota: &QuotaConfig) -> bool {
     quota.guarantees.is_empty() && quota.limits.is_empty()
 }

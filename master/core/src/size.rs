@@ -1,8 +1,8 @@
-//! Largest sizes of what requests bring, so that everything that they lead to fits into the log and into memory.
+//! Size limits that keep the results of requests within the capacity of the log and of memory.
 //!
-//! A request may have 64 MiB and an entry of the replicated log 16 MiB. Whatever becomes a record is therefore measured
-//! before anything is changed, and its caller is told the size and the limit. The limits are far above what frameworks of
-//! Mesos send; `docs/limits.md` lists them.
+//! A request may have 64 MiB, but an entry of the replicated log only 16 MiB. Data that becomes a record is therefore
+//! measured before any state changes, and the error reports the size and the limit. The limits are far above what Mesos
+//! frameworks send; `docs/limits.md` lists them.
 
 use std::collections::BTreeMap;
 
@@ -17,52 +17,51 @@ use crate::operator::OperatorCommand;
 /// Largest command that is proposed to the log, in bytes. A record of any kind is smaller.
 pub const COMMAND_BYTES_MAX: usize = 8 << 20;
 
-/// FrameworkInfo. It is kept for as long as the framework may come back, and its id for longer.
+/// Maximum size of a FrameworkInfo. It is stored for as long as the framework may resubscribe.
 pub(crate) const FRAMEWORK_INFO_BYTES_MAX: usize = 64 << 10;
 
-/// AgentInfo, with the resources and attributes that the agent was started with. The master sends it with every list of
-/// agents.
+/// Maximum size of an AgentInfo, including the configured resources and attributes. Every list of agents contains it.
 pub(crate) const AGENT_INFO_BYTES_MAX: usize = 128 << 10;
 
-/// Hostname, region, zone, boot ID and address of an agent. The master keeps them for weeks after the agent has disconnected,
-/// and matches regular expressions of frameworks against some of them. Host names in the DNS have at most 253 bytes.
+/// Maximum length of an agent's hostname, region, zone, boot ID and address. The master keeps them for weeks after the
+/// agent disconnects, and matches regular expressions against some of them. DNS names have at most 253 bytes.
 const AGENT_NAME_BYTES_MAX: usize = 255;
 
-/// FrameworkInfo that an agent brings back after the registry was lost: from before it was limited.
+/// Maximum size of a FrameworkInfo that an agent reports after the registry was lost. It may predate the lower limit.
 const RETURNED_FRAMEWORK_BYTES_MAX: usize = 4 << 20;
 
-/// Resources of one agent with all reservations and volumes.
+/// Maximum size of an agent's resources, including reservations and volumes.
 pub(crate) const AGENT_RESOURCES_BYTES_MAX: usize = 2 << 20;
 
-/// Reservations and volumes of one agent. Each of its offers and tasks is compared with them.
+/// Maximum number of reservations and volumes on an agent. Each offer and task is compared with them.
 const AGENT_RESOURCES_MAX: usize = 2000;
 
-/// Reservations and volumes that a top-level role and the roles below it may have on one agent. They outlive their framework,
-/// and on an agent of which one role has all, no other role could reserve anything.
+/// Maximum number of reservations and volumes of a top-level role's subtree on one agent. They outlive their framework,
+/// so one role could otherwise use up the agent's limit and block all other roles.
 const ROLE_RESOURCES_MAX: usize = 500;
 
-/// Size of these reservations and volumes, for the same reason.
+/// Maximum size of those reservations and volumes, for the same reason.
 const ROLE_RESOURCES_BYTES_MAX: usize = AGENT_RESOURCES_BYTES_MAX / 4;
 
-/// One task as an agent gets it, with its executor. Agents write it down at every change of its state.
+/// Maximum size of a task, including its executor. The agent checkpoints the task on every state change.
 pub(crate) const TASK_BYTES_MAX: usize = 4 << 20;
 
-/// ExecutorInfo. The master keeps it as long as the executor lives.
+/// Maximum size of an ExecutorInfo. The master keeps it while the executor runs.
 pub(crate) const EXECUTOR_BYTES_MAX: usize = 1 << 20;
 
-/// What the master itself keeps of a task for GET_TASKS: name, labels, discovery, container, checks.
+/// Maximum size of the task fields that the master keeps for GET_TASKS: name, labels, discovery, container, checks.
 pub(crate) const TASK_DESCRIPTION_BYTES_MAX: usize = 256 << 10;
 
-/// All tasks of one ACCEPT: they go to one agent, which has to write them down together.
+/// Maximum total size of the tasks in one ACCEPT. One agent must checkpoint them together.
 pub(crate) const ACCEPT_BYTES_MAX: usize = 24 << 20;
 
-/// Tasks or operations that one call asks about. Other calls wait until all of them are answered.
+/// Maximum number of tasks or operations to reconcile in one call. Other calls wait until all are answered.
 const RECONCILED_MAX: usize = 100_000;
 
-/// Operations of one ACCEPT, and tasks that it launches. Each is a message to the agent.
+/// Maximum number of operations, and of launched tasks, in one ACCEPT. Each becomes a message to the agent.
 const OPERATIONS_MAX: usize = 10_000;
 
-/// Checks how much work a call of a framework is.
+/// Checks the number of entries in a scheduler call.
 pub(crate) fn call(call: &Call) -> Result<(), String> {
     let accepted = call.accept.iter().flat_map(|accept| &accept.operations);
     let launches = accepted.clone().filter_map(|operation| operation.launch.as_ref());
@@ -140,14 +139,14 @@ pub(crate) fn resources_of_roles(resources: &[v1::Resource]) -> Result<(), Strin
     Ok(())
 }
 
-/// Memory that the master needs for an agent beside its AgentInfo, reservations and volumes.
+/// Fixed memory overhead of an agent, excluding its AgentInfo, reservations and volumes.
 const AGENT_BYTES: usize = 10 << 10;
 
-/// Memory of one resource of an agent beside its AgentInfo: the copies of the allocator and of those who read the state. On the wire
-/// it may have 20 bytes.
+/// Memory overhead of one agent resource, for the copies in the allocator and the view. The encoded resource can be as
+/// small as 20 bytes.
 const RESOURCE_BYTES: usize = 800;
 
-/// The same of one range, or one item of a set.
+/// Memory overhead of one range or set item.
 const VALUE_BYTES: usize = 200;
 
 /// Returns how much of its principal's budget an agent takes, in bytes.
@@ -163,8 +162,8 @@ pub(crate) fn of_agent(info: &v1::AgentInfo, total_resources: &[v1::Resource]) -
     AGENT_BYTES + memory_of(info) + started.max(total)
 }
 
-/// Ranges, mostly of ports, of the tasks and executors that an agent brings and the master does not know. Sums of them are made for
-/// each task. Ranges of known tasks were limited when they were launched.
+/// Maximum number of ranges, mostly ports, in the unknown tasks and the executors that a registering agent reports.
+/// Ranges are summed for each task. Known tasks were limited at launch.
 const USED_RANGES_MAX: usize = 5000;
 
 fn used_ranges(register: &Register, is_known: impl Fn(&str, &str) -> bool) -> usize {
@@ -181,8 +180,8 @@ fn used_ranges(register: &Register, is_known: impl Fn(&str, &str) -> bool) -> us
         + executors.map(|executor| count(&executor.resources)).sum::<usize>()
 }
 
-/// Checks the size of what an agent says of itself when it registers. `is_known` says whether the master knows a task, by the ids of
-/// its framework and its own.
+/// Checks the size of an agent's registration. `is_known` takes a framework id and a task id, and returns whether the
+/// master knows the task.
 pub(crate) fn registration(
     register: &Register,
     is_known: impl Fn(&str, &str) -> bool,
@@ -190,7 +189,8 @@ pub(crate) fn registration(
     let ranges = used_ranges(register, is_known);
     if ranges > USED_RANGES_MAX {
         return Err(format!(
-            "the tasks of the agent use {ranges} ranges of ports: they may use at most {USED_RANGES_MAX}; end some of them"
+            "the tasks of the agent use {ranges} ranges of ports: they may use at most {USED_RANGES_MAX}; kill \
+             some of the tasks"
         ));
     }
     agent_resources(&register.total_resources)?;
@@ -241,13 +241,12 @@ fn resources(asking: &str, id: &str, resources: &[v1::Resource]) -> Result<(), S
     Err(format!("{asking} '{id}' names {count} resources: it may name at most {RESOURCES_MAX}"))
 }
 
-/// Checks the size of a task. `bytes` is the length in which the agent gets it, with fields that this release does not
-/// know.
+/// Checks the size of a task. `bytes` is its encoded length as sent to the agent, including unknown fields.
 pub(crate) fn task(task: &v1::TaskInfo, bytes: usize) -> Result<(), String> {
     let id = &task.task_id.value;
     if bytes > TASK_BYTES_MAX {
         return Err(format!(
-            "task '{id}' has {bytes} bytes: it may have at most {TASK_BYTES_MAX}; give it large data as a file in \
+            "task '{id}' has {bytes} bytes: it may have at most {TASK_BYTES_MAX}; pass large data as a file in \
              command.uris"
         ));
     }
@@ -276,13 +275,13 @@ pub(crate) fn executor(executor: &v1::ExecutorInfo) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "executor '{}' has {bytes} bytes: it may have at most {EXECUTOR_BYTES_MAX}; give it large data as a file in \
+        "executor '{}' has {bytes} bytes: it may have at most {EXECUTOR_BYTES_MAX}; pass large data as a file in \
          command.uris",
         executor.executor_id.value
     ))
 }
 
-/// Size of what readers of the master see of a task.
+/// Returns the size of the task fields that the view keeps.
 pub(crate) fn description_bytes(task: &v1::TaskInfo) -> usize {
     fn length<M: Message>(part: Option<&M>) -> usize {
         part.map_or(0, Message::encoded_len)
@@ -298,7 +297,7 @@ pub(crate) fn description_bytes(task: &v1::TaskInfo) -> usize {
         + length(task.health_check.as_ref())
 }
 
-/// Checks the size of what an operator decides, as it would be written to the log.
+/// Checks the size that an operator command would have in the log.
 pub(crate) fn operator_command(command: &OperatorCommand) -> Result<(), String> {
     let bytes = log_bytes(command);
     if bytes <= COMMAND_BYTES_MAX {

@@ -1,5 +1,5 @@
-//! A master that does not lead: it holds what the log says as the one that leads would, so that taking the lead costs
-//! no time that grows with the cluster.
+//! A follower's warm copy of the leader's data structures. With it, the time to take the lead does not grow with the
+//! size of the cluster.
 
 use mezzo_master_allocator::Allocator;
 use mezzo_proto::storage::v1::command::Command as Kind;
@@ -20,21 +20,21 @@ use crate::tasks::{LaunchPosition, Task};
 use crate::timers::Timer;
 use crate::validation::ConstraintsOfRoles;
 
-/// See the module. It is fed with everything that is committed, in order.
+/// A master that follows the log. It must receive every committed command, in order.
 pub struct Standby {
     /// Agents, frameworks and tasks; it takes no inputs yet.
     master: Master,
-    /// All else, which is little.
+    /// The rest of the registry, which is small.
     rest: Registry,
 }
 
 impl Standby {
-    /// Of an empty registry.
+    /// Creates a standby with an empty registry.
     pub fn new(config: Config, allocator: Box<dyn Allocator>) -> Self {
         Self { master: Master::empty(config, 0, allocator), rest: Registry::default() }
     }
 
-    /// Takes over all of a registry.
+    /// Loads a complete registry.
     pub fn load(&mut self, now: Now, registry: &Registry) {
         for (id, record) in &registry.frameworks {
             self.put_framework(now, id, record);
@@ -62,7 +62,7 @@ impl Standby {
         }
     }
 
-    /// Takes over one committed command: the same outcome as of [`Registry::apply`], then [`Standby::load`].
+    /// Applies one committed command. Equivalent to [`Registry::apply`] followed by [`Standby::load`].
     pub fn apply(&mut self, now: Now, command: &Command) {
         match &command.command {
             Some(Kind::PutAgent(put)) => {
@@ -88,7 +88,7 @@ impl Standby {
             Some(Kind::RemoveFramework(remove)) => {
                 let id = FrameworkId::from(remove.framework_id.as_str());
                 self.complete(now, &id);
-                self.master.frameworks.unbar(&id);
+                self.master.frameworks.unban(&id);
             }
             Some(Kind::PlaceTasks(place)) => {
                 place.placements.iter().for_each(|placement| self.place(placement));
@@ -105,7 +105,7 @@ impl Standby {
         }
     }
 
-    /// What changed for readers, in order. Nothing else is asked of anybody before the lead is taken.
+    /// Returns the next view change. A standby produces no other effects.
     pub fn poll_view(&mut self) -> Option<ViewChange> {
         match self.master.poll_effect()? {
             Effect::View(change) => Some(*change),
@@ -113,16 +113,15 @@ impl Standby {
         }
     }
 
-    /// What is held beside agents, frameworks and tasks: the cluster's masters, its counters, what operators decided.
+    /// Returns the state other than agents, frameworks and tasks: masters, counters and operator settings.
     pub fn rest(&self) -> &Registry {
         &self.rest
     }
 
     /// Takes the lead in `term`, as the master that `info` describes.
     ///
-    /// Known frameworks and agents are away until they speak. Each agent's resources are offered as soon as it has
-    /// registered: its own list settles its tasks, nobody waits for others. Agents that were admitted have the
-    /// reregister timeout to come back.
+    /// Known frameworks and agents start disconnected. Each agent is reconciled and offered as soon as it reregisters,
+    /// without waiting for other agents. Agents have the reregister timeout to return.
     pub fn lead(self, now: Now, term: u64, info: v1::MasterInfo) -> Master {
         let Self { mut master, rest } = self;
         master.term = term;
@@ -134,7 +133,7 @@ impl Standby {
         for id in frameworks {
             master.start_failover(now, &id, floor);
         }
-        master.give_up_unreachable_tasks();
+        master.mark_unreachable_tasks();
         master.recover_operations(&rest);
         master.recover_settings(now, &rest);
         master.agents.begin_recovery();
@@ -146,12 +145,12 @@ impl Standby {
     fn put_framework(&mut self, now: Now, id: &FrameworkId, record: &FrameworkRecord) {
         let Some(mut info) = record.info.clone() else { return };
         if !record.principal.is_empty() {
-            // Earlier releases recorded only what the framework said.
+            // Earlier releases recorded only the claimed principal in `info`.
             info.principal = Some(record.principal.clone());
         }
         if record.state() == framework_record::State::Completed {
             self.complete(now, id);
-            self.master.frameworks.bar(id.clone());
+            self.master.frameworks.ban(id.clone());
             return;
         }
         let master = &mut self.master;
@@ -172,7 +171,7 @@ impl Standby {
         master.view_framework(id);
     }
 
-    /// A framework is over, and its tasks with it.
+    /// Removes a completed framework and its tasks.
     fn complete(&mut self, now: Now, id: &FrameworkId) {
         let master = &mut self.master;
         let Some(mut framework) = master.frameworks.remove(id) else { return };
@@ -193,7 +192,7 @@ impl Standby {
             return;
         }
         let unreachable = record.state() == agent_record::State::Unreachable;
-        // Records of earlier releases have all of it.
+        // Earlier releases stored the full info of unreachable agents.
         let info = if unreachable { identity(&info) } else { info };
         let configured = Resources::from_proto(&info.resources).unwrap_or_default();
         let total =
@@ -215,20 +214,20 @@ impl Standby {
             master.agents.insert_recovered(now, agent);
         }
         if !unreachable && !master.quotas.is_empty() {
-            master.count_the_away(id);
+            master.charge_recovered_agent(id);
         }
         master.view_agent(id);
     }
 
-    /// Takes an agent off all books.
+    /// Removes an agent from the table, the allocator and the list of gone agents.
     fn take_agent(&mut self, id: &AgentId) -> Option<Agent> {
         let master = &mut self.master;
         master.allocator.remove_agent(id);
-        master.agents.unbar(id);
+        master.agents.unban(id);
         master.agents.remove(id)
     }
 
-    /// Takes the tasks of an agent that was removed from their frameworks.
+    /// Removes the tasks of a removed agent from their frameworks.
     fn forget_tasks_of(&mut self, agent: Option<Agent>) {
         for (framework, task) in agent.iter().flat_map(|agent| agent.tasks()) {
             self.master.frameworks.remove_task(framework, task);
@@ -264,7 +263,7 @@ impl Standby {
 }
 
 impl Master {
-    /// A master that leads in `term`, from what the log holds: [`Standby`], all at once.
+    /// Creates the leader of `term` from a registry, by loading and promoting a [`Standby`].
     pub fn recover(
         config: Config,
         term: u64,
@@ -278,8 +277,8 @@ impl Master {
         standby.lead(now, term, info)
     }
 
-    /// Tasks of agents that were given up are known to be unreachable; of others their agents tell when they are back.
-    fn give_up_unreachable_tasks(&mut self) {
+    /// Marks the tasks of unreachable agents as unreachable. Other tasks get their state when their agents reregister.
+    fn mark_unreachable_tasks(&mut self) {
         for (since, id) in self.agents.unreachable().clone() {
             let Some(agent) = self.agents.get(&id) else { continue };
             for (framework, task) in agent.tasks().clone() {

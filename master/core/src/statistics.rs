@@ -1,10 +1,10 @@
-//! Counts that the metrics endpoints show, kept as things happen: reading them is O(1).
+//! Counters for the metrics endpoints. They are updated incrementally, so reading them is O(1).
 //!
-//! | module | what lives there |
+//! | module | contents |
 //! |---|---|
-//! | here | [`Statistics`], of which a copy is made after every round |
-//! | `framework` | what one framework did |
-//! | `operations` | operations on resources by kind and state |
+//! | here | [`Statistics`], which is copied after every round of the event loop |
+//! | `framework` | per-framework counters |
+//! | `operations` | operations on resources by type and state |
 
 mod framework;
 mod operations;
@@ -23,8 +23,8 @@ use mezzo_types::FrameworkId;
 pub use framework::{CALL_TYPES, EVENT_TYPES, FrameworkCounts, OPERATION_TYPES};
 pub use operations::{OPERATION_STATES, OperationCounts};
 
-/// A number of events. Copies of [`Statistics`] share it: what there is one of per framework, or that comes in
-/// many kinds, would be too much to copy after every round.
+/// A counter that copies of [`Statistics`] share. Per-framework and per-kind counters are too numerous to copy after
+/// every round.
 #[derive(Debug, Default)]
 pub struct Count(AtomicU64);
 
@@ -46,8 +46,8 @@ impl PartialEq for Count {
 
 impl Eq for Count {}
 
-/// Calls of the frameworks of one principal. The counters are shared with the copies of [`Statistics`]: those
-/// are made after every round, and one string per principal would be too much for that.
+/// Call counters of one principal's frameworks. Copies of [`Statistics`] share them, to avoid copying a string per
+/// principal after every round.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct MessageCounts {
     received: Count,
@@ -55,12 +55,12 @@ pub struct MessageCounts {
 }
 
 impl MessageCounts {
-    /// All that came, also those that were dropped.
+    /// Returns the number of calls received, including dropped calls.
     pub fn received(&self) -> u64 {
         self.received.get()
     }
 
-    /// Those that were carried out.
+    /// Returns the number of calls processed.
     pub fn processed(&self) -> u64 {
         self.processed.get()
     }
@@ -74,15 +74,15 @@ impl MessageCounts {
     }
 }
 
-/// How a task ended, or was given up: state, source and reason, as numbers of their enums.
+/// The state, source and reason with which a task ended or became unreachable, as enum numbers.
 pub type Ending = (i32, i32, i32);
 
-/// Messages of agents, by kind.
+/// Numbers of messages from agents, by kind.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct AgentMessages {
-    /// Of agents that came without an id.
+    /// Registrations without an agent id.
     pub register: u64,
-    /// Of agents that had one.
+    /// Registrations with an agent id.
     pub reregister: u64,
     pub unregister: u64,
     pub status_update: u64,
@@ -104,12 +104,11 @@ pub struct Statistics {
     pub offers_rescinded: u64,
     pub agents_registered: u64,
     pub agents_reregistered: u64,
-    /// Agents that were to be marked unreachable, came back in time, and were marked.
+    /// Agents queued to be marked unreachable. The next two fields count cancellations and completions.
     pub unreachable_scheduled: u64,
     pub unreachable_canceled: u64,
     pub unreachable_completed: u64,
-    /// Agents removed in any way, and by which: silent or away too long, left by themselves, marked
-    /// gone.
+    /// All agent removals. The next three fields split them into unreachable, unregistered and marked gone.
     pub removals: u64,
     pub removals_unhealthy: u64,
     pub removals_unregistered: u64,
@@ -120,7 +119,7 @@ pub struct Statistics {
     pub updates_invalid: u64,
     pub acknowledgements_valid: u64,
     pub acknowledgements_invalid: u64,
-    /// Messages between frameworks and executors: handed on, or dropped because nobody listened.
+    /// Messages between frameworks and executors: `valid` if forwarded, `invalid` if dropped for lack of a recipient.
     pub messages_to_executors_valid: u64,
     pub messages_to_executors_invalid: u64,
     pub messages_of_executors_valid: u64,
@@ -129,23 +128,23 @@ pub struct Statistics {
     pub operation_updates_invalid: u64,
     pub operation_acknowledgements_valid: u64,
     pub operation_acknowledgements_invalid: u64,
-    /// Operations on resources in ACCEPTs that broke a rule.
+    /// Resource operations in ACCEPT calls that were rejected.
     pub operations_refused: u64,
     pub calls: u64,
-    /// Calls of known frameworks, by the number of their type, whatever became of them.
+    /// Calls from known frameworks by type number, regardless of the outcome.
     pub calls_by_type: [u64; CALL_TYPES],
-    /// LAUNCHes in ACCEPTs with tasks, and without: those decline.
+    /// LAUNCH operations with tasks. `launches_empty` counts those without tasks, which act as declines.
     pub launches: u64,
     pub launches_empty: u64,
-    /// Those among the SUBSCRIBEs that named an id.
+    /// SUBSCRIBE calls with a framework id.
     pub subscribes_again: u64,
     pub agent_messages: AgentMessages,
-    /// Endings of tasks that had a reason. There are few kinds.
+    /// Ended tasks by state, source and reason, if a reason was set. There are few combinations.
     pub endings: Arc<BTreeMap<Ending, Arc<Count>>>,
     pub operations: Arc<OperationCounts>,
-    /// Of frameworks that subscribed since this master took the lead, as long as they are shown: those that have ended, too.
+    /// Counters of frameworks that subscribed to this leader, including completed frameworks that are still listed.
     pub frameworks: Arc<BTreeMap<FrameworkId, Arc<FrameworkCounts>>>,
-    /// By principal, while a framework of it is known.
+    /// Call counters of each principal that has a known framework.
     pub messages: Arc<BTreeMap<String, Arc<MessageCounts>>>,
     pub frameworks_connected: i64,
     pub frameworks_disconnected: i64,
@@ -163,12 +162,12 @@ impl Statistics {
         }
     }
 
-    /// The last framework of a principal is gone.
+    /// Drops the counters of a principal whose last framework was removed.
     pub(crate) fn forget_messages_of(&mut self, principal: &str) {
         Arc::make_mut(&mut self.messages).remove(principal);
     }
 
-    /// The framework subscribed: what it does is counted from now on.
+    /// Counts a subscription, creating the framework's counters if necessary.
     pub(crate) fn framework_subscribed(&mut self, id: &FrameworkId) {
         if !self.frameworks.contains_key(id) {
             Arc::make_mut(&mut self.frameworks).insert(id.clone(), Arc::default());
@@ -178,7 +177,7 @@ impl Statistics {
         }
     }
 
-    /// The framework has ended, and is no longer shown among those that have.
+    /// Drops the counters of a completed framework that is no longer listed.
     pub(crate) fn forget_framework(&mut self, id: &FrameworkId) {
         if self.frameworks.contains_key(id) {
             Arc::make_mut(&mut self.frameworks).remove(id);
@@ -201,7 +200,7 @@ impl Statistics {
         }
     }
 
-    /// A SUBSCRIBE, which may not have a framework yet.
+    /// Counts a SUBSCRIBE call, whose framework may not exist yet.
     pub(crate) fn subscribe_received(&mut self, call: &Call) {
         count_in(&mut self.calls_by_type, CallType::Subscribe as i32);
         let id = call.subscribe.as_ref().and_then(|s| s.framework_info.id.as_ref());
@@ -212,7 +211,7 @@ impl Statistics {
         self.frameworks.get(id).map(|counts| &**counts)
     }
 
-    /// An operation of the framework was carried out, or is on its way to the agent.
+    /// Counts an accepted operation of the framework.
     pub(crate) fn operation_of(&self, id: &FrameworkId, kind: OperationType) {
         if let Some(framework) = self.framework(id) {
             framework.operation(kind as i32);
@@ -231,20 +230,20 @@ impl Statistics {
             FromAgent::OperationUpdate(_) => &mut counts.operation_update,
             FromAgent::ExecutorMessage(_) => &mut counts.of_executor,
             FromAgent::ExecutorExited(_) => &mut counts.executor_exited,
-            // Mesos counts no pongs and has no counterpart of the others.
+            // Mesos does not count pongs, and the other two messages do not exist there.
             FromAgent::Pong(_) | FromAgent::TaskList(_) | FromAgent::FrameworkEnded(_) => return,
         };
         *count += 1;
     }
 
-    /// A framework is told for the first time that a task ended or is given up.
+    /// Counts the first report to a framework that a task ended or became unreachable.
     pub(crate) fn task_ended(&mut self, framework: &FrameworkId, status: &TaskStatus) {
         if mezzo_types::is_terminal(status.state())
             && let Some(framework) = self.framework(framework)
         {
             framework.task_ended(status.state);
         }
-        // As in Mesos, what has no reason is in the sums by state only.
+        // As in Mesos, a status without a reason counts only in the per-state totals.
         let Some(reason) = status.reason else { return };
         let ending = (status.state, status.source.unwrap_or_default(), reason);
         if let Some(count) = self.endings.get(&ending) {
@@ -271,7 +270,7 @@ impl Statistics {
         }
     }
 
-    /// A framework was told of a state that the master does not keep.
+    /// Counts a state that was reported to a framework but that the master does not store.
     pub(crate) fn task_reached(&mut self, state: mezzo_proto::v1::TaskState) {
         let slot = usize::try_from(state as i32).ok().and_then(|i| self.tasks_reached.get_mut(i));
         if let Some(slot) = slot {
@@ -280,7 +279,7 @@ impl Statistics {
     }
 }
 
-/// Numbers that are no number of a kind are counted nowhere.
+/// Increments `counts[number]`, ignoring numbers that are out of range.
 fn count_in<const N: usize>(counts: &mut [u64; N], number: i32) {
     let slot = usize::try_from(number).ok().and_then(|i| counts.get_mut(i));
     if let Some(slot) = slot {

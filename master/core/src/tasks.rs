@@ -1,13 +1,13 @@
-//! Tasks and executors: what they hold, their updates, their end.
+//! Tasks, executors and status updates.
 //!
-//! | module | what lives there |
+//! | module | contents |
 //! |---|---|
 //! | `table` | the tasks of one framework |
 //! | `updates` | status updates to frameworks, and acknowledgements to agents |
 //! | `reconcile` | RECONCILE |
-//! | `status` | status updates that the master itself makes |
-//! | `executor` | executors: what they hold, their messages, their end |
-//! | `ending` | tasks and executors of removed frameworks, until they have ended |
+//! | `status` | status updates that the master generates |
+//! | `executor` | resources, messages and termination of executors |
+//! | `ending` | tasks and executors of removed frameworks, until they terminate |
 
 mod ending;
 mod executor;

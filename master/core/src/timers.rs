@@ -1,4 +1,4 @@
-//! When the core wants to be called next: an ordered set, so that each operation is O(log n).
+//! The core's timers, in an ordered set with O(log n) operations.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use mezzo_types::{AgentId, FrameworkId, OfferId};
 
 use crate::input::{LinkId, StreamId};
 
-/// What is due.
+/// The event that a timer triggers.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Timer {
     /// HEARTBEAT on a subscription.
@@ -17,17 +17,17 @@ pub(crate) enum Timer {
     Failover(FrameworkId),
     /// The agent did not come back within the reregister timeout.
     Reregister(AgentId),
-    /// The agents that were known from the registry had their time to come back.
+    /// The reregister timeout of the agents recovered from the registry expired.
     Recovery,
     /// The next agent may be marked unreachable.
     Removal,
     /// The lists of unreachable and gone agents are to be pruned.
     RegistryGc,
-    /// The offer was out for too long.
+    /// The offer timeout expired.
     OfferTimeout(OfferId),
-    /// Somebody's filter for inverse offers of the agent may be over.
+    /// A framework's filter for inverse offers of the agent may have expired.
     InverseOffer(AgentId),
-    /// The next call may be carried out of those that wait for a rate limit.
+    /// The next call queued for this rate limit is due.
     Throttle(usize),
 }
 

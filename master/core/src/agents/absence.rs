@@ -1,5 +1,5 @@
-//! Agents that are silent or away for too long: in turn, as fast as the operator allows, they are
-//! marked unreachable. Until its turn has come an agent may still return.
+//! Marks agents unreachable when they are silent or disconnected for too long. They wait in a rate-limited queue, and
+//! can still return while queued.
 
 use std::sync::Arc;
 
@@ -13,12 +13,12 @@ use crate::master::Master;
 use crate::tasks::{from_master, lost_or, time_info};
 use crate::timers::Timer;
 
-/// How fast agents may be marked unreachable.
+/// State of the rate limiter for marking agents unreachable.
 #[derive(Debug, Default)]
 pub(crate) struct RemovalRate {
-    /// Monotonic time before which the rate limit lets no agent pass.
+    /// Earliest monotonic time at which the next agent may be marked.
     free_ns: u64,
-    /// The timer that is set.
+    /// Deadline of the pending timer.
     due_ns: Option<u64>,
 }
 
@@ -31,8 +31,8 @@ impl Master {
         }
     }
 
-    /// The agents that were known from the registry only had their time to come back. When too many
-    /// of them are missing, the fault is rather with the network or this master than with them.
+    /// Handles agents from the registry that did not reregister in time. If too many are missing, the master halts,
+    /// because the network or this master is the more likely cause.
     pub(crate) fn recovery_timeout(&mut self, now: Now) {
         let missing: Vec<AgentId> = self.agents.recovered().iter().cloned().collect();
         if missing.is_empty() {
@@ -42,10 +42,9 @@ impl Master {
         let limit = self.config.recovery_agent_removal_limit_percent;
         if share > limit {
             self.output.halt(format!(
-                "{} of {} agents ({share:.0}%) did not come back within {} s after this master took \
-                 the lead, more than --recovery-agent-removal-limit={limit}% allows to mark as \
-                 unreachable: see whether the network lets agents reach this master, or raise the \
-                 limit, and start it again",
+                "{} of {} agents ({share:.0}%) did not come back within {} s after this master took the lead, \
+                 more than --recovery-agent-removal-limit={limit}% allows to be marked unreachable: check that \
+                 agents can reach this master, or raise the limit, then restart the master",
                 missing.len(),
                 self.agents.recovered_at_first(),
                 self.config.agent_reregister_timeout.as_secs_f64(),
@@ -58,26 +57,26 @@ impl Master {
         }
     }
 
-    /// Gives the agent a place in the queue; its turn is now if nothing limits the rate.
+    /// Queues the agent to be marked unreachable. Without a rate limit, that happens immediately.
     pub(crate) fn schedule_removal(&mut self, now: Now, id: &AgentId) {
         if !self.agents.schedule_removal(id) {
             return;
         }
         self.statistics.unreachable_scheduled += 1;
-        // Nobody should launch on an agent that does not answer.
+        // Frameworks should not launch tasks on an agent that does not answer.
         self.allocator.deactivate_agent(id);
         self.rescind_offers_of_agent(now, id);
         self.run_removals(now);
     }
 
-    /// The agent came back, or is removed in another way, before its turn.
+    /// Dequeues an agent that returned or is being removed for another reason.
     pub(crate) fn cancel_removal(&mut self, id: &AgentId) {
         if self.agents.cancel_removal(id) {
             self.statistics.unreachable_canceled += 1;
         }
     }
 
-    /// Lets pass whoever may.
+    /// Marks as many queued agents unreachable as the rate limit allows.
     pub(crate) fn run_removals(&mut self, now: Now) {
         if self.removal_rate.due_ns.is_some_and(|due| now.reached(due)) {
             self.removal_rate.due_ns = None;
@@ -99,7 +98,7 @@ impl Master {
         }
     }
 
-    /// The agent is given up until it returns; its tasks may still run. The ledger keeps them.
+    /// Marks the agent unreachable until it returns. Its tasks may still be running and stay in the ledger.
     fn mark_unreachable(&mut self, now: Now, id: &AgentId) {
         let link = self.agents.get(id).and_then(|agent| agent.link());
         self.unlink(now, id);
@@ -136,9 +135,9 @@ impl Master {
         let Some(framework) = self.frameworks.get_mut(framework_id) else { return };
         let aware = framework.partition_aware();
         let Some(mut task) = framework.task_mut(id) else { return };
-        // The books of the agent are dropped as a whole.
+        // The allocator drops all allocations of the agent together.
         task.holds_resources = false;
-        // An ending stands; its update waits at the agent.
+        // A terminal state is final; the agent still has the pending update.
         if mezzo_types::is_terminal(task.state) {
             return;
         }

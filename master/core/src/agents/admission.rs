@@ -1,4 +1,4 @@
-//! Agents that may not join the cluster, and the reason that they get.
+//! Checks that decide whether an agent may join the cluster.
 
 use mezzo_proto::v1;
 use mezzo_types::{AgentId, Now, format_domain};
@@ -6,8 +6,8 @@ use mezzo_types::{AgentId, Now, format_domain};
 use crate::master::Master;
 
 impl Master {
-    /// Returns why an agent cannot join, now or ever.
-    pub(super) fn may_not_join(&self, now: Now, known: Option<&AgentId>) -> Option<String> {
+    /// Returns why an agent cannot join, temporarily or permanently.
+    pub(super) fn admission_error(&self, now: Now, known: Option<&AgentId>) -> Option<String> {
         let own = self.ids.cluster_id();
         match known {
             // Ids are `<cluster>-S<number>`.
@@ -15,9 +15,9 @@ impl Master {
                 let (cluster, _) = id.as_str().rsplit_once("-S").unwrap_or((id.as_str(), ""));
                 if cluster != own {
                     return Some(format!(
-                        "agent '{id}' belongs to the cluster '{cluster}', but this master leads the \
-                         cluster '{own}': give the agent its own master with --master, or an empty \
-                         --work-dir to let it join this cluster as a new agent"
+                        "agent '{id}' belongs to the cluster '{cluster}', but this master leads the cluster \
+                         '{own}': set --master to a master of the agent's cluster, or use an empty --work-dir to \
+                         let it join this cluster as a new agent"
                     ));
                 }
                 (!self.agents.contains(id) && self.ids.is_invented_agent(now, id)).then(|| {
@@ -31,40 +31,43 @@ impl Master {
         }
     }
 
-    /// Returns why this principal may not register under the id of a known agent, which would give it that agent's tasks and their
-    /// secrets. Callers without a principal may: agents need no proof in such a cluster.
-    pub(super) fn is_of_another(
+    /// Returns why this principal may not register under the id of a known agent, which would give it that agent's
+    /// tasks and their secrets. A caller without a principal is allowed, because that cluster does not authenticate
+    /// agents.
+    pub(super) fn principal_mismatch(
         &self,
         known: Option<&AgentId>,
         principal: Option<&str>,
     ) -> Option<String> {
         let agent = self.agents.get(known?)?;
         let (owner, caller) = (agent.principal()?, principal?);
-        // An operator who drains it expects nothing of it any more, and it has no secrets.
+        // A drained, disconnected agent has no tasks or secrets to protect.
         let is_drained = agent.deactivated
             && agent.link().is_none()
             && agent.tasks().is_empty()
             && agent.executors.is_empty();
         (**owner != *caller && !is_drained).then(|| {
             format!(
-                "agent '{}' belongs to the principal '{owner}', not to '{caller}': give the agent its former certificate \
-                 or credential, or run `mezzo drain {}` and stop the agent before that changes",
+                "agent '{}' belongs to the principal '{owner}', not to '{caller}': give the agent its former \
+                 certificate or credential, or run `mezzo drain {}` and stop the agent before changing its \
+                 principal",
                 agent.id, agent.id
             )
         })
     }
 
-    /// Returns why an agent cannot join because of its fault domain, or because it names none (as in Mesos).
-    pub(super) fn misplaced(&self, info: &v1::AgentInfo) -> Option<String> {
+    /// Returns why an agent cannot join because of an unexpected or missing fault domain (as in Mesos).
+    pub(super) fn domain_mismatch(&self, info: &v1::AgentInfo) -> Option<String> {
         match (&info.domain, &self.config.master_info.domain) {
             (Some(domain), None) => Some(format!(
-                "the agent is in the domain '{}', but the masters do not say where they are: start them with \
-                 --domain first",
+                "the agent is in the domain '{}', but the masters have no fault domain: start them with --domain \
+                 first",
                 format_domain(domain)
             )),
-            (None, _) if self.config.require_agent_domain => {
-                Some("the masters require that agents say where they are: give --domain".to_owned())
-            }
+            (None, _) if self.config.require_agent_domain => Some(
+                "the masters require agents to have a fault domain: start the agent with --domain"
+                    .to_owned(),
+            ),
             _ => None,
         }
     }

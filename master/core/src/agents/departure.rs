@@ -1,4 +1,4 @@
-//! Agents that leave for good: by themselves, or because an operator says that they never come back.
+//! Permanent removal of agents, at their own request or by an operator.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,8 +18,7 @@ use crate::tasks::lost_or;
 use crate::timers::Timer;
 
 impl Master {
-    /// The agent leaves by itself: its tasks are lost for everybody (Mesos: even for PARTITION_AWARE
-    /// frameworks).
+    /// Removes an agent that unregisters. As in Mesos, its tasks become TASK_LOST, even for PARTITION_AWARE frameworks.
     pub(crate) fn unregister(&mut self, now: Now, id: &AgentId) {
         let link = self.agents.get(id).and_then(|agent| agent.link());
         let message = format!("Agent '{id}' left the cluster");
@@ -32,7 +31,7 @@ impl Master {
         }
     }
 
-    /// MARK_AGENT_GONE: the agent is removed and its id barred. Marking it twice changes nothing.
+    /// Handles MARK_AGENT_GONE: removes the agent and bans its id. The call is idempotent.
     pub(crate) fn mark_agent_gone(&mut self, now: Now, request: RequestId, id: &AgentId) {
         if self.agents.is_gone(id) {
             return self.output.reply(request, Ok(Answer::Done));
@@ -45,7 +44,7 @@ impl Master {
         self.output.reply_after(request, Ok(Answer::Done), position);
     }
 
-    /// Removes the agent and bars its id; nothing is returned if it is not known.
+    /// Removes the agent and bans its id. Returns `None` if the agent is unknown.
     pub(crate) fn make_gone(&mut self, now: Now, id: &AgentId) -> Option<Position> {
         let link = self.agents.get(id).and_then(|agent| agent.link());
         let agent = self.take_agent(now, id)?;
@@ -70,13 +69,13 @@ impl Master {
         self.send_agent_lost(id, position);
         self.remember_gone(info, now.unix_ns);
         if let Some(link) = link {
-            self.refuse_link_after(link, &barred(id), true, position);
+            self.refuse_link_after(link, &gone_message(id), true, position);
         }
         Some(position)
     }
 
-    /// The agent's machine went down for maintenance: its tasks are lost for everybody, as in Mesos.
-    /// The agent ends them, and joins as a new one when its machine is up again.
+    /// Removes an agent whose machine went down for maintenance. Its tasks become TASK_LOST, as in Mesos. The agent
+    /// kills them, and joins with a new id once the machine is up again.
     pub(crate) fn remove_downed(&mut self, now: Now, id: &AgentId) {
         let link = self.agents.get(id).and_then(|agent| agent.link());
         let message = format!("The machine of agent '{id}' is down for maintenance");
@@ -84,11 +83,11 @@ impl Master {
         self.send_agent_lost(id, position);
         self.output.view(ViewChange::AgentRemoved(id.clone()));
         if let Some(link) = link {
-            self.refuse_link_after(link, &downed(id), true, position);
+            self.refuse_link_after(link, &machine_down_message(id), true, position);
         }
     }
 
-    /// Removes an agent whose tasks are lost for everybody. Returns it, and the position of its removal in the log.
+    /// Removes an agent and marks its tasks TASK_LOST. Returns the agent and the log position of its removal.
     fn remove_with_tasks(
         &mut self,
         now: Now,
@@ -105,10 +104,10 @@ impl Master {
         Some((agent, position))
     }
 
-    /// From now on the id is refused.
+    /// Records the agent as gone, so that its id is rejected from now on.
     pub(crate) fn remember_gone(&mut self, info: v1::AgentInfo, since_unix_ns: i64) {
         let Some(id) = info.id.as_ref().map(AgentId::from) else { return };
-        self.agents.bar(id, since_unix_ns);
+        self.agents.ban(id, since_unix_ns);
         self.output.view(ViewChange::Agent {
             info,
             version: String::new(),
@@ -121,7 +120,7 @@ impl Master {
         });
     }
 
-    /// Takes the agent out of everything but its tasks' frameworks, whose business is the caller's.
+    /// Removes the agent from all state except the frameworks' task tables, which the caller must update.
     fn take_agent(&mut self, now: Now, id: &AgentId) -> Option<Agent> {
         self.unlink(now, id);
         self.cancel_removal(id);
@@ -135,8 +134,8 @@ impl Master {
         Some(agent)
     }
 
-    /// Tells the frameworks that the tasks of a removed agent ended, by whether they are
-    /// PARTITION_AWARE, and takes the tasks out of the ledger. An ending that is known already stands.
+    /// Reports the tasks of a removed agent as ended and removes them from the ledger. `ending` chooses the state and
+    /// reason, given whether the framework is PARTITION_AWARE. Terminal tasks keep their state.
     fn end_tasks(
         &mut self,
         now: Now,
@@ -150,10 +149,10 @@ impl Master {
             let Some(framework) = self.frameworks.get_mut(framework_id) else { continue };
             let (state, reason) = ending(framework.partition_aware());
             let Some(mut task) = framework.task_mut(id) else { continue };
-            // The allocator has dropped the agent's books as a whole.
+            // The allocator has already dropped all allocations of the agent.
             task.holds_resources = false;
-            let word = task.last_word(now, state, reason, message);
-            if !task.ending_told() {
+            let word = task.final_status(now, state, reason, message);
+            if !task.terminal_status_sent() {
                 self.statistics.task_ended(framework_id, &word);
             }
             task.last_status = Some(Arc::new(word.clone()));
@@ -168,15 +167,15 @@ impl Master {
         self.attend_all(now, agent.tasks());
     }
 
-    /// Frameworks without a scheduler may have lost their last task.
+    /// Rechecks frameworks without a scheduler, which may have lost their last task.
     fn attend_all(&mut self, now: Now, lost: &BTreeSet<(FrameworkId, TaskId)>) {
         let frameworks: BTreeSet<&FrameworkId> =
             lost.iter().map(|(framework, _)| framework).collect();
         frameworks.into_iter().for_each(|framework| self.attend(now, framework));
     }
 
-    /// Forgets an agent that was unreachable for too long, or that never ran anything, and its tasks. The frameworks are not
-    /// told: they know that its tasks are unreachable.
+    /// Forgets an agent that was unreachable for too long or never ran anything, and its tasks. Frameworks are not
+    /// notified, because they already know that the tasks are unreachable.
     pub(crate) fn forget_agent(&mut self, now: Now, id: &AgentId) {
         let Some(agent) = self.take_agent(now, id) else { return };
         self.output.persist(CommandKind::RemoveAgent(RemoveAgent { agent_id: id.to_string() }));
@@ -187,17 +186,18 @@ impl Master {
     }
 }
 
-/// What an agent hears that is barred.
-pub(crate) fn barred(id: &AgentId) -> String {
+/// Returns the rejection message for an agent that was marked gone.
+pub(crate) fn gone_message(id: &AgentId) -> String {
     format!(
-        "agent '{id}' was marked gone by an operator and cannot come back: it ends its tasks and stops; \
-         started again, the host joins as a new agent"
+        "agent '{id}' was marked gone by an operator and cannot come back: it kills its tasks and stops; after a \
+         restart, the host joins as a new agent"
     )
 }
 
-/// What an agent hears whose machine is down.
-pub(crate) fn downed(id: &AgentId) -> String {
+/// Returns the rejection message for an agent whose machine is down.
+pub(crate) fn machine_down_message(id: &AgentId) -> String {
     format!(
-        "the machine of agent '{id}' is down for maintenance: the agent ends its tasks and stops;          started again once the machine is up (`mezzo maintenance stop`), the host joins as a new agent"
+        "the machine of agent '{id}' is down for maintenance: the agent kills its tasks and stops; if restarted \
+         once the machine is up (`mezzo maintenance stop`), the host joins as a new agent"
     )
 }

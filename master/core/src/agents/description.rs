@@ -1,6 +1,7 @@
-//! Agents that return with a digest of their tasks instead of a list. If it is that of what the ledger places there, they are
-//! offered at once. What the tasks are is asked for afterwards, of a few agents at a time: a new leader of a large cluster
-//! serves its frameworks first.
+//! Reregistration with a task digest instead of a task list.
+//!
+//! If the digest matches the ledger, the agent is offered immediately. The master requests the task details later, from
+//! a few agents at a time, so that a new leader of a large cluster serves its frameworks first.
 
 use std::collections::BTreeSet;
 
@@ -15,10 +16,10 @@ use crate::invariants::Violation;
 use crate::master::Master;
 use crate::tasks::ExecutorKey;
 
-/// Lists that may be on their way at a time.
+/// Maximum number of outstanding requests for task lists.
 const ASKED_MAX: usize = 64;
 
-/// Whose tasks are known by id only. Each agent is in one of both sets, and only while it is linked.
+/// Connected agents whose tasks are known by id only. An agent is in at most one of the two sets.
 #[derive(Debug, Default)]
 pub(crate) struct Descriptions {
     due: BTreeSet<AgentId>,
@@ -33,19 +34,19 @@ impl Descriptions {
 }
 
 impl Master {
-    /// Whether the agent's digest says that every task that the ledger places there arrived and lives, that no other does,
-    /// and that their frameworks are what the agent takes them for.
-    pub(super) fn tasks_stand(&self, id: Option<&AgentId>, register: &Register) -> bool {
+    /// Returns whether the agent's digest matches: the agent runs exactly the tasks that the ledger lists for it, and
+    /// has the current `FrameworkInfo` of their frameworks.
+    pub(super) fn digest_matches(&self, id: Option<&AgentId>, register: &Register) -> bool {
         let Some(agent) = id.and_then(|id| self.agents.get(id)) else { return false };
-        // Frameworks are told of each task then.
+        // In these cases the frameworks need an update for each task.
         if agent.is_unreachable() || agent.boot_id != register.boot_id {
             return false;
         }
         let last = last_launch(register);
         let mut tasks = agent.tasks().iter().map(|(owner, id)| self.frameworks.task(owner, id));
-        // One of an earlier task's id may be on its way: it is not the one that the agent has.
+        // A launch that reuses a task id may be in flight; the agent would then have the earlier task.
         let arrived = tasks.all(|task| task.is_some_and(|t| t.holds_resources && t.launch <= last));
-        // What it takes, and of whose share, is in no ledger.
+        // Every executor must be known already, because the ledger has neither its resources nor its role.
         let mut executors = register.executors.iter().map(|executor| {
             let info = executor.executor_info.as_ref()?;
             let key: ExecutorKey =
@@ -62,7 +63,7 @@ impl Master {
         arrived && digest.as_bytes() == register.task_digest
     }
 
-    /// The agent is to tell what its tasks are, if anything of that is not known.
+    /// Queues a request for the agent's task list if the details of any task are missing.
     pub(super) fn await_descriptions(&mut self, id: &AgentId) {
         let Some(agent) = self.agents.get(id) else { return };
         let task = |(owner, id): &(FrameworkId, TaskId)| self.frameworks.task(owner, id);
@@ -71,7 +72,7 @@ impl Master {
         }
     }
 
-    /// Asks the next agents, as far as others have answered.
+    /// Requests task lists from queued agents, up to the limit on outstanding requests.
     pub(crate) fn ask_for_descriptions(&mut self) {
         while self.descriptions.asked.len() < ASKED_MAX {
             let Some(id) = self.descriptions.due.pop_first() else { return };
@@ -85,8 +86,8 @@ impl Master {
         }
     }
 
-    /// The agent answers. Tasks that were launched after it registered are known; of others it may have told already how
-    /// they are.
+    /// Fills in task details from an agent's task list. Tasks launched after registration are already complete, and
+    /// other tasks may have received status updates in the meantime.
     pub(super) fn describe_tasks(&mut self, now: Now, id: &AgentId, reported: &[AgentTask]) {
         if !self.descriptions.asked.remove(id) {
             return;
@@ -113,7 +114,7 @@ impl Master {
         }
     }
 
-    /// Only agents that are there are asked, and each once.
+    /// Checks that only connected agents are asked for their tasks, each at most once.
     pub(crate) fn descriptions_are_awaited(&self) -> Result<(), Violation> {
         let Descriptions { due, asked } = &self.descriptions;
         let linked = |id: &AgentId| self.agents.get(id).is_some_and(|agent| agent.link().is_some());

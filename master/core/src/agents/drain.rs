@@ -1,4 +1,4 @@
-//! Agents that are taken out of service by an operator's order, and brought back.
+//! Draining, deactivation and reactivation of agents.
 //!
 //! ```text
 //!            DRAIN_AGENT               nothing runs         mark_gone
@@ -8,8 +8,8 @@
 //!     └─ deactivated ◀───────────── REACTIVATE_AGENT ──┘
 //! ```
 //!
-//! The agent ends its tasks itself; it hears of the drain when it is ordered, and after every
-//! registration as long as it lasts: one that hears nothing then is not drained any more.
+//! The agent kills its tasks itself. The master sends `Drain` when the drain starts and after every registration while
+//! it lasts. If no `Drain` follows a registration, the drain is over.
 
 use mezzo_proto::internal::v1::{Drain, master_to_agent};
 use mezzo_proto::storage::v1::agent_record;
@@ -30,8 +30,7 @@ impl Agent {
 }
 
 impl Master {
-    /// DRAIN_AGENT, also of an agent that is away: it hears of it when it is back. Ordered again, the
-    /// new order counts.
+    /// Handles DRAIN_AGENT. A disconnected agent is notified when it returns. A repeated call replaces the settings.
     pub(crate) fn drain_agent(
         &mut self,
         now: Now,
@@ -47,12 +46,12 @@ impl Master {
         }
         if agent.link().is_some() && self.maintenance.machine_of(agent).is_some() {
             return Err(Refusal::BadRequest(format!(
-                "agent '{id}' is on a machine of the maintenance schedule: take the machine from the \
-                 schedule to drain the agent alone"
+                "agent '{id}' is on a machine in the maintenance schedule: remove the machine from the schedule \
+                 before draining the agent"
             )));
         }
         let info = v1::DrainInfo { state: DrainState::Draining as i32, config };
-        let position = self.decide(now, id, true, Some((info, now.unix_ns)));
+        let position = self.set_drain_state(now, id, true, Some((info, now.unix_ns)));
         self.agents.work_ended(id);
         if let Some(link) = self.agents.get(id).and_then(|agent| agent.link()) {
             let message = Drain { config: Some(config), ended: false };
@@ -61,19 +60,19 @@ impl Master {
         Ok(position)
     }
 
-    /// DEACTIVATE_AGENT: a drain under way goes on.
-    pub(crate) fn deactivate_by_order(&mut self, now: Now, id: &AgentId) -> Outcome {
+    /// Handles DEACTIVATE_AGENT. A drain in progress continues.
+    pub(crate) fn deactivate_agent(&mut self, now: Now, id: &AgentId) -> Outcome {
         let Some(agent) = self.agents.get(id) else { return Err(unknown(id)) };
         let drain = agent.drain;
-        Ok(self.decide(now, id, true, drain))
+        Ok(self.set_drain_state(now, id, true, drain))
     }
 
-    /// REACTIVATE_AGENT: not while it is being drained.
+    /// Handles REACTIVATE_AGENT. Fails while the agent is draining.
     pub(crate) fn reactivate_agent(&mut self, now: Now, id: &AgentId) -> Outcome {
         let Some(agent) = self.agents.get(id) else { return Err(unknown(id)) };
         if !agent.deactivated {
             return Err(Refusal::BadRequest(format!(
-                "agent '{id}' is not deactivated: there is nothing to bring back"
+                "agent '{id}' is not deactivated, so it cannot be reactivated"
             )));
         }
         if agent.is_draining() {
@@ -83,7 +82,7 @@ impl Master {
             )));
         }
         let was_drained = agent.drain.is_some();
-        let position = self.decide(now, id, false, None);
+        let position = self.set_drain_state(now, id, false, None);
         let Some(agent) = self.agents.get(id) else { return Ok(position) };
         let (link, to_be_removed) = (agent.link(), agent.awaits_removal());
         if let Some(link) = link {
@@ -98,8 +97,8 @@ impl Master {
         Ok(position)
     }
 
-    /// Commits what is decided of an agent; one that is out of service is offered to nobody.
-    fn decide(
+    /// Persists the agent's deactivation and drain state, and stops its offers if it is deactivated.
+    fn set_drain_state(
         &mut self,
         now: Now,
         id: &AgentId,
@@ -115,7 +114,7 @@ impl Master {
         };
         let position = self.persist_agent(Now { unix_ns: since_unix_ns, ..now }, id, state);
         if let Some(agent) = self.agents.get_mut(id) {
-            // What is offered or promised of it later rests on this, too.
+            // Later offers and messages about the agent must wait for this entry too.
             agent.admitted = agent.admitted.max(position);
         }
         if deactivated {
@@ -126,18 +125,18 @@ impl Master {
         position
     }
 
-    /// An agent that registers hears of its drain, done or not: what it was told may be lost with its
-    /// records, and launches may have been on the way.
+    /// Resends `Drain` to a registering agent, even if the drain is complete. The agent may have lost its records, and
+    /// launches may have been in flight.
     pub(crate) fn repeat_drain(&mut self, link: LinkId, id: &AgentId) {
         let Some(agent) = self.agents.get(id) else { return };
         let Some((info, _)) = &agent.drain else { return };
         let message = Drain { config: Some(info.config), ended: false };
-        // Behind `Registered`, which waits for all that the agent rests on.
+        // This is queued behind `Registered`, which already waits for the agent's log entries.
         self.output.send_agent(link, master_to_agent::Message::Drain(message), Position(0));
         self.agents.work_ended(id);
     }
 
-    /// Draining agents on which nothing runs any more are drained; those that were to go are gone then.
+    /// Completes the drain of idle agents, and marks them gone if the operator requested that.
     pub(crate) fn settle_drains(&mut self, now: Now) {
         while let Some(id) = self.agents.next_maybe_drained() {
             let Some(agent) = self.agents.get(&id) else { continue };
@@ -151,7 +150,7 @@ impl Master {
                 continue;
             }
             info.state = DrainState::Drained as i32;
-            self.decide(now, &id, true, Some((info, since)));
+            self.set_drain_state(now, &id, true, Some((info, since)));
         }
     }
 }

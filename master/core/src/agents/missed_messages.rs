@@ -12,17 +12,18 @@ use crate::input::LinkId;
 use crate::master::Master;
 
 impl Master {
-    /// Kills that were ordered, and frameworks that were removed or changed, while the agent was away.
-    pub(super) fn repeat_orders(
+    /// Sends the task kills, framework removals and framework updates that the agent missed.
+    pub(super) fn resend_missed_messages(
         &mut self,
         link: LinkId,
         id: &AgentId,
         register: &Register,
-        doubles: Vec<(FrameworkId, TaskId)>,
+        duplicates: Vec<(FrameworkId, TaskId)>,
     ) {
         let of_tasks = register.tasks.iter().map(|t| t.framework_id.as_str());
         let of_executors = register.executors.iter().map(|e| e.framework_id.as_str());
-        // The agent may have reported the end of these before this link was registered. It reports that again.
+        // The agent may have reported the end of these frameworks before this link was registered. It will report that
+        // again.
         let of_ending_tasks = register.ending_tasks.iter().map(|t| t.framework_id.as_str());
         let owners: BTreeSet<&str> = of_tasks.chain(of_executors).chain(of_ending_tasks).collect();
         for owner in owners {
@@ -31,13 +32,13 @@ impl Master {
             }
             let shutdown = ShutdownFramework { framework_id: owner.to_owned() };
             let message = master_to_agent::Message::ShutdownFramework(shutdown);
-            // The removal may not be committed yet; a crash must not bring the framework back to dead
-            // tasks.
+            // Wait until the removal is committed. Otherwise a crash could restore the framework after its tasks were
+            // killed.
             self.output.send_agent(link, message, self.output.last_position());
         }
         for info in &register.frameworks {
             let known = info.id.as_ref().and_then(|id| self.frameworks.get(id.value.as_str()));
-            // It changed while the agent was away.
+            // Send only frameworks that changed while the agent was disconnected.
             let Some(known) = known.filter(|known| known.info() != info) else { continue };
             let (framework_info, after) = (Some(known.info().clone()), known.admitted);
             let update = master_to_agent::Message::UpdateFramework(Box::new(UpdateFramework {
@@ -50,8 +51,8 @@ impl Master {
             Some(agent) => agent.tasks().iter().filter_map(|key| self.pending_kill(key)).collect(),
             None => Vec::new(),
         };
-        // While the agent was forgotten its framework used the task's id again: one of both must end.
-        kills.extend(doubles.into_iter().map(|(framework, task)| KillTask {
+        // The framework reused these task ids after the agent was forgotten, so the duplicates must be killed.
+        kills.extend(duplicates.into_iter().map(|(framework, task)| KillTask {
             framework_id: framework.to_string(),
             task_id: task.to_string(),
             kill_policy: None,

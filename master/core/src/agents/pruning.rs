@@ -12,11 +12,11 @@ use crate::effect::ViewChange;
 use crate::master::Master;
 use crate::timers::Timer;
 
-/// Agents that one pass drops of each list, so that it neither holds the loop up nor makes a huge entry
-/// in the log; the next pass follows at once when there are more.
+/// Maximum number of agents that one pass prunes from each list. This avoids blocking the event loop and writing a huge
+/// log entry. Another pass follows shortly if more remain.
 const PASS_MAX: usize = 1000;
 
-/// Between two passes of one pruning.
+/// Delay before the next pass when more agents remain to be pruned.
 const NEXT_PASS: Duration = Duration::from_millis(100);
 
 impl Master {
@@ -25,7 +25,7 @@ impl Master {
         self.timers.set(due, Timer::RegistryGc);
     }
 
-    /// Drops what is too old or too much.
+    /// Prunes the agents that exceed the age or count limit.
     pub(crate) fn prune_registry(&mut self, now: Now) {
         self.agents.prune_budgets(now);
         let unreachable = self.expired(now, self.agents.unreachable());
@@ -35,7 +35,7 @@ impl Master {
             self.forget_agent(now, &id);
         }
         for (_, id) in gone {
-            self.agents.unbar(&id);
+            self.agents.unban(&id);
             self.output.persist(CommandKind::RemoveAgent(RemoveAgent { agent_id: id.to_string() }));
             self.output.view(ViewChange::AgentRemoved(id));
         }

@@ -1,4 +1,4 @@
-//! An agent registers: new, back after a break, or back after it was given up.
+//! Registration of new, disconnected and unreachable agents.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use mezzo_proto::storage::v1::agent_record;
 use mezzo_types::deliberate_bug::{Bug, is_on};
 use mezzo_types::{AgentId, FrameworkId, Now, Position, Resources};
 
-use super::departure::barred;
+use super::departure::gone_message;
 use super::settlement::{Return, Settlement};
 use crate::agents::Agent;
 use crate::input::LinkId;
@@ -19,8 +19,8 @@ use crate::tasks::LaunchPosition;
 use crate::timers::Timer;
 
 impl Master {
-    /// `Register`: admits the agent, settles which of its tasks live, and answers `Registered`
-    /// once the registry has it.
+    /// Handles `Register`: admits the agent, reconciles its tasks, and replies `Registered` once the registry changes
+    /// are committed.
     pub(crate) fn register(
         &mut self,
         now: Now,
@@ -31,17 +31,16 @@ impl Master {
         let Some(info) = register.agent_info.clone() else {
             return self.refuse_link(link, "Register lacks agent_info", false);
         };
-        // First of all: terms of another cluster say nothing.
+        // Check the cluster first, because terms from another cluster are not comparable.
         let known = info.id.as_ref().map(AgentId::from);
-        if let Some(message) = self.may_not_join(now, known.as_ref()) {
+        if let Some(message) = self.admission_error(now, known.as_ref()) {
             return self.refuse_link(link, &message, false);
         }
         if register.highest_term > self.term && !is_on(Bug::MasterAdmitsLaterTerms) {
             let message = format!(
-                "the agent has seen term {} but this master leads in term {}: it is not the \
-                 leader any more, or the agent belongs to another cluster or has obeyed an \
-                 impostor; if this is the right master, stop the agent, run \
-                 `mezzo agent reset-term` on its machine and start it again",
+                "the agent has seen term {} but this master leads in term {}: it is not the leader any more, or \
+                 the agent belongs to another cluster or was connected to an impostor; if this is the right \
+                 master, stop the agent, run `mezzo agent reset-term` on its machine and start it again",
                 register.highest_term, self.term
             );
             return self.refuse_link(link, &message, false);
@@ -59,15 +58,15 @@ impl Master {
             Ok(total) => total,
             Err(message) => return self.refuse_link(link, &message, false),
         };
-        if let Some(message) = self.misplaced(&info) {
+        if let Some(message) = self.domain_mismatch(&info) {
             return self.refuse_link(link, &message, false);
         }
         if let Some(id) = &known
             && self.agents.is_gone(id)
         {
-            return self.refuse_link(link, &barred(id), true);
+            return self.refuse_link(link, &gone_message(id), true);
         }
-        if let Some(message) = self.is_of_another(known.as_ref(), principal.as_deref()) {
+        if let Some(message) = self.principal_mismatch(known.as_ref(), principal.as_deref()) {
             return self.refuse_link(link, &message, false);
         }
         if let Some((message, shutdown)) =
@@ -75,13 +74,13 @@ impl Master {
         {
             return self.refuse_link_after(link, &message, shutdown, self.output.last_position());
         }
-        if !register.task_digest.is_empty() && !self.tasks_stand(known.as_ref(), &register) {
+        if !register.task_digest.is_empty() && !self.digest_matches(known.as_ref(), &register) {
             let ask = master_to_agent::Message::ListTasks(ListTasks {});
             return self.output.send_agent(link, ask, Position(0));
         }
         let returns = known.is_some();
         if !returns {
-            // A new agent runs no tasks of this cluster. If it reports some, it has invented them.
+            // A new agent cannot have tasks from this cluster, so ignore any that it reports.
             register.tasks.clear();
             register.executors.clear();
             register.frameworks.clear();
@@ -108,14 +107,14 @@ impl Master {
         let old_link = was.and_then(|a| a.link());
         let was_unreachable = was.is_some_and(|a| a.is_unreachable());
         let rebooted = was.is_some_and(|a| a.boot_id != register.boot_id);
-        // An agent that was unreachable for so long that the registry forgot it returns as well.
+        // This includes an agent that was unreachable for so long that the registry forgot it.
         let given_up = was_unreachable || returns && was.is_none();
         let old_info = was.map(|a| a.info.clone());
         let old_total = was.map(|a| a.confirmed.clone());
         let old_principal = was.and_then(|a| a.principal().cloned());
         if let Some(old_link) = old_link {
             self.unlink(now, &id);
-            self.refuse_link(old_link, "the agent registered anew on another link", false);
+            self.refuse_link(old_link, "the agent registered again on another connection", false);
         }
         if returns {
             self.statistics.agents_reregistered += 1;
@@ -149,27 +148,27 @@ impl Master {
         let registered = Registered {
             agent_id: id.to_string(),
             term: self.term,
-            ping_timeout_ms: u64::try_from(self.ping_patience().as_millis()).unwrap_or(u64::MAX),
+            ping_timeout_ms: u64::try_from(self.ping_deadline().as_millis()).unwrap_or(u64::MAX),
             takes_digests: self.may_take_digests(),
-            // Random, so the shell adds it.
+            // The shell fills in the key, because it must be random.
             token_key: Bytes::new(),
         };
-        // Should this leader die before all know the format, a master may lead that does not understand digests.
+        // Wait until the format is committed. Otherwise the next leader might not support digests.
         let admitted = admitted.max(self.format_since());
         self.output.send_agent(link, master_to_agent::Message::Registered(registered), admitted);
-        self.repeat_orders(link, &id, &register, settlement.doubles);
+        self.resend_missed_messages(link, &id, &register, settlement.duplicates);
         self.repeat_drain(link, &id);
-        self.open_books(now, &id);
+        self.add_to_allocator(now, &id);
         self.view_agent(&id);
         self.await_descriptions(&id);
     }
 
-    /// How long an agent should wait for a ping before it takes the link for dead.
-    fn ping_patience(&self) -> std::time::Duration {
+    /// Returns how long an agent should wait for a ping before it considers the link dead.
+    fn ping_deadline(&self) -> std::time::Duration {
         self.config.agent_ping_timeout * (self.config.max_agent_ping_timeouts + 1)
     }
 
-    /// Replaces what was known of the agent, but for what runs on it and what operators decided.
+    /// Replaces the agent's record, keeping its workloads and the state that operators set.
     fn bind(&mut self, now: Now, link: LinkId, mut agent: Agent, register: &Register) {
         self.cancel_removal(&agent.id);
         match self.agents.remove(&agent.id) {
@@ -177,9 +176,9 @@ impl Master {
                 if let Some(due) = before.reregister_due_ns {
                     self.timers.cancel(due, Timer::Reregister(agent.id.clone()));
                 }
-                agent.succeed(before);
+                agent.inherit_from(before);
             }
-            // Launches are counted on from where this master, before it forgot the agent, stopped.
+            // Continue the launch sequence from where this master stopped before it forgot the agent.
             None => {
                 let last = last_launch(register);
                 agent.last_launch =
@@ -215,8 +214,7 @@ impl Master {
         Ok(())
     }
 
-    /// Frameworks that the agent knows and this master does not, because its registry was lost: they
-    /// are away, and their tasks theirs.
+    /// Adds, as disconnected, frameworks that only the agent knows because the registry was lost.
     fn adopt_frameworks(&mut self, now: Now, register: &Register) -> Position {
         let floor = self.config.agent_reregister_timeout;
         let mut position = Position(0);
@@ -234,13 +232,13 @@ impl Master {
             {
                 continue;
             }
-            position = self.admit_away(now, &id, info.clone(), floor).max(position);
+            position = self.admit_disconnected(now, &id, info.clone(), floor).max(position);
         }
         position
     }
 
-    /// Gives the agent to the allocator, with what its tasks and executors hold.
-    fn open_books(&mut self, now: Now, id: &AgentId) {
+    /// Adds the agent to the allocator, with the resources that its tasks and executors hold.
+    fn add_to_allocator(&mut self, now: Now, id: &AgentId) {
         let Some(agent) = self.agents.get(id) else { return };
         let mut used: BTreeMap<(FrameworkId, String), Resources> = BTreeMap::new();
         for (framework, task) in agent.tasks() {

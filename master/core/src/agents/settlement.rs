@@ -1,4 +1,4 @@
-//! Which of an agent's tasks live: what it reports, held against the ledger.
+//! Reconciles the tasks that a registering agent reports with the ledger.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,27 +17,27 @@ use crate::effect::ViewChange;
 use crate::master::Master;
 use crate::tasks::{LaunchPosition, Task, from_master, lost_or};
 
-/// How an agent registers, as far as its tasks are concerned.
+/// The circumstances of a registration that affect the agent's tasks.
 pub(super) struct Return {
-    /// The last launch that arrived there.
+    /// The last launch that the agent received.
     pub(super) last: LaunchPosition,
-    /// Its host was restarted meanwhile: no process of before can live.
+    /// True if the host rebooted, so that no earlier process survived.
     pub(super) rebooted: bool,
-    /// It was given up, so that its frameworks think that its tasks are lost.
+    /// True if the agent was marked unreachable, so that frameworks consider its tasks lost.
     pub(super) given_up: bool,
 }
 
-/// What holding the list against the ledger came to.
+/// The result of reconciling an agent's tasks.
 #[derive(Default)]
 pub(super) struct Settlement {
-    /// When the ledger has what it lacked.
+    /// Log position that adds the missing tasks to the ledger.
     pub(super) position: Position,
-    /// Reported tasks whose ids belong to tasks of other agents by now.
-    pub(super) doubles: Vec<(FrameworkId, TaskId)>,
+    /// Reported tasks whose ids have since been reused on other agents.
+    pub(super) duplicates: Vec<(FrameworkId, TaskId)>,
 }
 
 impl Master {
-    /// Holds the agent's list against the ledger.
+    /// Reconciles the agent's task list with the ledger.
     pub(super) fn settle_tasks(
         &mut self,
         now: Now,
@@ -53,10 +53,10 @@ impl Master {
             let key = (FrameworkId::from(task.framework_id.as_str()), TaskId::from(&info.task_id));
             let owner = self.frameworks.task(&key.0, &key.1);
             if owner.is_some_and(|task| task.agent != *id) {
-                // One that ended needs no kill; its updates are acknowledged as a stranger's.
+                // A terminal task needs no kill; its updates are acknowledged like those of any unknown task.
                 let latest = task.latest.as_ref().map(v1::TaskStatus::state).unwrap_or_default();
                 if !mezzo_types::is_terminal(latest) {
-                    settlement.doubles.push(key);
+                    settlement.duplicates.push(key);
                 }
                 continue;
             }
@@ -77,7 +77,7 @@ impl Master {
         settlement
     }
 
-    /// Takes a reported task over; returns its placement if the ledger lacked it.
+    /// Adopts a reported task. Returns its placement if the ledger lacked it.
     fn adopt(
         &mut self,
         now: Now,
@@ -88,7 +88,7 @@ impl Master {
         back: &Return,
     ) -> Option<Placement> {
         let (framework_id, id) = key;
-        // Without a status it waits for its executor.
+        // A task without a status is waiting for its executor.
         let latest = reported.latest.clone().unwrap_or_else(|| v1::TaskStatus {
             state: TaskState::TaskStaging as i32,
             ..v1::TaskStatus::default()
@@ -96,7 +96,7 @@ impl Master {
         let state = latest.state();
         let framework = self.frameworks.get(framework_id)?;
         let fallback_role = framework.roles().first().cloned().unwrap_or_else(|| "*".to_owned());
-        // A command task has none, though its statuses name one.
+        // A command task has no executor, although its statuses carry an executor id.
         let executor = info.executor.as_ref().map(|e| ExecutorId::from(&e.executor_id));
         if let Some(mut task) = self.frameworks.describe_task(framework_id, id, &info) {
             task.executor = executor;
@@ -105,7 +105,7 @@ impl Master {
             task.state = state;
             task.count(&mut self.statistics);
             let seen = task.to_view(Some(&info));
-            self.tell_return(now, agent, key, &latest, back);
+            self.send_reregistered_status(now, agent, key, &latest, back);
             self.output.view(ViewChange::Task(seen));
             return None;
         }
@@ -135,14 +135,14 @@ impl Master {
         let seen = task.to_view(Some(&info));
         self.frameworks.insert_task(task);
         self.agents.insert_task(agent, key.clone());
-        self.tell_return(now, agent, key, &latest, back);
+        self.send_reregistered_status(now, agent, key, &latest, back);
         self.output.view(ViewChange::Task(seen));
         Some(placement)
     }
 
-    /// Takes back what the framework was told when the agent was given up. Nobody acknowledges or
-    /// retries that. Of a task that ended the agent's own update tells.
-    fn tell_return(
+    /// Reports a task's current state after its unreachable agent returned. The update is neither acknowledged nor
+    /// retried. Terminal tasks are skipped, because the agent sends their updates.
+    fn send_reregistered_status(
         &mut self,
         now: Now,
         agent: &AgentId,
@@ -164,9 +164,9 @@ impl Master {
         self.send_status(framework, status, Position(0));
     }
 
-    /// The ledger has a task that the agent does not know. Either its launch never arrived, or the
-    /// agent lost it with the host; an acknowledged ending was forgotten by the ledger first, and one
-    /// that was reported stands.
+    /// Ends a task that is in the ledger but unknown to the agent: the launch never arrived, or the agent lost the task
+    /// with its host. Acknowledged terminal tasks cannot get here, because the ledger forgets them first. A terminal
+    /// state that was already reported is kept.
     fn settle_missing(&mut self, now: Now, framework_id: &FrameworkId, id: &TaskId, back: &Return) {
         if is_on(Bug::MasterMissesNoLaunch) {
             return;
@@ -175,19 +175,19 @@ impl Master {
         let aware = framework.partition_aware();
         let Some(mut task) = framework.task_mut(id) else { return };
         task.holds_resources = false;
-        // After a reboot the agent's last launch may be older than the truth, as it is written
-        // unsynced: that the task never ran would be a guess.
+        // The agent does not sync its last launch to disk. After a reboot the value may be stale, so it cannot prove
+        // that the task never ran.
         let (precise, reason, message) = if back.rebooted {
             (TaskState::TaskGone, Reason::AgentRestarted, "the agent's host was restarted")
         } else if task.launch > back.last {
-            let message = "the launch never reached the agent: its connection broke before";
+            let message = "the launch never reached the agent: the connection was lost first";
             (TaskState::TaskDropped, Reason::AgentDisconnected, message)
         } else {
             let message = "the agent does not know the task any more";
             (TaskState::TaskGone, Reason::AgentRestarted, message)
         };
-        let status = task.last_word(now, lost_or(aware, precise), reason, message);
-        if !task.ending_told() {
+        let status = task.final_status(now, lost_or(aware, precise), reason, message);
+        if !task.terminal_status_sent() {
             self.statistics.task_ended(framework_id, &status);
         }
         task.last_status = Some(Arc::new(status.clone()));

@@ -9,8 +9,8 @@
 //!                    └──────────────────┴───────────┘ returns
 //! ```
 //!
-//! An operator can mark an agent gone in each of these states: the agent is removed and its id is barred. Only [`Agents`] can
-//! change the state of an agent, so that each index always agrees with the agents.
+//! An operator can mark an agent gone in each of these states, which removes the agent and bans its id. Only [`Agents`]
+//! can change the state of an agent, so that the indexes stay consistent.
 
 mod agent;
 mod budget;
@@ -29,10 +29,10 @@ use crate::effect::{AgentState, ViewChange};
 use crate::input::LinkId;
 use crate::invariants::Violation;
 
-/// See the module.
+/// All known agents and their indexes.
 #[derive(Default)]
 pub(crate) struct Agents {
-    /// In boxes, as the table has room for twice as many while it grows.
+    /// Agents are boxed, because a growing table can have twice as many slots as entries.
     by_id: IdMap<AgentId, Box<Agent>>,
     by_link: BTreeMap<LinkId, AgentId>,
     /// Agents that are known from the registry and have not returned yet.
@@ -42,10 +42,10 @@ pub(crate) struct Agents {
     removals: Removals,
     /// Unreachable agents; the longest unreachable comes first.
     unreachable: BTreeSet<(i64, AgentId)>,
-    /// Agents marked gone, whose ids are barred until the registry forgets them, and the time at which they were marked.
+    /// Agents marked gone, with the time of marking. Their ids are banned until the registry forgets them.
     gone: BTreeMap<AgentId, i64>,
     gone_by_age: BTreeSet<(i64, AgentId)>,
-    /// Draining agents on which something ended: they may be drained.
+    /// Draining agents on which work ended, so that the drain may be complete.
     maybe_drained: BTreeSet<AgentId>,
     budgets: AgentBudgets,
 }
@@ -131,8 +131,8 @@ impl Agents {
         Some(*agent)
     }
 
-    /// Disconnects an agent. From now on the master may forget it to make room for other agents of its principal. Returns
-    /// the link that connected the agent.
+    /// Disconnects an agent. From now on the master may forget it to make room for other agents of its principal.
+    /// Returns the link that connected the agent.
     pub(crate) fn disconnect(&mut self, now: Now, id: &AgentId) -> Option<LinkId> {
         let agent = self.by_id.get_mut(id)?;
         let link = agent.link.take()?;
@@ -144,7 +144,7 @@ impl Agents {
         Some(link)
     }
 
-    /// Gives up a disconnected agent until it returns, and keeps only its identity.
+    /// Marks a disconnected agent unreachable and keeps only its identity.
     pub(crate) fn mark_unreachable(&mut self, now: Now, id: &AgentId) -> Option<&mut Agent> {
         let agent = self.by_id.get_mut(id)?;
         self.recovered.remove(id);
@@ -176,14 +176,14 @@ impl Agents {
         &self.unreachable
     }
 
-    /// Bars the id of a removed agent.
-    pub(crate) fn bar(&mut self, id: AgentId, since_unix_ns: i64) {
-        self.unbar(&id);
+    /// Bans the id of a removed agent.
+    pub(crate) fn ban(&mut self, id: AgentId, since_unix_ns: i64) {
+        self.unban(&id);
         self.gone.insert(id.clone(), since_unix_ns);
         self.gone_by_age.insert((since_unix_ns, id));
     }
 
-    pub(crate) fn unbar(&mut self, id: &AgentId) {
+    pub(crate) fn unban(&mut self, id: &AgentId) {
         if let Some(since) = self.gone.remove(id) {
             self.gone_by_age.remove(&(since, id.clone()));
         }
@@ -198,14 +198,14 @@ impl Agents {
         &self.gone_by_age
     }
 
-    /// Lists a task with the agent on which it is placed.
+    /// Adds a task to its agent's list.
     pub(crate) fn insert_task(&mut self, id: &AgentId, task: (FrameworkId, TaskId)) {
         if let Some(agent) = self.by_id.get_mut(id) {
             agent.tasks.insert(task);
         }
     }
 
-    /// Takes a task from the agent on which it was placed.
+    /// Removes a task from its agent's list.
     pub(crate) fn remove_task(&mut self, id: &AgentId, task: &(FrameworkId, TaskId)) {
         let Some(agent) = self.by_id.get_mut(id) else { return };
         agent.tasks.remove(task);
@@ -214,14 +214,14 @@ impl Agents {
         }
     }
 
-    /// Notes that something on the agent ended. If it was the last thing, a draining agent is drained.
+    /// Records that work on the agent ended, which may complete a drain.
     pub(crate) fn work_ended(&mut self, id: &AgentId) {
         if self.by_id.get(id).is_some_and(|agent| agent.drain.is_some()) {
             self.maybe_drained.insert(id.clone());
         }
     }
 
-    /// Takes the next agent that may be drained.
+    /// Takes the next agent whose drain may be complete.
     pub(crate) fn next_maybe_drained(&mut self) -> Option<AgentId> {
         self.maybe_drained.pop_first()
     }

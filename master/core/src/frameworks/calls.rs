@@ -1,4 +1,4 @@
-//! Scheduler calls other than SUBSCRIBE: who may call, and where each goes.
+//! Validation and dispatch of scheduler calls other than SUBSCRIBE.
 
 use bytes::Bytes;
 use mezzo_proto::internal::v1::{KillTask, master_to_agent};
@@ -143,11 +143,11 @@ impl Master {
             Some(Type::Shutdown) => {
                 self.shut_executor_down(id, &call.shutdown.unwrap_or_default());
             }
-            // Taken and without effect, as with Mesos' allocator.
+            // Accepted and ignored, as by Mesos' allocator.
             Some(Type::Request) => {}
             Some(Type::Subscribe) => {
                 return Err(Refusal::BadRequest(
-                    "SUBSCRIBE opens a stream: it cannot be a call on one".to_owned(),
+                    "SUBSCRIBE opens a stream: it cannot be sent on an existing stream".to_owned(),
                 ));
             }
             Some(Type::Unknown) | None => {
@@ -160,8 +160,9 @@ impl Master {
         Ok(at_once)
     }
 
-    /// A REVIVE or SUPPRESS that names another role is without effect, and no refusal, as with Mesos: it may
-    /// have crossed an UPDATE_FRAMEWORK on its way, and Mesos' own client library gives up after a refusal.
+    /// Returns whether the framework is subscribed to all `roles`. As in Mesos, a REVIVE or SUPPRESS for another role
+    /// is ignored rather than rejected: it may have raced with an UPDATE_FRAMEWORK, and Mesos' client library gives up
+    /// after an error.
     fn are_roles_of(&self, id: &FrameworkId, roles: &[String]) -> bool {
         let framework = self.frameworks.get(id);
         framework.is_some_and(|f| roles.iter().all(|role| f.roles().contains(role)))
@@ -204,9 +205,8 @@ impl Master {
         Ok(self.replace_info(now, id, info, &update.suppressed_roles, constraints))
     }
 
-    /// KILL of a framework. A task that is not known is answered like an explicit reconciliation; so
-    /// is one whose agent is unreachable, beside that it is killed when the agent returns. A task that runs on
-    /// another agent than the call names is left alone, as with Mesos: it is not the one that is meant.
+    /// Handles KILL. An unknown task is answered as in explicit reconciliation. So is a task on an unreachable agent,
+    /// which is also killed when the agent returns. As in Mesos, the call is ignored if it names the wrong agent.
     fn kill(&mut self, now: Now, id: &FrameworkId, kill: call::Kill) {
         let task = TaskId::from(&kill.task_id);
         let named = kill.agent_id.as_ref().map(|agent| agent.value.as_str());
@@ -216,7 +216,7 @@ impl Master {
         {
             return;
         }
-        let known = self.order_kill(id, &task, kill.kill_policy);
+        let known = self.request_kill(id, &task, kill.kill_policy);
         let found = self.frameworks.task(id, &task);
         if !known || found.is_some_and(|task| task.unreachable_since_unix_ns.is_some()) {
             let asked = call::reconcile::Task { task_id: kill.task_id, agent_id: kill.agent_id };
@@ -226,7 +226,7 @@ impl Master {
 
     /// Sends the kill to the task's agent, now or when it comes back. Returns whether the task is
     /// known. A terminal task is left alone: its update is on the way.
-    pub(crate) fn order_kill(
+    pub(crate) fn request_kill(
         &mut self,
         framework: &FrameworkId,
         id: &TaskId,

@@ -1,5 +1,5 @@
-//! Frameworks that disconnect: each is removed when its failover timeout passes, or earlier if its principal has left too many
-//! behind.
+//! Frameworks that disconnect: each is removed when its failover timeout passes, or earlier if its principal has left
+//! too many behind.
 
 use std::time::Duration;
 
@@ -11,8 +11,7 @@ use crate::master::Master;
 use crate::timers::Timer;
 
 impl Master {
-    /// The peer closed its stream: the framework is away until it comes back or its failover
-    /// timeout passes.
+    /// Handles a closed stream. The framework stays disconnected until it resubscribes or its failover timeout expires.
     pub(crate) fn stream_closed(&mut self, now: Now, stream: StreamId) {
         let Some(id) = self.frameworks.of_stream(stream).cloned() else { return };
         self.disconnect(now, &id);
@@ -23,7 +22,7 @@ impl Master {
         self.attend(now, &id);
     }
 
-    /// Unbinds the framework's stream: no offers, no events.
+    /// Detaches the framework from its stream, which stops offers and events.
     pub(super) fn disconnect(&mut self, now: Now, id: &FrameworkId) {
         let Some(stream) = self.frameworks.disconnect(id) else { return };
         let due = self.frameworks.get(id).map_or(0, |framework| framework.heartbeat_due_ns);
@@ -34,7 +33,7 @@ impl Master {
         self.view_framework(id);
     }
 
-    /// Starts the clock after which the framework is removed, at least `floor` from now.
+    /// Starts the failover timeout, after which the framework is removed. The timeout is at least `floor`.
     pub(crate) fn start_failover(&mut self, now: Now, id: &FrameworkId, floor: Duration) {
         let Some(framework) = self.frameworks.get_mut(id) else { return };
         let seconds = framework.info().failover_timeout.unwrap_or(0.0).max(0.0);
@@ -69,15 +68,15 @@ impl Master {
         surplus.find(may_go).map(|framework| framework.id.clone())
     }
 
-    /// Returns whether the framework runs nothing. An end that it has not acknowledged does not keep it.
+    /// Returns whether the framework has no running work. Unacknowledged terminal updates do not count.
     fn runs_nothing(&self, framework: &Framework) -> bool {
         framework.executors().is_empty()
             && framework.tasks().iter().all(|task| is_terminal(task.state))
             && self.operations.have_ended(framework.operations.iter())
     }
 
-    /// Returns whether the framework may still be on its way to this master, which has taken the lead recently. Until then its
-    /// executors may be unknown as well.
+    /// Returns whether the framework still has time to resubscribe after a recent master failover. During that time its
+    /// executors may be unknown too.
     fn is_awaited(&self, now: Now, framework: &Framework) -> bool {
         let wait = u64::try_from(self.config.agent_reregister_timeout.as_nanos());
         let since = framework.disconnected_ns().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Frameworks that are removed for good: their tasks and executors are ended, and their ids are barred.
+//! Permanent removal of frameworks.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::tasks::from_master;
 use crate::timers::Timer;
 
 impl Master {
-    /// Removes a framework for good: its tasks are ended on their agents, its id is barred.
+    /// Removes a framework permanently: shuts down its tasks and executors and bans its id.
     pub(crate) fn remove_framework(&mut self, now: Now, id: &FrameworkId) -> Position {
         let stream = self.frameworks.stream_of(id);
         self.disconnect(now, id);
@@ -84,13 +84,13 @@ impl Master {
         }
         self.allocator.remove_framework(id);
         self.inverse_offers.forget_answers_of(id);
-        // The others are no longer shown either.
+        // Drop the statistics of a completed framework that the API no longer lists.
         if let Some(old) =
             self.frameworks.completed().iter().rev().nth(self.config.completed_frameworks)
         {
             self.statistics.forget_framework(old);
         }
-        while let Some(oldest) = self.frameworks.next_to_unbar() {
+        while let Some(oldest) = self.frameworks.next_to_unban() {
             let framework_id = oldest.to_string();
             self.output.persist(CommandKind::RemoveFramework(RemoveFramework { framework_id }));
         }
@@ -99,7 +99,7 @@ impl Master {
     }
 }
 
-/// What the log keeps of a framework that is over: its id must not come back, and people know it by its name.
+/// Returns the fields that the log keeps for a completed framework: the id, to ban it, and the name, for display.
 fn remembered(info: &v1::FrameworkInfo) -> v1::FrameworkInfo {
     const NAME_CHARACTERS_MAX: usize = 255;
     v1::FrameworkInfo {

@@ -1,4 +1,4 @@
-//! Frameworks that subscribe, come back, or describe themselves anew.
+//! Subscription, resubscription and updates of frameworks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,8 +22,8 @@ use crate::timers::Timer;
 use crate::validation::{self, ConstraintsOfRoles};
 
 impl Master {
-    /// SUBSCRIBE: a new framework, or a known one on a new stream. Refusals come as ERROR events,
-    /// as the stream is open already.
+    /// Handles SUBSCRIBE for a new or known framework. Errors are sent as ERROR events, because the stream is already
+    /// open.
     pub(crate) fn subscribe(
         &mut self,
         now: Now,
@@ -35,9 +35,9 @@ impl Master {
             self.send_error(stream, "Expecting 'subscribe' to be present".to_owned());
             return;
         };
-        // An empty id is none, as with Mesos.
+        // An empty id counts as unset, as in Mesos.
         subscribe.framework_info.id.take_if(|id| id.value.is_empty());
-        self.keep_what_may_not_change(&mut subscribe.framework_info);
+        self.keep_immutable_fields(&mut subscribe.framework_info);
         if let Err(message) = put_principal(&mut subscribe.framework_info, principal.as_deref()) {
             return self.send_error(stream, message);
         }
@@ -55,10 +55,10 @@ impl Master {
             Some(id) => {
                 let id = FrameworkId::from(id);
                 if self.frameworks.contains(&id) {
-                    self.give_to(now, &id, principal);
+                    self.assign_principal(now, &id, principal);
                     self.resubscribe(now, &id, *subscribe, constraints);
                 } else {
-                    // An id from another life of the cluster: Mesos admits it, too.
+                    // The id is from an earlier incarnation of the cluster. Mesos admits it too.
                     self.admit(now, id.clone(), *subscribe, principal, constraints);
                 }
                 self.connect(now, &id, stream, Position(0));
@@ -66,9 +66,9 @@ impl Master {
         }
     }
 
-    /// A known framework that subscribes with another `user` or `checkpoint` keeps its old one, as with Mesos: it
-    /// would lose its tasks if it were turned away. UPDATE_FRAMEWORK is refused.
-    fn keep_what_may_not_change(&self, info: &mut v1::FrameworkInfo) {
+    /// Keeps the previous `user` and `checkpoint` of a resubscribing framework, as Mesos does. Rejecting the
+    /// subscription would cost the framework its tasks. UPDATE_FRAMEWORK rejects such changes.
+    fn keep_immutable_fields(&self, info: &mut v1::FrameworkInfo) {
         let known = info.id.as_ref().and_then(|id| self.frameworks.get(id.value.as_str()));
         if let Some(known) = known {
             info.user.clone_from(&known.info().user);
@@ -100,7 +100,7 @@ impl Master {
         let id = FrameworkId::from(id);
         if self.ids.is_invented_framework(now, &id) {
             return Err(format!(
-                "framework_info.id is '{id}', which this cluster has given to nobody: subscribe without an id"
+                "framework_info.id is '{id}', which this cluster never issued: subscribe without an id"
             ));
         }
         if self.frameworks.completed().contains(&id) {
@@ -123,7 +123,7 @@ impl Master {
         Ok(constraints)
     }
 
-    /// Adds a framework that is not known, disconnected as yet.
+    /// Adds an unknown framework in the disconnected state.
     fn admit(
         &mut self,
         now: Now,
@@ -143,8 +143,8 @@ impl Master {
         self.frameworks.insert(framework);
     }
 
-    /// Adds a framework that only an agent told of; it has at least `floor` to subscribe.
-    pub(crate) fn admit_away(
+    /// Adds a framework that only an agent reported. It has at least `floor` to subscribe.
+    pub(crate) fn admit_disconnected(
         &mut self,
         now: Now,
         id: &FrameworkId,
@@ -159,10 +159,10 @@ impl Master {
         self.frameworks.get(id).map_or(Position(0), |framework| framework.admitted)
     }
 
-    /// A framework that is known from before callers had to prove who they are belongs to whoever subscribes as it first.
-    fn give_to(&mut self, now: Now, id: &FrameworkId, principal: Option<String>) {
+    /// Assigns a framework that predates authentication to the first principal that resubscribes it.
+    fn assign_principal(&mut self, now: Now, id: &FrameworkId, principal: Option<String>) {
         let Some(principal) = principal else { return };
-        let Some(framework) = self.frameworks.give_to(id, &principal) else { return };
+        let Some(framework) = self.frameworks.assign_principal(id, &principal) else { return };
         let info = framework.info().clone();
         let admitted = self.persist_framework(now, &info, Some(&principal));
         if let Some(framework) = self.frameworks.get_mut(id) {
@@ -170,7 +170,7 @@ impl Master {
         }
     }
 
-    /// A known framework brings new information; its old stream, if any, ends.
+    /// Updates a known framework and closes its previous stream, if any.
     fn resubscribe(
         &mut self,
         now: Now,
@@ -187,7 +187,7 @@ impl Master {
         self.replace_info(now, id, subscribe.framework_info, suppressed, constraints);
     }
 
-    /// Takes over a FrameworkInfo that was validated against the old one.
+    /// Replaces the `FrameworkInfo`. The caller has validated the change.
     pub(crate) fn replace_info(
         &mut self,
         now: Now,
@@ -217,14 +217,14 @@ impl Master {
         if let Some(framework) = self.frameworks.get_mut(id) {
             framework.admitted = position;
         }
-        self.tell_agents(id, &info, position);
+        self.send_info_to_agents(id, &info, position);
         self.rescind_offers_of_left_roles(now, id);
         self.view_framework(id);
         position
     }
 
-    /// The agents that run its tasks and executors hear what the framework says of itself now.
-    fn tell_agents(&mut self, id: &FrameworkId, info: &v1::FrameworkInfo, after: Position) {
+    /// Sends the new `FrameworkInfo` to the agents that run the framework's tasks and executors.
+    fn send_info_to_agents(&mut self, id: &FrameworkId, info: &v1::FrameworkInfo, after: Position) {
         let Some(framework) = self.frameworks.get(id) else { return };
         let of_tasks = framework.tasks().iter().map(|task| &task.agent);
         let of_executors = framework.executors().iter().map(|(agent, _)| agent);
@@ -257,7 +257,7 @@ impl Master {
         }))
     }
 
-    /// Binds the stream, answers SUBSCRIBED and resends what waits for an acknowledgement.
+    /// Attaches the stream, sends SUBSCRIBED and resends unacknowledged updates.
     fn connect(&mut self, now: Now, id: &FrameworkId, stream: StreamId, after: Position) {
         let due = now.plus(self.config.heartbeat_interval);
         let Some(framework) = self.frameworks.connect(id, stream) else { return };
@@ -279,7 +279,7 @@ impl Master {
         let waiting: Vec<v1::TaskStatus> = framework
             .tasks()
             .unacknowledged()
-            // The agent repeats those that the master does not have.
+            // The agent retries the updates that the master did not keep.
             .filter(|task| !task.only_agent_has_update)
             .filter_map(|task| task.unacknowledged().map(|update| (**update).clone()))
             .collect();
@@ -304,11 +304,11 @@ impl Master {
         self.resend_operations(id);
         self.allocator.activate_framework(now, id);
         self.view_framework(id);
-        self.ask_framework_to_leave(id);
+        self.schedule_inverse_offers(id);
     }
 }
 
-/// What the allocator needs to know of a framework.
+/// Returns the allocator's options for a framework.
 pub(crate) fn options(
     info: &v1::FrameworkInfo,
     suppressed: &[String],
@@ -329,7 +329,7 @@ pub(crate) fn options(
     }
 }
 
-/// By role: the alternatives of which an offer must hold one.
+/// Returns the minimum offer size by role. An offer must contain one of the alternatives.
 fn min_allocatable(info: &v1::FrameworkInfo) -> BTreeMap<String, Vec<Quantities>> {
     let quantities = |wanted: &BTreeMap<String, v1::value::Scalar>| {
         let amounts = wanted.iter().map(|(name, quantity)| {

@@ -1,8 +1,8 @@
 //! The frameworks that the cluster knows, with all indexes over them.
 //!
-//! A framework is connected by a stream, or disconnected until it subscribes again or its failover timeout passes. The id of a
-//! removed framework is barred. Only [`Frameworks`] connects, disconnects and removes frameworks, and adds tasks and executors to
-//! them, so that each index and each budget always agrees with the frameworks.
+//! A framework is either connected by a stream, or disconnected until it resubscribes or its failover timeout expires.
+//! The id of a removed framework is banned. Only [`Frameworks`] connects, disconnects and removes frameworks and adds
+//! their tasks and executors, so that indexes and budgets stay consistent.
 
 mod budget;
 mod disconnected;
@@ -25,18 +25,18 @@ use crate::input::StreamId;
 use crate::invariants::Violation;
 use crate::tasks::{ExecutorKey, Task, TaskMut};
 
-/// Number of removed frameworks whose ids stay barred (Mesos remembers `--max_completed_frameworks`, 50). Ids count upwards, so
-/// the first is the oldest.
+/// Number of removed frameworks whose ids stay banned (Mesos: `--max_completed_frameworks`, 50). Ids increase, so the
+/// smallest id is the oldest.
 const COMPLETED_MAX: usize = 10_000;
 
-/// See the module.
+/// All known frameworks and their indexes.
 #[derive(Default)]
 pub(crate) struct Frameworks {
     by_id: BTreeMap<FrameworkId, Framework>,
     by_stream: BTreeMap<StreamId, FrameworkId>,
     disconnected: Disconnected,
     budgets: FrameworkBudgets,
-    /// Removed frameworks: their ids may not come back.
+    /// Removed frameworks, whose ids cannot be reused.
     completed: BTreeSet<FrameworkId>,
 }
 
@@ -79,7 +79,7 @@ impl Frameworks {
         self.by_id.insert(framework.id.clone(), framework);
     }
 
-    /// Removes a framework from the table and from all indexes, and bars its id.
+    /// Removes a framework from the table and from all indexes, and bans its id.
     pub(crate) fn remove(&mut self, id: &FrameworkId) -> Option<Framework> {
         let mut framework = self.by_id.remove(id)?;
         if let Some(stream) = framework.stream.take() {
@@ -114,17 +114,17 @@ impl Frameworks {
         }
     }
 
-    /// Bars the id of a framework that was removed before this master knew it.
-    pub(crate) fn bar(&mut self, id: FrameworkId) {
+    /// Bans the id of a framework that was removed before this master knew it.
+    pub(crate) fn ban(&mut self, id: FrameworkId) {
         self.completed.insert(id);
     }
 
-    pub(crate) fn unbar(&mut self, id: &FrameworkId) {
+    pub(crate) fn unban(&mut self, id: &FrameworkId) {
         self.completed.remove(id);
     }
 
-    /// Takes the oldest barred id if there are too many of them.
-    pub(crate) fn next_to_unbar(&mut self) -> Option<FrameworkId> {
+    /// Removes and returns the oldest banned id if there are too many.
+    pub(crate) fn next_to_unban(&mut self) -> Option<FrameworkId> {
         if self.completed.len() > COMPLETED_MAX { self.completed.pop_first() } else { None }
     }
 
@@ -156,7 +156,7 @@ impl Frameworks {
         Some(task)
     }
 
-    /// Takes over the description of a task from its agent. Until then only the registry tells of the task.
+    /// Fills in a task's details from its agent's report. Until then, only the registry's placement is known.
     pub(crate) fn describe_task(
         &mut self,
         framework: &FrameworkId,
@@ -171,7 +171,7 @@ impl Frameworks {
         Some(task)
     }
 
-    /// Lists an executor, whose description has `bytes`, with its framework. Returns false if the framework is not known.
+    /// Adds an executor whose description takes `bytes` to its framework. Returns false if the framework is unknown.
     pub(crate) fn insert_executor(
         &mut self,
         (framework, id): &ExecutorKey,
@@ -184,7 +184,7 @@ impl Frameworks {
         true
     }
 
-    /// Takes an executor from the list of its framework.
+    /// Removes an executor from its framework's list.
     pub(crate) fn remove_executor(
         &mut self,
         (framework, id): &ExecutorKey,

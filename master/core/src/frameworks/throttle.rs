@@ -1,8 +1,8 @@
 //! Framework rate limits: how fast the calls of a principal are carried out, and how many may wait.
 //!
-//! The rules are those of Mesos 1.11 (`docs/framework-rate-limiting.md`, `Master::consume`), applied to calls.
-//! Mesos throttles messages of old drivers only; HTTP frameworks pass it by. Here a call that waits is answered
-//! when it has been carried out.
+//! The rules are those of Mesos 1.11 (`docs/framework-rate-limiting.md`, `Master::consume`), applied to calls. Mesos
+//! throttles only messages from the old drivers, not HTTP frameworks. Here a queued call is answered after it has been
+//! processed.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,32 +19,32 @@ use crate::invariants::Violation;
 use crate::master::Master;
 use crate::timers::Timer;
 
-/// Calls that may wait for one limit where the operator names no capacity or a larger one: each holds its
-/// message in memory.
+/// Default and maximum number of calls queued for one rate limit. Each queued call keeps its message in memory.
 pub const WAITING_MAX: usize = 100_000;
 
-/// Memory of the calls that wait for one limit. Without it, they could take what the master has for the requests of everybody.
+/// Maximum memory of the calls queued for one rate limit, so that they cannot exhaust the shared request budget.
 const WAITING_BYTES_MAX: usize = 64 << 20;
 
-/// How fast calls are carried out, and how many may wait meanwhile.
+/// A rate limit for calls, with the capacity of its queue.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct CallRate {
     /// Calls per second, evenly spread; positive and finite.
     pub per_second: f64,
-    /// Calls beyond so many waiting ones are dropped with an ERROR event; `None` is [`WAITING_MAX`].
+    /// Maximum number of queued calls; further calls are dropped with an ERROR event. `None` means [`WAITING_MAX`].
     pub capacity: Option<u64>,
 }
 
-/// What `--rate-limits` says.
+/// The value of `--rate-limits`.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct CallRates {
-    /// By the principal that a framework authenticated with, or else `FrameworkInfo.principal`; all frameworks of a principal share its rate. `None` is no limit.
+    /// Limits by authenticated principal, or else by `FrameworkInfo.principal`. All frameworks of a principal share its
+    /// limit. `None` means unlimited.
     pub by_principal: BTreeMap<String, Option<CallRate>>,
-    /// Shared by all frameworks without a principal, or with one that is not listed.
+    /// Limit shared by all frameworks whose principal is unset or not listed.
     pub others: Option<CallRate>,
 }
 
-/// The limits at work.
+/// Runtime state of the rate limits.
 #[derive(Debug, Default)]
 pub(crate) struct Throttle {
     limits: Vec<Limit>,
@@ -55,10 +55,10 @@ pub(crate) struct Throttle {
 #[derive(Debug)]
 struct Limit {
     rate: CallRate,
-    /// When the next call may be carried out.
+    /// Earliest monotonic time for the next call.
     free_at_ns: u64,
     waiting: VecDeque<Waiting>,
-    /// Memory of those.
+    /// Memory of the queued calls.
     waiting_bytes: usize,
 }
 
@@ -68,7 +68,7 @@ struct Waiting {
     stream: Option<StreamId>,
     call: Box<Call>,
     task_infos: Vec<Bytes>,
-    /// Memory that it takes; only of a call that waits.
+    /// Memory of the call; set only if it is queued.
     bytes: usize,
 }
 
@@ -113,7 +113,7 @@ impl Throttle {
 }
 
 impl Master {
-    /// A call of a framework: carried out now, when its turn comes, or never.
+    /// Applies the rate limit to a call: processes it now, queues it, or drops it.
     pub(crate) fn paced_call(
         &mut self,
         now: Now,
@@ -122,7 +122,7 @@ impl Master {
         call: Box<Call>,
         task_infos: Vec<Bytes>,
     ) {
-        // Only what a framework itself says counts: others could use up its rate.
+        // Verify the caller first, so that other clients cannot use up the framework's rate.
         let id = match self.caller(stream, &call) {
             Ok(id) => id,
             Err(refusal) => return self.output.reply(request, Err(refusal)),
@@ -153,12 +153,12 @@ impl Master {
             });
             let kind = kind.map_or("UNKNOWN", |kind| kind.as_str_name());
             let what = match limit.waiting.len() >= capacity {
-                true => format!("capacity({capacity}) exceeded: so many calls"),
+                true => format!("capacity({capacity}) exceeded: too many calls"),
                 false => format!("more than {} MiB of calls", WAITING_BYTES_MAX >> 20),
             };
             let message = format!(
-                "Call {kind} dropped: {what} of frameworks {of} wait for their rate limit of {per_second} a \
-                 second; send fewer"
+                "Call {kind} dropped: {what} of frameworks {of} wait for their rate limit of {per_second} per \
+                 second; send fewer calls"
             );
             return self.drop_call(&id, request, message);
         }
@@ -169,7 +169,7 @@ impl Master {
         limit.waiting.push_back(waiting);
     }
 
-    /// Carries out what is due of a limit. A timer that comes late makes up for it: the rate holds on average.
+    /// Processes the queued calls that are due. A late timer catches up, so the average rate holds.
     pub(crate) fn throttle_timeout(&mut self, now: Now, at: usize) {
         while let Some(limit) = self.throttle.limits.get_mut(at) {
             if limit.free_at_ns > now.mono_ns {
@@ -197,8 +197,8 @@ impl Master {
         self.scheduler_call(now, request, stream, *call, task_infos);
     }
 
-    /// The stream stays: calls that wait are still carried out, as with Mesos. A framework that goes on after an
-    /// ERROR has missed that a call was lost.
+    /// Rejects a call and sends an ERROR event. As in Mesos, the stream stays open and queued calls are still
+    /// processed. A framework that ignores the event misses that a call was lost.
     fn drop_call(&mut self, id: &FrameworkId, request: RequestId, message: String) {
         if let Some(stream) = self.frameworks.stream_of(id) {
             let event = Event {
@@ -212,17 +212,17 @@ impl Master {
     }
 
     fn principal_of(&self, id: &FrameworkId) -> Option<String> {
-        self.frameworks.get(id).and_then(Framework::known_as).map(str::to_owned)
+        self.frameworks.get(id).and_then(Framework::acl_principal).map(str::to_owned)
     }
 
-    /// Calls wait within their capacity, and only as long as a timer comes for them.
+    /// Checks that each queue is within its capacity, and has a timer if it is not empty.
     pub(crate) fn check_throttle(&self) -> Result<(), Violation> {
         for (at, limit) in self.throttle.limits.iter().enumerate() {
             let (count, capacity) = (limit.waiting.len(), limit.capacity());
             let detail = if count > capacity {
-                format!("{count} calls wait where {capacity} may")
+                format!("{count} calls are queued, but the capacity is {capacity}")
             } else if count > 0 && !self.timers.has(limit.free_at_ns, Timer::Throttle(at)) {
-                format!("{count} calls wait for ever")
+                format!("{count} calls are queued without a timer")
             } else {
                 continue;
             };

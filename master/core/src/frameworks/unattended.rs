@@ -1,7 +1,7 @@
 //! Frameworks whose scheduler does not come back, such as those of `mezzo run --detach`.
 //!
-//! The master acknowledges the updates of their tasks in the scheduler's place, and removes the framework when its last task has
-//! ended.
+//! The master acknowledges the updates of their tasks in the scheduler's place, and removes the framework when its last
+//! task has ended.
 
 use mezzo_proto::v1::scheduler::call;
 use mezzo_types::{FrameworkId, Now, UNATTENDED};

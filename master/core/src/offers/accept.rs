@@ -1,11 +1,11 @@
 //! ACCEPT: offers become tasks, reservations and volumes.
 //!
-//! | module | what lives there |
+//! | module | contents |
 //! |---|---|
-//! | here | one ACCEPT from its offers to its remainder |
-//! | `offers` | whether the offers are good; what is told when they are not |
-//! | `work` | how many operations one ACCEPT may have on an agent with many reservations |
-//! | `transaction` | the operations one after the other; what came of them is committed and sent |
+//! | here | the overall flow of an ACCEPT |
+//! | `offers` | validation of the offers, and errors for invalid offers |
+//! | `work` | the limit on operations for agents with many reservations |
+//! | `transaction` | applying operations in order, then committing and sending the results |
 //! | `launch` | LAUNCH |
 //! | `executor` | LAUNCH of tasks for an executor, and LAUNCH_GROUP |
 //! | `operation` | RESERVE, CREATE and the other operations on resources |
@@ -29,11 +29,11 @@ use crate::master::Master;
 use crate::offers::{Offer, refuse_duration};
 
 impl Master {
-    /// ACCEPT: validates the offers, then each operation in order against what is left of them;
-    /// places the tasks in the ledger, then sends them to the agent.
+    /// Handles ACCEPT: validates the offers, then each operation against the remaining resources. Records the tasks in
+    /// the ledger and then sends them to the agent.
     ///
-    /// `task_infos` are the received bytes of the tasks, in order; where they do not match the
-    /// decoded ones in number, the tasks are encoded anew.
+    /// `task_infos` holds the raw bytes of the tasks, in order. If their number differs from the number of decoded
+    /// tasks, the tasks are re-encoded.
     pub(crate) fn accept(
         &mut self,
         now: Now,
@@ -65,7 +65,7 @@ impl Master {
             return;
         }
         if let Some(shortage) = self.shortage.clone() {
-            // Offered again only after the filter's time: the framework is not asked in a circle.
+            // Apply the filter, to avoid a busy loop of offers and failed launches.
             for offer in &offers {
                 let resources = &offer.resources;
                 self.allocator.recover(now, framework, &offer.agent, resources, Some(refuse));
@@ -87,7 +87,7 @@ impl Master {
         let mut transaction = AcceptTransaction::new(framework.clone(), agent, role, remaining);
         self.apply_operations(now, &mut transaction, accept.operations, task_infos);
         let rest = self.commit_transaction(transaction);
-        // What operations made of the offers was not offered yet, so it cannot be refused.
+        // The filter does not apply to resources that operations created, because they were never offered.
         if !rest.made.is_empty() {
             self.allocator.recover(now, framework, &rest.agent, &rest.made, None);
         }

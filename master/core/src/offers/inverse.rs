@@ -1,8 +1,8 @@
-//! Inverse offers: frameworks are asked to leave agents that will be unavailable, and answer.
+//! Inverse offers ask frameworks to vacate agents that are scheduled for maintenance.
 //!
-//! Whoever holds something of such an agent, a task or an offer, is asked once; asked again when the
-//! filter of its answer has ended and it still holds something. Answers are recorded for operators and
-//! bind nobody. They are not replicated: a new leader asks anew.
+//! Each framework with a task or an offer on such an agent gets one inverse offer. It gets another when the filter of
+//! its response expires, if it still holds resources there. Responses inform operators and are not binding. They are
+//! not replicated, so a new leader asks again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,17 +18,17 @@ use crate::offers::{agent_url, refuse_duration};
 use crate::timers::Timer;
 use crate::validation::MachineKey;
 
-/// The least time between an answer and the next question (Mesos: its allocation interval). Without it
-/// an answer without a filter would be a loop.
+/// Minimum time between a response and the next inverse offer (Mesos: the allocation interval). Prevents a busy loop if
+/// the response has no filter.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Who was asked what, and answered what.
+/// Outstanding inverse offers and the frameworks' responses.
 #[derive(Debug, Default)]
 pub(crate) struct InverseOffers {
     out: BTreeMap<OfferId, (AgentId, FrameworkId)>,
-    /// Of agents that will be unavailable; never more than frameworks that hold something there.
+    /// State for each agent that is scheduled for maintenance and each framework that holds resources on it.
     asked: BTreeMap<(AgentId, FrameworkId), Asked>,
-    /// Agents whose holders are to be asked at the end of this input.
+    /// Agents to check for inverse offers after the current input.
     due: BTreeSet<AgentId>,
 }
 
@@ -36,24 +36,24 @@ pub(crate) struct InverseOffers {
 struct Asked {
     machine: MachineKey,
     outstanding: Option<OfferId>,
-    /// Monotonic time until which it wants no question.
+    /// Monotonic time at which the framework's filter expires.
     refused_until_ns: u64,
     answer: Option<InverseOfferStatus>,
 }
 
 impl InverseOffers {
-    /// Something about the agent changed: its holders may have to be asked.
+    /// Marks a changed agent to be checked for inverse offers.
     pub(crate) fn look_at(&mut self, agent: &AgentId) {
         self.due.insert(agent.clone());
     }
 
-    /// What was answered about a machine, by framework.
+    /// Returns the frameworks' responses for a machine.
     pub(crate) fn answers_for(&self, machine: &MachineKey) -> Vec<InverseOfferStatus> {
         let of_it = self.asked.values().filter(|asked| asked.machine == *machine);
         of_it.filter_map(|asked| asked.answer.clone()).collect()
     }
 
-    /// What does not fit: each question that is out was asked of exactly one holder.
+    /// Describes an inconsistency between `out` and `asked`, if any.
     pub(crate) fn contradiction(&self) -> Option<String> {
         let out = self.out.iter().find(|(offer, key)| {
             self.asked.get(*key).and_then(|asked| asked.outstanding.as_ref()) != Some(*offer)
@@ -61,10 +61,10 @@ impl InverseOffers {
         let asked = self.asked.values().filter_map(|asked| asked.outstanding.as_ref());
         let stray = asked.into_iter().find(|offer| !self.out.contains_key(*offer));
         let offer = out.map(|(offer, _)| offer).or(stray)?;
-        Some(format!("inverse offer '{offer}' is out on one side only"))
+        Some(format!("inverse offer '{offer}' is in only one of the two indexes"))
     }
 
-    /// The framework is removed for good.
+    /// Drops the responses of a removed framework.
     pub(crate) fn forget_answers_of(&mut self, framework: &FrameworkId) {
         self.asked.retain(|(_, of), _| of != framework);
     }
@@ -77,8 +77,8 @@ impl InverseOffers {
 }
 
 impl Master {
-    /// Asks whoever has to be asked.
-    pub(crate) fn ask_to_leave(&mut self, now: Now) {
+    /// Sends all inverse offers that are due.
+    pub(crate) fn send_inverse_offers(&mut self, now: Now) {
         let mut events: BTreeMap<FrameworkId, (Position, Vec<v1::InverseOffer>)> = BTreeMap::new();
         while let Some(id) = self.inverse_offers.due.pop_first() {
             let Some(agent) = self.agents.get(&id).filter(|agent| agent.link().is_some()) else {
@@ -135,12 +135,12 @@ impl Master {
                 inverse_offers: Some(event::InverseOffers { inverse_offers }),
                 ..Event::default()
             };
-            // Nobody is told of plans that a crash could undo.
+            // Wait for the commit, so that a crash cannot undo a schedule that was announced.
             self.send_event(stream, event, after.max(self.output.last_position()));
         }
     }
 
-    /// ACCEPT_INVERSE_OFFERS and DECLINE_INVERSE_OFFERS. One that is not out any more is passed over.
+    /// Handles ACCEPT_INVERSE_OFFERS and DECLINE_INVERSE_OFFERS. Ids that are no longer outstanding are ignored.
     pub(crate) fn answer_inverse_offers(
         &mut self,
         now: Now,
@@ -175,13 +175,13 @@ impl Master {
         }
     }
 
-    /// A filter ended.
-    pub(crate) fn ask_to_leave_later(&mut self, agent: &AgentId) {
+    /// Rechecks an agent after a filter expired.
+    pub(crate) fn inverse_filter_expired(&mut self, agent: &AgentId) {
         self.inverse_offers.look_at(agent);
     }
 
-    /// The framework is there: it is asked about whatever it holds.
-    pub(crate) fn ask_framework_to_leave(&mut self, id: &FrameworkId) {
+    /// Schedules inverse offers for the agents on which a newly connected framework has tasks.
+    pub(crate) fn schedule_inverse_offers(&mut self, id: &FrameworkId) {
         if self.maintenance.is_empty() {
             return;
         }
@@ -191,12 +191,12 @@ impl Master {
         self.inverse_offers.due.extend(agents);
     }
 
-    /// Plans for the agent changed, or its link broke: everybody is told, and answers count no more.
+    /// Rescinds the agent's inverse offers and discards the responses, after a schedule change or a disconnection.
     pub(crate) fn rescind_inverse_offers_of_agent(&mut self, id: &AgentId) {
         self.drop_inverse_offers(id, true);
     }
 
-    /// The agent is removed.
+    /// Drops the inverse offers of a removed agent without notifying frameworks.
     pub(crate) fn forget_inverse_offers_of_agent(&mut self, id: &AgentId) {
         self.inverse_offers.due.remove(id);
         self.drop_inverse_offers(id, false);
@@ -222,7 +222,7 @@ impl Master {
         }
     }
 
-    /// The framework went away: what it was asked is void, and its filters end. Its answers stay.
+    /// Drops the inverse offers and filters of a disconnected framework. Its responses are kept.
     pub(crate) fn forget_inverse_offers_of_framework(&mut self, id: &FrameworkId) {
         for ((_, framework), asked) in &mut self.inverse_offers.asked {
             if framework == id {

@@ -17,7 +17,7 @@ pub(crate) struct Offer {
     pub(crate) resources: Resources,
     /// Bytes beyond the size of an ordinary offer.
     pub(crate) excess_bytes: usize,
-    /// When it is taken back.
+    /// Monotonic time at which the offer is rescinded.
     pub(crate) due_ns: Option<u64>,
 }
 

@@ -8,15 +8,16 @@ use mezzo_types::{AgentId, Conversion, FrameworkId, ResourceOperation, Uuid16};
 use crate::statistics::OperationCounts;
 use crate::tasks::LaunchPosition;
 
-/// An operation, from the commit of its placement until its end is known and, if the framework wants feedback, acknowledged.
+/// An operation, from the commit of its placement until its end is known and, if the framework wants feedback,
+/// acknowledged.
 #[derive(Debug)]
 pub(crate) struct Operation {
     /// Identifies the operation between master and agent.
     pub(crate) uuid: Uuid16,
-    /// `None` for an operator's.
+    /// `None` if an operator requested the operation.
     pub(crate) framework: Option<FrameworkId>,
     pub(crate) agent: AgentId,
-    /// With `id` if the framework wants feedback; the resources as they were offered.
+    /// The operation, with the resources as offered. `id` is set if the framework requested feedback.
     pub(crate) info: v1::offer::Operation,
     /// Changes to the agent's resources, without their allocation.
     pub(crate) steps: Vec<Conversion>,
@@ -78,7 +79,7 @@ impl Operation {
         &self.latest
     }
 
-    /// Takes over a newer status. The statistics count the operation in its state from now on.
+    /// Stores a newer status and updates the per-state counts.
     pub(crate) fn set_latest(&mut self, latest: v1::OperationStatus, counts: &OperationCounts) {
         counts.moved(self.info.r#type(), self.latest.state(), latest.state());
         self.latest = latest;
@@ -88,17 +89,17 @@ impl Operation {
         is_terminal(self.latest.state())
     }
 
-    /// The id under which its framework hears of it, if it wants to.
+    /// Returns the id that the framework set to request feedback.
     pub(crate) fn id(&self) -> Option<&str> {
         self.info.id.as_ref().map(|id| id.value.as_str())
     }
 
-    /// A status of it that the master makes: nobody acknowledges or retries it.
+    /// Creates a master-generated status, which is neither acknowledged nor retried.
     pub(crate) fn status(&self, state: OperationState, message: &str) -> v1::OperationStatus {
         status(&self.info, &self.agent, state, Some(message))
     }
 
-    /// As `GET_OPERATIONS` shows it.
+    /// Returns the operation in the form of `GET_OPERATIONS`.
     pub(crate) fn to_view(&self) -> v1::Operation {
         let pending = self.latest.state() == OperationState::OperationPending;
         v1::Operation {
@@ -127,7 +128,7 @@ fn status(
     }
 }
 
-/// Whether nothing can follow (Mesos' `isTerminalState`).
+/// Returns whether the state is final (Mesos: `isTerminalState`).
 pub(crate) fn is_terminal(state: OperationState) -> bool {
     match state {
         OperationState::OperationFinished

@@ -1,7 +1,6 @@
-//! RECONCILE_OPERATIONS: what the master knows of operations, told again.
+//! RECONCILE_OPERATIONS: resends the latest known status of operations.
 //!
-//! The table is Mesos' (`Master::reconcileOperations`). What is told carries no uuid: nobody
-//! acknowledges it.
+//! The rules are those of Mesos (`Master::reconcileOperations`). The statuses have no UUID and are not acknowledged.
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::OperationState;
@@ -12,8 +11,7 @@ use crate::master::Master;
 use crate::operations::Operation;
 
 impl Master {
-    /// Explicit (operations named) or implicit (none named: one event for every operation of the
-    /// framework's that has an id).
+    /// Reconciles the listed operations. An empty list means all of the framework's operations that have an id.
     pub(crate) fn reconcile_operations(
         &mut self,
         framework_id: &FrameworkId,
@@ -43,7 +41,7 @@ impl Master {
         }
     }
 
-    /// The latest state; of an operation in flight on an agent that is away, how the agent is away.
+    /// Returns the latest status. A pending operation on an unreachable or recovered agent reports that condition.
     fn latest(&self, operation: &Operation) -> v1::OperationStatus {
         let id = &operation.agent;
         let agent = self.agents.get(id);

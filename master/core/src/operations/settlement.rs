@@ -1,4 +1,4 @@
-//! Operations on agents that come back, become unreachable or leave for good.
+//! Operations on agents that reregister, become unreachable or are removed.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::registry::Registry;
 use crate::tasks::LaunchPosition;
 
 impl Master {
-    /// Operations in flight when this master took the lead; the agents' registrations settle them.
+    /// Loads pending operations from the registry. They are reconciled when their agents reregister.
     pub(crate) fn recover_operations(&mut self, registry: &Registry) {
         for placement in registry.operations.values() {
             let Some(operation) = Operation::of_placement(placement) else { continue };
@@ -27,10 +27,9 @@ impl Master {
         }
     }
 
-    /// Holds the operations that a registering agent reports against those that are in flight. It
-    /// reports every one that it carried out and that nobody acknowledged, and its total is what they
-    /// made of it. So one that it does not report never arrived, whatever became of its link; that is
-    /// told once, and then nobody knows the operation any more.
+    /// Reconciles pending operations with the report of a registering agent. The agent reports every applied,
+    /// unacknowledged operation, and its total includes their results. An unreported operation was therefore never
+    /// applied: it is reported as dropped once and then forgotten.
     pub(crate) fn settle_operations(
         &mut self,
         id: &AgentId,
@@ -56,13 +55,13 @@ impl Master {
                     self.view_operation(uuid);
                 }
                 Some(_) => {}
-                // Told, and not acknowledged yet: that stands.
+                // The terminal status was already sent and awaits acknowledgement.
                 None if operation.ended() => {}
                 None => {
                     let message = if operation.order > last {
-                        "the operation never reached the agent: its connection broke before"
+                        "the operation never reached the agent: the connection was lost first"
                     } else {
-                        "the agent does not know the operation: it stopped before it carried it out"
+                        "the agent does not know the operation: it stopped before applying the operation"
                     };
                     let status = operation.status(OperationState::OperationDropped, message);
                     operation.set_latest(status, &self.statistics.operations);
@@ -71,11 +70,11 @@ impl Master {
                 }
             }
         }
-        self.tell_last(&dropped, |_| None)
+        self.send_final_statuses(&dropped, |_| None)
     }
 
-    /// Tells the frameworks of operations whose agent will report no more, and forgets the operations.
-    fn tell_last(
+    /// Sends a final status for operations that their agent will no longer report, and forgets them.
+    fn send_final_statuses(
         &mut self,
         uuids: &[Uuid16],
         word: impl Fn(&Operation) -> Option<v1::OperationStatus>,
@@ -95,8 +94,7 @@ impl Master {
         position
     }
 
-    /// The agent is unreachable: its operations may have been carried out, and it may come back and say
-    /// so.
+    /// Reports pending operations as unreachable. They may have been applied, and the agent may return to confirm that.
     pub(crate) fn operations_unreachable(&mut self, id: &AgentId, after: Position) {
         let Some(agent) = self.agents.get(id) else { return };
         let operations = agent.operations.iter().filter_map(|uuid| self.operations.get(uuid));
@@ -113,15 +111,15 @@ impl Master {
         }
     }
 
-    /// The agent was removed for good. `state` is what is told of its operations that did not end; one
-    /// that did keeps its ending, which nobody can acknowledge to the agent any more.
+    /// Forgets the operations of a removed agent. `told` is the state and message to report for pending operations.
+    /// Finished operations keep their status, which can no longer be acknowledged to the agent.
     pub(crate) fn end_operations(
         &mut self,
         agent: &Agent,
         told: Option<(OperationState, &str)>,
     ) -> Position {
         let uuids: Vec<Uuid16> = agent.operations.iter().copied().collect();
-        // Their books are closed below; this is the ending that they come to.
+        // Count the terminal state here; the operations are removed below.
         if let Some((state, _)) = told.filter(|(state, _)| is_terminal(*state)) {
             let operations = uuids.iter().filter_map(|uuid| self.operations.get(uuid));
             for operation in operations.filter(|operation| !operation.ended()) {
@@ -129,14 +127,14 @@ impl Master {
             }
         }
         match told {
-            Some((state, message)) => self.tell_last(&uuids, |operation| {
+            Some((state, message)) => self.send_final_statuses(&uuids, |operation| {
                 (!operation.ended()).then(|| operation.status(state, message))
             }),
             None => self.forget_operations(&uuids),
         }
     }
 
-    /// What a registering agent has: what it says of its operations' results, or just its resources.
+    /// Returns a registering agent's total: its reported total after operations, or else its configured resources.
     pub(crate) fn registered_total(
         configured: &Resources,
         total: &[v1::Resource],
@@ -148,8 +146,8 @@ impl Master {
             .map_err(|error| format!("total_resources is invalid: {error}"))?;
         if total.quantities() != configured.quantities() {
             return Err(format!(
-                "total_resources is {total}, which is not as much as agent_info.resources, \
-                 {configured}: operations neither make nor lose resources"
+                "total_resources is {total}, which differs in quantity from agent_info.resources, {configured}: \
+                 operations must preserve quantities"
             ));
         }
         Ok(total)

@@ -1,4 +1,4 @@
-//! Operations whose ending is not known or not acknowledged yet, with the indexes over them.
+//! Pending and unacknowledged operations, with their indexes.
 
 use std::collections::BTreeMap;
 
@@ -9,8 +9,8 @@ use crate::agents::Agents;
 use crate::frameworks::Frameworks;
 use crate::tasks::LaunchPosition;
 
-/// Operations by the UUID that names them between master and agent. Each operation is also listed with its agent and, if it has
-/// an id, with its framework.
+/// Operations by the UUID that names them between master and agent. Each operation is also listed with its agent and,
+/// if it has an id, with its framework.
 #[derive(Debug, Default)]
 pub(crate) struct Operations {
     by_uuid: BTreeMap<Uuid16, Operation>,
@@ -56,7 +56,7 @@ impl OperationsOfFramework {
 }
 
 impl Operations {
-    /// Returns a UUID that no operation of this cluster had: version 8, of the term and a counter.
+    /// Returns a version 8 UUID that is unique in the cluster, built from the term and a counter.
     pub(crate) fn next_uuid(&mut self, term: u64) -> Uuid16 {
         self.begun += 1;
         let mut bytes = [0; 16];

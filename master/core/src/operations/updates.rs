@@ -1,4 +1,4 @@
-//! What agents report of operations, and what frameworks acknowledge.
+//! Status updates and acknowledgements for operations.
 
 use mezzo_proto::internal::v1::OperationUpdate;
 use mezzo_proto::v1::scheduler::call;
@@ -8,8 +8,8 @@ use crate::master::Master;
 use crate::operations::is_terminal;
 
 impl Master {
-    /// An agent reports how an operation went: the books follow, and the framework is told if it gave
-    /// the operation an id. The agent repeats it until the acknowledgement has come back.
+    /// Applies an operation status from an agent, and forwards it if the framework requested feedback. The agent
+    /// retries until it receives the acknowledgement.
     pub(crate) fn operation_update(&mut self, now: Now, agent: &AgentId, update: OperationUpdate) {
         let (Some(uuid), Some(mut status)) =
             (Uuid16::from_slice(&update.operation_uuid), update.status)
@@ -19,7 +19,7 @@ impl Master {
         };
         let known = self.operations.get(&uuid).filter(|operation| operation.agent == *agent);
         let Some(operation) = known else {
-            // Its acknowledgement was lost on the way, or its framework is gone.
+            // The acknowledgement was lost, or the framework is gone.
             self.statistics.operation_updates_invalid += 1;
             let after = self.output.last_position();
             self.acknowledge_to_agent(agent, None, uuid, status.uuid.map(|u| u.value), after);
@@ -48,8 +48,8 @@ impl Master {
         self.acknowledge_to_agent(agent, framework.as_ref(), uuid, status_uuid, after);
     }
 
-    /// ACKNOWLEDGE_OPERATION_STATUS: only the status that waits can be acknowledged. The log forgets the
-    /// operation before the agent may, so that one which neither knows was never carried out or is over.
+    /// Handles ACKNOWLEDGE_OPERATION_STATUS, which must match the pending status. The registry forgets the operation
+    /// before the agent does, so an operation that neither knows was never applied or is finished.
     pub(crate) fn acknowledge_operation(
         &mut self,
         framework_id: &FrameworkId,
@@ -77,7 +77,7 @@ impl Master {
         self.acknowledge_to_agent(&agent, Some(framework_id), uuid, status_uuid, after);
     }
 
-    /// What waits for the framework's acknowledgement is told again when it comes back.
+    /// Resends unacknowledged operation statuses to a framework that resubscribed.
     pub(crate) fn resend_operations(&mut self, framework: &FrameworkId) {
         let Some(known) = self.frameworks.get(framework) else { return };
         let operations = known.operations.iter().filter_map(|uuid| self.operations.get(uuid));
@@ -89,8 +89,8 @@ impl Master {
         }
     }
 
-    /// The framework is gone for good: nobody waits for what its operations came to. Those in flight go
-    /// on, and are forgotten when they end.
+    /// Acknowledges the operation statuses of a removed framework. Pending operations continue and are forgotten when
+    /// they end.
     pub(crate) fn release_operations(&mut self, framework: &FrameworkId, uuids: &[Uuid16]) {
         for uuid in uuids {
             let Some(operation) = self.operations.get_mut(uuid) else { continue };

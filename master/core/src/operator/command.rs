@@ -1,4 +1,4 @@
-//! What operators decide: it is validated, committed, carried out, and known to the next leader.
+//! Operator commands, which are validated, applied and persisted for future leaders.
 
 use mezzo_proto::storage::v1::MasterRecord;
 use mezzo_proto::v1;
@@ -13,36 +13,36 @@ use crate::operator::Masters;
 use crate::registry::Registry;
 use crate::size;
 
-/// A decision of an operator. Each is answered with [`Answer::Done`], if nothing else is said, once it is committed.
+/// A command from an operator. Unless noted otherwise, the reply is [`Answer::Done`] after the commit.
 #[derive(Debug, Clone, PartialEq)]
 pub enum OperatorCommand {
-    /// UPDATE_WEIGHTS: roles that are not named keep theirs.
+    /// UPDATE_WEIGHTS: unlisted roles keep their weights.
     UpdateWeights(Vec<v1::WeightInfo>),
-    /// UPDATE_QUOTA: all of them, or none. `force` goes over the heads of those who consume more
-    /// than their new limit, and of a cluster that is too small for all guarantees.
+    /// UPDATE_QUOTA: applies all quotas atomically. `force` allows limits below the current consumption, and guarantees
+    /// beyond the cluster's capacity.
     UpdateQuotas { quotas: Vec<QuotaConfig>, force: bool },
-    /// SET_QUOTA, the old form: for a role without a quota, the guarantee is its limit, too.
+    /// SET_QUOTA (deprecated): sets both guarantee and limit for a role without a quota.
     SetQuota(QuotaRequest),
-    /// REMOVE_QUOTA, the old form.
+    /// REMOVE_QUOTA (deprecated).
     RemoveQuota { role: String },
-    /// The whole of what is planned.
+    /// Replaces the whole maintenance schedule.
     UpdateSchedule(Schedule),
-    /// The machines go down: their agents are removed, and refused until they are up.
+    /// Marks machines down. Their agents are removed, and rejected until the machines are up.
     StartMaintenance(Vec<v1::MachineId>),
-    /// They are up again, and planned no more.
+    /// Marks machines up and removes them from the schedule.
     StopMaintenance(Vec<v1::MachineId>),
-    /// The agent's tasks are ended, and it is offered to nobody.
+    /// Kills the agent's tasks and stops offering it.
     Drain { agent: AgentId, config: v1::DrainConfig },
-    /// The agent is offered to nobody; its tasks go on.
+    /// Stops offering the agent; its tasks keep running.
     Deactivate(AgentId),
-    /// It is offered again.
+    /// Resumes offering the agent.
     Reactivate(AgentId),
-    /// Another master joins, reached at `address` (`host:port`); answered with [`Answer::Master`]. One that was reached
-    /// there before leaves: it has lost what it had, or is gone. `node_id` is not looked at.
+    /// Adds a master at `address` (`host:port`) and replies with [`Answer::Master`]. An existing master at that address
+    /// is removed, because it lost its data or is gone. `node_id` is ignored.
     AddMaster(MasterRecord),
-    /// The master of this number leaves for ever.
+    /// Permanently removes the master with this node id.
     RemoveMaster(u64),
-    /// What masters say of themselves: `release` and `format`, by `node_id`.
+    /// Records the `release` and `format` that masters report, by `node_id`.
     IntroduceMasters(Vec<MasterRecord>),
 }
 
@@ -53,7 +53,7 @@ impl Master {
         request: RequestId,
         command: OperatorCommand,
     ) {
-        if let Err(refusal) = self.may_decide(&command) {
+        if let Err(refusal) = self.check_command(&command) {
             return self.output.reply(request, Err(refusal));
         }
         let mut answer = Answer::Done;
@@ -68,7 +68,7 @@ impl Master {
             OperatorCommand::StartMaintenance(machines) => self.start_maintenance(now, &machines),
             OperatorCommand::StopMaintenance(machines) => self.stop_maintenance(&machines),
             OperatorCommand::Drain { agent, config } => self.drain_agent(now, &agent, config),
-            OperatorCommand::Deactivate(agent) => self.deactivate_by_order(now, &agent),
+            OperatorCommand::Deactivate(agent) => self.deactivate_agent(now, &agent),
             OperatorCommand::Reactivate(agent) => self.reactivate_agent(now, &agent),
             OperatorCommand::RemoveMaster(node_id) => self.remove_master(node_id),
             OperatorCommand::IntroduceMasters(said) => self.introduce_masters(said),
@@ -85,15 +85,15 @@ impl Master {
         }
     }
 
-    /// Checks that the log has room for the decision.
-    fn may_decide(&self, command: &OperatorCommand) -> Result<(), Refusal> {
+    /// Checks the disk space and the size of the command.
+    fn check_command(&self, command: &OperatorCommand) -> Result<(), Refusal> {
         if let Some(shortage) = &self.shortage {
             return Err(Refusal::Unavailable(shortage.clone()));
         }
         size::operator_command(command).map_err(Refusal::TooLarge)
     }
 
-    /// A new leader takes over what was decided about roles and machines.
+    /// Loads weights, maintenance and membership from the registry when taking the lead.
     pub(crate) fn recover_settings(&mut self, now: Now, registry: &Registry) {
         self.recover_weights(now, registry);
         self.recover_maintenance(registry);
@@ -101,5 +101,5 @@ impl Master {
     }
 }
 
-/// The outcome of a command: what its answer waits for.
+/// The outcome of a command: the log position that its reply waits for.
 pub(crate) type Outcome = Result<Position, Refusal>;

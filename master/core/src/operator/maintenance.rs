@@ -1,9 +1,8 @@
-//! Maintenance of machines: planned, begun, and ended by operators.
+//! Scheduled maintenance of machines.
 //!
-//! A machine that is not in the schedule is up. One that is in it is *draining*: offers of its agents
-//! say when it will be unavailable, and frameworks are asked to leave (`inverse_offers`); nothing is
-//! enforced. From START_MAINTENANCE to STOP_MAINTENANCE it is *down*: its agents are removed, and
-//! refused when they come.
+//! A machine outside the schedule is up. A scheduled machine is *draining*: offers of its agents include the
+//! unavailability, and frameworks receive inverse offers, but nothing is enforced. From START_MAINTENANCE to
+//! STOP_MAINTENANCE it is *down*: its agents are removed and cannot register.
 
 use std::collections::BTreeMap;
 
@@ -15,14 +14,14 @@ use mezzo_proto::v1::maintenance::cluster_status::DrainingMachine;
 use mezzo_proto::v1::maintenance::{ClusterStatus, Schedule};
 use mezzo_types::{AgentId, Now, Position};
 
-use crate::agents::{Agent, downed};
+use crate::agents::{Agent, machine_down_message};
 use crate::effect::{Refusal, ViewChange};
 use crate::master::Master;
 use crate::operator::Outcome;
 use crate::registry::Registry;
 use crate::validation::{self, MachineKey};
 
-/// What is planned, and the machines that are not simply up.
+/// The maintenance schedule, and the machines that are draining or down.
 #[derive(Debug, Default)]
 pub(crate) struct Maintenance {
     schedule: Schedule,
@@ -41,7 +40,7 @@ impl Maintenance {
         self.schedule.windows.is_empty()
     }
 
-    /// The entry that names the agent's machine: by host name and address, or by one of both.
+    /// Finds a machine's entry by hostname and IP address, or by either alone.
     fn find(&self, hostname: &str, ip: &str) -> Option<(&MachineKey, &Machine)> {
         if self.machines.is_empty() {
             return None;
@@ -89,8 +88,8 @@ impl Maintenance {
 }
 
 impl Master {
-    /// UPDATE_MAINTENANCE_SCHEDULE: machines that are new in it begin to drain, those that left it are
-    /// up. One that is down cannot leave it.
+    /// Handles UPDATE_MAINTENANCE_SCHEDULE. Added machines start draining and removed machines are up. A machine that
+    /// is down cannot be removed.
     pub(crate) fn update_schedule(&mut self, now: Now, schedule: Schedule) -> Outcome {
         let schedule = validation::schedule(schedule).map_err(Refusal::BadRequest)?;
         let mut machines = BTreeMap::new();
@@ -131,7 +130,7 @@ impl Master {
         }
         let mut position = self.put_maintenance();
         let down = |agent: &&Agent| self.maintenance.is_down(&agent.info.hostname, &agent.ip);
-        // Those that are given up are refused when they come.
+        // Unreachable agents are rejected when they return.
         let present = self.agents.iter().filter(|a| !a.is_unreachable());
         let agents: Vec<AgentId> = present.filter(down).map(|agent| agent.id.clone()).collect();
         for agent in agents {
@@ -148,8 +147,8 @@ impl Master {
         let is_up = |key: &&MachineKey| self.maintenance.machines.get(*key).is_none_or(|m| !m.down);
         if let Some(key) = keys.iter().find(is_up) {
             return Err(Refusal::BadRequest(format!(
-                "machine '{key}' is not in DOWN mode and cannot be brought up: it drains as yet; to \
-                 call its maintenance off, take it from the schedule"
+                "machine '{key}' is not in DOWN mode and cannot be brought up: it is still draining; to cancel \
+                 its maintenance, remove it from the schedule"
             )));
         }
         for key in &keys {
@@ -164,14 +163,14 @@ impl Master {
         Ok(position)
     }
 
-    /// The machines, each of which is in the schedule.
+    /// Validates the machine ids and checks that all are in the schedule.
     fn scheduled(&self, ids: &[v1::MachineId]) -> Result<Vec<MachineKey>, Refusal> {
         let keys = validation::machines(ids).map_err(Refusal::BadRequest)?;
         match keys.iter().find(|key| !self.maintenance.machines.contains_key(*key)) {
             None => Ok(keys),
             Some(key) => Err(Refusal::BadRequest(format!(
-                "machine '{key}' is not part of a maintenance schedule: put it there first with \
-                 UPDATE_MAINTENANCE_SCHEDULE, by the same hostname and ip"
+                "machine '{key}' is not part of a maintenance schedule: add it with `mezzo maintenance schedule` \
+                 (UPDATE_MAINTENANCE_SCHEDULE), using the same hostname and IP"
             ))),
         }
     }
@@ -180,7 +179,7 @@ impl Master {
         self.output.persist(CommandKind::PutMaintenance(self.maintenance.to_record()))
     }
 
-    /// Offers that say something else now are taken back; whoever was asked to leave is asked anew.
+    /// Rescinds the offers and renews the inverse offers of agents whose unavailability changed.
     fn plans_changed(&mut self, now: Now, before: &Maintenance) {
         let changed: Vec<AgentId> = self
             .agents
@@ -196,13 +195,13 @@ impl Master {
         self.view_maintenance();
     }
 
-    /// When the agent will not be there, if that is planned.
+    /// Returns the agent's scheduled unavailability, if any.
     pub(crate) fn unavailability_of(&self, agent: &AgentId) -> Option<v1::Unavailability> {
         self.maintenance.unavailability(self.agents.get(agent)?)
     }
 
-    /// Why an agent may not register, and whether it is to end its tasks: its machine is down. One
-    /// that is known is removed.
+    /// Rejects a registration if the machine is down, and removes the agent if it is known. Returns the message and
+    /// whether the agent must shut down.
     pub(crate) fn machine_is_down(
         &mut self,
         now: Now,
@@ -214,13 +213,13 @@ impl Master {
             return None;
         }
         let Some(id) = known else {
-            // It has no tasks. It tries again until its machine is up.
+            // A new agent has no tasks to kill. It retries until the machine is up.
             let message = "the machine is down for maintenance: an agent may join once it is up \
                            (`mezzo maintenance stop`)";
             return Some((message.to_owned(), false));
         };
         self.remove_downed(now, id);
-        Some((downed(id), true))
+        Some((machine_down_message(id), true))
     }
 
     pub(crate) fn recover_maintenance(&mut self, registry: &Registry) {

@@ -1,4 +1,4 @@
-//! The masters of the cluster: what is written of them here is what the log's group is brought to.
+//! The desired membership of masters. The shell reconfigures the raft group to match it.
 
 mod format;
 
@@ -16,13 +16,13 @@ use crate::master::Master;
 use crate::operator::Outcome;
 use crate::registry::Registry;
 
-/// Most masters of a cluster. More make it slower and hardly safer: five outlive the loss of two.
+/// Maximum number of masters. Five tolerate two failures; more would be slower and barely safer.
 pub const MASTERS_MAX: usize = 5;
 
-/// The masters, and the format of what they replicate: never newer than what each of them understands.
+/// The masters and the registry format, which is never newer than any master supports.
 #[derive(Debug)]
 pub(crate) struct Masters {
-    /// By their number in the log.
+    /// Masters by raft node id.
     by_node: BTreeMap<u64, MasterRecord>,
     format: u32,
     /// Position of the command with which this leader raised the format.
@@ -43,7 +43,7 @@ impl Masters {
 }
 
 impl Master {
-    /// Numbers are never used twice: a master that has lost its log has forgotten its votes, too.
+    /// Adds a master under a new node id. Ids are never reused, because a master that lost its log also lost its votes.
     pub(crate) fn add_master(
         &mut self,
         newcomer: MasterRecord,
@@ -59,7 +59,8 @@ impl Master {
             .collect();
         if self.masters.by_node.len() - replaced.len() >= MASTERS_MAX {
             return Err(Refusal::Conflict(format!(
-                "the cluster has {MASTERS_MAX} masters, which is the most; take one out first: `mezzo master leave`"
+                "the cluster has {MASTERS_MAX} masters, which is the maximum; remove a master first with `mezzo \
+                 master leave`"
             )));
         }
         for node_id in replaced {
@@ -86,12 +87,13 @@ impl Master {
         }
         if self.masters.by_node.len() == 1 {
             return Err(Refusal::Conflict(
-                "it is the only master; end its process to end the cluster".to_owned(),
+                "cannot remove the only master; stop its process to shut down the cluster"
+                    .to_owned(),
             ));
         }
         self.masters.by_node.remove(&node_id);
         self.output.persist(CommandKind::RemoveMaster(RemoveMaster { node_id }));
-        // It may have been the one that did not understand more.
+        // The removed master may have been holding back the format.
         self.introduce_masters(Vec::new())
     }
 }

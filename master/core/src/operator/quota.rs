@@ -1,4 +1,4 @@
-//! Quotas of roles: limits that offers keep to, and guarantees that are kept free.
+//! Quota limits and guarantees of roles.
 
 use std::collections::BTreeMap;
 
@@ -50,14 +50,14 @@ impl Master {
             }
             self.check_capacity(&quotas).map_err(|over| {
                 Refusal::BadRequest(format!(
-                    "quota_configs: {over}: give 'force' to set it all the same"
+                    "quota_configs: {over}: use 'force' to set the quota anyway"
                 ))
             })?;
         }
         Ok(self.put_quotas(now, quotas))
     }
 
-    /// SET_QUOTA: the role must have none.
+    /// Handles SET_QUOTA. The role must not have a quota yet.
     pub(crate) fn set_quota(&mut self, now: Now, request: QuotaRequest) -> Outcome {
         let quota = validation::quota_request(&request).map_err(Refusal::BadRequest)?;
         if self.quotas.by_role.contains_key(&quota.role) {
@@ -67,9 +67,9 @@ impl Master {
             )));
         }
         if !request.force.unwrap_or(false) {
-            // A conflict, where UPDATE_QUOTA is a bad request: both as with Mesos.
+            // As in Mesos, this is a 409, whereas UPDATE_QUOTA returns 400.
             self.check_capacity(std::slice::from_ref(&quota)).map_err(|over| {
-                Refusal::Conflict(format!("{over}: give 'force' to set it all the same"))
+                Refusal::Conflict(format!("{over}: use 'force' to set the quota anyway"))
             })?;
         }
         Ok(self.put_quotas(now, vec![quota]))
@@ -82,15 +82,14 @@ impl Master {
         })?;
         if !self.quotas.by_role.contains_key(role) {
             return Err(Refusal::BadRequest(format!(
-                "role '{role}' has no quota to remove: GET_QUOTA lists those that have one"
+                "role '{role}' has no quota to remove: GET_QUOTA lists the roles with a quota"
             )));
         }
         let none = QuotaConfig { role: role.to_owned(), ..QuotaConfig::default() };
         Ok(self.put_quotas(now, vec![none]))
     }
 
-    /// A limit below what the role consumes could only be kept by ending its tasks, which is for
-    /// somebody else to do.
+    /// Rejects a limit below the role's consumption. Enforcing it would require killing tasks, which quotas never do.
     fn check_consumption(&self, quota: &QuotaConfig) -> Result<(), Refusal> {
         if quota.limits.is_empty() {
             return Ok(());
@@ -101,7 +100,7 @@ impl Master {
             if consumed > *limit {
                 return Err(Refusal::BadRequest(format!(
                     "quota_configs: role '{}' consumes {name}:{consumed} already, more than its limit \
-                     {name}:{limit}: give 'force' to set it all the same",
+                     {name}:{limit}: use 'force' to set the quota anyway",
                     quota.role
                 )));
             }
@@ -109,8 +108,8 @@ impl Master {
         Ok(())
     }
 
-    /// Reserved for the role or one below it, used or not, and used by its subtree of the rest. What
-    /// is offered does not count. Looks at every task and agent: an operator asks rarely.
+    /// Returns the reservations of the role's subtree, used or not, plus the unreserved resources that its tasks use.
+    /// Offers do not count. Scans all tasks and agents, which is acceptable for rare operator calls.
     fn quota_consumption(&self, role: &str) -> Quantities {
         let mut consumed = Quantities::new();
         let present = |agent: &&crate::agents::Agent| !agent.is_unreachable();
@@ -139,7 +138,7 @@ impl Master {
             guaranteed.add_all(&of(quota).guarantees);
         }
         let mut capacity = Quantities::new();
-        // Those that are away for a moment count, those that are given up do not.
+        // Disconnected agents count; unreachable agents do not.
         for agent in self.agents.iter().filter(|a| !a.is_unreachable()) {
             capacity.add_all(&agent.total.non_revocable().quantities());
         }
@@ -165,11 +164,11 @@ impl Master {
         position
     }
 
-    /// These are decided. Called by a master that follows, too, so that a new leader has counted already.
+    /// Applies validated quotas. Followers call this too, so that a new leader already knows the consumption.
     pub(crate) fn adopt_quotas(&mut self, now: Now, quotas: Vec<QuotaConfig>) {
         if self.quotas.by_role.is_empty() {
             for id in self.agents.recovered().clone() {
-                self.count_the_away(&id);
+                self.charge_recovered_agent(&id);
             }
         }
         for quota in quotas {
@@ -183,8 +182,8 @@ impl Master {
         self.output.view(ViewChange::Quotas(self.quotas.by_role.clone()));
     }
 
-    /// Takes offers back that the new quota would not allow, or that its guarantee wants. As in Mesos
-    /// rather a few too many: they are given out again at once, by the new rules.
+    /// Rescinds offers that exceed the new limit or are needed for the new guarantee. As in Mesos, this may rescind too
+    /// many; the resources are offered again immediately.
     fn rescind_for_quota(&mut self, now: Now, quota: &QuotaConfig) {
         let Quota { guarantees, limits } = of(quota);
         let within = |role: &str| role == quota.role || is_strict_subrole(role, &quota.role);
@@ -216,8 +215,8 @@ impl Master {
         }
     }
 
-    /// An agent that did not come back yet consumes quota, as far as the ledger knows.
-    pub(crate) fn count_the_away(&mut self, id: &AgentId) {
+    /// Counts a recovered agent's reservations and tasks towards quotas, based on the ledger.
+    pub(crate) fn charge_recovered_agent(&mut self, id: &AgentId) {
         let Some(agent) = self.agents.get(id) else { return };
         self.allocator.await_agent(id, agent.total.clone());
         for (framework, task) in agent.tasks() {
@@ -228,7 +227,7 @@ impl Master {
     }
 }
 
-/// As the allocator takes it. What is no amount was refused before it got here.
+/// Converts a quota for the allocator. Validation has already rejected invalid amounts.
 fn of(quota: &QuotaConfig) -> Quota {
     let amount = |(name, scalar): (&String, &mezzo_proto::v1::value::Scalar)| {
         let amount = Scalar::from_f64(scalar.value).unwrap_or(Scalar::MAX);

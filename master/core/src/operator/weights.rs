@@ -26,8 +26,8 @@ impl Weights {
 }
 
 impl Master {
-    /// Rules of Mesos (`src/master/weights_handler.cpp`). If a named role has a framework, or one
-    /// below it has, all offers are taken back and given out anew by the new weights.
+    /// Handles UPDATE_WEIGHTS as Mesos does (`src/master/weights_handler.cpp`). If a listed role or a descendant has a
+    /// framework, all offers are rescinded and reallocated with the new weights.
     pub(crate) fn update_weights(&mut self, now: Now, weights: Vec<WeightInfo>) -> Outcome {
         let weights = checked(weights).map_err(Refusal::BadRequest)?;
         let position =
@@ -64,7 +64,7 @@ impl Master {
     }
 }
 
-/// The weights with clean role names, if all are right.
+/// Validates the weights and trims their role names.
 fn checked(weights: Vec<WeightInfo>) -> Result<Vec<WeightInfo>, String> {
     let clean = |weight: WeightInfo| {
         let role = weight.role.as_deref().unwrap_or_default().trim().to_owned();
@@ -73,8 +73,8 @@ fn checked(weights: Vec<WeightInfo>) -> Result<Vec<WeightInfo>, String> {
         let value = weight.weight;
         if !(value > 0.0 && value.is_finite()) {
             return Err(format!(
-                "weight_infos: the weight of role '{role}' is {value}: weights are positive numbers, \
-                 such as 2.5"
+                "weight_infos: the weight of role '{role}' is {value}: weights must be positive numbers, such as \
+                 2.5"
             ));
         }
         Ok(WeightInfo { role: Some(role), weight: value })

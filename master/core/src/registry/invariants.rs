@@ -1,4 +1,4 @@
-//! What must hold of the replicated state, whoever wrote it.
+//! Invariants of the replicated state.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use super::{Registry, is_no_quota};
 use crate::invariants::Violation;
 use crate::operator::MASTERS_MAX;
 
-/// Where contradictions are gathered.
+/// Collects violations.
 struct Findings(Vec<Violation>);
 
 impl Findings {
@@ -19,30 +19,30 @@ impl Findings {
 }
 
 impl Registry {
-    /// Checks everything against everything: for tests, and for a master that does not run.
+    /// Checks that the registry is consistent. Meant for tests and offline tools.
     ///
     /// # Errors
-    /// The first contradiction found.
+    /// Returns the first violation found.
     pub fn check_invariants(&self) -> Result<(), Violation> {
         self.violations().into_iter().next().map_or(Ok(()), Err)
     }
 
-    /// All contradictions.
+    /// Returns all violations.
     pub fn violations(&self) -> Vec<Violation> {
         let mut findings = Findings(Vec::new());
-        self.records_are_their_keys(&mut findings);
-        self.placements_refer_to_what_is_known(&mut findings);
+        self.records_match_keys(&mut findings);
+        self.placement_references_exist(&mut findings);
         self.ids_are_given_out_once(&mut findings);
         self.masters_differ(&mut findings);
-        self.roles_say_something(&mut findings);
+        self.role_settings_are_valid(&mut findings);
         findings.0
     }
 
-    fn records_are_their_keys(&self, findings: &mut Findings) {
+    fn records_match_keys(&self, findings: &mut Findings) {
         let mut check = |kind: &str, key: &str, own: Option<&str>| {
             if own != Some(key) {
-                let own = own.unwrap_or("nobody");
-                findings.add("own-key", format!("the record of {kind} '{key}' is that of '{own}'"));
+                let own = own.unwrap_or("<no id>");
+                findings.add("own-key", format!("the record of {kind} '{key}' has the id '{own}'"));
             }
         };
         for (id, agent) in &self.agents {
@@ -65,14 +65,16 @@ impl Registry {
         }
         for (uuid, operation) in &self.operations {
             if *uuid != operation.operation_uuid || uuid.len() != 16 {
-                findings
-                    .add("own-key", format!("the record of operation {uuid:02x?} is another's"));
+                findings.add(
+                    "own-key",
+                    format!("the record of operation {uuid:02x?} has a wrong UUID"),
+                );
             }
         }
     }
 
-    /// A line of the ledger that names nobody would never be removed.
-    fn placements_refer_to_what_is_known(&self, findings: &mut Findings) {
+    /// Checks for ledger entries with an unknown agent or framework, which would never be removed.
+    fn placement_references_exist(&self, findings: &mut Findings) {
         let has_agent = |id: &str| {
             let agent = self.agents.get(id);
             agent.is_some_and(|agent| agent.state() != agent_record::State::Gone)
@@ -82,7 +84,9 @@ impl Registry {
             if owner.is_none_or(|f| f.state() == framework_record::State::Completed) {
                 findings.add(
                     "no-task-lost",
-                    format!("task '{task}' is of framework '{framework}', which is not there"),
+                    format!(
+                        "task '{task}' belongs to framework '{framework}', which does not exist"
+                    ),
                 );
             }
             if !has_agent(&placement.agent_id) {
@@ -90,7 +94,7 @@ impl Registry {
                 findings.add(
                     "no-task-lost",
                     format!(
-                        "task '{task}' of '{framework}' is on agent '{agent}', which is not there"
+                        "task '{task}' of '{framework}' is on agent '{agent}', which does not exist"
                     ),
                 );
             }
@@ -100,13 +104,13 @@ impl Registry {
                 let agent = &operation.agent_id;
                 findings.add(
                     "no-operation-lost",
-                    format!("an operation is in flight on agent '{agent}', which is not there"),
+                    format!("an operation is in flight on agent '{agent}', which does not exist"),
                 );
             }
         }
     }
 
-    /// Every id begins with the cluster's, and its number is below the one that comes next.
+    /// Checks that the number in each of this cluster's ids is below the next number to issue.
     fn ids_are_given_out_once(&self, findings: &mut Findings) {
         let counters = &self.counters;
         let cluster = counters.cluster_id.as_str();
@@ -121,7 +125,7 @@ impl Registry {
             if number.is_some_and(|number| number >= next) {
                 findings.add(
                     "no-id-twice",
-                    format!("{kind} '{id}' is known, but number {next} is to be given out next"),
+                    format!("{kind} '{id}' is known, but number {next} would be issued next"),
                 );
             }
         };
@@ -131,12 +135,12 @@ impl Registry {
         for id in self.frameworks.keys().map(FrameworkId::as_ref) {
             check("framework", id, number(id, "-"), counters.next_framework);
         }
-        // This one counts the numbers that were given out.
+        // Unlike the other counters, `next_master` holds the last number issued.
         for node_id in self.masters.keys().filter(|node_id| **node_id > counters.next_master) {
             findings.add(
                 "no-id-twice",
                 format!(
-                    "master {node_id} is known, but {} is said to be the last",
+                    "master {node_id} is known, but the last issued number is {}",
                     counters.next_master
                 ),
             );
@@ -153,18 +157,21 @@ impl Registry {
         }
         if self.masters.len() > MASTERS_MAX {
             let count = self.masters.len();
-            findings.add("masters-differ", format!("there are {count} masters, not {MASTERS_MAX}"));
+            findings.add(
+                "masters-differ",
+                format!("there are {count} masters, more than the maximum of {MASTERS_MAX}"),
+            );
         }
     }
 
-    fn roles_say_something(&self, findings: &mut Findings) {
+    fn role_settings_are_valid(&self, findings: &mut Findings) {
         for (role, weight) in &self.weights {
             if !(weight.is_finite() && *weight > 0.0) || *weight == 1.0 {
                 findings.add("roles", format!("role '{role}' has the weight {weight}"));
             }
         }
         for role in self.quotas.values().filter(|quota| is_no_quota(quota)).map(|q| &q.role) {
-            findings.add("roles", format!("the quota of role '{role}' says nothing"));
+            findings.add("roles", format!("the quota of role '{role}' is empty"));
         }
     }
 }
@@ -178,7 +185,7 @@ mod tests {
 
     use super::*;
 
-    /// One of everything, as a leader writes it.
+    /// Returns a valid registry with typical records.
     fn sound() -> Registry {
         let mut registry = Registry {
             counters: Counters {
@@ -223,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn each_contradiction_is_found_and_named() {
+    fn reports_each_kind_of_violation() {
         assert_eq!(sound().check_invariants(), Ok(()));
         let check = |break_it: &dyn Fn(&mut Registry), part: &str| {
             let mut registry = sound();
@@ -233,16 +240,16 @@ mod tests {
             assert_eq!(registry.check_invariants().err().as_ref(), found.first());
         };
         let agent = |registry: &mut Registry| registry.agents.remove("c-S3").expect("there");
-        check(&|r| drop(agent(r)), "on agent 'c-S3', which is not there");
+        check(&|r| drop(agent(r)), "on agent 'c-S3', which does not exist");
         check(&|r| drop(agent(r)), "in flight on agent 'c-S3'");
         check(
             &|r| {
                 let agent = agent(r);
                 r.agents.insert("c-S2".into(), agent);
             },
-            "agent 'c-S2' is that of 'c-S3'",
+            "agent 'c-S2' has the id 'c-S3'",
         );
-        check(&|r| r.frameworks.clear(), "of framework 'c-0001', which is not there");
+        check(&|r| r.frameworks.clear(), "belongs to framework 'c-0001', which does not exist");
         check(&|r| r.counters.next_agent = 3, "agent 'c-S3' is known, but number 3");
         check(&|r| r.counters.next_framework = 1, "framework 'c-0001' is known, but number 1");
         check(&|r| r.counters.next_master = 2, "master 3 is known");
@@ -257,6 +264,6 @@ mod tests {
             let quota = v1::quota::QuotaConfig { role: "eng".to_owned(), ..Default::default() };
             r.quotas.insert("eng".to_owned(), quota);
         };
-        check(&none, "says nothing");
+        check(&none, "is empty");
     }
 }

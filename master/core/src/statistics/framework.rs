@@ -1,4 +1,4 @@
-//! What one framework did, and what was done for it.
+//! Per-framework counters.
 
 use super::Count;
 
@@ -8,7 +8,7 @@ pub const CALL_TYPES: usize = 18;
 pub const EVENT_TYPES: usize = 12;
 /// One more than the largest number of an operation's type.
 pub const OPERATION_TYPES: usize = 15;
-/// Numbers of task states.
+/// Number of task states.
 const TASK_STATES: usize = 14;
 
 /// Counts of one framework, from its first subscription with this master on.
@@ -35,7 +35,7 @@ impl FrameworkCounts {
         &self.events
     }
 
-    /// Operations in ACCEPTs that were found good, by the number of their type; tasks of a LAUNCH one by one.
+    /// Valid operations in ACCEPT calls, by type number. Each task of a LAUNCH counts separately.
     pub fn operations(&self) -> &[Count; OPERATION_TYPES] {
         &self.operations
     }

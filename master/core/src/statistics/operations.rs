@@ -1,4 +1,4 @@
-//! Operations on resources, by what they do and how they stand.
+//! Counts of resource operations by type and state.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -8,11 +8,11 @@ use mezzo_proto::v1::offer::operation::Type;
 use super::OPERATION_TYPES;
 use crate::operations::is_terminal;
 
-/// Numbers of operation states.
+/// Number of operation states.
 pub const OPERATION_STATES: usize = 10;
 
-/// How many operations are in each state that does not last, and how many ever came to each that does: so Mesos
-/// counts. Shared by the copies of [`Statistics`](super::Statistics).
+/// Operation counts as in Mesos: a gauge for each non-terminal state and a counter for each terminal state. Copies of
+/// [`Statistics`](super::Statistics) share them.
 #[derive(Debug, Default)]
 pub struct OperationCounts([[AtomicI64; OPERATION_STATES]; OPERATION_TYPES]);
 
@@ -23,7 +23,7 @@ impl OperationCounts {
         counts.map_or([0; OPERATION_STATES], read)
     }
 
-    /// An operation is known from now on.
+    /// Counts a new operation.
     pub(crate) fn came(&self, kind: Type, state: OperationState) {
         self.add(kind, state, 1);
     }
@@ -33,7 +33,7 @@ impl OperationCounts {
         self.add(kind, to, 1);
     }
 
-    /// An operation is known no more. One that ended stays counted.
+    /// Stops counting a forgotten operation, unless its state is terminal.
     pub(crate) fn left(&self, kind: Type, state: OperationState) {
         if !is_terminal(state) {
             self.add(kind, state, -1);

@@ -1,7 +1,7 @@
 //! Removed frameworks whose tasks and executors have not ended yet.
 //!
-//! Agents give the tasks of a removed framework a grace period. Until an agent reports that all of them have ended, or
-//! registers without them, their resources stay allocated to the framework and are offered to nobody.
+//! Agents give the tasks of a removed framework a grace period. Their resources stay allocated, and are not offered,
+//! until the agent reports that all of them have ended or registers without them.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,8 @@ use prost::Message;
 use crate::master::Master;
 
 impl Master {
-    /// Releases what a task or executor of a framework held that is being removed: as soon as its agent reports the end.
+    /// Releases the resources of a removed framework's task or executor once the agent reports its end. For older
+    /// agents, which send no such report, it releases them immediately.
     pub(crate) fn release_when_ended(
         &mut self,
         now: Now,
@@ -27,7 +28,7 @@ impl Master {
         }
     }
 
-    /// The agent reports that nothing of a removed framework is left.
+    /// Handles an agent's report that all tasks and executors of a removed framework have ended.
     pub(crate) fn framework_ended(&mut self, now: Now, id: &AgentId, framework: &FrameworkId) {
         let Some(agent) = self.agents.get_mut(id) else { return };
         let Some(resources) = agent.ending.remove(framework) else { return };
@@ -35,7 +36,8 @@ impl Master {
         self.allocator.recover(now, framework, id, &resources, None);
     }
 
-    /// Takes over what an agent that registers says of removed frameworks. It may not know yet that they were removed.
+    /// Records the resources that removed frameworks still hold on a registering agent. The agent may not know of the
+    /// removals yet.
     pub(crate) fn settle_ending(&mut self, id: &AgentId, register: &Register) {
         if !register.reports_ended_frameworks {
             return;

@@ -1,7 +1,7 @@
-//! Executors of frameworks, as the master knows them: where they run, and what they hold.
+//! The master's records of executors and their resources.
 //!
-//! An executor is counted from the launch that starts it until its agent says that it ended, or registers without
-//! it. The ledger does not have it: after a change of leaders the agents tell. Command tasks have none.
+//! An executor is tracked from its launch until its agent reports its exit or registers without it. Executors are not
+//! in the ledger; a new leader learns them from the agents. Command tasks have no executor.
 
 use std::collections::BTreeSet;
 
@@ -24,9 +24,9 @@ pub(crate) type ExecutorKey = (FrameworkId, ExecutorId);
 /// An executor on an agent.
 #[derive(Debug)]
 pub(crate) struct Executor {
-    /// With `framework_id`.
+    /// The description, with `framework_id` set.
     pub(crate) info: v1::ExecutorInfo,
-    /// That its resources are allocated to.
+    /// Allocation role of the resources.
     pub(crate) role: String,
     pub(crate) resources: Resources,
 }
@@ -51,7 +51,7 @@ impl Master {
         if !self.frameworks.insert_executor(&key, id, memory_of(&executor.info)) {
             return;
         }
-        // Readers see whose the resources are, as they do with tasks.
+        // The view includes the allocation role, as it does for tasks.
         let resources = executor.resources.to_proto();
         let info = v1::ExecutorInfo { resources, ..shown(&executor.info) };
         let change = ViewChange::Executor { framework: key.0.clone(), agent: id.clone(), info };
@@ -59,7 +59,7 @@ impl Master {
         self.output.view(change);
     }
 
-    /// Forgets an executor; what becomes of its resources is the caller's business.
+    /// Removes an executor. The caller must recover its resources.
     fn take_executor(&mut self, id: &AgentId, key: &ExecutorKey) -> Option<Executor> {
         let executor = self.agents.get_mut(id)?.executors.remove(key)?;
         self.frameworks.remove_executor(key, id, memory_of(&executor.info));
@@ -72,7 +72,7 @@ impl Master {
         self.output.view(ViewChange::ExecutorRemoved { framework, agent: id.clone(), executor });
     }
 
-    /// The agent says that an executor ended.
+    /// Handles an agent's report that an executor exited.
     pub(crate) fn executor_exited(&mut self, now: Now, id: &AgentId, exited: &ExecutorExited) {
         let key: ExecutorKey =
             (exited.framework_id.as_str().into(), exited.executor_id.as_str().into());
@@ -81,7 +81,7 @@ impl Master {
         self.send_executor_lost(id, &key, Some(exited.wait_status));
     }
 
-    /// FAILURE, as Mesos tells of an executor that ended: once, to whoever listens.
+    /// Sends FAILURE for an executor if its framework is connected. As in Mesos, the event is not retried.
     fn send_executor_lost(&mut self, id: &AgentId, key: &ExecutorKey, status: Option<i32>) {
         let Some(stream) = self.frameworks.stream_of(&key.0) else { return };
         let failure = event::Failure {
@@ -97,7 +97,7 @@ impl Master {
         self.send_event(stream, event, Position(0));
     }
 
-    /// Holds what a registration lists against what was counted. The books are opened afterwards.
+    /// Reconciles the executors that a registering agent reports. The agent is added to the allocator afterwards.
     pub(crate) fn settle_executors(&mut self, id: &AgentId, reported: &[AgentExecutor]) {
         let key = |executor: &AgentExecutor| {
             let of = &executor.executor_info.as_ref()?.executor_id;
@@ -130,8 +130,7 @@ impl Master {
         }
     }
 
-    /// To which role an executor's resources are allocated: its own words, else its tasks' role, else a role of its
-    /// framework.
+    /// Returns an executor's allocation role: from its resources, else from its tasks, else a role of its framework.
     fn role_of_executor(&self, id: &AgentId, key: &ExecutorKey, info: &v1::ExecutorInfo) -> String {
         let said = info.resources.iter().find_map(|resource| resource.allocation_info.as_ref());
         if let Some(role) = said.and_then(|said| said.role.clone()) {
@@ -149,7 +148,7 @@ impl Master {
         })
     }
 
-    /// The agent is out of the books with all that it has: nothing is given back.
+    /// Removes an agent's executors without recovering resources, because the allocator drops the whole agent.
     pub(crate) fn drop_executors_of_agent(&mut self, id: &AgentId) {
         let keys = self.agents.get(id).map(|agent| agent.executors.keys().cloned().collect());
         let keys: Vec<ExecutorKey> = keys.unwrap_or_default();
@@ -158,7 +157,7 @@ impl Master {
         }
     }
 
-    /// The framework is removed: its executors are ended with its tasks. Returns the agents that they are on.
+    /// Removes the executors of a removed framework. Returns the agents that they run on.
     pub(crate) fn drop_executors_of_framework(
         &mut self,
         now: Now,
@@ -174,7 +173,7 @@ impl Master {
         agents
     }
 
-    /// MESSAGE of a framework: best effort, as in Mesos.
+    /// Forwards a framework's MESSAGE to an executor. Delivery is best effort, as in Mesos.
     pub(crate) fn message_to_executor(&mut self, framework: &FrameworkId, message: call::Message) {
         let agent = self.agents.get(AgentId::from(&message.agent_id));
         let executor = (framework.clone(), ExecutorId::from(&message.executor_id));
@@ -189,7 +188,7 @@ impl Master {
             executor_id: message.executor_id.value,
             data: message.data,
         };
-        // The executor's launch may wait for its commit; nothing overtakes it.
+        // Messages on a link stay in order, so this cannot overtake a launch that waits for its commit.
         self.output.send_agent(
             link,
             master_to_agent::Message::ExecutorMessage(message),
@@ -197,7 +196,7 @@ impl Master {
         );
     }
 
-    /// What an executor tells its framework.
+    /// Forwards an executor's message to its framework.
     pub(crate) fn message_of_executor(&mut self, agent: &AgentId, message: ExecutorMessage) {
         let framework = FrameworkId::from(message.framework_id.as_str());
         let stream = self.frameworks.stream_of(&framework);
@@ -223,7 +222,7 @@ impl Master {
         self.send_event(stream, event, Position(0));
     }
 
-    /// SHUTDOWN of a framework: not retried, as in Mesos.
+    /// Forwards SHUTDOWN to the executor's agent. As in Mesos, it is not retried.
     pub(crate) fn shut_executor_down(&mut self, framework: &FrameworkId, call: &call::Shutdown) {
         let agent = self.agents.get(AgentId::from(&call.agent_id));
         let Some(link) = agent.and_then(|agent| agent.link()) else { return };
@@ -238,7 +237,7 @@ impl Master {
         );
     }
 
-    /// Agents and frameworks know of the same executors.
+    /// Checks that agents and frameworks list the same executors.
     pub(crate) fn executors_are_known(&self) -> Result<(), Violation> {
         let broken = |detail: String| Err(Violation { name: "no-task-lost", detail });
         for framework in self.frameworks.iter() {

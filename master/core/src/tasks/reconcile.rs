@@ -1,6 +1,6 @@
-//! RECONCILE: what the master knows of tasks, told again.
+//! RECONCILE: resends the latest known state of tasks.
 //!
-//! The table is Mesos' (`src/master/master.cpp`, `docs/reconciliation.md`).
+//! The rules are those of Mesos (`src/master/master.cpp`, `docs/reconciliation.md`).
 
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::scheduler::call;
@@ -11,7 +11,7 @@ use crate::master::Master;
 use crate::tasks::{Task, from_master, lost_or, time_info};
 
 impl Master {
-    /// Explicit (tasks named) or implicit (none named: one update for every known task).
+    /// Reconciles the listed tasks (explicit), or all known tasks if the list is empty (implicit).
     pub(crate) fn reconcile(&mut self, now: Now, id: &FrameworkId, call: &call::Reconcile) {
         if !call.tasks.is_empty() {
             for asked in &call.tasks {
@@ -80,14 +80,14 @@ impl Master {
         {
             status.unreachable_time = Some(time_info(since));
         }
-        // That it is forgotten is not sure before the log has it: the next leader would tell another ending.
+        // Wait until the task's removal is committed. Otherwise the next leader could report a different terminal
+        // state.
         let after = self.output.last_position();
         self.send_status(id, status, after);
     }
 
-    /// The latest state of a known task; `false` if it is not known. A new master that has not heard the
-    /// task's agent yet knows the task but no state, and an older one would contradict what was told: the
-    /// agent's word is waited for.
+    /// Sends the latest state of a task, or returns `false` if the task is unknown. A new leader sends nothing until
+    /// the task's agent reports, because a guessed state could contradict earlier updates.
     fn send_known(&mut self, now: Now, id: &FrameworkId, task: &TaskId) -> bool {
         let Some(framework) = self.frameworks.get(id) else { return false };
         let Some(task) = framework.tasks().get(task) else { return false };

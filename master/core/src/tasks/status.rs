@@ -46,7 +46,7 @@ pub(crate) fn lost_or(partition_aware: bool, precise: TaskState) -> TaskState {
 /// Largest status update that the master keeps as a whole, for its readers and for frameworks that subscribe again.
 pub const STATUS_BYTES_MAX: usize = 16 << 10;
 
-/// Returns what is kept of a larger status: what says how the task is, and the beginning of the message.
+/// Truncates a large status to its essential fields and the start of its message.
 pub fn beginning(status: &v1::TaskStatus) -> v1::TaskStatus {
     let message = status.message.as_ref();
     v1::TaskStatus {

@@ -42,7 +42,8 @@ impl Tasks {
         self.by_id.values()
     }
 
-    /// Returns the tasks with an update that the framework has not acknowledged. It is sent again when the framework returns.
+    /// Returns the tasks with an update that the framework has not acknowledged. It is sent again when the framework
+    /// returns.
     pub(crate) fn unacknowledged(&self) -> impl Iterator<Item = &Task> {
         self.unacknowledged.iter().filter_map(|id| self.by_id.get(id))
     }
@@ -107,8 +108,7 @@ impl TaskMut<'_> {
         self.unacknowledged.insert(self.task.id.clone());
     }
 
-    /// Takes the update that the framework acknowledges. Returns `None` if the task waits for another acknowledgement, or for
-    /// none.
+    /// Takes the pending update if its UUID matches. Otherwise returns `None`.
     pub(crate) fn acknowledge(&mut self, uuid: &Bytes) -> Option<Arc<TaskStatus>> {
         let is_meant = |update: &mut Arc<TaskStatus>| update.uuid.as_ref() == Some(uuid);
         let update = self.task.unacknowledged.take_if(is_meant)?;

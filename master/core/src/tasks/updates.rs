@@ -18,8 +18,8 @@ use crate::master::Master;
 use crate::tasks::{STATUS_BYTES_MAX, beginning};
 
 impl Master {
-    /// An agent reports: the newest state decides over resources, the update itself goes to the
-    /// framework, and the agent repeats it until the acknowledgement has come back.
+    /// Handles a status update from an agent. The latest state determines the resource usage, and the update is
+    /// forwarded to the framework. The agent retries until it receives the acknowledgement.
     pub(crate) fn status_update(
         &mut self,
         now: Now,
@@ -45,15 +45,15 @@ impl Master {
             self.repeated_update(now, link, &framework, status, latest);
             return self.attend(now, &framework);
         }
-        // The framework gets all of it. The master keeps it for as long as the task is known.
+        // The framework receives the full status. The master stores a truncated copy if it is large.
         let is_small = status.encoded_len() <= STATUS_BYTES_MAX;
         let shared = Arc::new(if is_small { status.clone() } else { beginning(&status) });
         if status.uuid.is_some() {
             task.only_agent_has_update = !is_small;
             task.await_acknowledgement(Arc::clone(&shared));
         }
-        // One that was told to have ended stays so: an agent never goes back, but a late message may.
-        if !task.ending_told() {
+        // Keep a terminal status even if a delayed older update arrives.
+        if !task.terminal_status_sent() {
             if mezzo_types::is_terminal(shared.state()) {
                 self.statistics.task_ended(&framework, &shared);
             }
@@ -68,9 +68,8 @@ impl Master {
         self.attend(now, &framework);
     }
 
-    /// The agent was not told in time that the framework acknowledged. If the framework did, its word is
-    /// passed on once more, and the framework is left alone; else it is told again. A master that is behind
-    /// gets more of these, so they cost little: readers know the update already.
+    /// Handles a retried update: resends the acknowledgement if the framework gave it, or else forwards the update
+    /// again. An overloaded master receives more retries, so this path is cheap and skips the view if nothing changed.
     fn repeated_update(
         &mut self,
         now: Now,
@@ -105,12 +104,12 @@ impl Master {
     ) {
         let task = self.frameworks.task_mut(framework, id);
         let Some(mut task) = task else { return };
-        // Updates may come twice; an ending is never taken back by an older one.
+        // Updates can be duplicated; an older update must not undo a terminal state.
         if mezzo_types::is_terminal(task.state) {
             return;
         }
         task.state = state;
-        // Its history begins with its end, then.
+        // Add the task to the view first if it is not there yet.
         let unseen = task.counted.is_none().then(|| ViewChange::Task(task.to_view(None)));
         task.count_as(&mut self.statistics, Some(state));
         if mezzo_types::is_terminal(state) {
@@ -124,8 +123,8 @@ impl Master {
         }
     }
 
-    /// An update that the master does not wait for. Of a task of a removed framework: the agent may forget
-    /// it. Otherwise its acknowledgement was lost, or is late, on the way back: the framework has seen it.
+    /// Acknowledges an update that the master does not expect. Either the framework was removed, or it already
+    /// acknowledged the update and the acknowledgement was lost or delayed.
     fn answer_stray(
         &mut self,
         link: LinkId,
@@ -136,13 +135,13 @@ impl Master {
         let Some(uuid) = uuid else { return };
         let acknowledge =
             Acknowledge { framework_id: framework.to_string(), task_id: task.to_string(), uuid };
-        // That the task is not known may not be committed yet.
+        // The task's removal may not be committed yet.
         let after = self.output.last_position();
         self.output.send_agent(link, master_to_agent::Message::Acknowledge(acknowledge), after);
     }
 
-    /// ACKNOWLEDGE: only the update that waits can be acknowledged. The ledger forgets a task before
-    /// the agent may, so that a task that neither knows has ended for certain.
+    /// Handles ACKNOWLEDGE, which must match the pending update. The ledger forgets a task before the agent does, so a
+    /// task that neither knows has certainly ended.
     pub(crate) fn acknowledge(&mut self, framework: &FrameworkId, call: &call::Acknowledge) {
         let id = TaskId::from(&call.task_id);
         let agent_id = AgentId::from(&call.agent_id);
@@ -168,12 +167,12 @@ impl Master {
         self.output.send_agent(link, master_to_agent::Message::Acknowledge(message), after);
     }
 
-    /// Takes an ended task out of memory and ledger.
+    /// Removes a terminal task from memory and from the ledger.
     pub(crate) fn forget_task(&mut self, framework: &FrameworkId, id: &TaskId) -> Position {
         self.forget_tasks(std::iter::once(&(framework.clone(), id.clone())))
     }
 
-    /// Takes tasks out of memory and ledger, all at once.
+    /// Removes tasks from memory and from the ledger with one command.
     pub(crate) fn forget_tasks<'a>(
         &mut self,
         keys: impl IntoIterator<Item = &'a (FrameworkId, TaskId)>,

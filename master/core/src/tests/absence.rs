@@ -1,4 +1,4 @@
-//! Agents that are silent or away for too long, and how fast they are given up; frameworks that stay away from the next master.
+//! Timeouts and rate limits for silent or disconnected agents, and for frameworks after a master failover.
 
 use std::time::Duration;
 
@@ -53,7 +53,7 @@ impl Scene {
         self.cluster.take_events(self.stream);
     }
 
-    /// The agent is back with its task in `state`; returns the statuses that follow.
+    /// Reregisters the agent with its task in `state`, and returns the resulting statuses.
     fn come_back(&mut self, state: TaskState) -> Vec<v1::TaskStatus> {
         let tasks = vec![reported(&self.id, &self.agent, state)];
         let (link, id) = self.cluster.register(Some(&self.agent), RESOURCES, LAST, tasks, "boot-1");
@@ -76,7 +76,7 @@ impl Scene {
 }
 
 #[test]
-fn frameworks_hear_of_it_in_the_states_they_know() {
+fn unreachable_task_state_depends_on_partition_awareness() {
     for aware in [true, false] {
         let mut scene = scene(aware, |_| {});
         scene.break_link();
@@ -101,7 +101,7 @@ fn frameworks_hear_of_it_in_the_states_they_know() {
         assert_eq!(statistics.tasks_reached[TaskState::TaskLost as usize], u64::from(!aware));
         assert_eq!((statistics.agents_unreachable, statistics.agents_disconnected), (1, 0));
         assert_eq!((statistics.removals, statistics.removals_unhealthy), (1, 1));
-        // Whatever its framework understands, the task is there again.
+        // The task returns whether or not the framework is PARTITION_AWARE.
         let status = scene.come_back(TaskState::TaskRunning).remove(0);
         assert_eq!(status.state(), TaskState::TaskRunning);
         assert_eq!(status.reason(), Reason::AgentReregistered);
@@ -115,9 +115,9 @@ fn frameworks_hear_of_it_in_the_states_they_know() {
     }
 }
 
-/// What the outside hears depends on the position at which the log marks the agent.
+/// Events must wait for the log entry that marks the agent unreachable.
 #[test]
-fn nothing_is_told_before_the_log_has_it() {
+fn unreachable_events_wait_for_commit() {
     let mut scene = scene(true, |_| {});
     scene.break_link();
     let before = scene.cluster.log.len();
@@ -127,7 +127,7 @@ fn nothing_is_told_before_the_log_has_it() {
 }
 
 #[test]
-fn any_message_is_a_sign_of_life() {
+fn any_message_resets_ping_timeout() {
     let mut scene = scene(true, |_| {});
     for round in 2..20 {
         scene.cluster.advance(secs(14));
@@ -139,7 +139,7 @@ fn any_message_is_a_sign_of_life() {
 }
 
 #[test]
-fn its_resources_are_offered_to_nobody() {
+fn unreachable_agent_is_not_offered() {
     let mut scene = scene(true, |_| {});
     scene.cluster.advance(secs(100));
     scene.cluster.take_events(scene.stream);
@@ -161,7 +161,7 @@ fn its_resources_are_offered_to_nobody() {
 }
 
 #[test]
-fn an_ending_that_happened_meanwhile_is_told_by_the_agent_alone() {
+fn only_agent_reports_task_that_ended_while_unreachable() {
     let mut scene = scene(true, |_| {});
     scene.break_link();
     scene.cluster.advance(secs(600));
@@ -177,9 +177,8 @@ fn an_ending_that_happened_meanwhile_is_told_by_the_agent_alone() {
     assert!(matches!(scene.cluster.take_messages(link).as_slice(), [ToAgent::Acknowledge(_)]));
 }
 
-/// The ending was reported; that its agent is lost afterwards does not change it.
 #[test]
-fn an_ending_that_was_told_stands() {
+fn terminal_state_survives_loss_of_agent() {
     let mut scene = scene(true, |_| {});
     let (link, id) = (scene.link, scene.id.clone());
     scene.cluster.update(link, &id, "t", TaskState::TaskFinished, 2);
@@ -190,7 +189,7 @@ fn an_ending_that_was_told_stands() {
 }
 
 #[test]
-fn a_kill_meanwhile_is_answered_and_carried_out_on_return() {
+fn kill_of_unreachable_task_is_sent_on_reregistration() {
     let mut scene = scene(true, |_| {});
     scene.break_link();
     scene.cluster.advance(secs(600));
@@ -210,7 +209,7 @@ fn slow(config: &mut Config) {
 }
 
 #[test]
-fn agents_are_given_up_one_by_one_under_a_rate_limit() {
+fn rate_limit_paces_marking_agents_unreachable() {
     let mut cluster = Cluster::with(slow);
     let agents: Vec<_> = (0..3).map(|_| cluster.agent(RESOURCES)).collect();
     for (link, _) in &agents {
@@ -234,11 +233,11 @@ fn agents_are_given_up_one_by_one_under_a_rate_limit() {
 }
 
 #[test]
-fn a_late_answer_saves_an_agent_that_waits_for_its_turn() {
+fn late_pong_cancels_queued_removal() {
     let mut scene = scene(true, slow);
     let (first, _) = scene.cluster.agent(RESOURCES);
     scene.cluster.input(Input::LinkClosed { link: first });
-    // The other one, away since before, takes the first permit at 600 s; ours falls silent then.
+    // The other agent disconnected earlier and takes the first permit at 600 s. Then this agent falls silent.
     for _ in 0..40 {
         scene.cluster.advance(secs(15));
         scene.pong();
@@ -247,7 +246,7 @@ fn a_late_answer_saves_an_agent_that_waits_for_its_turn() {
     scene.cluster.advance(secs(100));
     assert_eq!(scene.cluster.master.statistics().unreachable_scheduled, 2);
     assert!(scene.cluster.take_statuses(scene.stream).is_empty());
-    assert!(scene.cluster.closed_links.is_empty(), "it is pinged on");
+    assert!(scene.cluster.closed_links.is_empty(), "pings continue");
     let (stream, _) = scene.cluster.framework(framework_info(true));
     scene.cluster.advance(secs(10));
     let events = scene.cluster.take_events(stream);
@@ -264,7 +263,7 @@ fn a_late_answer_saves_an_agent_that_waits_for_its_turn() {
 }
 
 #[test]
-fn after_a_fail_over_agents_have_their_time_to_come_back() {
+fn agents_get_reregister_timeout_after_failover() {
     let scene = scene(true, |_| {});
     let (agent, id) = (scene.agent.clone(), scene.id.clone());
     let mut cluster = scene.cluster.fail_over();
@@ -276,7 +275,7 @@ fn after_a_fail_over_agents_have_their_time_to_come_back() {
     assert_eq!(cluster.take_statuses(stream)[0].state(), TaskState::TaskUnreachable);
     assert_eq!(cluster.master.statistics().recovery_removals, 1);
     assert_eq!(cluster.halted, None);
-    // Another master knows it as unreachable from the log.
+    // The next leader learns from the log that the agent is unreachable.
     let mut cluster = cluster.fail_over();
     let info = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };
     let (stream, _) = cluster.framework(info);
@@ -293,14 +292,14 @@ fn after_a_fail_over_agents_have_their_time_to_come_back() {
 
 /// The framework's own timeout is 60 s.
 #[test]
-fn after_a_fail_over_frameworks_have_their_time_and_at_least_that_of_agents() {
+fn frameworks_get_at_least_reregister_timeout_after_failover() {
     for (agents_have, framework_has) in [(600, 600), (30, 60)] {
         let mut scene = scene(true, |c| c.agent_reregister_timeout = secs(agents_have));
         scene.cluster = scene.cluster.fail_over();
         scene.cluster.advance(secs(framework_has - 1));
         scene.come_back(TaskState::TaskRunning);
         scene.cluster.take_messages(scene.link);
-        assert_eq!(scene.cluster.registry.placements.len(), 1, "its task runs on");
+        assert_eq!(scene.cluster.registry.placements.len(), 1, "the task keeps running");
         scene.cluster.advance(secs(1));
         let messages = scene.cluster.take_messages(scene.link);
         assert!(matches!(messages.as_slice(), [ToAgent::ShutdownFramework(_)]), "{messages:?}");
@@ -313,7 +312,7 @@ fn after_a_fail_over_frameworks_have_their_time_and_at_least_that_of_agents() {
 }
 
 #[test]
-fn a_master_that_misses_too_many_agents_halts() {
+fn halts_when_recovery_removal_limit_is_exceeded() {
     for (limit, halts) in [(50.0, true), (75.0, false)] {
         let mut cluster = Cluster::with(|c| c.recovery_agent_removal_limit_percent = limit);
         let agents: Vec<_> = (0..4).map(|_| cluster.agent(RESOURCES).1).collect();
@@ -330,10 +329,9 @@ fn a_master_that_misses_too_many_agents_halts() {
         if let Some(reason) = cluster.halted {
             assert_eq!(
                 reason,
-                "3 of 4 agents (75%) did not come back within 600 s after this master took the lead, \
-                 more than --recovery-agent-removal-limit=50% allows to mark as unreachable: see \
-                 whether the network lets agents reach this master, or raise the limit, and start it \
-                 again"
+                "3 of 4 agents (75%) did not come back within 600 s after this master took the lead, more than \
+                 --recovery-agent-removal-limit=50% allows to be marked unreachable: check that agents can reach \
+                 this master, or raise the limit, then restart the master"
             );
         }
     }

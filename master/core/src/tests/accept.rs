@@ -1,4 +1,4 @@
-//! What a user can get wrong in ACCEPT: Mesos' state and reason, and a sentence.
+//! Validation of ACCEPT: Mesos' task state and reason, and the error message.
 
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
 use mezzo_proto::storage::v1::command::Command as CommandKind;
@@ -23,7 +23,7 @@ fn start(aware: bool) -> (Cluster, crate::StreamId, v1::FrameworkId, crate::Link
 }
 
 #[test]
-fn a_good_task_is_placed_before_it_is_sent() {
+fn launch_waits_for_commit_of_placement() {
     let (mut cluster, stream, id, link, offer) = start(true);
     let agent = offer.agent_id.value.clone();
     let persisted = cluster.log.len();
@@ -46,7 +46,7 @@ fn a_good_task_is_placed_before_it_is_sent() {
 
 /// Agents give a task the secrets of the role that its resources are allocated to.
 #[test]
-fn a_task_that_does_not_name_its_role_gets_that_of_its_offer() {
+fn task_without_role_inherits_role_of_offer() {
     let mut cluster = Cluster::new();
     let many = v1::framework_info::capability::Type::MultiRole as i32;
     let info = v1::FrameworkInfo {
@@ -67,7 +67,7 @@ fn a_task_that_does_not_name_its_role_gets_that_of_its_offer() {
 }
 
 #[test]
-fn a_health_check_of_old_frameworks_gets_the_type_that_follows_from_it() {
+fn infers_missing_health_check_type() {
     use mezzo_proto::v1::health_check::Type;
     use prost::Message;
     let (mut cluster, stream, id, link, offer) = start(true);
@@ -88,7 +88,7 @@ fn a_health_check_of_old_frameworks_gets_the_type_that_follows_from_it() {
     assert_eq!(kind, Some(Type::Command as i32), "the agent gets it with the type");
 }
 
-/// Runs one ACCEPT and holds the one status against what Mesos answers.
+/// Runs an ACCEPT and compares the resulting status with Mesos' state and reason.
 fn check(
     break_it: impl FnOnce(&mut Cluster, &v1::Offer) -> (Vec<v1::Offer>, v1::TaskInfo),
     state: TaskState,
@@ -111,7 +111,7 @@ fn check(
 }
 
 #[test]
-fn every_mistake_has_its_state_reason_and_sentence() {
+fn invalid_tasks_get_state_reason_and_message() {
     let agent = |offer: &v1::Offer| offer.agent_id.value.clone();
     let invalid = |edit: fn(&mut v1::TaskInfo), sentence: &str| {
         check(
@@ -152,7 +152,7 @@ fn every_mistake_has_its_state_reason_and_sentence() {
                 ..v1::ContainerInfo::default()
             });
         },
-        "task 't' has container.linux_info.share_cgroups false: only tasks of a task group may",
+        "task 't' has container.linux_info.share_cgroups false: this is allowed only for tasks in a task group",
     );
     invalid(
         |t| t.resources = vec![],
@@ -177,8 +177,8 @@ fn every_mistake_has_its_state_reason_and_sentence() {
     );
     invalid(
         |t| t.command.as_mut().expect("set").user = Some("root".to_owned()),
-        "task 't': command.user is 'root': this cluster runs nothing as root; name another user, \
-         or start the master with --root-submissions",
+        "task 't': command.user is 'root': this cluster does not run tasks as root; choose another user (`mezzo \
+         run --user NAME`), or start the master with --root-submissions",
     );
     invalid(
         |t| t.health_check = Some(v1::HealthCheck::default()),
@@ -198,7 +198,7 @@ fn every_mistake_has_its_state_reason_and_sentence() {
 }
 
 #[test]
-fn every_bad_offer_drops_the_task() {
+fn invalid_offers_drop_task() {
     let good = |offer: &v1::Offer| task("t", &offer.agent_id.value, "cpus:1");
     check(
         |_, offer| {
@@ -208,8 +208,8 @@ fn every_bad_offer_drops_the_task() {
         },
         TaskState::TaskDropped,
         Reason::InvalidOffers,
-        "offer_ids names 'm-O99', which is no longer valid: it was used, declined or rescinded, \
-         or never was this framework's",
+        "offer_ids names 'm-O99', which is no longer valid: it was used, declined or rescinded, or was never \
+         offered to this framework",
     );
     check(
         |_, offer| (vec![offer.clone(), offer.clone()], good(offer)),
@@ -238,7 +238,7 @@ fn every_bad_offer_drops_the_task() {
 }
 
 #[test]
-fn a_framework_that_is_not_partition_aware_hears_lost() {
+fn invalid_offer_gives_task_lost_without_partition_awareness() {
     let (mut cluster, stream, id, _, offer) = start(false);
     let mut stale = offer.clone();
     stale.id.value = "gone".to_owned();
@@ -250,7 +250,7 @@ fn a_framework_that_is_not_partition_aware_hears_lost() {
 }
 
 #[test]
-fn a_task_id_is_free_again_only_after_the_acknowledged_end() {
+fn task_id_is_reusable_after_terminal_acknowledgement() {
     let (mut cluster, stream, id, link, offer) = start(true);
     let agent = offer.agent_id.value.clone();
     cluster.launch(
@@ -264,8 +264,8 @@ fn a_task_id_is_free_again_only_after_the_acknowledged_end() {
     assert_eq!(statuses[0].state(), TaskState::TaskError);
     assert_eq!(
         statuses[0].message(),
-        "task_id 't' is in use: the framework already has a task of this id that has not ended, \
-         or whose end it has not acknowledged"
+        "task_id 't' is in use: the framework already has a task of this id that has not ended, or whose terminal \
+         status it has not acknowledged"
     );
     cluster.update(link, &id, "t", TaskState::TaskFinished, 1);
     cluster.acknowledge(stream, &id, &agent, "t", 1);
@@ -279,7 +279,7 @@ fn a_task_id_is_free_again_only_after_the_acknowledged_end() {
 }
 
 #[test]
-fn tasks_of_one_accept_share_what_the_offers_have() {
+fn tasks_of_one_accept_cannot_exceed_offers() {
     let (mut cluster, stream, id, link, offer) = start(true);
     let agent = offer.agent_id.value.clone();
     let tasks = (0..5).map(|n| task(&format!("t{n}"), &agent, "cpus:1")).collect();

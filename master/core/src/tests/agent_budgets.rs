@@ -1,4 +1,4 @@
-//! One principal registers agents without end.
+//! Per-principal limits on agents.
 
 use std::time::Duration;
 
@@ -144,9 +144,9 @@ fn keeps_only_the_identity_of_unreachable_agents() {
     assert_eq!(info.attributes, large().attributes);
 }
 
-/// A resource takes 50 times what is sent. An agent with 1990 of them took 2.6 MB of each master.
+/// A resource takes 50 times its encoded size in memory. An agent with 1990 resources took 2.6 MB on each master.
 #[test]
-fn small_resources_count_as_what_they_take() {
+fn budget_counts_memory_overhead_of_small_resources() {
     let tiny = resources("x:1").remove(0);
     let info = v1::AgentInfo { resources: vec![tiny; 1990], ..v1::AgentInfo::default() };
     assert!(info.encoded_len() < 100_000);

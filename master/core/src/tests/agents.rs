@@ -1,4 +1,4 @@
-//! Agents that come, go silent and come back; a master that dies and another that takes over.
+//! Agent registration, timeouts and reregistration, including master failover.
 
 use std::time::Duration;
 
@@ -40,9 +40,9 @@ pub(super) fn reported(id: &v1::FrameworkId, agent: &str, state: TaskState) -> A
     }
 }
 
-/// What the old master was told of the task is not in the ledger: it must not be taken back.
+/// The ledger has no task states, so an answer could contradict updates from the previous leader.
 #[test]
-fn a_new_master_says_nothing_of_a_task_before_its_agent_does() {
+fn new_leader_defers_reconciliation_until_agent_returns() {
     let (mut cluster, _, id, link, agent) = with_task(true);
     cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
     let mut cluster = cluster.fail_over();
@@ -71,7 +71,7 @@ fn a_new_master_says_nothing_of_a_task_before_its_agent_does() {
 }
 
 #[test]
-fn a_lost_link_takes_the_offers_back() {
+fn agent_disconnection_rescinds_offers() {
     let mut cluster = Cluster::new();
     let (link, agent) = cluster.agent(RESOURCES);
     let (stream, _) = cluster.framework(framework_info(true));
@@ -106,7 +106,7 @@ fn a_launch_that_never_arrived_is_dropped_exactly_once() {
 }
 
 #[test]
-fn a_task_that_went_with_its_host_is_gone() {
+fn task_is_gone_after_host_reboot() {
     let (mut cluster, stream, _, link, agent) = with_task(true);
     cluster.input(Input::LinkClosed { link });
     let last = LaunchPosition { term: 1, sequence: 1 };
@@ -117,9 +117,9 @@ fn a_task_that_went_with_its_host_is_gone() {
     assert_eq!(statuses[0].message(), "the agent's host was restarted");
 }
 
-/// Its last launch may have been lost with the power: DROPPED would claim that it never ran.
+/// A power loss can erase the last launch position, so TASK_DROPPED could wrongly claim that the task never ran.
 #[test]
-fn after_a_reboot_an_old_launch_position_proves_nothing() {
+fn ignores_stale_launch_position_after_reboot() {
     let (mut cluster, stream, _, link, agent) = with_task(true);
     cluster.input(Input::LinkClosed { link });
     cluster.register(Some(&agent), RESOURCES, LaunchPosition::default(), vec![], "boot-2");
@@ -174,7 +174,7 @@ fn the_first_message_must_be_a_registration() {
 }
 
 #[test]
-fn an_agent_of_a_later_term_is_refused() {
+fn rejects_agent_that_saw_later_term() {
     let mut cluster = Cluster::new();
     let link = LinkId(7);
     let register = mezzo_proto::internal::v1::Register {
@@ -202,7 +202,7 @@ fn a_new_master_takes_over_tasks_and_frameworks() {
         let now = cluster.master.statistics().tasks_now;
         (now.iter().sum::<i64>(), now[TaskState::TaskRunning as usize])
     };
-    assert_eq!(counted(&cluster), (0, 0), "nobody knows its state");
+    assert_eq!(counted(&cluster), (0, 0), "the task's state is not known yet");
     let last = LaunchPosition { term: 1, sequence: 1 };
     let tasks = vec![reported(&id, &agent, TaskState::TaskRunning)];
     let (link, _) = cluster.register(Some(&agent), RESOURCES, last, tasks, "boot-1");
@@ -216,7 +216,7 @@ fn a_new_master_takes_over_tasks_and_frameworks() {
 }
 
 #[test]
-fn a_kill_that_met_a_broken_link_is_repeated() {
+fn resends_kill_after_agent_reconnects() {
     let (mut cluster, stream, id, link, agent) = with_task(true);
     cluster.input(Input::LinkClosed { link });
     let kill = mezzo_proto::v1::scheduler::call::Kill {

@@ -1,4 +1,4 @@
-//! What access control lists keep frameworks and operators from.
+//! ACL checks for frameworks and operators.
 
 use std::time::Duration;
 
@@ -41,7 +41,7 @@ fn framework(cluster: &mut Cluster, principal: &str) -> (StreamId, v1::Framework
 }
 
 #[test]
-fn a_framework_is_only_in_roles_that_it_may_have() {
+fn rejects_subscription_to_unauthorized_role() {
     let mut cluster = cluster();
     #[expect(deprecated, reason = "the field of frameworks with one role")]
     let info = v1::FrameworkInfo { role: Some("db".to_owned()), ..framework_info(true) };
@@ -55,7 +55,7 @@ fn a_framework_is_only_in_roles_that_it_may_have() {
 }
 
 #[test]
-fn a_task_runs_as_nobody_else_than_its_framework_may() {
+fn rejects_task_with_unauthorized_user() {
     let mut cluster = cluster();
     let (_, agent) = cluster.agent("cpus:4;mem:1024");
     let (stream, id) = framework(&mut cluster, "ann");
@@ -79,7 +79,7 @@ fn a_task_runs_as_nobody_else_than_its_framework_may() {
 }
 
 #[test]
-fn the_executor_of_a_group_is_nobody_else_either() {
+fn rejects_group_executor_with_unauthorized_user() {
     let framework = |user: &str| v1::FrameworkInfo {
         user: user.to_owned(),
         principal: Some("ann".to_owned()),
@@ -134,7 +134,7 @@ fn the_executor_of_a_group_is_nobody_else_either() {
 }
 
 #[test]
-fn only_who_may_tear_a_framework_down_ends_it_or_its_tasks() {
+fn kill_and_teardown_require_teardown_permission() {
     let mut cluster = cluster();
     let (_, agent) = cluster.agent("cpus:4;mem:1024");
     let (stream, id) = framework(&mut cluster, "ann");
@@ -163,7 +163,7 @@ fn only_who_may_tear_a_framework_down_ends_it_or_its_tasks() {
 }
 
 #[test]
-fn resources_are_changed_by_role_and_by_who_reserved_them() {
+fn authorizes_reserve_by_role_and_unreserve_by_reserver() {
     let operation = |kind: v1::offer::operation::Type, role: &str, by: &str| {
         let reservation = v1::resource::ReservationInfo {
             r#type: Some(v1::resource::reservation_info::Type::Dynamic as i32),
@@ -195,12 +195,12 @@ fn resources_are_changed_by_role_and_by_who_reserved_them() {
         let checked = may_operate(&acls(), Some("ann"), &operation(kind, role, by), &nothing);
         assert_eq!(checked.is_ok(), is_allowed, "{kind:?} {role} {by}");
         may_operate(&acls(), Some("bob"), &operation(kind, role, by), &nothing)
-            .expect_err("nobody else");
+            .expect_err("bob has no permission");
     }
 }
 
 #[test]
-fn a_volume_is_destroyed_by_who_may_destroy_those_of_its_creator() {
+fn authorizes_destroy_by_actual_creator() {
     let volume = |creator: &str| {
         let persistence = v1::resource::disk_info::Persistence {
             id: "v".to_owned(),
@@ -223,7 +223,7 @@ fn a_volume_is_destroyed_by_who_may_destroy_those_of_its_creator() {
     let total = Resources::from_proto(&volume("bob")).expect("valid");
     let destroy = v1::offer::Operation {
         r#type: Some(v1::offer::operation::Type::Destroy as i32),
-        // The caller says that the volume is its own.
+        // The caller falsely claims to be the creator.
         destroy: Some(v1::offer::operation::Destroy { volumes: volume("ann") }),
         ..v1::offer::Operation::default()
     };

@@ -1,5 +1,4 @@
-//! Who may call what, subscription and failover, decline and filters, suppress and revive, kill,
-//! teardown.
+//! Scheduler calls: caller checks, subscription, failover, decline, suppress, revive, kill and teardown.
 
 use std::time::Duration;
 
@@ -52,7 +51,7 @@ fn calls_are_refused_in_mesos_order() {
 }
 
 #[test]
-fn a_revive_or_suppress_of_a_role_that_the_framework_lacks_is_taken_and_dropped() {
+fn ignores_revive_and_suppress_for_unsubscribed_role() {
     let mut cluster = Cluster::new();
     let (stream, id) = cluster.framework(framework_info(true));
     let roles = || vec!["*".to_owned(), "web".to_owned()];
@@ -71,11 +70,11 @@ fn a_revive_or_suppress_of_a_role_that_the_framework_lacks_is_taken_and_dropped(
     let taken = cluster.call(stream, &id, call::Type::Revive, |c| c.revive = Some(revive));
     assert_eq!(taken, Ok(Answer::Accepted));
     cluster.advance(Duration::from_secs(1));
-    assert!(cluster.take_offers(stream).is_empty(), "as is the revival");
+    assert!(cluster.take_offers(stream).is_empty(), "REVIVE is ignored too");
 }
 
 #[test]
-fn what_may_not_change_stays_when_a_framework_comes_back_and_is_refused_in_an_update() {
+fn resubscription_keeps_immutable_fields_and_update_rejects_changes() {
     let mut cluster = Cluster::new();
     let (stream, id) = cluster.framework(framework_info(true));
     let changed = |checkpoint: bool| v1::FrameworkInfo {
@@ -182,7 +181,7 @@ fn subscribed_waits_for_the_log_and_ids_count_up() {
 }
 
 #[test]
-fn a_second_subscription_takes_over() {
+fn resubscription_replaces_previous_stream() {
     let mut cluster = Cluster::new();
     let (old, id) = cluster.framework(framework_info(true));
     let info = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };
@@ -270,7 +269,7 @@ fn heartbeats_come_every_fifteen_seconds() {
 }
 
 #[test]
-fn kill_goes_to_the_agent_behind_the_launch_and_unknown_tasks_are_answered() {
+fn kill_follows_launch_and_reconciles_unknown_tasks() {
     let mut cluster = Cluster::new();
     let (link, agent) = cluster.agent("cpus:4;mem:1024");
     let (stream, id) = cluster.framework(framework_info(true));
@@ -304,7 +303,7 @@ fn kill_goes_to_the_agent_behind_the_launch_and_unknown_tasks_are_answered() {
 }
 
 #[test]
-fn teardown_ends_tasks_offers_and_the_id() {
+fn teardown_removes_tasks_and_closes_stream() {
     let mut cluster = Cluster::new();
     let (link, agent) = cluster.agent("cpus:4;mem:1024");
     let (stream, id) = cluster.framework(framework_info(true));

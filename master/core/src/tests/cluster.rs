@@ -1,5 +1,5 @@
-//! A master with a few agents and frameworks that tests move by hand. After every input the
-//! invariants are checked.
+//! A test harness that drives a master with scripted agents and frameworks, and checks the invariants after every
+//! input.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,21 +27,21 @@ use crate::{
 pub(crate) struct Cluster {
     pub(crate) master: Master,
     pub(crate) now: Now,
-    /// What the log holds, as committed.
+    /// The committed state.
     pub(crate) registry: Registry,
     pub(crate) log: Vec<Command>,
     pub(crate) events: BTreeMap<StreamId, Vec<Event>>,
-    /// What the newest event of each stream waits for.
+    /// The log position that the latest event of each stream waits for.
     pub(crate) latest_after: BTreeMap<StreamId, Position>,
     pub(crate) closed_streams: Vec<StreamId>,
     pub(crate) to_agents: BTreeMap<LinkId, Vec<(ToAgent, Position)>>,
     pub(crate) closed_links: Vec<LinkId>,
     pub(crate) replies: BTreeMap<RequestId, Result<Answer, Refusal>>,
-    /// What the audit log has of frameworks.
+    /// Audit records.
     pub(crate) decisions: Vec<Decision>,
-    /// Why the master wants to end.
+    /// The reason for halting, if the master halted.
     pub(crate) halted: Option<String>,
-    /// Who takes over: fed with all that is committed.
+    /// The next leader, which receives every committed command.
     standby: Standby,
     config: Config,
     next: u64,
@@ -76,7 +76,7 @@ fn allocator() -> Box<HierarchicalAllocator> {
     Box::new(HierarchicalAllocator::new(AllocatorConfig::default()))
 }
 
-/// What a master knows at its start, but for when it came to know it.
+/// Renders a new leader's state for comparison, omitting the times at which it was loaded.
 fn known(master: &Master) -> String {
     let mut known = String::new();
     for framework in master.frameworks.iter() {
@@ -93,7 +93,7 @@ fn known(master: &Master) -> String {
     known += &format!("{:?}\n{:?}\n", master.agents.unreachable(), master.agents.gone());
     known += &format!("{:?}\n{:?}\n{:?}\n", master.weights, master.quotas, master.operations);
     known += &format!("{:?}\n{:?}\n{:?}", master.masters, master.ids, master.statistics());
-    // What they consume: agents that are away count, too.
+    // Quota consumption, which includes recovered agents.
     for role in master.quotas.by_role().keys() {
         let explanation = master.allocator.explain(&Subject::Role(role.clone()));
         known += &format!("\n{:?}", explanation.map(|explanation| explanation.quotas));
@@ -110,7 +110,7 @@ impl Cluster {
         Self::of(config(), registry, 1, START)
     }
 
-    /// With some settings changed.
+    /// Creates a cluster with a modified configuration.
     pub(crate) fn with(change: impl FnOnce(&mut Config)) -> Self {
         let mut cluster = Self::new();
         change(&mut cluster.config);
@@ -148,7 +148,7 @@ impl Cluster {
         cluster
     }
 
-    /// The master dies; another takes over that has followed the log, and knows what one would that reads all of it.
+    /// Promotes the standby, and checks that its state equals that of a master recovered from the registry.
     pub(crate) fn fail_over(self) -> Self {
         let Self { config, registry, now, standby, .. } = self;
         let term = self.term + 1;
@@ -163,7 +163,7 @@ impl Cluster {
         self.settle();
     }
 
-    /// Lets time pass, stopping wherever the master wants to be called.
+    /// Advances the time, firing each timer at its deadline.
     pub(crate) fn advance(&mut self, by: Duration) {
         let end = self.now.plus(by);
         while let Some(due) = self.master.poll_timeout().filter(|due| *due <= end) {
@@ -210,7 +210,7 @@ impl Cluster {
         self.check_registry();
     }
 
-    /// Another master would know the same tasks and agents from the log.
+    /// Checks that the registry has the same tasks, operations and agents as the master.
     fn check_registry(&self) {
         if let Err(violation) = self.registry.check_invariants() {
             panic!("of the registry: {violation}");
@@ -248,7 +248,7 @@ impl Cluster {
         self.subscribe_as(None, info)
     }
 
-    /// As a caller that has proven who it is.
+    /// Subscribes as an authenticated principal.
     pub(crate) fn subscribe_as(
         &mut self,
         principal: Option<&str>,
@@ -332,7 +332,7 @@ impl Cluster {
         )
     }
 
-    /// With operations that the agent carried out, and what they made of its resources.
+    /// Registers an agent with its applied operations and the resulting total.
     #[expect(clippy::too_many_arguments, reason = "what a registration consists of")]
     pub(crate) fn register_with(
         &mut self,
@@ -375,7 +375,7 @@ impl Cluster {
         let Some(ToAgent::Registered(registered)) = messages.first() else {
             panic!("not registered: {messages:?}");
         };
-        // What came after it (repeated orders) stays for the test to see.
+        // Keep the messages after `Registered`, such as resent kills, for the test to inspect.
         let id = registered.agent_id.clone();
         let rest = messages.into_iter().skip(1).map(|m| (m, Position(0))).collect();
         self.to_agents.insert(link, rest);
@@ -390,7 +390,7 @@ impl Cluster {
         self.to_agents.remove(&link).unwrap_or_default().into_iter().map(|(m, _)| m).collect()
     }
 
-    /// The offers that came on a stream, and nothing else may have.
+    /// Takes the offers from a stream. Panics on any other event.
     pub(crate) fn take_offers(&mut self, stream: StreamId) -> Vec<v1::Offer> {
         let events = self.take_events(stream);
         events
@@ -444,7 +444,7 @@ impl Cluster {
         assert_eq!(result, Ok(Answer::Accepted));
     }
 
-    /// An agent says how an operation went.
+    /// Sends an operation status from an agent.
     pub(crate) fn operation_update(
         &mut self,
         link: LinkId,

@@ -1,4 +1,4 @@
-//! Agents that leave for good, the lists that remember them, and agents that come back changed.
+//! Permanent removal of agents, registry pruning, and agents that return changed.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ fn mark_gone(cluster: &mut Cluster, agent: &str) -> Result<Answer, Refusal> {
     cluster.replies.remove(&request).expect("answered")
 }
 
-/// What a registration under `agent` is refused with.
+/// Registers as `agent` and returns the rejection's message and shutdown flag.
 fn refusal(cluster: &mut Cluster, agent: &str) -> (String, bool) {
     let link = LinkId(1_000_000);
     let agent_info = v1::AgentInfo {
@@ -38,7 +38,7 @@ fn refusal(cluster: &mut Cluster, agent: &str) -> (String, bool) {
 }
 
 #[test]
-fn an_agent_marked_gone_is_barred_and_its_tasks_are_gone() {
+fn marking_agent_gone_bans_id_and_ends_tasks() {
     for aware in [true, false] {
         let (mut cluster, stream, id, link, agent) = with_task(aware);
         cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
@@ -64,15 +64,15 @@ fn an_agent_marked_gone_is_barred_and_its_tasks_are_gone() {
         assert_eq!(
             message,
             format!(
-                "agent '{agent}' was marked gone by an operator and cannot come back: it ends its \
-                 tasks and stops; started again, the host joins as a new agent"
+                "agent '{agent}' was marked gone by an operator and cannot come back: it kills its tasks and \
+                 stops; after a restart, the host joins as a new agent"
             )
         );
     }
 }
 
 #[test]
-fn an_unknown_agent_cannot_be_marked() {
+fn rejects_marking_unknown_agent_gone() {
     let mut cluster = Cluster::new();
     let refused = mark_gone(&mut cluster, "who").expect_err("unknown");
     assert_eq!(refused.http_code(), 404);
@@ -91,7 +91,7 @@ fn an_unreachable_agent_can_be_marked_gone() {
 }
 
 #[test]
-fn an_agent_that_leaves_loses_its_tasks_for_everybody() {
+fn unregistering_agent_marks_tasks_lost() {
     for aware in [true, false] {
         let (mut cluster, stream, id, link, agent) = with_task(aware);
         cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
@@ -107,9 +107,8 @@ fn an_agent_that_leaves_loses_its_tasks_for_everybody() {
     }
 }
 
-/// The framework has the ending already, or will get it right.
 #[test]
-fn an_ending_is_not_contradicted_by_a_departure() {
+fn unregistering_agent_keeps_terminal_states() {
     let (mut cluster, stream, id, link, _) = with_task(true);
     cluster.update(link, &id, "t", TaskState::TaskFinished, 1);
     cluster.take_events(stream);
@@ -119,7 +118,7 @@ fn an_ending_is_not_contradicted_by_a_departure() {
 }
 
 #[test]
-fn old_entries_are_forgotten() {
+fn prunes_unreachable_and_gone_agents_by_age() {
     let mut cluster = Cluster::with(|c| c.agent_reregister_timeout = Duration::from_secs(60));
     let (link, away) = cluster.agent(RESOURCES);
     let (_, gone) = cluster.agent(RESOURCES);
@@ -130,7 +129,7 @@ fn old_entries_are_forgotten() {
     assert_eq!(cluster.registry.agents.len(), 2);
     cluster.advance(2 * day);
     assert!(cluster.registry.agents.is_empty());
-    // Nobody remembers why they should not come back.
+    // Pruned ids may register again.
     let last = LaunchPosition::default();
     for id in [away, gone] {
         assert_eq!(cluster.register(Some(&id), RESOURCES, last, vec![], "boot-1").1, id);
@@ -138,7 +137,7 @@ fn old_entries_are_forgotten() {
 }
 
 #[test]
-fn the_lists_have_a_limit_and_the_oldest_go_first() {
+fn prunes_oldest_agents_beyond_count_limit() {
     let mut cluster = Cluster::with(|c| c.registry_max_agent_count = 2);
     let gone: Vec<_> = (0..3).map(|_| cluster.agent(RESOURCES).1).collect();
     for id in &gone {
@@ -173,14 +172,14 @@ fn a_forgotten_agent_returns_with_its_tasks() {
     let status = &events.iter().find_map(|e| e.update.as_ref()).expect("UPDATE").status;
     assert_eq!(status.reason(), Reason::AgentReregistered);
     assert_eq!(cluster.registry.placements.len(), 1);
-    // Launches go on where they stopped: an agent passes over those that it has seen.
+    // The launch sequence must continue, because an agent ignores positions that it has seen.
     let offer = events.into_iter().find_map(|e| e.offers).expect("OFFERS").offers.remove(0);
     cluster.launch(stream, &id, &[&offer], vec![task("u", &agent, "cpus:1")]);
     let messages = cluster.take_messages(link);
     let [ToAgent::RunTask(run)] = messages.as_slice() else { panic!("{messages:?}") };
     assert_eq!(run.position, Some(LaunchPosition { term: 1, sequence: 2 }));
 
-    // The same where the registry was lost, and only the ids that were given out are known.
+    // Repeat with a registry that lost everything except its id counters.
     let mut other = Cluster::new();
     other.master.ids.counters().next_agent = 1;
     other.master.ids.counters().next_framework = 1;
@@ -209,7 +208,7 @@ fn a_forgotten_agent_returns_with_its_tasks() {
 
 /// While its agent was forgotten, the framework used the id again.
 #[test]
-fn of_two_tasks_with_one_id_the_older_is_killed() {
+fn kills_older_task_with_duplicate_id() {
     let (mut cluster, stream, id, link, agent) = with_task(true);
     cluster.input(Input::LinkClosed { link });
     cluster.advance(Duration::from_secs(16 * 24 * 60 * 60));
@@ -227,13 +226,13 @@ fn of_two_tasks_with_one_id_the_older_is_killed() {
 }
 
 #[test]
-fn an_agent_that_grew_is_offered_with_all_it_has() {
+fn offers_added_resources_after_reregistration() {
     let (mut cluster, stream, id, link, agent) = with_task(true);
     cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
     cluster.advance(Duration::from_secs(10));
     let offer = cluster.take_events(stream).into_iter().find_map(|e| e.offers);
     let offer = offer.expect("the rest of the agent is offered").offers.remove(0);
-    // It restarts before the master has seen its old link end.
+    // The agent restarts before the master notices that the old link closed.
     let tasks = vec![reported(&id, &agent, TaskState::TaskRunning)];
     cluster.register(Some(&agent), "cpus:8;mem:1024;slots:2", LAST, tasks, "boot-1");
     cluster.advance(Duration::from_secs(1));

@@ -17,7 +17,7 @@ use crate::{LinkId, StreamId};
 const LINK: LinkId = LinkId(77);
 const ARRIVED: LaunchPosition = LaunchPosition { term: 1, sequence: 1 };
 
-/// With task `t` of the framework, as the launch described it.
+/// Builds a registration with a digest of the framework's `tasks`.
 fn returns(id: &v1::FrameworkId, agent: &str, tasks: &[&str]) -> Register {
     let info = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };
     let owner = FrameworkId::from(id);
@@ -45,7 +45,7 @@ fn reconcile(cluster: &mut Cluster, stream: StreamId, id: &v1::FrameworkId) -> V
 }
 
 #[test]
-fn a_new_leader_offers_before_it_knows_what_the_tasks_are() {
+fn new_leader_offers_agent_before_receiving_task_list() {
     let (cluster, _, id, _, agent) = with_task(true);
     let mut cluster = cluster.fail_over();
     let (stream, _) =
@@ -60,21 +60,21 @@ fn a_new_leader_offers_before_it_knows_what_the_tasks_are() {
     let offer = cluster.take_offers(stream).remove(0);
     let free = mezzo_types::Resources::from_proto(&offer.resources).expect("valid");
     assert_eq!(free.cpus().to_f64(), 3.0, "the task's share is not offered");
-    assert_eq!(reconcile(&mut cluster, stream, &id), [], "nobody knows its state");
+    assert_eq!(reconcile(&mut cluster, stream, &id), [], "the task's state is not known yet");
 
     let tasks = vec![reported(&id, &agent, TaskState::TaskRunning)];
     cluster.agent_says(LINK, ToMaster::TaskList(TaskList { tasks: tasks.clone() }));
     assert_eq!(reconcile(&mut cluster, stream, &id), [TaskState::TaskRunning]);
     assert_eq!(cluster.master.statistics().tasks_now[TaskState::TaskRunning as usize], 1);
-    // Nobody asked again.
+    // An unrequested list is ignored.
     cluster.update(LINK, &id, "t", TaskState::TaskFinished, 1);
     cluster.agent_says(LINK, ToMaster::TaskList(TaskList { tasks }));
     assert_eq!(reconcile(&mut cluster, stream, &id)[1..], [TaskState::TaskFinished]);
 }
 
-/// The agent's update may come before its list, which tells of the newest state.
+/// The task list has the latest state, and can arrive before the status update.
 #[test]
-fn what_has_ended_meanwhile_holds_nothing() {
+fn terminal_tasks_in_list_release_resources() {
     let (cluster, _, id, _, agent) = with_task(true);
     let mut cluster = cluster.fail_over();
     let (stream, _) =
@@ -94,7 +94,7 @@ fn what_has_ended_meanwhile_holds_nothing() {
 }
 
 #[test]
-fn an_agent_that_disagrees_is_asked_for_its_list_first() {
+fn digest_mismatch_requests_task_list() {
     let (mut cluster, _, id, _, agent) = with_task(true);
     let good = returns(&id, &agent, &["t"]);
     let mut unknown = good.clone();

@@ -10,7 +10,7 @@ use crate::{Input, StreamId};
 
 const YEAR_SECS: f64 = 31_536_000.0;
 
-/// Subscribes and disconnects; the id.
+/// Subscribes a framework, disconnects it and returns its id.
 fn leave_behind(cluster: &mut Cluster, principal: &str) -> v1::FrameworkId {
     let info = v1::FrameworkInfo { failover_timeout: Some(YEAR_SECS), ..framework_info(true) };
     let stream = cluster.subscribe_as(Some(principal), info);
@@ -30,7 +30,7 @@ fn keeps_a_limited_number_of_disconnected_frameworks_per_principal() {
     let mut cluster = Cluster::new();
     let (link, agent) = cluster.agent("cpus:4;mem:1024");
     let of_ann = leave_behind(&mut cluster, "ann");
-    // The first one of bob has a task, which must go on.
+    // Bob's first framework has a task, which must keep running.
     let info = v1::FrameworkInfo { failover_timeout: Some(YEAR_SECS), ..framework_info(true) };
     let stream = cluster.subscribe_as(Some("bob"), info);
     cluster.advance(Duration::from_secs(1));
@@ -57,7 +57,7 @@ fn keeps_a_limited_number_of_disconnected_frameworks_per_principal() {
     }
     assert_eq!(cluster.master.frameworks.iter().count(), DISCONNECTED_MAX + 1);
 
-    // Nor does an end that the framework has not acknowledged keep it: `mezzo run --detach` never does.
+    // An unacknowledged terminal update does not prevent removal.
     cluster.update(link, &busy, "t", v1::TaskState::TaskFinished, 1);
     leave_behind(&mut cluster, "bob");
     assert!(!knows(&cluster, &busy) && knows(&cluster, &next));
@@ -77,7 +77,7 @@ fn keeps_a_limited_number_of_disconnected_frameworks_per_principal() {
 }
 
 #[test]
-fn new_leader_waits_for_the_frameworks_of_the_former_one() {
+fn new_leader_does_not_evict_recovered_frameworks() {
     let mut cluster = Cluster::new();
     for _ in 0..DISCONNECTED_MAX {
         leave_behind(&mut cluster, "ann");

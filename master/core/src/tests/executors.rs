@@ -1,4 +1,4 @@
-//! Tasks for executors: what they take from offers, what is told of their executors, and when it is given back.
+//! Tasks with executors: resource accounting, validation and executor events.
 
 use std::time::Duration;
 
@@ -80,7 +80,7 @@ impl World {
         self.sent()
     }
 
-    /// What the agent was sent, but for pings.
+    /// Takes the messages sent to the agent, except pings.
     fn sent(&mut self) -> Vec<ToAgent> {
         let mut sent = self.cluster.take_messages(self.link);
         sent.retain(|message| !matches!(message, ToAgent::Ping(_)));
@@ -121,18 +121,18 @@ impl World {
 }
 
 #[test]
-fn an_executor_is_paid_for_once_and_given_back_when_it_ends() {
+fn executor_resources_are_charged_once_and_released_on_exit() {
     let mut world = World::new();
     let first = world.task("t", "cpus:1;mem:100");
     let sent = world.launch(first);
     let [ToAgent::RunTask(run)] = sent.as_slice() else { panic!("not one RunTask: {sent:?}") };
-    assert!(run.launch_executor, "nobody counts it yet");
+    assert!(run.launch_executor, "the executor is new");
     assert_eq!(world.left(), world.is("cpus:2.5;mem:860;disk:90"));
     let second = world.task("u", "cpus:1;mem:100");
     let sent = world.launch(second);
     let [ToAgent::RunTask(run)] = sent.as_slice() else { panic!("not one RunTask: {sent:?}") };
-    assert!(!run.launch_executor, "it is there");
-    // Offers name it.
+    assert!(!run.launch_executor, "the executor already exists");
+    // Offers list the executor.
     let offer = world.offer();
     assert_eq!(offer.executor_ids, [v1::ExecutorId { value: "e".to_owned() }]);
     let decline = call::Decline { offer_ids: vec![offer.id], ..call::Decline::default() };
@@ -150,13 +150,13 @@ fn an_executor_is_paid_for_once_and_given_back_when_it_ends() {
     assert_eq!(failure.agent_id.map(|id| id.value), Some(world.agent.clone()));
     assert_eq!(failure.status, Some(256));
     assert_eq!(world.left(), world.is("cpus:4;mem:1024;disk:100"));
-    // It is told once.
+    // The exit is reported only once.
     world.exit();
     assert!(world.cluster.take_events(world.stream).is_empty());
 }
 
 #[test]
-fn what_an_executor_asks_for_must_be_in_the_offer() {
+fn executor_resources_must_fit_offer() {
     let mut world = World::new();
     let much = world.task("t", "cpus:4;mem:100");
     world.launch(much);
@@ -171,7 +171,7 @@ fn what_an_executor_asks_for_must_be_in_the_offer() {
 }
 
 #[test]
-fn every_mistake_about_an_executor_has_its_sentence() {
+fn rejects_invalid_executors_with_specific_errors() {
     let check = |edit: fn(&mut v1::ExecutorInfo), sentence: &str| {
         let mut world = World::new();
         let mut info = world.task("t", "cpus:1");
@@ -183,7 +183,10 @@ fn every_mistake_about_an_executor_has_its_sentence() {
         assert!(status.message().contains(sentence), "{}", status.message());
     };
     check(|e| e.executor_id.value = "..".to_owned(), "executor_id is '..'");
-    check(|e| e.r#type = Some(Type::Default as i32), "set type to CUSTOM and command");
+    check(
+        |e| e.r#type = Some(Type::Default as i32),
+        "set type to CUSTOM and provide the executor's command",
+    );
     check(|e| e.command = None, "has no 'command'");
     check(|e| e.command = Some(v1::CommandInfo::default()), "no 'command.value'");
     check(
@@ -196,14 +199,14 @@ fn every_mistake_about_an_executor_has_its_sentence() {
     );
     check(
         |e| e.command.as_mut().expect("set").user = Some("root".to_owned()),
-        "runs nothing as root",
+        "does not run tasks as root",
     );
     check(|e| e.resources[0].name.clear(), "invalid resources");
     check(|e| e.resources = resources("cpus:5"), "executor 'e' asks for cpus:5");
 }
 
 #[test]
-fn tasks_of_one_executor_name_the_same() {
+fn tasks_of_one_executor_require_equal_executor_info() {
     let mut world = World::new();
     let first = world.task("t", "cpus:1");
     world.launch(first);
@@ -212,7 +215,7 @@ fn tasks_of_one_executor_name_the_same() {
     assert!(world.launch(other).is_empty());
     let statuses = world.cluster.take_statuses(world.stream);
     assert!(statuses[0].message().contains("with another ExecutorInfo"), "{statuses:?}");
-    // Whether the framework names itself makes no difference, nor does the order of resources.
+    // Neither `framework_id` nor the order of resources matters.
     let mut same = world.task("v", "cpus:1");
     let of = same.executor.as_mut().expect("set");
     of.framework_id = Some(world.id.clone());
@@ -221,7 +224,7 @@ fn tasks_of_one_executor_name_the_same() {
 }
 
 #[test]
-fn a_group_is_launched_as_one_or_not_at_all() {
+fn task_group_launches_atomically() {
     let mut world = World::new();
     let of = executor("cpus:0.5;mem:64;disk:10");
     let tasks = vec![world.member("a", "cpus:1;mem:10"), world.member("b", "cpus:1;mem:10")];
@@ -233,7 +236,7 @@ fn a_group_is_launched_as_one_or_not_at_all() {
     };
     for raw in task_infos {
         let info = v1::TaskInfo::decode(raw.clone()).expect("a task");
-        assert_eq!(info.executor, Some(of.clone()), "the executor gets to know of itself");
+        assert_eq!(info.executor, Some(of.clone()), "each task carries the executor");
     }
     assert_eq!(world.left(), world.is("cpus:1.5;mem:940;disk:90"));
 
@@ -250,7 +253,7 @@ fn a_group_is_launched_as_one_or_not_at_all() {
 }
 
 #[test]
-fn every_mistake_about_a_group_has_its_sentence() {
+fn rejects_invalid_task_groups_with_specific_errors() {
     let check = |edit: fn(&mut v1::ExecutorInfo, &mut Vec<v1::TaskInfo>), sentence: &str| {
         let mut world = World::new();
         let mut of = executor("cpus:0.5;mem:64;disk:10");
@@ -264,16 +267,16 @@ fn every_mistake_about_a_group_has_its_sentence() {
     };
     check(|e, _| e.r#type = None, "has no 'type'");
     check(|e, _| e.r#type = Some(Type::Default as i32), "set type to CUSTOM");
-    check(|e, _| e.resources = resources("cpus:0.001;mem:64;disk:1"), "0.01 at least");
-    check(|e, _| e.resources = resources("cpus:1;mem:8;disk:1"), "32 at least");
+    check(|e, _| e.resources = resources("cpus:0.001;mem:64;disk:1"), "at least 0.01");
+    check(|e, _| e.resources = resources("cpus:1;mem:8;disk:1"), "at least 32");
     check(|e, _| e.resources = resources("cpus:1;mem:64"), "no disk");
     check(|_, t| t[1].task_id.value = "a".to_owned(), "used twice");
-    check(|_, t| t[1].executor = Some(executor("cpus:1")), "another 'executor'");
+    check(|_, t| t[1].executor = Some(executor("cpus:1")), "a different 'executor'");
     check(|_, t| t[1].resources = resources("cpus:3"), "task 'b' asks for cpus:3");
 }
 
 #[test]
-fn a_group_keeps_what_nobody_here_knows() {
+fn task_group_preserves_unknown_fields() {
     let mut world = World::new();
     let offer = world.offer();
     let member = world.member("a", "cpus:1");
@@ -310,10 +313,10 @@ fn a_group_keeps_what_nobody_here_knows() {
     assert_eq!(info.executor.expect("added").executor_id.value, "e");
 }
 
-/// What was validated is what is launched, whatever else a call carries: tasks in an operation that is no
-/// launch, tasks in a group that is not looked at.
+/// The launched bytes must belong to the validated task, even if the call carries extra tasks in a non-launch operation
+/// or in an ignored group.
 #[test]
-fn the_bytes_of_one_task_never_pass_for_anothers() {
+fn launch_sends_raw_bytes_of_validated_task() {
     let mut world = World::new();
     let offer = world.offer();
     let [stray, also_stray, honest] =
@@ -367,7 +370,7 @@ fn the_bytes_of_one_task_never_pass_for_anothers() {
 }
 
 #[test]
-fn messages_and_shutdown_find_their_way() {
+fn forwards_executor_messages_and_shutdown() {
     let mut world = World::new();
     let first = world.task("t", "cpus:1");
     world.launch(first);
@@ -410,7 +413,7 @@ fn messages_and_shutdown_find_their_way() {
 }
 
 #[test]
-fn an_agent_that_comes_back_says_which_executors_live() {
+fn reregistration_reconciles_executors() {
     let mut world = World::new();
     let first = world.task("t", "cpus:1;mem:100");
     let sent = world.launch(first);
@@ -445,7 +448,7 @@ fn an_agent_that_comes_back_says_which_executors_live() {
         );
         world.link = link;
     };
-    // A new leader hears of it from the agent.
+    // A new leader learns of the executor from the agent.
     world.cluster = world.cluster.fail_over();
     let lives = AgentExecutor { framework_id: world.id.value.clone(), executor_info: Some(info) };
     register(&mut world, vec![lives]);
@@ -461,7 +464,7 @@ fn an_agent_that_comes_back_says_which_executors_live() {
     let left = Resources::from_proto(&offered[0].resources).expect("valid").unallocated();
     assert_eq!(left, world.is("cpus:2.5;mem:860;disk:90"));
     assert_eq!(offered[0].executor_ids.len(), 1);
-    // It ended while the agent was away.
+    // The executor exited while the agent was disconnected.
     register(&mut world, vec![]);
     world.cluster.advance(Duration::from_secs(6));
     let events = world.cluster.take_events(world.stream);

@@ -1,10 +1,10 @@
-//! Masters of several releases together: nothing is written that one of them does not know.
+//! Registry formats in a cluster with masters of different releases.
 
 use mezzo_proto::storage::v1::command::Command as Kind;
 use mezzo_proto::storage::v1::{Command, CommandBatch, MasterRecord, PutFormat};
 
 use super::cluster::Cluster;
-use super::orders::{done, order, refused};
+use super::operator_commands::{done, order, refused};
 use crate::{Answer, NEWEST_FORMAT, OperatorCommand, TooNew, check_known};
 
 fn says(node_id: u64, release: &str, format: u32) -> OperatorCommand {
@@ -22,7 +22,7 @@ fn joins(address: &str, release: &str, format: u32) -> OperatorCommand {
     OperatorCommand::AddMaster(MasterRecord { address, release, format, ..Default::default() })
 }
 
-/// Three masters, of which one says nothing of itself, as those of the first releases.
+/// Sets up three masters. The third reports no release or format, like the earliest releases.
 fn mixed() -> Cluster {
     let mut cluster = Cluster::new();
     for (node_id, format) in [(1, 2), (2, 2), (3, 0)] {
@@ -51,7 +51,7 @@ fn the_format_rises_when_the_last_master_understands_it_and_never_falls() {
     assert_eq!(written(&cluster), [("newer", 2), ("new", 2), ("new", 2)]);
     assert!(matches!(cluster.log[before].command, Some(Kind::PutFormat(_))), "it comes first");
 
-    // The next leader knows it at once, and nothing that is known is written again.
+    // The next leader already knows the format, and does not rewrite unchanged records.
     let mut cluster = cluster.fail_over();
     let before = cluster.log.len();
     done(&mut cluster, says(3, "new", 2));
@@ -61,7 +61,7 @@ fn the_format_rises_when_the_last_master_understands_it_and_never_falls() {
 }
 
 #[test]
-fn an_older_master_may_join_only_before() {
+fn older_master_cannot_join_after_format_is_raised() {
     let mut cluster = mixed();
     assert_eq!(order(&mut cluster, joins("m4:1", "", 0)), Ok(Answer::Master { node_id: 4 }));
     done(&mut cluster, OperatorCommand::RemoveMaster(4));
@@ -76,7 +76,7 @@ fn an_older_master_may_join_only_before() {
 }
 
 #[test]
-fn what_is_not_known_is_not_passed_over() {
+fn rejects_unknown_commands_and_newer_formats() {
     let batch = |commands: Vec<Option<Kind>>| CommandBatch {
         commands: commands.into_iter().map(|command| Command { command }).collect(),
     };

@@ -1,4 +1,4 @@
-//! One principal subscribes frameworks and launches tasks without end.
+//! Per-principal memory limits on frameworks and tasks.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ fn subscribe(
     let first = cluster.take_events(stream).remove(0);
     match first.subscribed {
         Some(subscribed) => Ok(subscribed.framework_id),
-        None => Err(first.error.expect("one or the other").message),
+        None => Err(first.error.expect("SUBSCRIBED or ERROR").message),
     }
 }
 
@@ -99,7 +99,7 @@ fn refuses_tasks_beyond_the_budget_of_their_principal() {
 
 /// An agent that the master has forgotten may return with frameworks that the master has lost.
 #[test]
-fn refuses_agents_that_invent_frameworks_without_end() {
+fn refuses_agents_whose_unknown_frameworks_exceed_budget() {
     let mut cluster = Cluster::new();
     *cluster.master.frameworks.budget_bytes_max() = 1 << 20;
     let mut register = |number: u64, frameworks: u64| {
@@ -146,7 +146,7 @@ fn budget_suffices_for_a_large_cluster() {
 
 /// An empty label has 4 bytes on the wire. A framework with 15,000 took 1.6 MB of each master.
 #[test]
-fn empty_labels_count_as_what_they_take() {
+fn budget_counts_memory_overhead_of_empty_labels() {
     let labels = Some(v1::Labels { labels: vec![v1::Label::default(); 15_000] });
     let info = v1::FrameworkInfo { labels, ..framework_info(true) };
     let framework = FrameworkBytes::new(&info, &ConstraintsOfRoles::default()).total();

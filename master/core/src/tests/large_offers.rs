@@ -1,4 +1,4 @@
-//! Offers of agents that describe themselves at length.
+//! Offers of agents with large descriptions.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::cluster::{Cluster, framework_info};
 use crate::offers::{EVENT_BYTES, EXCESS_BYTES_MAX};
 
 #[test]
-fn large_offers_come_in_parts_and_leave_room_for_others() {
+fn large_offers_are_split_and_limited_per_framework() {
     const AGENTS: usize = 300;
     let mut cluster = Cluster::new();
     for link in 0..AGENTS as u64 {

@@ -1,7 +1,8 @@
-//! The core as a whole, driven by hand: a small cluster with readable inputs and outputs.
+//! Tests that drive the whole core through a small scripted cluster.
 
 mod absence;
 mod accept;
+mod admission;
 mod agent_budgets;
 mod agents;
 mod authorization;
@@ -10,17 +11,16 @@ mod cluster;
 mod departure;
 mod description;
 mod disconnected;
+mod durability;
 mod ending;
 mod executors;
 mod formats;
 mod framework_budgets;
 mod large_offers;
 mod operations;
-mod orders;
+mod operator_commands;
 mod principals;
-mod promises;
 mod random;
-mod room;
 mod sizes;
 mod statistics;
 mod throttle;

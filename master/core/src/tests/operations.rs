@@ -1,4 +1,4 @@
-//! Reservations and volumes: from an ACCEPT or an operator's order to the acknowledged ending.
+//! Reservations and volumes, from an ACCEPT or operator call to the acknowledged terminal status.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::{Answer, LinkId, Refusal, StreamId};
 
 const AGENT: &str = "cpus:4;mem:1024;disk:1000";
 
-/// A framework of role `web` that understands everything.
+/// A framework in role `web` with all capabilities that these tests need.
 fn capable() -> v1::FrameworkInfo {
     let capability = |kind: CapabilityType| Capability { r#type: Some(kind as i32) };
     let mut info = framework_info(true);
@@ -64,7 +64,7 @@ impl Rig {
         Resources::from_proto(&self.offer.resources).expect("valid").unallocated()
     }
 
-    /// What came since the last look; offers are kept for [`Self::next_offer`].
+    /// Takes the new events, keeping their offers for [`Self::next_offer`].
     fn events(&mut self) -> Vec<Event> {
         let events = self.cluster.take_events(self.stream);
         for event in &events {
@@ -76,7 +76,7 @@ impl Rig {
         events
     }
 
-    /// The operation statuses among them.
+    /// Takes the new operation statuses.
     fn told(&mut self) -> Vec<v1::OperationStatus> {
         let events = self.events().into_iter();
         events.filter_map(|event| Some(event.update_operation_status?.status)).collect()
@@ -87,7 +87,7 @@ impl Rig {
         self.cluster.accept(self.stream, &self.id, &[&offer], operations);
     }
 
-    /// The operations that left for the agent, with the tasks that left between them.
+    /// Takes the operations sent to the agent, discarding other messages.
     fn sent(&mut self) -> Vec<ApplyOperation> {
         let messages = self.cluster.take_messages(self.link);
         let apply = |message| match message {
@@ -134,7 +134,7 @@ impl Rig {
         self.told()
     }
 
-    /// The master dies, another takes over; the framework subscribes anew.
+    /// Fails over to a new master and resubscribes the framework.
     fn fail_over(mut self) -> Rig {
         self.cluster = self.cluster.fail_over();
         let info = v1::FrameworkInfo { id: Some(self.id.clone()), ..capable() };
@@ -226,7 +226,7 @@ fn user(id: &str, agent: &str, resources: Vec<v1::Resource>) -> v1::TaskInfo {
 }
 
 #[test]
-fn what_an_operation_makes_is_there_for_the_rest_of_the_accept() {
+fn operation_results_are_usable_in_same_accept() {
     let mut rig = Rig::new();
     let persisted = rig.cluster.log.len();
     let mut resources = reserved("cpus:1");
@@ -247,7 +247,11 @@ fn what_an_operation_makes_is_there_for_the_rest_of_the_accept() {
     let positions: Vec<u64> = sent
         .iter()
         .map(|(message, after)| {
-            assert_eq!(after.0, (persisted + 2) as u64, "all wait for all of it: {message:?}");
+            assert_eq!(
+                after.0,
+                (persisted + 2) as u64,
+                "each message waits for both entries: {message:?}"
+            );
             match message {
                 ToAgent::ApplyOperation(apply) => apply.position,
                 ToAgent::RunTask(run) => run.position,
@@ -266,18 +270,18 @@ fn what_an_operation_makes_is_there_for_the_rest_of_the_accept() {
 }
 
 #[test]
-fn what_was_made_is_offered_at_once_and_the_rest_after_its_filter() {
+fn operation_results_bypass_decline_filter() {
     let mut rig = Rig::new();
     rig.accept(vec![reserve("cpus:2")]);
     rig.cluster.advance(Duration::from_millis(200));
     let offers = rig.cluster.take_offers(rig.stream);
     let offered = Resources::from_proto(&offers[0].resources).expect("valid").unallocated();
-    // More than was refused is offered with what was refused.
+    // The offer exceeds the declined resources, so the filter does not apply.
     assert_eq!(offered.to_string(), "cpus:2; cpus(dynamic web):2; disk:1000; mem:1024");
 }
 
 #[test]
-fn resized_volumes_are_not_for_the_same_accept() {
+fn resized_volumes_are_unusable_in_same_accept() {
     let mut rig = Rig::new();
     rig.accept(vec![reserve("disk:300"), create(volume("v", 100))]);
     rig.next_offer();
@@ -300,7 +304,7 @@ fn resized_volumes_are_not_for_the_same_accept() {
 }
 
 #[test]
-fn each_rule_is_told_to_those_who_ask_for_feedback() {
+fn invalid_operations_with_id_get_specific_errors() {
     let for_role = |role: String| {
         let mut operation = reserve("cpus:1");
         let reservations = &mut operation.reserve.as_mut().expect("set").resources[0].reservations;
@@ -327,13 +331,13 @@ fn each_rule_is_told_to_those_who_ask_for_feedback() {
         let [status] = told.as_slice() else { panic!("{operation:?}: {told:?}") };
         assert_eq!(status.state(), OperationState::OperationError, "{status:?}");
         assert!(status.message().contains(sentence), "{:?} lacks {sentence}", status.message());
-        assert_eq!(status.uuid, None, "nobody acknowledges it");
+        assert_eq!(status.uuid, None, "the status needs no acknowledgement");
         assert!(rig.sent().is_empty(), "nothing reaches the agent");
     }
 }
 
 #[test]
-fn the_audit_log_has_each_and_what_came_of_it() {
+fn audits_each_operation_with_its_outcome() {
     let mut rig = Rig::new();
     rig.accept(vec![reserve("cpus:1"), destroy(volume("v", 10))]);
     let noted = rig.cluster.decisions.iter().map(|one| (one.order.clone(), one.outcome.is_ok()));
@@ -345,7 +349,7 @@ fn the_audit_log_has_each_and_what_came_of_it() {
 }
 
 #[test]
-fn a_volume_in_use_or_of_a_taken_name_is_refused() {
+fn rejects_destroying_used_volume_and_duplicate_ids() {
     let mut rig = Rig::new();
     let agent = rig.agent.clone();
     rig.accept(vec![
@@ -363,7 +367,7 @@ fn a_volume_in_use_or_of_a_taken_name_is_refused() {
     assert!(told[0].contains("a task uses the persistent volume"), "{}", told[0]);
     assert!(told[1].contains("the persistence id 'v' is in use"), "{}", told[1]);
     assert!(told[2].contains("operation id 'twice' is in use"), "{}", told[2]);
-    // A shared volume is offered while it is used, once.
+    // A shared volume in use is still offered, as a single copy.
     let offer = rig.next_offer();
     assert!(offer.to_string().contains("[volume v]<shared>:100"), "{offer}");
     assert!(!offer.to_string().contains("x2"), "{offer}");
@@ -390,7 +394,7 @@ fn feedback_is_held_until_it_is_acknowledged() {
     assert_eq!(told[0].state(), OperationState::OperationFinished);
     assert_eq!(told[0].operation_id.clone().expect("an id").value, "op");
     assert!(rig.cluster.take_messages(rig.link).is_empty(), "not acknowledged yet");
-    // It comes back: told again.
+    // The status is resent when the framework resubscribes.
     let info = v1::FrameworkInfo { id: Some(rig.id.clone()), ..capable() };
     rig.stream = rig.cluster.subscribe(info);
     let told = rig.told();
@@ -413,7 +417,7 @@ fn feedback_is_held_until_it_is_acknowledged() {
 }
 
 #[test]
-fn without_an_id_the_master_acknowledges() {
+fn master_acknowledges_operations_without_id() {
     let mut rig = Rig::new();
     rig.accept(vec![reserve("cpus:1")]);
     let sent = rig.sent();
@@ -429,7 +433,7 @@ fn without_an_id_the_master_acknowledges() {
 }
 
 #[test]
-fn a_failure_corrects_the_books() {
+fn failed_operation_rolls_back_agent_total() {
     let mut rig = Rig::new();
     let agent = rig.agent.clone();
     rig.accept(vec![
@@ -444,14 +448,14 @@ fn a_failure_corrects_the_books() {
     assert_eq!(told[0].state(), failed);
     let dropped = OperationState::OperationDropped;
     rig.cluster.operation_update(rig.link, &sent[1].operation_uuid, dropped, 2);
-    // What the task was to use is not there; until the agent says that it ended nothing is offered of it.
+    // The task's reservation does not exist. That resource is not offered until the agent reports the task's end.
     rig.cluster.update(rig.link, &rig.id.clone(), "t", TaskState::TaskDropped, 3);
     let offer = rig.next_offer();
     assert_eq!(offer.to_string(), "cpus:4; disk:1000; mem:1024");
 }
 
 #[test]
-fn reconciliation_says_what_is_known() {
+fn reconciliation_reports_operation_states() {
     let mut rig = Rig::new();
     let agent = rig.agent.clone();
     rig.accept(vec![with_id(reserve("cpus:1"), "op"), reserve("cpus:1")]);
@@ -522,7 +526,7 @@ fn an_operation_that_never_arrived_is_dropped_once() {
 }
 
 #[test]
-fn a_total_that_operations_cannot_have_made_is_refused() {
+fn rejects_agent_total_with_changed_quantities() {
     let mut cluster = Cluster::new();
     let link = LinkId(77);
     let mut info = v1::AgentInfo { hostname: "h".to_owned(), ..Default::default() };
@@ -538,11 +542,11 @@ fn a_total_that_operations_cannot_have_made_is_refused() {
     );
     let messages = cluster.take_messages(link);
     let [ToAgent::Refused(refused)] = messages.as_slice() else { panic!("{messages:?}") };
-    assert!(refused.message.contains("neither make nor lose"), "{}", refused.message);
+    assert!(refused.message.contains("must preserve quantities"), "{}", refused.message);
 }
 
 #[test]
-fn an_agent_that_is_gone_takes_its_operations_along() {
+fn marking_agent_gone_ends_its_operations() {
     let mut rig = Rig::new();
     rig.accept(vec![with_id(reserve("cpus:1"), "op"), reserve("cpus:1")]);
     let request = crate::RequestId(9_999);
@@ -555,7 +559,7 @@ fn an_agent_that_is_gone_takes_its_operations_along() {
 }
 
 #[test]
-fn a_framework_that_is_gone_leaves_nothing_to_acknowledge() {
+fn master_acknowledges_operations_of_removed_framework() {
     let mut rig = Rig::new();
     rig.accept(vec![with_id(reserve("cpus:1"), "told"), with_id(reserve("cpus:1"), "flying")]);
     let sent = rig.sent();
@@ -571,7 +575,7 @@ fn a_framework_that_is_gone_leaves_nothing_to_acknowledge() {
 }
 
 #[test]
-fn an_operator_takes_offers_back_as_far_as_needed() {
+fn operator_operation_rescinds_needed_offers() {
     let mut rig = Rig::new();
     let agent = rig.agent.clone();
     let result = rig.cluster.operate(&agent, reserve("cpus:1"));
@@ -584,11 +588,11 @@ fn an_operator_takes_offers_back_as_far_as_needed() {
     let offered = rig.next_offer();
     assert_eq!(offered.to_string(), "cpus:3; cpus(dynamic web):1; disk:1000; mem:1024");
     rig.finish(&sent[0], 1);
-    assert!(rig.cluster.registry.operations.is_empty(), "nobody else acknowledges it");
+    assert!(rig.cluster.registry.operations.is_empty(), "the master acknowledges it");
 }
 
 #[test]
-fn an_operator_is_told_what_is_wrong() {
+fn invalid_operator_operations_get_specific_errors() {
     let mut rig = Rig::new();
     let agent = rig.agent.clone();
     let refused = |rig: &mut Rig, agent: &str, operation| {
@@ -602,7 +606,7 @@ fn an_operator_is_told_what_is_wrong() {
     let too_much = refused(&mut rig, &agent, reserve("cpus:5"));
     assert_eq!(too_much.http_code(), 409, "{too_much}");
     let events = rig.events();
-    assert!(events.is_empty(), "no offer is taken back for what cannot be: {events:?}");
+    assert!(events.is_empty(), "an impossible operation rescinds no offer: {events:?}");
     let tasks = vec![task("t", &agent, "cpus:3")];
     let offer = rig.offer.clone();
     rig.cluster.launch(rig.stream, &rig.id.clone(), &[&offer], tasks);
@@ -619,7 +623,7 @@ fn an_operator_is_told_what_is_wrong() {
 }
 
 #[test]
-fn a_launch_has_no_id() {
+fn rejects_launch_with_operation_id() {
     let mut rig = Rig::new();
     let agent = rig.agent.clone();
     rig.accept(vec![with_id(launch(task("t", &agent, "cpus:1")), "op")]);
@@ -629,14 +633,14 @@ fn a_launch_has_no_id() {
 }
 
 #[test]
-fn what_operations_say_round_trips_through_the_log() {
+fn operation_round_trips_through_protobuf() {
     let operation = ResourceOperation::from_proto(&grow(volume("v", 10), 5)).expect("valid");
     assert_eq!(ResourceOperation::from_proto(&operation.to_proto()), Ok(operation));
 }
 
 /// On an agent with 1,900 reservations, 700 operations once kept the master busy for 15 seconds.
 #[test]
-fn an_agent_with_many_volumes_takes_few_operations_at_a_time() {
+fn limits_operations_per_accept_on_agent_with_many_volumes() {
     let mut rig = Rig::new();
     let mut total = super::cluster::resources("cpus:4;mem:1024;disk:100");
     total.extend((0..900).map(|number| volume(&number.to_string(), 1)));

@@ -10,7 +10,7 @@ use mezzo_proto::v1::scheduler::call;
 use prost::Message;
 
 use super::cluster::{Cluster, framework_info, task};
-use super::orders::order;
+use super::operator_commands::order;
 use crate::{Input, LinkId, OperatorCommand};
 
 /// The id that the subscription got, or why it was refused.
@@ -23,7 +23,7 @@ fn subscribe(
     let first = cluster.take_events(stream).remove(0);
     match first.subscribed {
         Some(subscribed) => Ok(subscribed.framework_id),
-        None => Err(first.error.expect("one or the other").message),
+        None => Err(first.error.expect("SUBSCRIBED or ERROR").message),
     }
 }
 
@@ -32,7 +32,7 @@ fn known(id: &v1::FrameworkId) -> v1::FrameworkInfo {
 }
 
 #[test]
-fn a_framework_belongs_to_whoever_subscribed_it_also_after_a_failover() {
+fn framework_keeps_its_principal_across_failover() {
     let mut cluster = Cluster::new();
     let info = v1::FrameworkInfo { failover_timeout: Some(60.0), ..framework_info(true) };
     let id = subscribe(&mut cluster, Some("ann"), info).expect("new");
@@ -45,7 +45,7 @@ fn a_framework_belongs_to_whoever_subscribed_it_also_after_a_failover() {
 }
 
 #[test]
-fn one_from_before_callers_were_known_belongs_to_the_first_that_comes() {
+fn framework_without_principal_goes_to_first_authenticated_subscriber() {
     let mut cluster = Cluster::new();
     let info = v1::FrameworkInfo { failover_timeout: Some(60.0), ..framework_info(true) };
     let id = subscribe(&mut cluster, None, info).expect("new");
@@ -55,7 +55,7 @@ fn one_from_before_callers_were_known_belongs_to_the_first_that_comes() {
 }
 
 #[test]
-fn nobody_calls_itself_another() {
+fn rejects_claimed_principal_that_differs_from_authenticated() {
     let info = v1::FrameworkInfo { principal: Some("ann".to_owned()), ..framework_info(true) };
     let mut cluster = Cluster::new();
     let refused = subscribe(&mut cluster, Some("bob"), info.clone()).expect_err("not ann");
@@ -63,9 +63,9 @@ fn nobody_calls_itself_another() {
     subscribe(&mut cluster, Some("ann"), info).expect("she is");
 }
 
-/// An agent asks its access control lists by it, for tasks of every kind.
+/// Agents need the principal for their ACL checks, for every kind of task.
 #[test]
-fn agents_hear_the_principal_that_was_proven() {
+fn agents_receive_authenticated_principal() {
     let mut cluster = Cluster::new();
     let stream = cluster.subscribe_as(Some("ann"), framework_info(true));
     let first = cluster.take_events(stream).remove(0);
@@ -125,7 +125,7 @@ fn register(
 /// A framework may bring its own id, as after a restored backup. The master gives this id to no other framework, and no
 /// framework can use up all numbers.
 #[test]
-fn no_framework_gets_the_id_of_another() {
+fn framework_ids_are_never_reissued() {
     let mut cluster = Cluster::new();
     let (_, first) = cluster.framework(framework_info(true));
     let (prefix, number) = first.value.rsplit_once('-').expect("a number");
@@ -140,12 +140,12 @@ fn no_framework_gets_the_id_of_another() {
         cluster = cluster.fail_over();
     }
     let far = subscribe(&mut cluster, Some("bob"), known(&after(u64::MAX / 2)));
-    assert!(far.expect_err("never given").contains("given to nobody"));
+    assert!(far.expect_err("never given").contains("never issued"));
 }
 
 /// An agent may be younger than a restored backup. The master gives its id to no other agent.
 #[test]
-fn no_agent_gets_the_id_of_another() {
+fn agent_ids_are_never_reissued() {
     let mut cluster = Cluster::new();
     assert_eq!(register(&mut cluster, 0, None, None), Ok("c-S0".to_owned()));
     assert_eq!(register(&mut cluster, 1, None, Some("c-S1")), Ok("c-S1".to_owned()));
@@ -163,7 +163,7 @@ fn no_agent_gets_the_id_of_another() {
 
 /// Another principal would get the agent's tasks with their secrets.
 #[test]
-fn an_agent_belongs_to_whoever_registered_it() {
+fn rejects_agent_reregistration_by_other_principal() {
     let mut cluster = Cluster::new();
     let id = register(&mut cluster, 0, Some("agent-1"), None).expect("new");
     for failovers in 0..2 {
@@ -175,7 +175,7 @@ fn an_agent_belongs_to_whoever_registered_it() {
         assert_eq!(register(&mut cluster, link + 3, None, Some(&id)), Ok(id.clone()), "unproven");
         cluster = cluster.fail_over();
     }
-    // An operator may give it new certificates, while it does not run.
+    // An operator may change the principal of a deactivated, stopped agent.
     assert_eq!(register(&mut cluster, 50, Some("agent-1"), Some(&id)), Ok(id.clone()));
     order(&mut cluster, OperatorCommand::Deactivate(id.as_str().into())).expect("accepted");
     register(&mut cluster, 51, Some("agent-2"), Some(&id)).expect_err("it is connected");
@@ -185,7 +185,7 @@ fn an_agent_belongs_to_whoever_registered_it() {
 }
 
 #[test]
-fn a_new_agent_cannot_invent_frameworks_and_tasks() {
+fn ignores_frameworks_and_tasks_reported_by_new_agent() {
     let mut cluster = Cluster::new();
     let invented = v1::FrameworkInfo {
         id: Some(v1::FrameworkId { value: "ghost".to_owned() }),
@@ -205,12 +205,12 @@ fn a_new_agent_cannot_invent_frameworks_and_tasks() {
     cluster.agent_says(LinkId(1_000_000), ToMaster::Register(Box::new(register)));
     let messages = cluster.take_messages(LinkId(1_000_000));
     assert!(matches!(messages.first(), Some(ToAgent::Registered(_))), "{messages:?}");
-    assert!(cluster.registry.frameworks.is_empty(), "nobody has subscribed");
+    assert!(cluster.registry.frameworks.is_empty(), "no framework has subscribed");
 }
 
-/// A registration with 20,000 tasks whose ports lay apart once kept the master busy for 40 seconds.
+/// Regression test: a registration of 20,000 tasks with scattered ports blocked the master for 40 seconds.
 #[test]
-fn an_agent_has_a_limited_number_of_ranges_in_use() {
+fn rejects_registration_with_too_many_port_ranges() {
     let mut cluster = Cluster::new();
     let (_, agent) = cluster.agent("cpus:4;mem:1024");
     let task = |number: u32| AgentTask {
@@ -236,9 +236,10 @@ fn an_agent_has_a_limited_number_of_ranges_in_use() {
     );
 }
 
-/// A registration that named 900 unknown frameworks with a thousand roles each once kept the master busy for 15 seconds.
+/// A registration that named 900 unknown frameworks with a thousand roles each once kept the master busy for 15
+/// seconds.
 #[test]
-fn an_agent_brings_back_a_limited_number_of_roles() {
+fn rejects_registration_with_too_many_unknown_roles() {
     let mut cluster = Cluster::new();
     let (_, agent) = cluster.agent("cpus:4;mem:1024");
     let mut register = |frameworks: usize| {
@@ -270,9 +271,9 @@ fn an_agent_brings_back_a_limited_number_of_roles() {
     assert!(matches!(register(20), ToAgent::Registered(_)));
 }
 
-/// One such id once ended every master at the next subscription, because the counter of frameworks overflowed.
+/// Regression test: such an id overflowed the framework counter and crashed every master at the next subscription.
 #[test]
-fn an_invented_framework_does_not_use_up_the_numbers_of_frameworks() {
+fn forged_framework_id_does_not_exhaust_counter() {
     let mut cluster = Cluster::new();
     let (_, agent) = cluster.agent("cpus:4;mem:1024");
     let id = v1::FrameworkId { value: format!("c-{}", u64::MAX) };
@@ -280,7 +281,7 @@ fn an_invented_framework_does_not_use_up_the_numbers_of_frameworks() {
     cluster.register_knowing(&agent, "cpus:4;mem:1024", vec![invented]);
     assert_eq!(cluster.framework(framework_info(true)).1.value, "c-0000");
 
-    // As a log of an earlier release has it.
+    // Simulate a counter written by an earlier release.
     cluster.master.ids.counters().next_framework = u64::MAX;
     let ids = [(); 2].map(|()| cluster.framework(framework_info(true)).1.value);
     assert!(ids[0] != ids[1] && ids[0].len() < 20, "{ids:?}");

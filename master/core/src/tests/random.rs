@@ -59,7 +59,7 @@ enum Step {
     Pong {
         agent: usize,
     },
-    /// Registers (again): with the tasks that the ledger has of it, or without, in this boot.
+    /// Reregisters an agent, with or without its tasks from the ledger.
     Return {
         agent: usize,
         tasks: bool,
@@ -72,12 +72,12 @@ enum Step {
     Gone {
         agent: usize,
     },
-    /// An executor ends, or one that never was.
+    /// An executor, possibly unknown, exits.
     ExecutorExits {
         agent: usize,
         framework: usize,
     },
-    /// An operator decides something.
+    /// An operator command.
     Order {
         agent: usize,
         what: u8,
@@ -152,7 +152,7 @@ fn running(placement: &Placement) -> AgentTask {
     }
 }
 
-/// Something that an operator may decide of an agent, or of the role that all frameworks are in.
+/// Returns an operator command for the agent, or for the role that all frameworks use.
 fn order(agent: &str, what: u8, amount: u8) -> OperatorCommand {
     let agent = AgentId::from(agent);
     let cpus =
@@ -202,7 +202,7 @@ fn play(steps: &[Step]) -> String {
         config.registry_max_agent_count = 1;
         config.registry_max_agent_age = Duration::from_secs(3600);
     });
-    // What the agents have at least, lest they shrink.
+    // CPUs of each agent, tracked so that agents never shrink.
     let mut sizes = [8u8; 4];
     let mut frameworks: Vec<(StreamId, mezzo_proto::v1::FrameworkId)> = Vec::new();
     let mut agents: Vec<(LinkId, String)> = Vec::new();

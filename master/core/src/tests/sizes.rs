@@ -1,4 +1,4 @@
-//! Requests that are larger than what the log or the memory of the master takes.
+//! Requests that are too large for the log or for the master's memory.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use mezzo_proto::v1::scheduler::call;
 use prost::Message;
 
 use super::cluster::{Cluster, framework_info, resources, task};
-use super::orders::order;
+use super::operator_commands::order;
 use crate::{COMMAND_BYTES_MAX, Input, LinkId, OperatorCommand, Refusal};
 
 /// Larger than an entry of the log.
@@ -51,7 +51,7 @@ fn refuses_a_framework_info_that_is_too_large() {
 }
 
 #[test]
-fn refuses_decisions_of_operators_that_are_too_large() {
+fn refuses_oversized_operator_commands() {
     let mut cluster = Cluster::new();
     let weights = (0..600_000).map(|n| v1::WeightInfo { role: Some(format!("r{n}")), weight: 2.0 });
     let machine = |n: u32| v1::MachineId { hostname: Some(format!("m{n}")), ip: None };
@@ -124,7 +124,7 @@ fn refuses_tasks_that_are_too_large() {
         assert!(statuses[0].message().contains(part), "{}", statuses[0].message());
         assert_eq!(cluster.log.len(), written, "nothing is written to the log");
     }
-    // 3 MB each: the agent would have to write down too much at once.
+    // At 3 MB each, the agent would have to checkpoint too much at once.
     let several = (0..10).map(|n| v1::TaskInfo {
         command: Some(command(3_000_000)),
         ..task(&format!("s{n}"), &agent, "cpus:0.1")
@@ -154,10 +154,10 @@ fn refuses_reservations_that_make_the_record_of_an_agent_too_large() {
     };
     let refused = cluster.operate(&agent, reserve(0, HUGE)).expect_err("too large");
     assert!(refused.to_string().contains("the agent's resources"), "{refused}");
-    // Nor in small steps.
+    // The limit also applies to many smaller reservations.
     let accepted = (1..10).take_while(|n| cluster.operate(&agent, reserve(*n, 500_000)).is_ok());
     assert_eq!(accepted.count(), 4);
-    // And no role may have all of it.
+    // One role cannot use the whole limit.
     let (_, agent) = cluster.agent("cpus:4;mem:1024");
     let refused = cluster.operate(&agent, reserve(0, 600_000)).expect_err("too large for a role");
     assert!(refused.to_string().contains("the role 'r0'"), "{refused}");
@@ -210,7 +210,7 @@ fn refuses_too_many_reservations() {
     assert!(refused.to_string().contains("would have 2002 reservations"), "{refused}");
 }
 
-/// Frameworks match regular expressions against what agents say of themselves.
+/// The limits matter because frameworks match regular expressions against attributes.
 #[test]
 fn refuses_agents_with_long_or_many_attributes() {
     let text = |bytes: usize| v1::Attribute {
@@ -260,7 +260,7 @@ fn refuses_tasks_that_leave_too_many_ranges_of_ports() {
 }
 
 #[test]
-fn errors_are_short_whatever_is_reserved() {
+fn errors_stay_short_with_large_reservation_labels() {
     let mut cluster = Cluster::new();
     let (_, agent) = cluster.agent("cpus:4;mem:1024");
     let mut reserved = resources("cpus:0.1");

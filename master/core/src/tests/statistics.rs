@@ -1,4 +1,4 @@
-//! What is counted, by kind: calls, messages, endings, operations, and what each framework did.
+//! Counters for calls, messages, ended tasks, operations and frameworks.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ fn calls_are_counted_by_kind_and_by_framework() {
     for kind in [call::Type::Revive, call::Type::Suppress, call::Type::Suppress] {
         cluster.call(stream, &id, kind, |_| {}).expect("is carried out");
     }
-    // Of another stream: nothing that the framework did.
+    // A call on the wrong stream does not count for the framework.
     let other = crate::StreamId(99);
     cluster.call(other, &id, call::Type::Revive, |_| {}).expect_err("must be refused");
 
@@ -96,7 +96,7 @@ fn messages_of_agents_are_counted_by_kind() {
 }
 
 #[test]
-fn an_ending_is_counted_once_with_its_reason() {
+fn terminal_status_is_counted_once_with_its_reason() {
     let mut cluster = Cluster::new();
     let (stream, id) = cluster.framework(framework_info(true));
     let (link, agent) = cluster.agent("cpus:2;mem:64");
@@ -108,10 +108,10 @@ fn an_ending_is_counted_once_with_its_reason() {
     wrong.command = None;
     cluster.launch(stream, &id, &[&offers[0]], vec![lost, done, wrong]);
     for _ in 0..2 {
-        // Without a reason: in the sums by state only. The agent repeats it.
+        // A status without a reason counts only by state. The agent sends it twice.
         cluster.update(link, &id, "done", TaskState::TaskFinished, 1);
     }
-    // Both are over with the agent; of one that was told already.
+    // Both tasks end with the agent, but `done` was already reported.
     cluster.agent_says(link, ToMaster::Unregister(Unregister {}));
 
     let statistics = cluster.master.statistics();
@@ -128,7 +128,7 @@ fn an_ending_is_counted_once_with_its_reason() {
 }
 
 #[test]
-fn operations_are_counted_where_they_stand() {
+fn operations_are_counted_by_state() {
     let mut cluster = Cluster::new();
     let (link, agent) = cluster.agent("cpus:4");
     let mut reserved = resources("cpus:1");

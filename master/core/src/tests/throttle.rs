@@ -29,7 +29,7 @@ fn send(cluster: &mut Cluster, who: &(StreamId, v1::FrameworkId), request: u64) 
     send_with(cluster, who, request, 0);
 }
 
-/// The same, with tasks of so many bytes.
+/// Like `send`, with a payload of `bytes` bytes.
 fn send_with(cluster: &mut Cluster, who: &(StreamId, v1::FrameworkId), request: u64, bytes: usize) {
     let call = Call {
         framework_id: Some(who.1.clone()),
@@ -57,14 +57,14 @@ fn calls_are_carried_out_at_the_rate_and_in_order() {
     let mut cluster = cluster(&[("slow", Some((10.0, None)))], None);
     let slow = framework(&mut cluster, Some("slow"));
     (0..5).for_each(|request| send(&mut cluster, &slow, request));
-    assert_eq!(answered(&cluster, 0..5), [0], "the first finds nobody before it");
+    assert_eq!(answered(&cluster, 0..5), [0], "the first call is not queued");
     cluster.advance(ms(99));
     assert_eq!(answered(&cluster, 0..5), [0]);
     cluster.advance(ms(1));
     assert_eq!(answered(&cluster, 0..5), [0, 1]);
     cluster.advance(ms(200));
     assert_eq!(answered(&cluster, 0..5), [0, 1, 2, 3]);
-    // Later ones wait behind, however long ago the last one was.
+    // A new call queues behind the waiting calls.
     send(&mut cluster, &slow, 5);
     cluster.advance(ms(200));
     assert_eq!(answered(&cluster, 0..6), [0, 1, 2, 3, 4, 5]);
@@ -76,7 +76,7 @@ fn calls_are_carried_out_at_the_rate_and_in_order() {
 }
 
 #[test]
-fn a_late_timer_makes_up_for_it() {
+fn late_timer_catches_up() {
     let mut cluster = cluster(&[("slow", Some((1000.0, None)))], None);
     let slow = framework(&mut cluster, Some("slow"));
     (0..20).for_each(|request| send(&mut cluster, &slow, request));
@@ -88,7 +88,7 @@ fn a_late_timer_makes_up_for_it() {
 }
 
 #[test]
-fn frameworks_of_a_principal_share_its_rate_and_others_are_free() {
+fn rate_limit_is_shared_within_principal_only() {
     let mut cluster = cluster(&[("slow", Some((1.0, None))), ("free", None)], None);
     let pair = [framework(&mut cluster, Some("slow")), framework(&mut cluster, Some("slow"))];
     let free = framework(&mut cluster, Some("free"));
@@ -106,7 +106,7 @@ fn frameworks_of_a_principal_share_its_rate_and_others_are_free() {
 }
 
 #[test]
-fn who_is_not_listed_shares_the_default() {
+fn unlisted_principals_share_default_limit() {
     let mut cluster = cluster(&[("free", None)], Some(1.0));
     let free = framework(&mut cluster, Some("free"));
     let unknown = framework(&mut cluster, Some("unknown"));
@@ -124,8 +124,8 @@ fn calls_beyond_the_capacity_are_dropped_with_an_error_event() {
     let mut cluster = cluster(&[("slow", Some((2.5, Some(2))))], None);
     let slow = framework(&mut cluster, Some("slow"));
     (0..4).for_each(|request| send(&mut cluster, &slow, request));
-    let sentence = "Call REVIVE dropped: capacity(2) exceeded: so many calls of frameworks of \
-                    principal 'slow' wait for their rate limit of 2.5 a second; send fewer";
+    let sentence = "Call REVIVE dropped: capacity(2) exceeded: too many calls of frameworks of principal 'slow' wait for \
+         their rate limit of 2.5 per second; send fewer calls";
     let dropped = Some(&Err(Refusal::Unavailable(sentence.to_owned())));
     assert_eq!(cluster.replies.get(&RequestId(3)), dropped);
     let events = cluster.take_events(slow.0);
@@ -138,9 +138,9 @@ fn calls_beyond_the_capacity_are_dropped_with_an_error_event() {
     assert_eq!(cluster.replies.get(&RequestId(2)), Some(&Ok(Answer::Accepted)));
 }
 
-/// 350 calls that waited for hours once took the memory that everybody's requests share.
+/// Regression test: 350 calls that were queued for hours exhausted the shared request memory.
 #[test]
-fn calls_that_wait_take_a_limited_part_of_the_memory() {
+fn memory_of_queued_calls_is_limited() {
     let mut cluster = cluster(&[("slow", Some((1.0, None)))], None);
     let slow = framework(&mut cluster, Some("slow"));
     (0..5).for_each(|request| send_with(&mut cluster, &slow, request, 20 << 20));
@@ -155,7 +155,7 @@ fn calls_that_wait_take_a_limited_part_of_the_memory() {
 }
 
 #[test]
-fn a_capacity_of_nothing_lets_nothing_wait() {
+fn zero_capacity_queues_no_calls() {
     let mut cluster = cluster(&[("slow", Some((1.0, Some(0))))], None);
     let slow = framework(&mut cluster, Some("slow"));
     send(&mut cluster, &slow, 0);
@@ -165,7 +165,7 @@ fn a_capacity_of_nothing_lets_nothing_wait() {
 }
 
 #[test]
-fn calls_of_a_framework_that_left_are_answered_all_the_same() {
+fn answers_queued_calls_of_disconnected_framework() {
     let mut cluster = cluster(&[("slow", Some((1.0, None)))], None);
     let slow = framework(&mut cluster, Some("slow"));
     (0..3).for_each(|request| send(&mut cluster, &slow, request));
@@ -176,7 +176,7 @@ fn calls_of_a_framework_that_left_are_answered_all_the_same() {
 }
 
 #[test]
-fn strangers_use_up_nobodys_rate() {
+fn calls_on_wrong_stream_do_not_consume_rate() {
     let mut cluster = cluster(&[("slow", Some((1.0, None)))], None);
     let slow = framework(&mut cluster, Some("slow"));
     let stranger = (StreamId(77_777), slow.1.clone());

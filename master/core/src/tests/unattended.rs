@@ -8,7 +8,8 @@ use mezzo_types::UNATTENDED;
 use super::cluster::{Running, framework_info, running};
 use crate::Input;
 
-/// The end of a detached task stayed without acknowledgement: its agent could not be drained, and its framework stayed for a year.
+/// Regression test: a detached task's terminal update was never acknowledged, so its agent could not be drained and its
+/// framework stayed for a year.
 #[test]
 fn the_master_acknowledges_for_a_scheduler_that_has_left() {
     let Running { mut cluster, stream, id, link, .. } = running();

@@ -37,7 +37,7 @@ fn a_repeated_update_is_forwarded_until_it_was_acknowledged_and_answered_from_th
     assert!(cluster.take_messages(link).is_empty());
     cluster.acknowledge(stream, &id, &agent, "t", 1);
     cluster.take_messages(link);
-    // It crossed the acknowledgement on its way.
+    // The retry raced with the acknowledgement.
     cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
     assert!(cluster.take_statuses(stream).is_empty(), "the framework said that it knows");
     let messages = cluster.take_messages(link);
@@ -46,10 +46,10 @@ fn a_repeated_update_is_forwarded_until_it_was_acknowledged_and_answered_from_th
 }
 
 #[test]
-fn an_ending_that_came_before_an_older_update_still_waits_for_its_own_acknowledgement() {
+fn terminal_update_needs_own_acknowledgement_after_older_update() {
     let Running { mut cluster, stream, id, link, agent } = running();
     cluster.update(link, &id, "t", TaskState::TaskFailed, 2);
-    // The agent has lost power meanwhile, and begins again with what it had written.
+    // The agent lost power and resumes from its checkpoint.
     cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
     cluster.acknowledge(stream, &id, &agent, "t", 1);
     cluster.take_messages(link);
@@ -61,7 +61,7 @@ fn an_ending_that_came_before_an_older_update_still_waits_for_its_own_acknowledg
 }
 
 #[test]
-fn the_ledger_forgets_before_the_agent_may() {
+fn terminal_acknowledgement_waits_for_removal_from_ledger() {
     let Running { mut cluster, stream, id, link, agent } = running();
     cluster.acknowledge(stream, &id, &agent, "t", 1);
     cluster.update(link, &id, "t", TaskState::TaskFinished, 2);
@@ -91,7 +91,7 @@ fn resources_are_free_when_the_end_is_reported_not_when_it_is_acknowledged() {
 }
 
 #[test]
-fn what_waits_for_an_acknowledgement_is_sent_again_to_a_framework_that_comes_back() {
+fn resends_unacknowledged_updates_on_resubscription() {
     let Running { mut cluster, stream, id, .. } = running();
     cluster.input(Input::StreamClosed { stream });
     let info = v1::FrameworkInfo { id: Some(id), ..framework_info(true) };
@@ -103,7 +103,7 @@ fn what_waits_for_an_acknowledgement_is_sent_again_to_a_framework_that_comes_bac
 }
 
 #[test]
-fn an_older_update_never_takes_an_ending_back() {
+fn older_update_does_not_undo_terminal_state() {
     let Running { mut cluster, stream, id, link, .. } = running();
     cluster.update(link, &id, "t", TaskState::TaskFinished, 2);
     cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
@@ -117,7 +117,7 @@ fn an_older_update_never_takes_an_ending_back() {
 }
 
 #[test]
-fn updates_of_strangers_are_acknowledged_away() {
+fn acknowledges_updates_of_unknown_tasks() {
     let Running { mut cluster, stream, id, link, .. } = running();
     cluster.take_events(stream);
     cluster.update(link, &id, "unknown", TaskState::TaskRunning, 7);
@@ -128,7 +128,7 @@ fn updates_of_strangers_are_acknowledged_away() {
 }
 
 #[test]
-fn reconciliation_answers_by_mesos_table() {
+fn reconciliation_follows_mesos_rules() {
     let Running { mut cluster, stream, id, link, agent } = running();
     cluster.take_events(stream);
     let ask = |cluster: &mut Cluster, task: &str, agent: Option<&str>| {
@@ -152,7 +152,7 @@ fn reconciliation_answers_by_mesos_table() {
     assert_eq!(ask(&mut cluster, "no", Some(&agent)), Some(TaskState::TaskGone));
     assert_eq!(ask(&mut cluster, "no", Some("never")), Some(TaskState::TaskUnknown));
     assert_eq!(ask(&mut cluster, "no", None), Some(TaskState::TaskUnknown));
-    // The ledger knows what an agent of this master's runs, linked or not.
+    // This leader knows the agent's tasks even while the agent is disconnected.
     cluster.input(Input::LinkClosed { link });
     cluster.take_events(stream);
     assert_eq!(ask(&mut cluster, "no", Some(&agent)), Some(TaskState::TaskGone));
@@ -169,7 +169,7 @@ fn reconciliation_answers_by_mesos_table() {
 }
 
 #[test]
-fn while_agents_of_an_earlier_master_are_awaited_nobody_can_say() {
+fn defers_reconciliation_while_recovered_agents_are_awaited() {
     let Running { cluster, id, agent, .. } = running();
     let mut cluster = cluster.fail_over();
     let info = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };
@@ -188,7 +188,7 @@ fn while_agents_of_an_earlier_master_are_awaited_nobody_can_say() {
     }
 }
 
-/// 300 updates of 5 MB, which running tasks kept, once took 1.5 GB of a master.
+/// Regression test: 300 stored updates of 5 MB each took 1.5 GB on a master.
 #[test]
 fn a_large_update_reaches_the_framework_but_is_not_kept() {
     let Running { mut cluster, stream, id, link, .. } = running();
@@ -212,7 +212,7 @@ fn a_large_update_reaches_the_framework_but_is_not_kept() {
     let task = known.tasks().get("t").expect("known");
     assert!(task.last_status.as_ref().is_some_and(|status| status.message().len() == 4096));
 
-    // Who subscribes again gets it from the agent.
+    // A resubscribing framework gets the update when the agent retries it.
     let stream = cluster.subscribe(v1::FrameworkInfo { id: Some(id), ..framework_info(true) });
     assert!(cluster.take_statuses(stream).is_empty());
     cluster.agent_says(link, ToMaster::StatusUpdate(Box::new(update)));

@@ -1,12 +1,11 @@
-//! The shape of a scheduler call, checked before anything is looked up.
+//! Stateless validation of scheduler calls.
 
 use mezzo_proto::v1::FrameworkId;
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_proto::v1::scheduler::call::Type;
 
-/// Checks what can be said of a call without knowing the cluster: its type, that the body which
-/// belongs to the type is there, and `framework_id`. The text completes
-/// "Failed to validate scheduler::Call: …".
+/// Checks a call's type, the body for that type, and `framework_id`. The error text completes "Failed to validate
+/// scheduler::Call: …".
 pub fn scheduler_call(call: &Call) -> Result<(), String> {
     let Some(number) = call.r#type else {
         return Err("Expecting 'type' to be present".to_owned());
@@ -42,7 +41,7 @@ pub fn scheduler_call(call: &Call) -> Result<(), String> {
         return Err(format!("Expecting '{name}' to be present"));
     }
     if let (Type::Subscribe, Some(subscribe)) = (kind, &call.subscribe) {
-        // An empty id is none, as with Mesos.
+        // An empty id counts as unset, as in Mesos.
         if value(subscribe.framework_info.id.as_ref()) != value(call.framework_id.as_ref()) {
             return Err(
                 "'framework_id' differs from 'subscribe.framework_info.id': both must name the \
@@ -110,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn the_body_must_fit_the_type() {
+    fn requires_body_that_matches_call_type() {
         assert_eq!(error(Call::default()), "Expecting 'type' to be present");
         for (kind, name) in [
             (Type::Subscribe, "subscribe"),
@@ -134,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn the_framework_must_be_named_and_named_once() {
+    fn requires_consistent_framework_id() {
         let call = Call { framework_id: None, ..of(Type::Revive) };
         assert_eq!(error(call), "Expecting 'framework_id' to be present");
         let subscribe = |inner: Option<FrameworkId>, outer: Option<FrameworkId>| Call {
@@ -146,7 +145,11 @@ mod tests {
             ..of(Type::Subscribe)
         };
         assert_eq!(scheduler_call(&subscribe(None, None)), Ok(()));
-        assert_eq!(scheduler_call(&subscribe(Some(id("")), None)), Ok(()), "an empty id is none");
+        assert_eq!(
+            scheduler_call(&subscribe(Some(id("")), None)),
+            Ok(()),
+            "an empty id counts as unset"
+        );
         assert_eq!(scheduler_call(&subscribe(Some(id("f")), Some(id("f")))), Ok(()));
         for (inner, outer) in
             [(Some(id("f")), None), (None, Some(id("f"))), (Some(id("f")), Some(id("g")))]
@@ -156,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn an_update_names_the_framework_that_calls() {
+    fn update_must_name_calling_framework() {
         let update = |inner: Option<FrameworkId>| Call {
             update_framework: Some(Box::new(call::UpdateFramework {
                 framework_info: FrameworkInfo { id: inner, ..FrameworkInfo::default() },
@@ -172,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn an_acknowledgement_needs_a_whole_uuid() {
+    fn acknowledgement_requires_16_byte_uuid() {
         let acknowledge = |uuid: &'static [u8]| Call {
             acknowledge: Some(call::Acknowledge { uuid: uuid.into(), ..Default::default() }),
             ..of(Type::Acknowledge)

@@ -1,10 +1,10 @@
-//! Health checks and checks of tasks, by Mesos' rules (`src/common/validation.cpp`) and those that follow from what a
-//! port, a duration and an environment are.
+//! Validation of task checks and health checks: Mesos' rules (`src/common/validation.cpp`), plus checks of ports,
+//! durations and environments.
 
 use mezzo_proto::v1;
 use v1::environment::variable::Type as VariableType;
 
-/// Both checks of a task. The error begins with the field.
+/// Validates a task's `health_check` and `check`. The error begins with the field name.
 pub(super) fn of_task(task: &v1::TaskInfo) -> Result<(), String> {
     if let Some(check) = &task.health_check {
         health(check)?;
@@ -96,14 +96,14 @@ fn unknown(field: &str) -> String {
 }
 
 fn missing(field: &str, kind: &str, body: &str) -> String {
-    format!("{field}.type {kind} without '{field}.{body}', which says what to look at")
+    format!("{field}.type {kind} without '{field}.{body}', which that type requires")
 }
 
 fn port(field: &str, port: u32) -> Result<(), String> {
     if (1..=u32::from(u16::MAX)).contains(&port) {
         return Ok(());
     }
-    Err(format!("{field} {port}, but ports are 1 to {}", u16::MAX))
+    Err(format!("{field} {port}, but it must be between 1 and {}", u16::MAX))
 }
 
 fn path(field: &str, path: Option<&str>) -> Result<(), String> {
@@ -117,9 +117,9 @@ fn path(field: &str, path: Option<&str>) -> Result<(), String> {
 
 fn seconds(field: &str, name: &str, value: Option<f64>) -> Result<(), String> {
     match value {
-        Some(value) if !value.is_finite() || value < 0.0 => Err(format!(
-            "{field}.{name} {value}, but it must be a number of seconds that is not negative"
-        )),
+        Some(value) if !value.is_finite() || value < 0.0 => {
+            Err(format!("{field}.{name} {value}, but it must be a non-negative number of seconds"))
+        }
         _ => Ok(()),
     }
 }
@@ -127,24 +127,24 @@ fn seconds(field: &str, name: &str, value: Option<f64>) -> Result<(), String> {
 fn command(field: &str, command: &v1::CommandInfo) -> Result<(), String> {
     if command.value.as_deref().is_none_or(str::is_empty) {
         let what = match command.shell() {
-            true => "the line for the shell",
+            true => "the shell command to run",
             false => "the path of the program",
         };
-        return Err(format!("{field} without 'value': it is {what}"));
+        return Err(format!("{field} without 'value': set it to {what}"));
     }
     let texts = command.value.iter().chain(&command.arguments);
     if texts.into_iter().any(|text| text.contains('\0')) {
-        return Err(format!("{field} with a zero byte, which no command line can have"));
+        return Err(format!("{field} with a zero byte, which is not allowed in a command line"));
     }
     let Some(environment) = &command.environment else { return Ok(()) };
     let of = format!("{field}.environment, whose");
     super::environment::check(&of, environment)?;
-    // The rest is what an agent could not run.
+    // Also reject variables that the agent could not set.
     for variable in &environment.variables {
         let name = &variable.name;
         if name.is_empty() || name.contains(['=', '\0']) {
             return Err(format!(
-                "{of} variable '{name}' has no possible name: it must not be empty nor hold '=' or a zero byte"
+                "{of} variable '{name}' has an invalid name: it must not be empty or contain '=' or a zero byte"
             ));
         }
         if variable.r#type() == VariableType::Secret {
@@ -196,7 +196,7 @@ mod tests {
         }
     }
 
-    /// Changes a valid health check; what is said of it.
+    /// Breaks a valid health check with `spoil` and returns the error.
     fn refused(kind: health_check::Type, spoil: impl FnOnce(&mut v1::HealthCheck)) -> String {
         let mut check = health_of(kind);
         assert_eq!(of_task(&with_health(check.clone())), Ok(()));
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_type_and_the_body_of_that_type_are_needed() {
+    fn check_requires_type_and_matching_body() {
         use health_check::Type::{Command, Http, Tcp, Unknown};
         let must = "it must be COMMAND, HTTP or TCP";
         assert_eq!(
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn http_has_a_scheme_a_path_and_a_port() {
+    fn validates_http_scheme_path_and_port() {
         fn http(change: impl FnOnce(&mut HttpCheckInfo)) -> String {
             let spoil = |c: &mut v1::HealthCheck| change(c.http.as_mut().expect("http"));
             refused(health_check::Type::Http, spoil)
@@ -252,7 +252,7 @@ mod tests {
             "health_check.http.path 'health', but it must start with '/'"
         );
         let said = http(|h| h.port = 65_536);
-        assert_eq!(said, "health_check.http.port 65536, but ports are 1 to 65535");
+        assert_eq!(said, "health_check.http.port 65536, but it must be between 1 and 65535");
         assert!(http(|h| h.port = 0).contains("port 0"));
         let said = refused_check(check_info::Type::Http, |c| {
             c.http = Some(check_info::Http { port: 80, path: Some("x".into()) });
@@ -266,11 +266,11 @@ mod tests {
     }
 
     #[test]
-    fn durations_are_not_negative() {
+    fn rejects_negative_or_non_finite_durations() {
         use health_check::Type::Tcp;
         assert_eq!(
             refused(Tcp, |c| c.delay_seconds = Some(-1.0)),
-            "health_check.delay_seconds -1, but it must be a number of seconds that is not negative"
+            "health_check.delay_seconds -1, but it must be a non-negative number of seconds"
         );
         for (said, name) in [
             (refused(Tcp, |c| c.grace_period_seconds = Some(-0.5)), "grace_period_seconds -0.5"),
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_can_be_run() {
+    fn rejects_invalid_check_commands() {
         fn command(change: impl FnOnce(&mut v1::CommandInfo)) -> String {
             let spoil = |c: &mut v1::HealthCheck| change(c.command.as_mut().expect("command"));
             refused(health_check::Type::Command, spoil)
@@ -302,15 +302,15 @@ mod tests {
         }
         assert_eq!(
             command(|c| c.value = None),
-            "health_check.command without 'value': it is the line for the shell"
+            "health_check.command without 'value': set it to the shell command to run"
         );
         let said = command(|c| (c.value, c.shell) = (None, Some(false)));
-        assert!(said.ends_with("it is the path of the program"), "{said}");
+        assert!(said.ends_with("set it to the path of the program"), "{said}");
         assert!(command(|c| c.value = Some("a\0".into())).contains("a zero byte"));
         let said = variable(|v| v.value = None);
         let start = "health_check.command.environment, whose variable 'A' has no 'value'";
         assert!(said.starts_with(start), "{said}");
-        assert!(variable(|v| v.name = "A=".into()).contains("no possible name"));
+        assert!(variable(|v| v.name = "A=".into()).contains("an invalid name"));
         let secret = |v: &mut v1::environment::Variable| {
             v.r#type = Some(VariableType::Secret as i32);
             (v.value, v.secret) = (None, Some(v1::Secret::default()));
@@ -321,6 +321,9 @@ mod tests {
         let said = refused_check(check_info::Type::Command, |c| {
             c.command.as_mut().expect("command").command.value = None;
         });
-        assert_eq!(said, "check.command.command without 'value': it is the line for the shell");
+        assert_eq!(
+            said,
+            "check.command.command without 'value': set it to the shell command to run"
+        );
     }
 }

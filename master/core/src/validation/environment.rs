@@ -1,11 +1,11 @@
-//! Variables of a command, as Mesos checks them (`src/common/validation.cpp`).
+//! Validation of environment variables, as in Mesos (`src/common/validation.cpp`).
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::environment::Variable;
 use mezzo_proto::v1::environment::variable::Type;
 use mezzo_proto::v1::secret;
 
-/// Checks an environment; `of` names what has it, such as `task 't': command.environment`.
+/// Checks an environment. `of` is the prefix for errors, such as `task 't': command.environment`.
 pub(crate) fn check(of: &str, environment: &v1::Environment) -> Result<(), String> {
     for variable in &environment.variables {
         let name = format!("{of} variable '{}'", variable.name.escape_debug());
@@ -33,7 +33,7 @@ fn check_variable(name: &str, variable: &Variable) -> Result<(), String> {
             check_secret(name, secret)?;
             match secret.value.as_ref().is_some_and(|value| value.data.contains(&0)) {
                 true => Err(format!(
-                    "{name} has a 'secret.value' with a byte of zero: no variable can hold one"
+                    "{name} has a 'secret.value' with a zero byte, which is not allowed in an environment variable"
                 )),
                 false => Ok(()),
             }
@@ -42,7 +42,7 @@ fn check_variable(name: &str, variable: &Variable) -> Result<(), String> {
     }
 }
 
-/// Whether a secret is what its type says.
+/// Checks that a secret has the fields that its type requires.
 pub(super) fn check_secret(name: &str, secret: &v1::Secret) -> Result<(), String> {
     let (wanted, other) = match secret.r#type() {
         secret::Type::Unknown => return Ok(()),
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_variable_has_what_its_type_says() {
+    fn variable_fields_must_match_type() {
         let plain = Variable { r#type: None, ..of(Type::Value, Some("1"), None) };
         let hidden = of(Type::Secret, None, Some(secret(secret::Type::Value, Some(b"x"))));
         let environment = v1::Environment { variables: vec![plain, hidden] };
@@ -110,7 +110,7 @@ mod tests {
             ),
             (
                 of(Type::Secret, None, Some(secret(secret::Type::Value, Some(b"a\0b")))),
-                "a byte of zero",
+                "a zero byte",
             ),
         ];
         for (variable, part) in wrong {

@@ -1,4 +1,4 @@
-//! An executor that a framework wants, and the tasks and task groups for it.
+//! Validation of executors and of their tasks and task groups.
 
 use std::collections::BTreeSet;
 
@@ -9,23 +9,23 @@ use mezzo_types::{FrameworkId, Resources};
 use super::task::{self, Context};
 use crate::tasks::shown;
 
-/// The least that an executor of a task group must ask for (Mesos: `MIN_CPUS`, `MIN_MEM`).
+/// Minimum resources of a task group's executor (Mesos: `MIN_CPUS`, `MIN_MEM`).
 const MIN_CPUS: f64 = 0.01;
 const MIN_MEM_MB: f64 = 32.0;
 
-/// What an executor is checked against, beside what its tasks are.
+/// Additional context for validating an executor.
 pub(crate) struct ExecutorContext<'a> {
     pub(crate) framework: &'a FrameworkId,
-    /// The one of this id that the framework has on the agent, and the role that it is allocated to.
+    /// The framework's existing executor with this id on the agent, and its allocation role.
     pub(crate) known: Option<(&'a v1::ExecutorInfo, &'a str)>,
 }
 
-/// What tasks and their executor take from the offers, allocated to the offers' role.
+/// Resources that tasks and their executor take from the offers, with the offers' allocation role.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Wanted {
-    /// Of each task, in order.
+    /// Resources of each task, in order.
     pub(crate) tasks: Vec<Resources>,
-    /// `None` if the executor is there already.
+    /// Resources of the executor; `None` if it already exists.
     pub(crate) executor: Option<Resources>,
 }
 
@@ -44,11 +44,11 @@ pub(crate) fn executor_task(
     }
     let tasks = vec![task::for_executor(info, &Context { remaining: &left, ..*context })?];
     task::shares_no_cgroups(info)?;
-    of_one_kind(executor_id, &tasks, wanted.as_ref())?;
+    uniform_revocability(executor_id, &tasks, wanted.as_ref())?;
     Ok(Wanted { tasks, executor: wanted })
 }
 
-/// Checks a task group: all of it is good, or none is launched.
+/// Validates a task group. One invalid task fails the whole group.
 pub(crate) fn task_group(
     tasks: &[v1::TaskInfo],
     executor: &v1::ExecutorInfo,
@@ -57,7 +57,7 @@ pub(crate) fn task_group(
     id_taken: impl Fn(&str) -> bool,
 ) -> Result<Wanted, String> {
     if tasks.is_empty() {
-        return Err("task_group.tasks is empty: a group has at least one task".to_owned());
+        return Err("task_group.tasks is empty: a group must have at least one task".to_owned());
     }
     let executor_id = &executor.executor_id.value;
     if executor.r#type.is_none() {
@@ -72,14 +72,14 @@ pub(crate) fn task_group(
     {
         if amount < least {
             return Err(format!(
-                "executor '{executor_id}' asks for {amount} {name}: that of a task group must ask for {least} \
-                 at least"
+                "executor '{executor_id}' asks for {amount} {name}: a task group's executor must ask for at least \
+                 {least}"
             ));
         }
     }
     if asked.scalar("disk").is_none() {
         return Err(format!(
-            "executor '{executor_id}' asks for no disk: that of a task group must ask for some"
+            "executor '{executor_id}' asks for no disk: a task group's executor must ask for disk"
         ));
     }
     let mut left = context.remaining.clone();
@@ -91,13 +91,15 @@ pub(crate) fn task_group(
     for info in tasks {
         let id = &info.task_id.value;
         if !seen.insert(id) {
-            return Err(format!("task_id '{id}' is used twice in the group: each must be new"));
+            return Err(format!(
+                "task_id '{id}' is used twice in the group: task ids must be unique"
+            ));
         }
         if let Some(own) = &info.executor
             && !same(own, executor, of.framework)
         {
             return Err(format!(
-                "task '{id}' names another 'executor' than its group: leave it out, or name the same"
+                "task '{id}' has a different 'executor' than its group: omit it, or use the group's executor"
             ));
         }
         let context = Context { remaining: &left, id_taken: id_taken(id), ..*context };
@@ -105,15 +107,19 @@ pub(crate) fn task_group(
         left = take(&left, &resources, || format!("task '{id}' asks for"))?;
         all.push(resources);
     }
-    of_one_kind(executor_id, &all, wanted.as_ref())?;
+    uniform_revocability(executor_id, &all, wanted.as_ref())?;
     Ok(Wanted { tasks: all, executor: wanted })
 }
 
-/// An executor and its tasks share a container: what is revocable in it cannot be told from what is not.
-fn of_one_kind(id: &str, tasks: &[Resources], executor: Option<&Resources>) -> Result<(), String> {
+/// Rejects a mix of revocable and non-revocable resources, because an executor and its tasks share a container.
+fn uniform_revocability(
+    id: &str,
+    tasks: &[Resources],
+    executor: Option<&Resources>,
+) -> Result<(), String> {
     let mut all = executor.cloned().unwrap_or_default();
     tasks.iter().for_each(|task| all += task);
-    task::of_one_kind(&format!("executor '{id}' with its tasks"), &all)
+    task::uniform_revocability(&format!("executor '{id}' with its tasks"), &all)
 }
 
 fn take(
@@ -131,7 +137,7 @@ fn take(
     })
 }
 
-/// Checks the executor itself; returns what it takes, unless it is there already.
+/// Validates the executor. Returns its resources, or `None` if it already exists.
 fn executor_resources(
     executor: &v1::ExecutorInfo,
     context: &Context<'_>,
@@ -143,8 +149,8 @@ fn executor_resources(
         Type::Default => {
             return Err(format!(
                 "executor '{id}' has type DEFAULT, whose nested containers this version of Mezzo does not \
-                 run: launch the tasks one by one with 'command', or set type to CUSTOM and command to that \
-                 of an executor"
+                 support: launch the tasks one by one with 'command', or set type to CUSTOM and provide the \
+                 executor's command"
             ));
         }
         Type::Unknown if executor.r#type.is_some() => {
@@ -162,7 +168,8 @@ fn executor_resources(
         && named.value != of.framework.as_str()
     {
         return Err(format!(
-            "executor '{id}' has framework_id '{}' but its framework is '{}': leave it out, or name that",
+            "executor '{id}' has framework_id '{}' but its framework is '{}': omit the field, or use the \
+             framework's id",
             named.value, of.framework
         ));
     }
@@ -187,8 +194,8 @@ fn executor_resources(
         let linux = container.linux_info.as_ref();
         if linux.and_then(|linux| linux.share_cgroups) == Some(true) {
             return Err(format!(
-                "executor '{id}' has container.linux_info.share_cgroups true: an executor has control groups \
-                 of its own, leave it out"
+                "executor '{id}' has container.linux_info.share_cgroups true: an executor always has its own \
+                 cgroups; omit the field"
             ));
         }
     }
@@ -198,12 +205,12 @@ fn executor_resources(
     }
     match of.known {
         Some((known, _)) if !same(known, executor, of.framework) => Err(format!(
-            "executor '{id}' runs on this agent with another ExecutorInfo: tasks of one executor must all \
-             name the same; use another executor_id for another executor"
+            "executor '{id}' runs on this agent with another ExecutorInfo: tasks of one executor must all use the \
+             same ExecutorInfo; use another executor_id for another executor"
         )),
         Some((_, role)) if role != context.role => Err(format!(
-            "executor '{id}' runs on this agent with resources of role '{role}' but the offers are to role \
-             '{}': accept offers to one role for it",
+            "executor '{id}' runs on this agent with resources of role '{role}' but the offers are to role '{}': \
+             all tasks of an executor must use the same role",
             context.role
         )),
         Some(_) => Ok(None),
@@ -211,14 +218,14 @@ fn executor_resources(
     }
 }
 
-/// Whether both say the same, with `framework_id` as it is filled in, and whatever the order of resources.
+/// Returns whether two ExecutorInfos are equal, ignoring `framework_id`, secrets and the order of resources.
 fn same(a: &v1::ExecutorInfo, b: &v1::ExecutorInfo, framework: &FrameworkId) -> bool {
     let plain = |info: &v1::ExecutorInfo| {
         let resources = Resources::from_proto(&info.resources).unwrap_or_default().unallocated();
         let info = v1::ExecutorInfo {
             resources: Vec::new(),
             framework_id: Some(framework.into()),
-            // A master that came later never saw them.
+            // Ignore secrets, because a later leader never saw them.
             ..shown(info)
         };
         (info, resources)

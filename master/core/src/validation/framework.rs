@@ -1,4 +1,4 @@
-//! What a framework says of itself.
+//! Validation of `FrameworkInfo`.
 
 use std::collections::BTreeSet;
 
@@ -7,19 +7,19 @@ use mezzo_proto::v1::framework_info::capability::Type as Capability;
 
 use crate::frameworks::{Framework, has_capability, roles_of};
 
-/// Checks a FrameworkInfo as SUBSCRIBE and UPDATE_FRAMEWORK bring it, for a framework that may be `known` already.
+/// Validates the FrameworkInfo of SUBSCRIBE or UPDATE_FRAMEWORK. `known` is the existing framework, if any.
 pub(crate) fn framework_info(
     info: &v1::FrameworkInfo,
     known: Option<&Framework>,
     root_submissions: bool,
 ) -> Result<(), String> {
-    // First, as other sentences quote what they refuse.
+    // Check the size first, because other errors quote the invalid values.
     crate::size::framework_info(info)?;
     if let Some(id) = &info.id {
         super::id::check("framework_info.id", &id.value)?;
     }
     roles(info, known)?;
-    super::wishes::offer_filters(info)?;
+    super::offer_preferences::offer_filters(info)?;
     user("framework_info.user", &info.user, root_submissions)?;
     if let Some(timeout) = info.failover_timeout
         && !(timeout.is_finite() && (0.0..=MAX_FAILOVER_TIMEOUT_SECS).contains(&timeout))
@@ -35,7 +35,7 @@ pub(crate) fn framework_info(
 /// Mesos holds durations as signed 64-bit nanoseconds; longer timeouts are a mistake.
 const MAX_FAILOVER_TIMEOUT_SECS: f64 = 9_223_372_036.0;
 
-/// Roles of one framework. The allocator keeps a place in the order of offers for each, and each has its turn.
+/// Maximum number of roles per framework. Each role adds a client that the allocator must store and visit.
 const ROLES_MAX: usize = 1000;
 
 fn roles(info: &v1::FrameworkInfo, known: Option<&Framework>) -> Result<(), String> {
@@ -69,7 +69,7 @@ fn roles(info: &v1::FrameworkInfo, known: Option<&Framework>) -> Result<(), Stri
             info.roles.join(", ")
         ));
     }
-    // Earlier releases allowed longer roles. A framework that has one must be able to come back to its tasks.
+    // Earlier releases allowed longer role names. A framework with such a role must still be able to resubscribe.
     let is_new = |role: &String| known.is_none_or(|known| !known.roles().contains(role));
     for role in roles_of(info).into_iter().filter(is_new) {
         mezzo_types::validate_role(&role)
@@ -78,7 +78,7 @@ fn roles(info: &v1::FrameworkInfo, known: Option<&Framework>) -> Result<(), Stri
     Ok(())
 }
 
-/// Checks a user name; whether it exists is for the agent to say.
+/// Validates a user name. The agent checks whether the user exists.
 pub(crate) fn user(field: &str, user: &str, root_submissions: bool) -> Result<(), String> {
     if user.contains(|c: char| c.is_control() || c == '/' || c == ':') {
         return Err(format!(
@@ -88,8 +88,8 @@ pub(crate) fn user(field: &str, user: &str, root_submissions: bool) -> Result<()
     }
     if !root_submissions && (user == "root" || user == "0") {
         return Err(format!(
-            "{field} is '{user}': this cluster runs nothing as root; name another user, or start \
-             the master with --root-submissions"
+            "{field} is '{user}': this cluster does not run tasks as root; choose another user (`mezzo run --user \
+             NAME`), or start the master with --root-submissions"
         ));
     }
     Ok(())
@@ -111,8 +111,8 @@ pub(crate) fn roles_subset(
     }
 }
 
-/// Checks that a subscription or update leaves the fields alone that may not change. A framework that has no principal may get one if
-/// it `is_authenticated`: it subscribed before the cluster had credentials.
+/// Checks that a subscription or update does not change immutable fields. A framework without a principal may gain one
+/// if it `is_authenticated`, because it subscribed before the cluster had credentials.
 pub(crate) fn framework_update(
     old: &v1::FrameworkInfo,
     new: &v1::FrameworkInfo,
@@ -189,14 +189,14 @@ mod tests {
     }
 
     #[test]
-    fn root_needs_the_operators_consent() {
+    fn root_user_requires_root_submissions() {
         let root = FrameworkInfo { user: "root".into(), ..info() };
         check(&root, Err("start the master with --root-submissions"));
         assert_eq!(framework_info(&root, None, true), Ok(()));
     }
 
     #[test]
-    fn the_failover_timeout_is_a_sane_number() {
+    fn rejects_out_of_range_failover_timeout() {
         for bad in [f64::NAN, f64::INFINITY, -1.0, 1e10] {
             check(
                 &FrameworkInfo { failover_timeout: Some(bad), ..info() },
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn some_fields_may_not_change() {
+    fn rejects_changes_to_immutable_fields() {
         assert_eq!(framework_update(&info(), &info(), false), Ok(()));
         for (changed, field) in [
             (FrameworkInfo { user: "daemon".into(), ..info() }, "user"),

@@ -3,7 +3,7 @@
 /// Longest id, in bytes: ids become directory names.
 const MAX_ID_BYTES: usize = 255;
 
-/// Checks an id that becomes part of a path. `field` names it in the sentence.
+/// Checks an id that becomes part of a path. `field` is its name in the error.
 pub(crate) fn check(field: &str, value: &str) -> Result<(), String> {
     if value.is_empty() {
         return Err(format!("{field} is empty: an id must have at least one character"));
@@ -31,7 +31,7 @@ mod tests {
     use super::check;
 
     #[test]
-    fn each_rule_has_its_sentence() {
+    fn rejects_invalid_ids_with_specific_errors() {
         assert_eq!(check("task_id", "web.1"), Ok(()));
         assert_eq!(check("task_id", &"x".repeat(255)), Ok(()));
         let cases = [

@@ -1,4 +1,4 @@
-//! How far a task may go beyond what it asks for, by Mesos' rules (`validateTaskResources` and what follows it in
+//! Validation of task resource limits, as in Mesos (`validateTaskResources` and the following functions in
 //! `src/master/validation.cpp`).
 
 use mezzo_proto::v1;
@@ -11,12 +11,14 @@ pub(super) fn of_task(task: &v1::TaskInfo, requested: &Resources) -> Result<(), 
             "cpus" => requested.cpus(),
             "mem" => requested.mem_mb(),
             _ => {
-                return Err(format!("limits of '{name}', but only 'cpus' and 'mem' can have one"));
+                return Err(format!(
+                    "limits of '{name}', but only 'cpus' and 'mem' support limits"
+                ));
             }
         };
         if request <= Scalar::ZERO {
             return Err(format!(
-                "limits of '{name}' but asks for no '{name}': ask for some in 'resources'"
+                "limits of '{name}' but asks for no '{name}': add a request to 'resources'"
             ));
         }
         if limit.value == f64::INFINITY {
@@ -55,9 +57,9 @@ mod tests {
         check(&[("cpus", 0.4)], Err("limits of 'cpus' 0.4, less than the 0.5 that it asks for"));
         check(
             &[("mem", 64.0)],
-            Err("limits of 'mem' but asks for no 'mem': ask for some in 'resources'"),
+            Err("limits of 'mem' but asks for no 'mem': add a request to 'resources'"),
         );
-        check(&[("disk", 64.0)], Err("limits of 'disk', but only 'cpus' and 'mem' can have one"));
+        check(&[("disk", 64.0)], Err("limits of 'disk', but only 'cpus' and 'mem' support limits"));
         check(
             &[("cpus", -f64::INFINITY)],
             Err("limits of 'cpus' -inf: it must be a number or Infinity"),

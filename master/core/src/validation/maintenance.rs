@@ -1,4 +1,4 @@
-//! Machines and schedules, as operators name them.
+//! Validation of machine ids and maintenance schedules.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use mezzo_proto::v1;
 use mezzo_proto::v1::maintenance::Schedule;
 
-/// A machine: host name in lower case, and address. An empty part is any.
+/// A machine's lowercase hostname and IP address. An empty part matches any value.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct MachineKey {
     pub(crate) hostname: String,
@@ -48,7 +48,7 @@ pub(crate) fn machines(ids: &[v1::MachineId]) -> Result<Vec<MachineKey>, String>
     ids.iter().map(|id| machine(id, &mut seen)).collect()
 }
 
-/// Checks a schedule by itself, and makes it uniform: host names in lower case.
+/// Validates a schedule and converts its hostnames to lowercase.
 pub(crate) fn schedule(schedule: Schedule) -> Result<Schedule, String> {
     let mut schedule = schedule;
     let mut seen = BTreeSet::new();
@@ -72,7 +72,7 @@ pub(crate) fn schedule(schedule: Schedule) -> Result<Schedule, String> {
 fn machine(id: &v1::MachineId, seen: &mut BTreeSet<MachineKey>) -> Result<MachineKey, String> {
     let key = MachineKey::from(id);
     if key.hostname.is_empty() && key.ip.is_empty() {
-        return Err("a machine has neither hostname nor ip: one of both must be set".to_owned());
+        return Err("a machine has neither hostname nor ip: at least one must be set".to_owned());
     }
     if !key.ip.is_empty() && key.ip.parse::<Ipv4Addr>().is_err() {
         return Err(format!(
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn machines_are_named_once_by_something() {
+    fn machine_ids_must_be_valid_and_unique() {
         assert!(machines(&[]).is_err_and(|e| e.contains("empty")));
         assert!(machines(&[id("", "")]).is_err_and(|e| e.contains("neither")));
         assert!(machines(&[id("a", "10.0.0")]).is_err_and(|e| e.contains("IPv4")));
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn windows_have_machines_and_no_negative_length() {
+    fn windows_require_machines_and_non_negative_duration() {
         let window = |machine_ids, ns| v1::maintenance::Window {
             machine_ids,
             unavailability: v1::Unavailability {

@@ -1,5 +1,5 @@
-//! An operation on resources that somebody wants carried out on an agent: the rules that depend on who
-//! asks and on what the agent has. (What the operation alone decides: `mezzo_types::ResourceOperation`.)
+//! Validation of resource operations against the caller and the agent's resources. `mezzo_types::ResourceOperation` has
+//! the rules that need no context.
 
 use std::collections::BTreeSet;
 
@@ -8,24 +8,24 @@ use mezzo_types::{Resource, ResourceOperation, Resources};
 
 use crate::frameworks::Framework;
 
-/// What an operation is checked against.
+/// Context for validating an operation.
 pub(crate) struct Context<'a> {
     pub(crate) caller: Caller<'a>,
-    /// In whose name, if that is known.
+    /// The caller's principal, if known.
     pub(crate) principal: Option<&'a str>,
-    /// What the agent has, with every operation in flight.
+    /// The agent's total, including pending operations.
     pub(crate) total: &'a Resources,
-    /// The volumes that tasks on the agent use now, allocated to nobody.
+    /// Volumes that tasks on the agent use, without allocation roles.
     pub(crate) used: &'a Resources,
 }
 
 pub(crate) enum Caller<'a> {
-    /// By offers that are allocated to this role.
+    /// A framework, and the allocation role of its offers.
     Framework(&'a Framework, &'a str),
     Operator,
 }
 
-/// Checks an operation; the sentence completes "… operation: ".
+/// Validates an operation. The error text completes "… operation: ".
 pub(crate) fn check(operation: &ResourceOperation, context: &Context<'_>) -> Result<(), String> {
     allocation(operation, context)?;
     match operation {
@@ -40,7 +40,7 @@ pub(crate) fn check(operation: &ResourceOperation, context: &Context<'_>) -> Res
     }
 }
 
-/// A framework converts what it was offered, an operator what nobody was.
+/// Checks the allocation role: it must be the offers' role for a framework, and unset for an operator.
 fn allocation(operation: &ResourceOperation, context: &Context<'_>) -> Result<(), String> {
     let consumed = operation.consumed();
     let all = consumed.iter();
@@ -57,8 +57,8 @@ fn allocation(operation: &ResourceOperation, context: &Context<'_>) -> Result<()
             (Caller::Operator, None) => {}
             (Caller::Operator, Some(named)) => {
                 return Err(format!(
-                    "{resource} has allocation_info.role '{named}': an operator converts resources \
-                     that are allocated to nobody, leave allocation_info out"
+                    "{resource} has allocation_info.role '{named}': operators can only convert unallocated \
+                     resources; omit allocation_info"
                 ));
             }
         }
@@ -73,8 +73,8 @@ fn reserve(resource: &Resource, context: &Context<'_>) -> Result<(), String> {
     if let Caller::Framework(framework, offered) = &context.caller {
         if role != *offered {
             return Err(format!(
-                "{resource} is to be reserved for role '{role}' but was offered to role '{offered}': \
-                 a framework reserves for the role that it was offered the resource in"
+                "{resource} is to be reserved for role '{role}' but was offered to role '{offered}': a framework \
+                 can only reserve for the role of the offer"
             ));
         }
         if !framework.roles().contains(role) {
@@ -89,7 +89,7 @@ fn reserve(resource: &Resource, context: &Context<'_>) -> Result<(), String> {
     principal(resource, "reservations[].principal", named, context)
 }
 
-/// Who is known by name reserves and creates in that name.
+/// Checks that a caller with a principal names that principal in its reservations and volumes.
 fn principal(
     resource: &Resource,
     field: &str,
@@ -98,7 +98,7 @@ fn principal(
 ) -> Result<(), String> {
     match (context.principal, named) {
         (Some(principal), None) => Err(format!(
-            "{resource} has no {field}: the caller's principal is '{principal}', set it"
+            "{resource} has no {field}: set it to the caller's principal, '{principal}'"
         )),
         (Some(principal), Some(named)) if principal != named => Err(format!(
             "{resource} has {field} '{named}' but the caller's principal is '{principal}'"

@@ -1,4 +1,4 @@
-//! Quotas, as operators set them.
+//! Validation of quotas.
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::quota::{QuotaConfig, QuotaRequest};
@@ -26,7 +26,7 @@ pub(crate) fn quota_config(quota: &QuotaConfig) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks a quota of SET_QUOTA, and turns it into the new form: what it guarantees is the limit, too.
+/// Validates a SET_QUOTA request and converts it to a `QuotaConfig` whose limits equal its guarantees.
 pub(crate) fn quota_request(request: &QuotaRequest) -> Result<QuotaConfig, String> {
     let role = request.role.clone().unwrap_or_default();
     check_role("quota_request.role", &role)?;
@@ -44,11 +44,13 @@ pub(crate) fn quota_request(request: &QuotaRequest) -> Result<QuotaConfig, Strin
             && resource.revocable.is_none();
         if !plain {
             return Err(format!(
-                "{field} is reserved, revocable or a disk: a quota is on plain amounts"
+                "{field} is reserved, revocable or a disk: quotas accept only plain scalar quantities"
             ));
         }
         let Some(scalar) = resource.scalar else {
-            return Err(format!("{field} is no scalar: a quota is on plain amounts"));
+            return Err(format!(
+                "{field} is not a scalar: quotas accept only plain scalar quantities"
+            ));
         };
         amount("quota_request.guarantee", name, scalar.value)?;
         if quota.guarantees.insert(name.clone(), scalar).is_some() {
@@ -73,7 +75,7 @@ fn check_role(field: &str, role: &str) -> Result<(), String> {
 
 fn amount(field: &str, name: &str, value: f64) -> Result<(), String> {
     if value.is_nan() || value < 0.0 {
-        return Err(format!("{field}: {name} is {value}: amounts are not negative"));
+        return Err(format!("{field}: {name} is {value}: amounts must be non-negative"));
     }
     Scalar::from_f64(value)
         .map_err(|error| format!("{field}: {name} is {value}, which {error}"))?;
@@ -103,20 +105,20 @@ mod tests {
     }
 
     #[test]
-    fn quotas_are_amounts_of_top_level_roles() {
+    fn quotas_require_top_level_role_and_valid_amounts() {
         check("eng", &[("cpus", 1.0)], &[("cpus", 1.0), ("mem", 0.0)], "");
         check("eng", &[("cpus", 1.0)], &[], "");
         check("*", &[], &[("cpus", 1.0)], "");
         check("eng/web", &[], &[], "is nested");
         check("..", &[], &[], "is invalid");
-        check("eng", &[], &[("cpus", -1.0)], "not negative");
-        check("eng", &[("cpus", f64::NAN)], &[], "not negative");
+        check("eng", &[], &[("cpus", -1.0)], "non-negative");
+        check("eng", &[("cpus", f64::NAN)], &[], "non-negative");
         check("eng", &[], &[("mem", 1e13)], "largest amount");
         check("eng", &[("cpus", 2.0)], &[("cpus", 1.0)], "may not exceed its limit");
     }
 
     #[test]
-    fn the_old_form_guarantees_and_limits_the_same() {
+    fn set_quota_uses_guarantees_as_limits() {
         let cpus = |value| v1::Resource {
             name: "cpus".into(),
             r#type: v1::value::Type::Scalar as i32,
@@ -134,6 +136,8 @@ mod tests {
         let twice = request(vec![cpus(2.0), cpus(1.0)]);
         assert!(quota_request(&twice).is_err_and(|e| e.contains("named twice")));
         let no_scalar = v1::Resource { scalar: None, ..cpus(1.0) };
-        assert!(quota_request(&request(vec![no_scalar])).is_err_and(|e| e.contains("no scalar")));
+        assert!(
+            quota_request(&request(vec![no_scalar])).is_err_and(|e| e.contains("not a scalar"))
+        );
     }
 }

@@ -1,21 +1,21 @@
-//! A task that a framework wants to launch.
+//! Validation of tasks.
 
 use mezzo_proto::v1;
 use mezzo_types::{AgentId, Resources, Scalar, Value, is_secret_volume};
 
-/// What a task is checked against.
+/// Context for validating a task.
 #[derive(Clone, Copy)]
 pub(crate) struct Context<'a> {
     /// The agent that the offers are for.
     pub(crate) agent: &'a AgentId,
     /// The role that the offers are allocated to.
     pub(crate) role: &'a str,
-    /// What is left of the offers after the tasks before this one.
+    /// Offered resources that earlier tasks have not used.
     pub(crate) remaining: &'a Resources,
-    /// The framework's user, which runs tasks that name none.
+    /// The framework's user, which is the default for its tasks.
     pub(crate) framework_user: &'a str,
     pub(crate) root_submissions: bool,
-    /// Whether the framework has a live or unreachable task of this id.
+    /// True if the framework already has a task with this id.
     pub(crate) id_taken: bool,
 }
 
@@ -41,7 +41,7 @@ pub(crate) fn task_info(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Re
     Ok(wanted)
 }
 
-/// Checks a task that an executor is to run: what it does is between its framework and the executor.
+/// Validates a task for a custom executor. The executor interprets the task, so the command is not checked.
 pub(super) fn for_executor(
     task: &v1::TaskInfo,
     context: &Context<'_>,
@@ -52,7 +52,11 @@ pub(super) fn for_executor(
     }
     if !task.limits.is_empty() {
         let id = &task.task_id.value;
-        return Err(unsupported(id, "limits", "ask for the resources it needs at most"));
+        return Err(unsupported(
+            id,
+            "limits",
+            "request the maximum that the task needs in 'resources'",
+        ));
     }
     durations(task)?;
     super::check::of_task(task)
@@ -60,14 +64,14 @@ pub(super) fn for_executor(
     resources(task, context)
 }
 
-/// Who the task is, and where it is to run.
+/// Checks the task id and the agent id.
 fn identity(task: &v1::TaskInfo, context: &Context<'_>) -> Result<(), String> {
     let id = &task.task_id.value;
     super::id::check("task_id", id)?;
     if context.id_taken {
         return Err(format!(
-            "task_id '{id}' is in use: the framework already has a task of this id that has not \
-             ended, or whose end it has not acknowledged"
+            "task_id '{id}' is in use: the framework already has a task of this id that has not ended, or whose \
+             terminal status it has not acknowledged"
         ));
     }
     if task.agent_id.value != context.agent.as_ref() {
@@ -83,7 +87,7 @@ fn two_ways(id: &str) -> String {
     format!("task '{id}' has both 'command' and 'executor': exactly one must be set")
 }
 
-/// Exactly one way to run, and one that this version knows.
+/// Checks that the task has a command, no executor, and only supported container settings.
 fn runnable(task: &v1::TaskInfo) -> Result<(), String> {
     let id = &task.task_id.value;
     let command = match (&task.command, &task.executor) {
@@ -102,7 +106,7 @@ fn runnable(task: &v1::TaskInfo) -> Result<(), String> {
     }
 }
 
-/// Checks what is to be run; `who` names whose command it is.
+/// Validates a command. `who` names its task or executor in errors.
 pub(super) fn command(who: &str, command: &v1::CommandInfo) -> Result<(), String> {
     if command.shell.unwrap_or(true) && command.value.is_none() {
         return Err(format!(
@@ -111,7 +115,7 @@ pub(super) fn command(who: &str, command: &v1::CommandInfo) -> Result<(), String
     }
     if command.value.is_none() {
         return Err(format!(
-            "{who} has no 'command.value': without a shell it is the path of the program"
+            "{who} has no 'command.value': without a shell, set it to the path of the program"
         ));
     }
     if let Some(at) = command.uris.iter().position(|uri| uri.value.is_empty()) {
@@ -120,7 +124,7 @@ pub(super) fn command(who: &str, command: &v1::CommandInfo) -> Result<(), String
     Ok(())
 }
 
-/// Refuses what a container cannot be given yet.
+/// Rejects container settings that are not supported yet.
 pub(super) fn container(who: &str, container: &v1::ContainerInfo) -> Result<(), String> {
     let what = if container.r#type == v1::container_info::Type::Docker as i32 {
         "container.type DOCKER"
@@ -129,8 +133,8 @@ pub(super) fn container(who: &str, container: &v1::ContainerInfo) -> Result<(), 
     } else if let Some(volume) = container.volumes.iter().find(|volume| !is_secret_volume(volume)) {
         let path = &volume.container_path;
         return Err(format!(
-            "{who} has a container.volumes at '{path}' that is none of a secret (source.type SECRET): other volumes are not \
-             mapped by this version of Mezzo"
+            "{who} has a container.volumes at '{path}' that is not a secret volume (source.type SECRET): other \
+             volumes are not supported by this version of Mezzo"
         ));
     } else if !container.network_infos.is_empty() {
         "container.network_infos"
@@ -143,13 +147,13 @@ pub(super) fn container(who: &str, container: &v1::ContainerInfo) -> Result<(), 
         });
     };
     Err(format!(
-        "{who} sets '{what}', which this version of Mezzo does not run: run on the host's file system \
-         and network"
+        "{who} sets '{what}', which this version of Mezzo does not support: run on the host's file system and \
+         network"
     ))
 }
 
 fn unsupported(id: &str, field: &str, instead: &str) -> String {
-    format!("task '{id}' sets '{field}', which this version of Mezzo does not run: {instead}")
+    format!("task '{id}' sets '{field}', which this version of Mezzo does not support: {instead}")
 }
 
 fn durations(task: &v1::TaskInfo) -> Result<(), String> {
@@ -174,7 +178,7 @@ fn durations(task: &v1::TaskInfo) -> Result<(), String> {
     Ok(())
 }
 
-/// Reads resources, allocated to the role of the offers that they come from.
+/// Parses resources and sets the offers' role as their allocation role.
 pub(super) fn allocated(
     who: &str,
     resources: &[v1::Resource],
@@ -211,11 +215,11 @@ fn resources(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Resources, St
     }
     if wanted.gpus().thousandths() % Scalar::ONE.thousandths() != 0 {
         return Err(format!(
-            "task '{id}' asks for {} gpus: their number must be whole",
+            "task '{id}' asks for {} gpus: the amount must be a whole number",
             wanted.gpus()
         ));
     }
-    of_one_kind(&format!("task '{id}'"), &wanted)?;
+    uniform_revocability(&format!("task '{id}'"), &wanted)?;
     if !context.remaining.contains(&wanted) {
         return Err(format!(
             "task '{id}' asks for {} but its offers have {} left",
@@ -227,10 +231,10 @@ fn resources(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Resources, St
     Ok(wanted)
 }
 
-/// Number of ranges, mostly of ports, up to which tasks may divide what is left of an agent.
+/// Maximum number of ranges, mostly ports, into which tasks may fragment an agent's free resources.
 const RANGES_MAX: usize = 2500;
 
-/// Checks that the rest of an offer does not fall into too many ranges: they are added up for each task.
+/// Checks that the rest of an offer is not too fragmented, because its ranges are summed for each task.
 fn leaves_few_ranges(who: &str, wanted: &Resources, remaining: &Resources) -> Result<(), String> {
     let count = |resources: &Resources| -> usize {
         let ranges = resources.iter().map(|resource| match &resource.value {
@@ -248,53 +252,54 @@ fn leaves_few_ranges(who: &str, wanted: &Resources, remaining: &Resources) -> Re
         return Ok(());
     }
     Err(format!(
-        "{who} would leave {after} ranges of ports on the agent: at most {RANGES_MAX} are allowed; ask for ports that follow each other"
+        "{who} would leave {after} ranges of ports on the agent: at most {RANGES_MAX} are allowed; ask for \
+         consecutive ports"
     ))
 }
 
-/// Of each name either all is revocable or nothing.
-pub(super) fn of_one_kind(who: &str, wanted: &Resources) -> Result<(), String> {
+/// Checks that each resource name is either entirely revocable or entirely non-revocable.
+pub(super) fn uniform_revocability(who: &str, wanted: &Resources) -> Result<(), String> {
     for name in wanted.names() {
         let of_name = wanted.filter(|resource| resource.name == name);
         let revocable = of_name.revocable();
         if !revocable.is_empty() && revocable != of_name {
             return Err(format!(
-                "{who} asks for revocable and for other '{name}': all of it must be of one kind"
+                "{who} asks for both revocable and non-revocable '{name}': they cannot be mixed"
             ));
         }
     }
     Ok(())
 }
 
-/// Only tasks of a group may have control groups beside their executor's, or not.
+/// Rejects `share_cgroups = false`, which only tasks in a task group may set.
 pub(super) fn shares_no_cgroups(task: &v1::TaskInfo) -> Result<(), String> {
     let linux = task.container.as_ref().and_then(|container| container.linux_info.as_ref());
     if linux.and_then(|linux| linux.share_cgroups) == Some(false) {
         return Err(format!(
-            "task '{}' has container.linux_info.share_cgroups false: only tasks of a task group may",
+            "task '{}' has container.linux_info.share_cgroups false: this is allowed only for tasks in a task group",
             task.task_id.value
         ));
     }
     Ok(())
 }
 
-/// A persistent volume says where in the sandbox it is to be.
+/// Checks that a persistent volume has a valid path in the sandbox.
 fn volume(who: &str, resource: &v1::Resource) -> Result<(), String> {
     let Some(disk) = &resource.disk else { return Ok(()) };
     let persistence = disk.persistence.as_ref().map(|persistence| persistence.id.as_str());
     match (persistence, &disk.volume) {
         (None, None) => Ok(()),
         (None, Some(_)) => Err(format!(
-            "{who} has a disk with 'disk.volume' but without 'disk.persistence': only persistent \
-             volumes are mapped"
+            "{who} has a disk with 'disk.volume' but without 'disk.persistence': only persistent volumes can be \
+             mounted"
         )),
         (Some(volume), None) => Err(format!(
-            "{who} uses the persistent volume '{volume}' without 'disk.volume': it says where in \
-             the sandbox the volume is to be"
+            "{who} uses the persistent volume '{volume}' without 'disk.volume': set it to specify the volume's \
+             path in the sandbox"
         )),
         (Some(volume), Some(mount)) if mount.host_path.is_some() => Err(format!(
-            "{who} uses the persistent volume '{volume}' with 'disk.volume.host_path': where it \
-             lies is the agent's choice"
+            "{who} uses the persistent volume '{volume}' with 'disk.volume.host_path': omit it, because the agent \
+             chooses the host path"
         )),
         (Some(volume), Some(mount)) => mezzo_types::validate_container_path(&mount.container_path)
             .map_err(|rule| {

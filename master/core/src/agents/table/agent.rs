@@ -14,7 +14,7 @@ use crate::operations::OperationsOfAgent;
 use crate::size;
 use crate::tasks::{Executor, ExecutorKey, LaunchPosition};
 
-/// An admitted agent. [`Agents`](super::Agents) alone sets the fields that tell its state, as it has indexes over them.
+/// An admitted agent. Only [`Agents`](super::Agents) sets the state fields, because it indexes them.
 #[derive(Debug)]
 pub(crate) struct Agent {
     pub(crate) id: AgentId,
@@ -39,7 +39,7 @@ pub(crate) struct Agent {
     /// Position of the last launch or operation that was sent.
     pub(crate) last_launch: LaunchPosition,
     pub(crate) ping_due_ns: u64,
-    /// Whether anything arrived on the link since the last ping left.
+    /// True if any message arrived since the last ping was sent.
     pub(crate) heard: bool,
     /// Number of ping intervals in a row in which nothing arrived.
     pub(crate) silent_intervals: u32,
@@ -61,8 +61,8 @@ pub(crate) struct Agent {
     /// False for agents of earlier releases, which do not report the end of these tasks.
     pub(crate) reports_ended_frameworks: bool,
     pub(crate) offers: OfferIds,
-    /// Address that the agent reports. Together with the hostname it identifies the machine in the maintenance schedule. Empty
-    /// until the agent has registered.
+    /// Address that the agent reports. Together with the hostname it identifies the machine in the maintenance
+    /// schedule. Empty until the agent has registered.
     pub(crate) ip: String,
     /// An operator deactivated the agent: its resources are not offered.
     pub(crate) deactivated: bool,
@@ -73,7 +73,7 @@ pub(crate) struct Agent {
 }
 
 impl Agent {
-    /// Returns an agent on which nothing runs. `total_resources` is what operations made of its resources, if they did.
+    /// Creates an agent without workloads. `total_resources` is its total after operations, or empty if unchanged.
     pub(crate) fn new(
         id: AgentId,
         info: v1::AgentInfo,
@@ -115,8 +115,8 @@ impl Agent {
         }
     }
 
-    /// Takes over what was on the agent, and what operators decided about it, before it registered anew.
-    pub(crate) fn succeed(&mut self, before: Self) {
+    /// Inherits the workloads and the operator-set state from the record that preceded reregistration.
+    pub(crate) fn inherit_from(&mut self, before: Self) {
         self.tasks = before.tasks;
         self.operations = before.operations;
         self.executors = before.executors;
@@ -125,7 +125,7 @@ impl Agent {
         self.drain = before.drain;
     }
 
-    /// Takes over the tasks that the registry had placed on the agent before it described the agent anew.
+    /// Inherits the tasks of the previous record when the registry updates the agent.
     pub(crate) fn keep_tasks(&mut self, before: Self) {
         self.tasks = before.tasks;
     }
@@ -158,7 +158,7 @@ impl Agent {
         self.principal.as_ref()
     }
 
-    /// Returns whether nothing is lost if the master forgets the agent: no work, and no order of an operator.
+    /// Returns whether the agent can be forgotten safely: it has no workloads and is not deactivated.
     pub(crate) fn may_be_forgotten(&self) -> bool {
         self.tasks.is_empty()
             && self.executors.is_empty()
@@ -184,7 +184,7 @@ impl Agent {
         }
     }
 
-    /// Returns what the agent would have after the conversions. They are refused if it lacks what they need, or if its
+    /// Returns the agent's total after the conversions. Fails if the agent lacks the consumed resources, or if its
     /// record would become too large.
     pub(crate) fn total_after(&self, steps: &[Conversion]) -> Result<Resources, String> {
         let total = self.total.convert(steps).map_err(|error| error.to_string())?;
@@ -194,7 +194,7 @@ impl Agent {
         Ok(total)
     }
 
-    /// Drops the description of an unreachable agent, which brings it again when it returns.
+    /// Drops the details of an unreachable agent, which sends them again when it returns.
     pub(super) fn keep_identity(&mut self) {
         self.info = identity(&self.info);
         self.version = String::new();
@@ -210,7 +210,7 @@ impl Agent {
     }
 }
 
-/// Returns what is kept of an agent that is unreachable or gone.
+/// Returns the part of `AgentInfo` that is kept for an unreachable or gone agent.
 pub(crate) fn identity(info: &v1::AgentInfo) -> v1::AgentInfo {
     v1::AgentInfo {
         hostname: info.hostname.clone(),

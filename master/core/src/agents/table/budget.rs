@@ -1,9 +1,9 @@
 //! Memory that the agents of one principal may take.
 //!
-//! One credential can register any number of agents, and each stays known for weeks after it has disconnected. Therefore the
-//! agents of a principal share a budget. If it is used up, the master forgets the agent that is disconnected for longest and
-//! runs nothing. If there is no such agent, the master refuses the new one. A known agent that runs something is neither
-//! forgotten nor refused.
+//! One credential can register any number of agents, and each stays known for weeks after it has disconnected.
+//! Therefore the agents of a principal share a budget. If it is used up, the master forgets the agent that is
+//! disconnected for longest and runs nothing. If there is no such agent, the master refuses the new one. A known agent
+//! that runs something is neither forgotten nor refused.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,13 +14,13 @@ use super::{Agent, Agents};
 use crate::frameworks::owner;
 use crate::invariants::Violation;
 
-/// Budget of each principal, in bytes: enough for 50,000 agents with 2 KiB of AgentInfo and five resources each, whether they are
-/// connected or not. It is used up by 102,400 agents at the latest, which is how many unreachable agents a master remembers by default. So
-/// one principal cannot make the master forget the agents of others.
+/// Budget of each principal, in bytes: enough for 50,000 agents, connected or not, with 2 KiB of AgentInfo and five
+/// resources each. It holds at most 102,400 agents, the default limit on remembered unreachable agents, so one
+/// principal cannot evict the agents of another principal.
 const BYTES_MAX: usize = 1000 << 20;
 
-/// Rate at which a principal may register new agents once it has registered a whole budget of them, in bytes per second: about
-/// 700 agents.
+/// Rate at which a principal may register new agents once it has registered a whole budget of them, in bytes per
+/// second: about 700 agents.
 const NEW_BYTES_PER_SECOND: u64 = 12 << 20;
 
 /// Agents by the principal that registered them. Agents that were not authenticated count together.
@@ -52,7 +52,7 @@ impl AgentBudgets {
         budget.away.extend(agent.away_since_unix_ns.map(|since| (since, agent.id.clone())));
     }
 
-    /// The agent has to be as it was when it was added.
+    /// Subtracts an agent, which must be unchanged since it was added.
     pub(super) fn remove(&mut self, agent: &Agent) {
         let Some(budget) = self.by_principal.get_mut(&agent.principal) else { return };
         budget.bytes = budget.bytes.saturating_sub(agent.bytes);
@@ -61,7 +61,7 @@ impl AgentBudgets {
         }
     }
 
-    /// The budgets are the sums of their agents.
+    /// Checks that each budget equals the sum over its agents.
     pub(super) fn check<'a>(
         &self,
         agents: impl Iterator<Item = &'a Agent>,
@@ -96,7 +96,7 @@ impl AgentBudgets {
 }
 
 impl Agents {
-    /// Takes the bytes of a new agent from what the principal may register now.
+    /// Charges a new agent against the principal's registration rate limit.
     pub(crate) fn pace(
         &mut self,
         now: Now,
@@ -117,8 +117,8 @@ impl Agents {
         Ok(())
     }
 
-    /// Returns which agent has to be forgotten next, so that the principal has `bytes` left for an agent that registers.
-    /// Returns `None` if it has them, and an error if it has no agent that may be forgotten.
+    /// Returns the next agent to forget so that the principal has `bytes` free for a registering agent. Returns `None`
+    /// if enough is free, and an error if no agent can be forgotten.
     pub(crate) fn next_to_forget(
         &mut self,
         known: Option<&AgentId>,
@@ -139,7 +139,7 @@ impl Agents {
                 ));
             };
             let Some(agent) = self.by_id.get_mut(&id) else { continue };
-            // An agent that runs something is passed over once, so that later searches are short.
+            // A busy agent leaves the list too, which keeps later searches short.
             agent.away_since_unix_ns = None;
             if agent.may_be_forgotten() {
                 return Ok(Some(id));

@@ -6,11 +6,11 @@ use mezzo_types::AgentId;
 
 use super::Agents;
 
-/// Place of an agent in the queue; never used twice.
+/// An agent's position in the queue; never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Ticket(u64);
 
-/// Each agent has at most one place, so that there are never more places than agents.
+/// The queue. It holds each agent at most once, so the number of agents bounds its length.
 #[derive(Debug, Default)]
 pub(super) struct Removals {
     queue: BTreeMap<Ticket, AgentId>,
@@ -29,14 +29,14 @@ impl Removals {
         self.queue.remove(&ticket);
     }
 
-    /// Returns whether these are the places in the queue.
+    /// Returns whether the queue contains exactly the `expected` entries.
     pub(super) fn are(&self, expected: &BTreeMap<Ticket, AgentId>) -> bool {
         self.queue == *expected
     }
 }
 
 impl Agents {
-    /// Gives the agent a place in the queue. Returns false if it has one already, or is unreachable.
+    /// Queues the agent. Returns false if it is already queued or unreachable.
     pub(crate) fn schedule_removal(&mut self, id: &AgentId) -> bool {
         let Some(agent) = self.by_id.get_mut(id) else { return false };
         if agent.removal.is_some() || agent.unreachable_since_unix_ns.is_some() {
@@ -46,7 +46,7 @@ impl Agents {
         true
     }
 
-    /// Takes the agent's place in the queue away. Returns false if it had none.
+    /// Dequeues the agent. Returns false if it was not queued.
     pub(crate) fn cancel_removal(&mut self, id: &AgentId) -> bool {
         let ticket = self.by_id.get_mut(id).and_then(|agent| agent.removal.take());
         ticket.map(|ticket| self.removals.remove(ticket)).is_some()

@@ -37,7 +37,7 @@ fn agent_is_in_one_state_at_a_time() {
     assert_eq!(agents.disconnect(NOW, &id), Some(LinkId(7)));
     assert_eq!(states(&agents), [0, 1, 0, 0]);
     agents.remove(&id);
-    agents.bar(id, 1);
+    agents.ban(id, 1);
     assert_eq!(states(&agents), [0, 0, 0, 0]);
 }
 

@@ -1,8 +1,9 @@
 //! Memory that the frameworks of one principal may take, with their tasks and executors.
 //!
-//! The master keeps what frameworks say of themselves and of their tasks. Each message has a limit (`size`), but a client can
-//! subscribe any number of frameworks and launch thousands of small tasks with long descriptions. Therefore all frameworks of a
-//! principal share a budget. If it is used up, new frameworks and tasks are refused. What is known already stays.
+//! The master stores the descriptions of frameworks and tasks. Each message has a limit (`size`), but a client can
+//! subscribe any number of frameworks and launch thousands of small tasks with long descriptions. Therefore all
+//! frameworks of a principal share a budget. When it is used up, new frameworks and tasks are rejected; existing
+//! frameworks and tasks stay.
 
 use std::collections::BTreeMap;
 
@@ -18,19 +19,19 @@ use crate::validation::ConstraintsOfRoles;
 /// Budget of each principal, in bytes: enough for 10,000 frameworks and 800,000 tasks with 1 KiB of description each.
 const BYTES_MAX: usize = 1 << 30;
 
-/// Frameworks that an agent may bring back at once after the registry was lost, and roles of all of them. The master takes them
-/// over in one go, and others wait.
+/// Maximum number of unknown frameworks, and of their roles, that one agent may report after the registry was lost. The
+/// master adopts them in one step, which blocks other requests.
 const RETURNED_FRAMEWORKS_MAX: usize = 1000;
 const RETURNED_ROLES_MAX: usize = 20_000;
 
-/// Memory of a framework beside what it says of itself: its streams, queues and timers.
+/// Fixed memory overhead of a framework: its streams, queues and timers.
 const FRAMEWORK_BYTES: usize = 16 << 10;
 
-/// Memory of the framework's place in each of its roles, in the order in which frameworks get offers.
+/// Memory of the framework's entry in the allocator, per role.
 const ROLE_BYTES: usize = 1 << 10;
 
-/// Memory that frameworks take, by the principal that subscribed them. Frameworks of callers that were not authenticated count
-/// together.
+/// Memory that frameworks take, by the principal that subscribed them. Frameworks of callers that were not
+/// authenticated count together.
 #[derive(Debug)]
 pub(super) struct FrameworkBudgets {
     by_principal: BTreeMap<Option<String>, usize>,
@@ -71,7 +72,7 @@ impl FrameworkBudgets {
             framework.bytes.total();
     }
 
-    /// The framework has to be as it was when it was added.
+    /// Subtracts a framework, which must be unchanged since it was added.
     pub(super) fn remove(&mut self, framework: &Framework) {
         let Some(used) = self.by_principal.get_mut(&framework.principal) else { return };
         *used = used.saturating_sub(framework.bytes.total());
@@ -80,14 +81,14 @@ impl FrameworkBudgets {
         }
     }
 
-    /// The framework says something else of itself now.
+    /// Updates the budget after the framework's description changed.
     pub(super) fn replace(&mut self, framework: &mut Framework, new: FrameworkBytes) {
         self.remove(framework);
         framework.bytes.own = new.own;
         self.add(framework);
     }
 
-    /// Counts a task or an executor of a known framework. `own` is what the framework takes itself.
+    /// Charges a task or executor to the principal's budget and to the framework's `own` count.
     pub(super) fn keep(
         &mut self,
         principal: &Option<String>,
@@ -100,7 +101,7 @@ impl FrameworkBudgets {
         }
     }
 
-    /// Counts a task or an executor no more.
+    /// Releases the bytes of a task or executor.
     pub(super) fn forget(
         &mut self,
         principal: &Option<String>,
@@ -122,8 +123,8 @@ impl FrameworkBudgets {
             return Ok(());
         }
         Err(format!(
-            "the frameworks of {}, with their tasks and executors, would take {wanted} bytes of the master's memory and \
-             may take {}: end frameworks or tasks, or shorten their labels",
+            "the frameworks of {}, with their tasks and executors, would take {wanted} bytes of the master's \
+             memory and may take {}: remove frameworks or tasks, or shorten their labels",
             owner(principal),
             self.bytes_max
         ))
@@ -139,8 +140,8 @@ pub(crate) fn owner(principal: Option<&str>) -> String {
 }
 
 impl Frameworks {
-    /// Checks whether the master may keep what a framework says of itself. A known framework may always say the same again,
-    /// or less.
+    /// Checks that a framework's description fits the budget. A known framework always passes if its description does
+    /// not grow.
     pub(crate) fn check_budget(
         &self,
         known: Option<&Framework>,
@@ -152,8 +153,8 @@ impl Frameworks {
         if more == 0 { Ok(()) } else { self.budgets.check(owner, more) }
     }
 
-    /// Checks whether the master may keep the descriptions of tasks that are to be launched, and of an executor that is to be
-    /// started for them.
+    /// Checks whether the master may keep the descriptions of tasks that are to be launched, and of an executor that is
+    /// to be started for them.
     pub(crate) fn check_task_budget<'a>(
         &self,
         framework: &FrameworkId,
@@ -166,7 +167,8 @@ impl Frameworks {
         self.budgets.check(framework.principal.as_deref(), more)
     }
 
-    /// Checks whether the master may keep frameworks that only a returning agent knows. No principal has subscribed them.
+    /// Checks whether the master may keep frameworks that only a returning agent knows. No principal has subscribed
+    /// them.
     pub(crate) fn check_returned(&self, frameworks: &[v1::FrameworkInfo]) -> Result<(), String> {
         let is_unknown = |info: &&v1::FrameworkInfo| {
             let id = info.id.as_ref().map(|id| id.value.as_str());
@@ -185,7 +187,8 @@ impl Frameworks {
         if more == 0 { Ok(()) } else { self.budgets.check(None, more) }
     }
 
-    /// Checks that the budgets are the sums of what is kept. `executor_bytes` returns the size of an executor's description.
+    /// Checks that the budgets are the sums of what is kept. `executor_bytes` returns the size of an executor's
+    /// description.
     pub(crate) fn check_budgets(
         &self,
         executor_bytes: impl Fn(&Framework) -> usize,

@@ -1,8 +1,8 @@
-//! Disconnected frameworks, and how many of them one principal may leave behind.
+//! Limits the number of disconnected frameworks per principal.
 //!
-//! A framework with a long failover timeout stays known for that time, also if it never comes back: programs that
-//! subscribe anew after each crash leave one behind each time. Beyond a limit the one that is away for longest and runs
-//! nothing is removed. A framework with tasks is never removed for that.
+//! A framework stays known for its whole failover timeout, even if it never returns. A scheduler that subscribes with a
+//! new id after each crash leaves a framework behind each time. Beyond the limit, the idle framework that has been
+//! disconnected longest is removed. A framework with running tasks is never removed for this reason.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use mezzo_types::FrameworkId;
 
 use super::{Framework, Frameworks};
 
-/// Disconnected frameworks that are kept of each principal.
+/// Maximum number of disconnected frameworks per principal.
 pub(crate) const DISCONNECTED_MAX: usize = 1000;
 
 /// Disconnected frameworks by the principal that subscribed them; the longest disconnected comes first. Frameworks of
@@ -28,7 +28,7 @@ impl Disconnected {
         others.insert((since_ns, framework.id.clone()));
     }
 
-    /// The framework is back, or over.
+    /// Removes a framework that reconnected or completed.
     pub(super) fn remove(&mut self, framework: &mut Framework) {
         let Some(since) = framework.disconnected_ns.take() else { return };
         let Some(others) = self.by_principal.get_mut(&framework.principal) else { return };

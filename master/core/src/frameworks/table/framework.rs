@@ -15,8 +15,8 @@ use crate::operations::OperationsOfFramework;
 use crate::tasks::{TaskMut, Tasks};
 use crate::validation::ConstraintsOfRoles;
 
-/// A framework that may launch tasks: connected, or disconnected within its failover timeout. [`Frameworks`] alone sets the
-/// private fields, as it has indexes and budgets over them.
+/// A framework that is connected, or disconnected within its failover timeout. Only [`Frameworks`] sets the private
+/// fields, because its indexes and budgets depend on them.
 #[derive(Debug)]
 pub(crate) struct Framework {
     pub(crate) id: FrameworkId,
@@ -79,12 +79,11 @@ impl Framework {
         }
     }
 
-    /// Takes over the tasks that the registry had placed before it described the framework anew.
+    /// Inherits the tasks of the previous record when the registry updates the framework.
     pub(crate) fn keep_tasks(&mut self, before: Self) {
         self.tasks = before.tasks;
     }
 
-    /// Returns what the framework says of itself.
     pub(crate) fn info(&self) -> &v1::FrameworkInfo {
         &self.info
     }
@@ -141,14 +140,14 @@ impl Framework {
     }
 }
 
-/// Parts that changed when a framework described itself anew.
+/// The parts of a framework that an update changed.
 pub(crate) struct Replaced {
     pub(crate) info: bool,
     pub(crate) offer_constraints: bool,
 }
 
 impl Frameworks {
-    /// Takes over what a known framework says of itself now.
+    /// Replaces the `FrameworkInfo` and the offer constraints of a known framework.
     pub(crate) fn replace_info(
         &mut self,
         id: &FrameworkId,
@@ -170,8 +169,12 @@ impl Frameworks {
         Some(replaced)
     }
 
-    /// Gives a framework that belongs to no principal to the one that subscribes it.
-    pub(crate) fn give_to(&mut self, id: &FrameworkId, principal: &str) -> Option<&mut Framework> {
+    /// Assigns a framework without a principal to `principal`.
+    pub(crate) fn assign_principal(
+        &mut self,
+        id: &FrameworkId,
+        principal: &str,
+    ) -> Option<&mut Framework> {
         let framework = self.by_id.get_mut(id).filter(|of| of.principal.is_none())?;
         let since = framework.disconnected_ns;
         self.disconnected.remove(framework);

@@ -23,7 +23,7 @@ fn check(frameworks: &Frameworks) -> Result<(), Violation> {
 }
 
 #[test]
-fn framework_is_connected_disconnected_or_barred() {
+fn framework_is_connected_disconnected_or_banned() {
     let (mut frameworks, id) = frameworks();
     frameworks.await_return(NOW, &id);
     assert!(frameworks.connect(&id, StreamId(7)).is_some());

@@ -22,9 +22,9 @@ const TASK_INFO_EXECUTOR: u8 = 5 << 3 | 2;
 /// A task, and the bytes that it was received as.
 pub(super) type Received = (v1::TaskInfo, Option<Bytes>);
 
-/// Tasks for one executor, checked.
+/// Validated tasks for one executor.
 struct Checked {
-    /// Of all tasks of the ACCEPT up to these.
+    /// Total size of the ACCEPT's tasks so far, including these tasks.
     task_bytes: usize,
     tasks: Vec<Received>,
     executor: v1::ExecutorInfo,
@@ -32,7 +32,7 @@ struct Checked {
 }
 
 impl Master {
-    /// Validates a task that names an executor, and takes out of what is left what both need.
+    /// Validates and launches a task that names an executor, taking the resources of both from the offers.
     pub(super) fn launch_in_executor(
         &mut self,
         now: Now,
@@ -67,7 +67,7 @@ impl Master {
         }
     }
 
-    /// Validates a task group: all of its tasks are launched, or none.
+    /// Validates and launches a task group atomically.
     pub(super) fn launch_group(
         &mut self,
         now: Now,
@@ -99,7 +99,7 @@ impl Master {
         match checked {
             Ok((task_bytes, wanted)) => {
                 let mut bytes = bytes.into_iter();
-                // The executor gets to know of itself with every task, as in Mesos.
+                // Every task carries the `ExecutorInfo`, as in Mesos.
                 let tasks = tasks.into_iter().map(|mut task| {
                     let mut bytes = bytes.next();
                     if task.executor.is_none() {
@@ -121,7 +121,7 @@ impl Master {
         }
     }
 
-    /// Gives a check what it is to check against.
+    /// Builds the validation contexts and calls `check` with them.
     fn check_executor(
         &self,
         transaction: &AcceptTransaction,
@@ -164,7 +164,7 @@ impl Master {
         transaction.task_bytes = task_bytes;
         let Some(framework) = self.frameworks.get(&transaction.framework) else { return };
         let framework_info = Some(framework.info().clone());
-        let Some(launch) = self.next_order(&transaction.agent) else { return };
+        let Some(launch) = self.next_launch_position(&transaction.agent) else { return };
         let launch_executor = wanted.executor.is_some();
         let executor_id = ExecutorId::from(&executor.executor_id);
         if let Some(resources) = wanted.executor {
@@ -229,7 +229,7 @@ impl Master {
     }
 }
 
-/// Measures the tasks of a group. Each is sent with its executor, also where the framework left that out.
+/// Measures the tasks of a group. Each task is sent with the executor, even if the framework omitted it.
 fn measure_group(
     transaction: &AcceptTransaction,
     tasks: &[v1::TaskInfo],
@@ -245,7 +245,7 @@ fn measure_group(
     }))
 }
 
-/// A TaskInfo with an executor that it did not have, and all else as it was received.
+/// Appends the executor to an encoded TaskInfo, leaving the other bytes unchanged.
 fn with_executor(task: &Bytes, executor: &v1::ExecutorInfo) -> Bytes {
     let mut bytes = Vec::with_capacity(task.len() + executor.encoded_len() + 8);
     bytes.extend_from_slice(task);

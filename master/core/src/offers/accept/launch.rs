@@ -1,4 +1,4 @@
-//! LAUNCH: tasks are checked, taken out of the offers and placed.
+//! LAUNCH: validates tasks, takes their resources from the offers and places them.
 
 use bytes::Bytes;
 use mezzo_proto::internal::v1::{RunTask, master_to_agent};
@@ -17,7 +17,7 @@ use crate::tasks::{Task, from_master};
 use crate::validation;
 
 impl Master {
-    /// Validates one task and takes its resources out of what is left.
+    /// Validates and launches one task, taking its resources from the offers.
     pub(super) fn launch(
         &mut self,
         now: Now,
@@ -63,7 +63,7 @@ impl Master {
         let framework_info = framework.info().clone();
         transaction.task_bytes = task_bytes;
         self.take(transaction, &wanted);
-        let Some(launch) = self.next_order(&transaction.agent) else { return };
+        let Some(launch) = self.next_launch_position(&transaction.agent) else { return };
         self.agents.insert_task(&transaction.agent, (transaction.framework.clone(), id.clone()));
         transaction.placements.push(Placement {
             framework_id: transaction.framework.to_string(),
@@ -92,7 +92,7 @@ impl Master {
         self.frameworks.insert_task(placed);
     }
 
-    /// Tasks have updates of their own: their operations have none.
+    /// Rejects a launch that has an operation id. Launches are reported through task statuses instead.
     pub(super) fn refuse_launch_id(
         &mut self,
         now: Now,
@@ -101,7 +101,7 @@ impl Master {
     ) {
         let name = operation.r#type().as_str_name();
         let message = format!(
-            "the operation has an 'id', which {name} cannot have: tasks are told of by task statuses"
+            "the operation has an 'id', which {name} cannot have: launches are reported through task status updates"
         );
         let launch = operation.launch.iter().flat_map(|l| &l.task_infos);
         let group = operation.launch_group.iter().flat_map(|l| &l.task_group.tasks);
@@ -114,7 +114,7 @@ impl Master {
         }
     }
 
-    /// TASK_ERROR: the task was never launched.
+    /// Sends TASK_ERROR for a task that was not launched.
     pub(super) fn task_error(
         &mut self,
         now: Now,

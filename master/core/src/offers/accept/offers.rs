@@ -1,4 +1,4 @@
-//! Whether the offers of an ACCEPT are good, and what is told when they are not.
+//! Validates the offers of an ACCEPT and reports failures.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +12,7 @@ use crate::offers::Offer;
 use crate::tasks::{from_master, lost_or};
 
 impl Master {
-    /// All offers must be outstanding, distinct, the framework's, of one agent and one role, and
-    /// the agent linked.
+    /// Checks that all offers are outstanding, distinct, owned by the framework, and for one agent and one role.
     pub(super) fn check_offers(
         &self,
         framework: &FrameworkId,
@@ -32,8 +31,8 @@ impl Master {
             let offer = self.offers.get(&id).filter(|offer| offer.framework == *framework);
             let Some(offer) = offer else {
                 return Err(format!(
-                    "offer_ids names '{id}', which is no longer valid: it was used, declined or \
-                     rescinded, or never was this framework's"
+                    "offer_ids names '{id}', which is no longer valid: it was used, declined or rescinded, or was \
+                     never offered to this framework"
                 ));
             };
             let first = *first.get_or_insert(offer);
@@ -53,7 +52,7 @@ impl Master {
         Ok(())
     }
 
-    /// The offers were not good, or nothing can be promised: every operation on them fails.
+    /// Fails all operations of an ACCEPT, because the offers are invalid or the disk is full.
     pub(super) fn refuse_operations(
         &mut self,
         now: Now,

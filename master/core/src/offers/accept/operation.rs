@@ -1,5 +1,5 @@
-//! An operation on resources in an ACCEPT: checked, believed in at once, so that what follows in the same
-//! ACCEPT sees what it made.
+//! Resource operations in an ACCEPT. Each is validated and applied speculatively, so that later operations of the same
+//! ACCEPT see its result.
 
 use mezzo_proto::v1;
 use mezzo_types::{AgentId, Now, OfferId, ResourceOperation, Resources};
@@ -8,12 +8,11 @@ use super::transaction::AcceptTransaction;
 use crate::master::Master;
 use crate::validation;
 
-/// Operations whose feedback one framework may leave waiting; each is kept in the log and on an agent.
+/// Maximum number of unacknowledged operations per framework. Each is stored in the log and on an agent.
 const OPERATIONS_MAX: usize = 10_000;
 
 impl Master {
-    /// Applies the operation to what is left of the offers, or says why not where the framework asked for
-    /// feedback.
+    /// Applies the operation to the remaining resources. Reports an error if the framework requested feedback.
     pub(super) fn operate(
         &mut self,
         now: Now,
@@ -50,14 +49,14 @@ impl Master {
             validation::id::check("operation id", &id.value)?;
             if framework.operations.len() >= OPERATIONS_MAX {
                 return Err(format!(
-                    "the framework has {OPERATIONS_MAX} operations with an id whose end it has not \
+                    "the framework has {OPERATIONS_MAX} operations with an id whose terminal status it has not \
                      acknowledged: acknowledge them first"
                 ));
             }
             if framework.operations.get(&id.value).is_some() {
                 return Err(format!(
-                    "operation id '{}' is in use: the framework already has an operation of this id \
-                     whose end it has not acknowledged",
+                    "operation id '{}' is in use: the framework already has an operation of this id whose \
+                     terminal status it has not acknowledged",
                     id.value
                 ));
             }
@@ -66,7 +65,7 @@ impl Master {
             ResourceOperation::from_proto(message).map_err(|fault| fault.to_string())?;
         let may = framework.may_operate(&self.acls, &operation, &agent.total);
         may.map_err(|denied| denied.to_string())?;
-        // Frameworks may leave out for which role they were offered what they convert.
+        // Frameworks may omit the allocation role of the resources.
         let operation = operation.map(|resource| {
             resource.allocation_role.get_or_insert_with(|| transaction.role.as_str().into());
         });
@@ -81,7 +80,7 @@ impl Master {
         let steps = operation.conversions();
         let plain = operation.unallocated().conversions();
         agent.total_after(&plain)?;
-        // What a resized volume became is not for the rest of this ACCEPT (Mesos).
+        // As in Mesos, a resized volume is not available to the rest of this ACCEPT.
         let resizes =
             matches!(operation, ResourceOperation::Grow { .. } | ResourceOperation::Shrink { .. });
         let (remaining, resized) = if resizes {
@@ -89,14 +88,14 @@ impl Master {
                 transaction.remaining.checked_sub(&operation.consumed()).ok_or_else(|| {
                     let (wanted, left) = (operation.consumed(), &transaction.remaining);
                     format!(
-                        "it takes {}, but there is {}",
+                        "it needs {}, but only {} is available",
                         wanted.unallocated(),
                         left.unallocated()
                     )
                 })?;
             (left, operation.converted())
         } else {
-            // The sentence need not say to whom all is allocated.
+            // Try without allocation roles first, to keep them out of the error message.
             transaction
                 .remaining
                 .unallocated()
@@ -129,7 +128,7 @@ impl Master {
         Ok(())
     }
 
-    /// Offers of the agent that hold one of the volumes, which is about to go.
+    /// Rescinds the agent's offers that contain any of the volumes that are about to be destroyed.
     fn rescind_volumes(&mut self, now: Now, agent: &AgentId, volumes: &Resources) {
         let Some(agent) = self.agents.get(agent) else { return };
         let holds = |id: &&OfferId| {
@@ -142,7 +141,7 @@ impl Master {
         }
     }
 
-    /// The persistent volumes that tasks on the agent use, allocated to nobody.
+    /// Returns the persistent volumes that tasks on the agent use, without allocation roles.
     pub(crate) fn used_volumes(&self, agent: &AgentId) -> Resources {
         let Some(agent) = self.agents.get(agent) else { return Resources::default() };
         let tasks = agent.tasks().iter();
@@ -154,7 +153,7 @@ impl Master {
     }
 }
 
-/// As the audit log has it.
+/// Describes the operation for the audit log.
 fn order(message: &v1::offer::Operation, agent: &AgentId) -> String {
     let name = message.r#type().as_str_name();
     match ResourceOperation::from_proto(message) {

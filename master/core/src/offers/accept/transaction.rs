@@ -1,4 +1,4 @@
-//! The operations of one ACCEPT, one after the other, each against what the ones before have left.
+//! Applies the operations of an ACCEPT in order, each to the resources that earlier operations left.
 
 use bytes::Bytes;
 use mezzo_proto::internal::v1::master_to_agent;
@@ -13,8 +13,8 @@ use crate::master::Master;
 use crate::size::{self, ACCEPT_BYTES_MAX};
 use crate::tasks::LaunchPosition;
 
-/// The transaction of one ACCEPT: the rest of its offers, and the records and messages that are committed and sent together after
-/// its last operation.
+/// The transaction of one ACCEPT: the rest of its offers, and the records and messages that are committed and sent
+/// together after its last operation.
 pub(super) struct AcceptTransaction {
     pub(super) framework: FrameworkId,
     pub(super) agent: AgentId,
@@ -22,10 +22,9 @@ pub(super) struct AcceptTransaction {
     pub(super) role: String,
     /// Allocated to `role`.
     pub(super) remaining: Resources,
-    /// Shared volumes of the offers, also those that tasks of this ACCEPT use already: any number of
-    /// its tasks may use one that was offered.
+    /// Shared volumes in the offers, including volumes already in use: any number of tasks in this ACCEPT may use them.
     pub(super) shared: Resources,
-    /// Volumes that were resized: they are given back, but not to a later operation.
+    /// Resized volumes. They return to the allocator and are not available to later operations.
     pub(super) resized: Resources,
     /// Resources of the offers before the first operation.
     pub(super) offered: Resources,
@@ -109,8 +108,8 @@ impl Master {
         let mut raw =
             if task_infos.len() == decoded { task_infos } else { Default::default() }.iter();
         for operation in operations {
-            // Taken whatever the operation is: one that is no launch may carry tasks all the same, and the bytes of one
-            // task must never pass for those of another, which was validated.
+            // Consume the raw bytes for every type of operation. An operation that is not a launch can still contain
+            // tasks, and their bytes must never be sent in place of a validated task.
             let (launched, grouped) = tasks_in(&operation);
             let launched: Vec<Bytes> = raw.by_ref().take(launched).cloned().collect();
             let grouped: Vec<Bytes> = raw.by_ref().take(grouped).cloned().collect();
@@ -124,7 +123,7 @@ impl Master {
                     let tasks = operation.launch.map(|l| l.task_infos).unwrap_or_default();
                     let mut bytes = launched.into_iter();
                     for mut task in tasks {
-                        // What was received is not what is meant, then.
+                        // Discard the raw bytes if inference changed the task.
                         let received = bytes.next();
                         let received = if infer_health_check(&mut task) { None } else { received };
                         self.launch(now, transaction, task, received);
@@ -150,8 +149,8 @@ impl Master {
         }
     }
 
-    /// Takes what is used out of what is left. `wanted` is available. A shared volume that is used once
-    /// more than it was offered is counted for the framework once more.
+    /// Subtracts `wanted`, which must be available, from the remaining resources. Each use of a shared volume beyond
+    /// the offered copies is charged to the framework.
     pub(super) fn take(&mut self, transaction: &mut AcceptTransaction, wanted: &Resources) {
         let more = wanted.shared().without(&transaction.remaining.shared());
         if !more.is_empty() {
@@ -160,8 +159,7 @@ impl Master {
         transaction.remaining = transaction.remaining.without(wanted);
     }
 
-    /// Commits everything that one ACCEPT came to together, then sends the orders. Returns what is
-    /// left of the offers.
+    /// Commits the results of an ACCEPT together, then sends the messages to the agent. Returns the unused resources.
     pub(super) fn commit_transaction(&mut self, transaction: AcceptTransaction) -> Rest {
         let AcceptTransaction {
             agent,
@@ -186,8 +184,8 @@ impl Master {
         if is_on(Bug::MasterLaunchesEarly) {
             position = Position(0);
         }
-        // An offer of an agent whose link is down was rescinded with the link, so there is one. The
-        // ledger would tell the framework of an order that never left, all the same.
+        // The link exists, because offers are rescinded when it closes. Even for an unsent launch, the ledger would
+        // ensure that the framework is notified.
         if let Some(link) = self.agents.get(&agent).and_then(|a| a.link()) {
             for order in orders {
                 self.output.send_agent(link, order, position);
@@ -201,8 +199,8 @@ impl Master {
         Rest { agent, made, declined }
     }
 
-    /// The position of the next order to the agent that must arrive once.
-    pub(crate) fn next_order(&mut self, agent: &AgentId) -> Option<LaunchPosition> {
+    /// Returns the position for the agent's next launch or operation, which must be applied only once.
+    pub(crate) fn next_launch_position(&mut self, agent: &AgentId) -> Option<LaunchPosition> {
         let agent = self.agents.get_mut(agent)?;
         agent.last_launch = LaunchPosition {
             term: self.term,
@@ -220,8 +218,8 @@ fn operation_type(operation: &v1::offer::Operation) -> Option<OperationType> {
     OperationType::try_from(operation.r#type?).ok()
 }
 
-/// Frameworks from before health checks had a type set what it follows from; Mesos tells by that, with LAUNCH
-/// only. Whether it was so.
+/// Infers a missing health check type from the fields that are set, for frameworks that predate the type. Mesos does
+/// this for LAUNCH only. Returns whether the task changed.
 fn infer_health_check(task: &mut v1::TaskInfo) -> bool {
     use v1::health_check::Type;
     let Some(check) = task.health_check.as_mut().filter(|check| check.r#type.is_none()) else {
@@ -240,7 +238,7 @@ fn count_tasks(operations: &[v1::offer::Operation]) -> usize {
     operations.iter().map(tasks_in).map(|(launched, grouped)| launched + grouped).sum()
 }
 
-/// Tasks in its `launch`, and in its `launch_group`: in this order their bytes come.
+/// Returns the numbers of tasks in `launch` and in `launch_group`. Their raw bytes arrive in this order.
 fn tasks_in(operation: &v1::offer::Operation) -> (usize, usize) {
     let launched = operation.launch.as_ref().map_or(0, |l| l.task_infos.len());
     let grouped = operation.launch_group.as_ref().map_or(0, |l| l.task_group.tasks.len());

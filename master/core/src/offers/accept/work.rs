@@ -1,7 +1,7 @@
-//! How much work the operations of one ACCEPT may be.
+//! Limits the work that the operations of one ACCEPT can cause.
 //!
-//! The master and the allocator go through all resources of an agent several times for each operation on them. With
-//! reservations by the thousand, one call could keep the master from everything else.
+//! The master and the allocator scan all resources of an agent several times per operation. With thousands of
+//! reservations, one call could otherwise block the master.
 
 use mezzo_proto::v1::offer::Operation;
 use mezzo_proto::v1::scheduler::call;
@@ -9,17 +9,17 @@ use mezzo_types::{OfferId, Resource};
 
 use crate::master::Master;
 
-/// Resources that are looked at for one ACCEPT: about a tenth of a second.
+/// Maximum number of resource visits per ACCEPT; about a tenth of a second.
 const WORK_MAX: usize = 1_500_000;
 
-/// How often each operation goes through the resources of the agent. It does so once more for each resource that it names.
+/// Number of scans of the agent's resources per operation. Each resource in the operation adds one scan.
 const PASSES: usize = 64;
 
-/// Bytes of labels that are as much work as a resource without any.
+/// Size of labels, in bytes, that costs as much as one resource without labels.
 const LABEL_BYTES: usize = 2048;
 
 impl Master {
-    /// Checks the number of operations. A single one may always be carried out.
+    /// Checks that the operations stay within the work limit. A single operation is always allowed.
     pub(crate) fn check_work(&self, accept: &call::Accept) -> Result<(), String> {
         let named = accept.operations.iter().filter_map(named_resources);
         let (operations, passes) =
@@ -37,7 +37,7 @@ impl Master {
     }
 }
 
-/// Returns as how many resources one counts: reservations can have long labels.
+/// Returns the relative cost of a resource, which grows with its reservation labels.
 fn weight(resource: &Resource) -> usize {
     let labels = resource.reservations.iter().flat_map(|reservation| reservation.labels.iter());
     let bytes: usize = labels.map(|(key, value)| key.len() + value.unwrap_or_default().len()).sum();

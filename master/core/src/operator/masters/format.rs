@@ -1,17 +1,18 @@
-//! What the masters of a cluster may replicate: no command and no field that one of them does not know.
+//! Registry formats ensure that masters replicate only commands and fields that all of them support.
 //!
-//! A master that applied a command without knowing all of it would hold another state than the others, and find out when it
-//! leads. So whatever is new belongs to a format, a number that the cluster has as a whole. Masters tell the leader up to which
-//! format they understand; the leader raises the cluster's, through the log, once all of them understand a newer one. It is
-//! never lowered: from then on older masters refuse the store, and are refused by the others.
+//! A master that applied a partly unknown command would diverge, and notice only when it leads. Every addition
+//! therefore belongs to a format, a cluster-wide version number. Masters report the newest format that they support,
+//! and the leader raises the cluster's format through the log once all of them support it. The format is never lowered.
+//! Older masters then refuse to open the store and cannot join the cluster.
 //!
 //! | format | what came with it |
 //! |---|---|
 //! | 1 | everything that is not named below |
 //! | 2 | the format itself ([`PutFormat`]), [`Feature::Introductions`], [`Feature::Digests`] |
 //!
-//! To add something: a line here, a new [`NEWEST_FORMAT`] (one for all that comes with a release), a [`Feature`], and
-//! [`Master::may`] before it is written. A new field of an old command counts, too: older masters lose it.
+//! To add a command or field: extend this table, raise [`NEWEST_FORMAT`] (once per release), add a [`Feature`], and
+//! check [`Master::may`] before writing it. This includes new fields of existing commands, which older masters would
+//! drop.
 
 use mezzo_proto::storage::v1::command::Command as Kind;
 use mezzo_proto::storage::v1::{CommandBatch, MasterRecord, PutFormat, PutMasters};
@@ -25,15 +26,15 @@ use crate::registry::Registry;
 /// The newest format that this release understands.
 pub const NEWEST_FORMAT: u32 = 2;
 
-/// Of clusters that never said which one they have, and of masters that say nothing of themselves.
+/// The format assumed for clusters and masters that do not report a format.
 pub const FIRST_FORMAT: u32 = 1;
 
-/// Something that older masters do not know.
+/// A feature that older masters do not support.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Feature {
-    /// Release and format of each master in its record: known to the next leader, also of masters that are down.
+    /// Master records include release and format, so that the next leader knows them even for masters that are down.
     Introductions,
-    /// Agents that have been told so return with a digest instead of lists, and may meet any master then.
+    /// Agents may reregister with a task digest instead of lists. Any master may be the leader by then.
     Digests,
 }
 
@@ -45,22 +46,22 @@ impl Feature {
     }
 }
 
-/// Why an entry of the log is not for this master.
+/// The reason why this master cannot apply a log entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TooNew {
     #[error(
-        "the cluster has format {found} from there on, and this master understands formats up to {known}"
+        "the cluster has format {found} from this entry on, and this master understands formats up to {known}"
     )]
     Format { found: u32, known: u32 },
     #[error("it holds a command that this release does not know")]
     Command,
 }
 
-/// Whether a master that understands formats up to `known` may apply this: to pass over what it does not know would make its
-/// state another one than that of the others.
+/// Checks that a master that supports formats up to `known` can apply `batch`. Skipping unknown content would make its
+/// state diverge.
 ///
 /// # Errors
-/// What it does not know.
+/// Fails if the batch contains an unknown command or a newer format.
 pub fn check_known(batch: &CommandBatch, known: u32) -> Result<(), TooNew> {
     for command in &batch.commands {
         match &command.command {
@@ -75,19 +76,19 @@ pub fn check_known(batch: &CommandBatch, known: u32) -> Result<(), TooNew> {
 }
 
 impl Registry {
-    /// Format of what the masters replicate.
+    /// Returns the cluster's registry format.
     pub fn format(&self) -> u32 {
         self.format.format.max(FIRST_FORMAT)
     }
 }
 
 impl Master {
-    /// Whether every master of the cluster knows this, so that it may be replicated.
+    /// Returns whether all masters support the feature, so that it may be used.
     pub(super) fn may(&self, feature: Feature) -> bool {
         self.masters.format >= feature.since()
     }
 
-    /// Whether agents may return with a digest of their tasks.
+    /// Returns whether agents may reregister with a task digest.
     pub(crate) fn may_take_digests(&self) -> bool {
         self.may(Feature::Digests)
     }
@@ -97,20 +98,20 @@ impl Master {
         self.masters.format_since
     }
 
-    /// Whether a master may join that understands formats up to `format`.
+    /// Checks whether a master that supports formats up to `format` may join.
     pub(super) fn check_newcomer(&self, format: u32) -> Result<(), Refusal> {
         let format = format.max(FIRST_FORMAT);
         if format >= self.masters.format {
             return Ok(());
         }
         Err(Refusal::Conflict(format!(
-            "the cluster has format {}, and the master that wants to join understands formats up to {format}: install \
-             the release there that the others have, and start it without --cluster-format-max",
+            "the cluster has format {}, and the master that wants to join understands formats up to {format}: \
+             install the same release as on the other masters, and start it without --cluster-format-max",
             self.masters.format
         )))
     }
 
-    /// Masters say what they are: `node_id`, `release` and `format` count. Known ones that are not named stay what they are.
+    /// Records the `release` and `format` of each listed `node_id`. Unlisted masters are unchanged.
     pub(crate) fn introduce_masters(&mut self, said: Vec<MasterRecord>) -> Outcome {
         let mut changed = Vec::new();
         for MasterRecord { node_id, release, format, .. } in said {
@@ -121,7 +122,7 @@ impl Master {
                 changed.push(node_id);
             }
         }
-        // Before, nobody had written down what they are.
+        // Older formats did not persist these fields, so write all records when the format is raised.
         let were_written = self.may(Feature::Introductions);
         self.raise_format();
         if self.may(Feature::Introductions) {
@@ -140,7 +141,7 @@ impl Master {
     fn raise_format(&mut self) {
         let common =
             self.masters.by_node.values().map(|master| master.format).min().unwrap_or_default();
-        // This one may be on its way out, and not be asked.
+        // This master may have been removed from the list already, so apply its own limit too.
         let common = common.min(NEWEST_FORMAT);
         if common > self.masters.format {
             self.masters.format = common;

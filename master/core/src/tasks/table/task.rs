@@ -37,10 +37,10 @@ pub(crate) struct Task {
     pub(crate) resources: Resources,
     pub(crate) launch: LaunchPosition,
     pub(crate) executor: Option<ExecutorId>,
-    /// The master has seen the TaskInfo: at the launch, or when the agent returned. Readers of the state keep it; here it would
-    /// be the larger part of the memory.
+    /// True once the master has seen the TaskInfo, at launch or at reregistration. Only the view stores it, because it
+    /// would dominate the core's memory.
     pub(crate) described: bool,
-    /// Size of the TaskInfo as readers keep it.
+    /// Size of the TaskInfo fields that the view stores.
     pub(super) bytes: usize,
     /// Newest state on the agent. It decides whether the task holds its resources.
     pub(crate) state: TaskState,
@@ -58,8 +58,7 @@ pub(crate) struct Task {
     pub(crate) kill: Option<Option<v1::KillPolicy>>,
     /// Time since which the agent is unreachable.
     pub(crate) unreachable_since_unix_ns: Option<i64>,
-    /// State in which the statistics count the task and readers see it. `None` until the agent has returned to a new leader, which
-    /// knows neither state nor name before.
+    /// State shown in the statistics and the view. After a failover it is `None` until the agent reports the task.
     pub(crate) counted: Option<TaskState>,
 }
 
@@ -94,7 +93,7 @@ impl Task {
         }
     }
 
-    /// Takes over the size of the description, which readers have from now on.
+    /// Marks the task as described and records the size of its description.
     pub(crate) fn describe(&mut self, info: &v1::TaskInfo) {
         self.described = true;
         self.bytes = size::description_bytes(info);
@@ -110,7 +109,7 @@ impl Task {
         self.unacknowledged.as_ref()
     }
 
-    /// The state that frameworks know, UNREACHABLE while the agent is: what is counted.
+    /// Returns the state that frameworks see: TASK_UNREACHABLE for a live task on an unreachable agent.
     pub(crate) fn visible_state(&self) -> TaskState {
         match self.unreachable_since_unix_ns {
             Some(_) if !mezzo_types::is_terminal(self.state) => TaskState::TaskUnreachable,
@@ -118,37 +117,37 @@ impl Task {
         }
     }
 
-    /// Whether this is the update that waits for the framework.
+    /// Returns whether `status` is the update that awaits acknowledgement.
     pub(crate) fn waits_for(&self, status: &TaskStatus) -> bool {
         let waiting = self.unacknowledged.as_ref().and_then(|waiting| waiting.uuid.as_ref());
         waiting.is_some() && waiting == status.uuid.as_ref()
     }
 
-    /// Whether this is the update that the framework acknowledged last.
+    /// Returns whether `status` is the last acknowledged update.
     pub(crate) fn has_acknowledged(&self, status: &TaskStatus) -> bool {
         let uuid = status.uuid.as_ref().and_then(|uuid| Uuid16::from_slice(uuid));
         uuid.is_some() && uuid == self.acknowledged
     }
 
-    /// Counts it in its visible state from now on.
+    /// Counts the task in its visible state.
     pub(crate) fn count(&mut self, statistics: &mut Statistics) {
         self.count_as(statistics, Some(self.visible_state()));
     }
 
-    /// Counts it in another state from now on, or no more.
+    /// Counts the task in `state`, or stops counting it for `None`.
     pub(crate) fn count_as(&mut self, statistics: &mut Statistics, state: Option<TaskState>) {
         let before = std::mem::replace(&mut self.counted, state);
         statistics.task_moved(before.map(|s| s as i32), state.map(|s| s as i32));
     }
 
-    /// Whether the framework was told of its ending already.
-    pub(crate) fn ending_told(&self) -> bool {
+    /// Returns whether a terminal status was already sent to the framework.
+    pub(crate) fn terminal_status_sent(&self) -> bool {
         self.last_status.as_ref().is_some_and(|last| mezzo_types::is_terminal(last.state()))
     }
 
-    /// What the framework is told last of a task whose agent will report no more. An ending that was
-    /// reported, or is known, stands; else it is `lost`, with `reason` and `message`.
-    pub(crate) fn last_word(
+    /// Returns the final status of a task whose agent will no longer report. A reported or known terminal state is
+    /// kept; otherwise the state is `lost`, with `reason` and `message`.
+    pub(crate) fn final_status(
         &self,
         now: Now,
         lost: TaskState,
@@ -167,7 +166,7 @@ impl Task {
         }
     }
 
-    /// The task as `GET_TASKS` shows it, with what its TaskInfo tells.
+    /// Returns the task in the form of `GET_TASKS`, with details from `info`.
     pub(crate) fn to_view(&self, info: Option<&v1::TaskInfo>) -> v1::Task {
         v1::Task {
             name: info.map_or_else(|| self.id.to_string(), |info| info.name.clone()),
@@ -190,7 +189,7 @@ impl Task {
         }
     }
 
-    /// News of the task for those who read, who know the rest: its state, and this status.
+    /// Returns a view update with the task's state and `status`.
     pub(crate) fn news(&self, status: Option<Arc<TaskStatus>>) -> TaskNews {
         TaskNews {
             framework: self.framework.clone(),
@@ -203,7 +202,7 @@ impl Task {
     }
 }
 
-/// What readers see of it: not the secrets.
+/// Returns a copy without secrets, for the view.
 pub(crate) fn shown<T: HasSecrets>(whole: &T) -> T {
     let mut shown = whole.clone();
     shown.withhold_secrets();

@@ -1,5 +1,4 @@
-//! What operators decide: checked, committed before it is answered, carried out, and known to the next
-//! leader.
+//! Operator commands: validation, commit before the reply, effects, and persistence across failover.
 
 use std::time::Duration;
 
@@ -31,7 +30,7 @@ pub(super) fn refused(cluster: &mut Cluster, given: OperatorCommand, part: &str)
     let refusal = order(cluster, given).expect_err("refused");
     assert!(matches!(refusal, Refusal::BadRequest(_) | Refusal::Conflict(_)), "{refusal:?}");
     assert!(refusal.to_string().contains(part), "{refusal} lacks {part}");
-    assert_eq!(cluster.log.len(), before, "what is refused is not written down");
+    assert_eq!(cluster.log.len(), before, "rejected commands are not persisted");
 }
 
 fn in_role(role: &str) -> v1::FrameworkInfo {
@@ -70,7 +69,7 @@ fn offers_of(events: &[v1::scheduler::Event]) -> Vec<v1::Offer> {
     events.iter().flat_map(|event| &event.offers).flat_map(|o| o.offers.clone()).collect()
 }
 
-/// What was offered since the last look.
+/// Takes the new offers.
 fn offered(cluster: &mut Cluster, stream: crate::StreamId) -> Vec<v1::Offer> {
     offers_of(&cluster.take_events(stream))
 }
@@ -81,7 +80,7 @@ fn kinds(cluster: &mut Cluster, stream: crate::StreamId) -> Vec<&'static str> {
 }
 
 #[test]
-fn an_order_is_answered_once_it_is_committed() {
+fn command_reply_waits_for_commit() {
     let mut cluster = Cluster::new();
     let (_, agent) = cluster.agent("cpus:8;mem:1024");
     let window = Window {
@@ -125,7 +124,7 @@ fn an_order_is_answered_once_it_is_committed() {
 }
 
 #[test]
-fn weights_are_positive_and_rescind_the_offers_of_those_concerned() {
+fn weights_must_be_positive_and_rescind_affected_offers() {
     let mut cluster = Cluster::new();
     let (stream, _) = cluster.framework(in_role("eng/web"));
     cluster.agent("cpus:8;mem:1024");
@@ -138,7 +137,7 @@ fn weights_are_positive_and_rescind_the_offers_of_those_concerned() {
     );
     refused(&mut cluster, OperatorCommand::UpdateWeights(vec![weight("a//b", 1.0)]), "invalid");
     done(&mut cluster, OperatorCommand::UpdateWeights(vec![weight("ops", 3.0)]));
-    assert_eq!(kinds(&mut cluster, stream), [""; 0], "nobody is in that role");
+    assert_eq!(kinds(&mut cluster, stream), [""; 0], "no framework has that role");
     done(
         &mut cluster,
         OperatorCommand::UpdateWeights(vec![weight(" eng ", 2.0), weight("ops", 1.0)]),
@@ -151,7 +150,7 @@ fn weights_are_positive_and_rescind_the_offers_of_those_concerned() {
 }
 
 #[test]
-fn a_limit_bounds_what_is_offered_also_after_a_fail_over() {
+fn quota_limit_applies_across_failover() {
     let mut cluster = Cluster::new();
     done(&mut cluster, quotas(vec![quota("eng", NONE, 3.0)]));
     let (stream, id) = cluster.framework(in_role("eng/web"));
@@ -177,7 +176,7 @@ fn a_limit_bounds_what_is_offered_also_after_a_fail_over() {
 }
 
 #[test]
-fn a_limit_that_is_lifted_or_set_changes_what_is_out() {
+fn changing_quota_limit_updates_offers() {
     let mut cluster = Cluster::new();
     let (stream, _) = cluster.framework(in_role("eng"));
     cluster.agent("cpus:8;mem:1024");
@@ -194,7 +193,7 @@ fn a_limit_that_is_lifted_or_set_changes_what_is_out() {
 }
 
 #[test]
-fn what_is_guaranteed_is_kept_free_for_the_role() {
+fn guaranteed_resources_are_kept_free() {
     let mut cluster = Cluster::new();
     let (other, _) = cluster.framework(in_role("ops"));
     let (link, _) = cluster.agent("cpus:8;mem:1024");
@@ -211,7 +210,7 @@ fn what_is_guaranteed_is_kept_free_for_the_role() {
 }
 
 #[test]
-fn quotas_are_checked_against_what_is_used_and_what_there_is() {
+fn quotas_are_checked_against_consumption_and_capacity() {
     let mut cluster = Cluster::new();
     let (stream, id) = cluster.framework(in_role("eng/web"));
     let (_, agent) = cluster.agent("cpus:8;mem:1024");
@@ -232,7 +231,7 @@ fn quotas_are_checked_against_what_is_used_and_what_there_is() {
 }
 
 #[test]
-fn the_old_calls_for_quotas_are_understood() {
+fn supports_deprecated_quota_calls() {
     let mut cluster = Cluster::new();
     cluster.agent("cpus:8;mem:1024");
     let request = |role: &str, value, force| {
@@ -276,7 +275,7 @@ fn drain_state(cluster: &Cluster, agent: &str) -> Option<DrainState> {
         .drain
         .as_ref()
         .map(|(info, _)| info.state());
-    assert_eq!(recorded, known, "what is known is written down");
+    assert_eq!(recorded, known, "the drain state is persisted");
     known
 }
 
@@ -336,7 +335,7 @@ fn a_drain_ends_without_the_acknowledgement_of_final_updates() {
 }
 
 #[test]
-fn a_drain_goes_on_under_the_next_leader() {
+fn drain_continues_after_failover() {
     let mut cluster = Cluster::new();
     let (stream, id) = cluster.framework(framework_info(true));
     let (_, agent) = cluster.agent("cpus:8;mem:1024");
@@ -351,7 +350,7 @@ fn a_drain_goes_on_under_the_next_leader() {
     assert_eq!(drain_state(&cluster, &agent), Some(DrainState::Draining));
     let info = v1::FrameworkInfo { id: Some(id), ..framework_info(true) };
     let (stream, _) = cluster.framework(info);
-    // It lost its tasks meanwhile.
+    // The agent lost its tasks in the meantime.
     let last = LaunchPosition { term: 1, sequence: 1 };
     let (link, _) = cluster.register(Some(&agent), "cpus:8;mem:1024", last, vec![], "boot-1");
     let messages = cluster.take_messages(link);
@@ -361,7 +360,7 @@ fn a_drain_goes_on_under_the_next_leader() {
 }
 
 #[test]
-fn an_agent_that_is_to_go_is_gone_once_it_is_drained() {
+fn drain_with_mark_gone_removes_agent_when_drained() {
     let mut cluster = Cluster::new();
     let (stream, id) = cluster.framework(framework_info(true));
     let (link, agent) = cluster.agent("cpus:8;mem:1024");
@@ -378,7 +377,7 @@ fn an_agent_that_is_to_go_is_gone_once_it_is_drained() {
         "{messages:?}"
     );
 
-    // One that has nothing to do goes at once.
+    // An idle agent is marked gone immediately.
     let (link, idle) = cluster.agent("cpus:8;mem:1024");
     done(&mut cluster, drain(&idle, true));
     assert!(cluster.master.agents.is_gone(idle.as_str()));
@@ -400,7 +399,7 @@ fn an_unreachable_agent_is_drained_when_it_returns() {
 }
 
 #[test]
-fn a_deactivated_agent_keeps_its_tasks_and_stays_so_over_links_and_leaders() {
+fn deactivation_survives_reregistration_and_failover() {
     let mut cluster = Cluster::new();
     let (stream, id) = cluster.framework(framework_info(true));
     let (link, agent) = cluster.agent("cpus:8;mem:1024");
@@ -443,14 +442,14 @@ fn schedule(hostnames: &[&str], start: i64) -> OperatorCommand {
 }
 
 #[test]
-fn whoever_holds_something_of_a_planned_machine_is_asked_to_leave() {
+fn scheduled_maintenance_sends_inverse_offers() {
     let mut cluster = Cluster::new();
     let (stream, id) = cluster.framework(framework_info(true));
     // Its host name is "host".
     let (_, agent) = cluster.agent("cpus:8;mem:1024");
     cluster.take_events(stream);
     done(&mut cluster, schedule(&["HOST"], 100));
-    assert_eq!(kinds(&mut cluster, stream), ["RESCIND"], "it said nothing of the plan");
+    assert_eq!(kinds(&mut cluster, stream), ["RESCIND"], "the offer had no unavailability");
     cluster.advance(Duration::from_secs(1));
     let events = cluster.take_events(stream);
     let offer = events[0].offers.clone().expect("first").offers.remove(0);
@@ -472,13 +471,13 @@ fn whoever_holds_something_of_a_planned_machine_is_asked_to_leave() {
     let answers = cluster.master.inverse_offers.answers_for(&(&machine("host")).into());
     assert_eq!(answers.len(), 1);
     assert_eq!(answers[0].framework_id, id);
-    // Not asked again before its filter ends, and then asked again as it still holds the offer.
+    // The next inverse offer comes only after the filter expires, because the framework still holds the offer.
     cluster.advance(Duration::from_secs(29));
     assert!(!kinds(&mut cluster, stream).contains(&"INVERSE_OFFERS"));
     cluster.advance(Duration::from_secs(2));
     assert!(kinds(&mut cluster, stream).contains(&"INVERSE_OFFERS"));
 
-    // A new plan voids questions and answers.
+    // A schedule change discards inverse offers and responses.
     done(&mut cluster, schedule(&["host"], 200));
     let led = kinds(&mut cluster, stream);
     assert_eq!(led, ["RESCIND", "RESCIND_INVERSE_OFFER", "OFFERS", "INVERSE_OFFERS"]);
@@ -487,7 +486,7 @@ fn whoever_holds_something_of_a_planned_machine_is_asked_to_leave() {
     cluster.take_events(stream);
     done(&mut cluster, schedule(&["host"], 200));
     assert_eq!(kinds(&mut cluster, stream), [""; 0], "the same plan changes nothing");
-    // A new leader asks anew.
+    // A new leader sends inverse offers again.
     let mut cluster = cluster.fail_over();
     let (stream, _) = cluster.framework(v1::FrameworkInfo { id: Some(id), ..framework_info(true) });
     let last = LaunchPosition::default();
@@ -513,13 +512,13 @@ fn a_machine_that_is_down_loses_its_agents_until_it_is_up() {
     cluster.take_events(stream);
     done(&mut cluster, start("Host"));
     let lost = cluster.take_statuses(stream);
-    assert_eq!(lost[0].state(), TaskState::TaskLost, "for everybody");
+    assert_eq!(lost[0].state(), TaskState::TaskLost, "even if PARTITION_AWARE");
     let messages = cluster.take_messages(link);
     assert!(matches!(messages.as_slice(), [ToAgent::Refused(r)] if r.shutdown), "{messages:?}");
     refused(&mut cluster, start("host"), "not in DRAINING mode");
     refused(&mut cluster, schedule(&["other"], 100), "is down and cannot be removed");
 
-    // Also under the next leader nobody joins from there.
+    // The next leader also rejects agents on that machine.
     let mut cluster = cluster.fail_over();
     let newcomer = crate::LinkId(99);
     let info = v1::AgentInfo { hostname: "host".into(), ..v1::AgentInfo::default() };
@@ -546,7 +545,10 @@ fn an_agent_that_comes_back_to_a_machine_that_is_down_is_removed() {
     cluster.advance(Duration::from_secs(601));
     done(&mut cluster, schedule(&["host"], 100));
     done(&mut cluster, OperatorCommand::StartMaintenance(vec![machine("host")]));
-    assert!(cluster.master.agents.contains(agent.as_str()), "it is given up, not removed");
+    assert!(
+        cluster.master.agents.contains(agent.as_str()),
+        "the agent is unreachable, not removed"
+    );
     let back = crate::LinkId(98);
     let info = v1::AgentInfo {
         hostname: "host".into(),
@@ -565,7 +567,7 @@ fn an_agent_that_comes_back_to_a_machine_that_is_down_is_removed() {
 }
 
 #[test]
-fn an_offer_that_nobody_answers_is_taken_back() {
+fn rescinds_offer_after_timeout() {
     let mut cluster = Cluster::with(|config| config.offer_timeout = Some(Duration::from_secs(30)));
     let (stream, id) = cluster.framework(framework_info(true));
     cluster.agent("cpus:8;mem:1024");
@@ -583,7 +585,7 @@ fn an_offer_that_nobody_answers_is_taken_back() {
 }
 
 #[test]
-fn agents_hear_what_a_framework_says_of_itself() {
+fn forwards_framework_updates_to_agents() {
     let mut cluster = Cluster::new();
     let (stream, id) = cluster.framework(framework_info(true));
     let (link, agent) = cluster.agent("cpus:8;mem:1024");
@@ -605,8 +607,8 @@ fn agents_hear_what_a_framework_says_of_itself() {
     let [(ToAgent::UpdateFramework(told), after)] = told.as_slice() else { panic!("{told:?}") };
     assert_eq!(told.framework_info.as_ref(), Some(&info));
     assert_eq!(*after, Position(cluster.log.len() as u64));
-    assert!(cluster.take_messages(idle).is_empty(), "it runs nothing of it");
-    // One that was away meanwhile hears of it when it is back, and only if it knows an older word.
+    assert!(cluster.take_messages(idle).is_empty(), "the agent has no tasks of the framework");
+    // A returning agent gets the update only if its FrameworkInfo is outdated.
     cluster.input(Input::LinkClosed { link });
     for (known, messages) in [(&framework_info(true), 1), (&info, 0)] {
         let known = v1::FrameworkInfo { id: Some(id.clone()), ..known.clone() };
@@ -619,7 +621,7 @@ fn agents_hear_what_a_framework_says_of_itself() {
 }
 
 #[test]
-fn without_room_nothing_is_decided() {
+fn full_disk_rejects_operator_commands() {
     let mut cluster = Cluster::new();
     cluster.input(Input::Room { shortage: Some("the disk is full".to_owned()) });
     let refusal = order(&mut cluster, OperatorCommand::UpdateWeights(vec![weight("eng", 2.0)]));

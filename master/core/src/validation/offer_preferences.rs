@@ -1,5 +1,5 @@
-//! What a framework wants of its offers: filters and constraints (`src/common/validation.cpp` and
-//! `src/master/allocator/mesos/offer_constraints_filter.cpp` of Mesos).
+//! Validation of offer filters and offer constraints (Mesos: `src/common/validation.cpp` and
+//! `src/master/allocator/mesos/offer_constraints_filter.cpp`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,17 +9,17 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::OfferConstraints;
 use prost::Message;
 
-/// Constraints in one call. Each is kept, and tried on agents.
+/// Maximum number of constraints in one call. Each is stored and evaluated against agents.
 const CONSTRAINTS_MAX: usize = 1000;
 
-/// Size of all constraints in one call. They are kept as long as the framework.
+/// Maximum size of the constraints in one call. They are stored for as long as the framework exists.
 const CONSTRAINTS_BYTES_MAX: usize = 1 << 20;
 
-/// What a framework wants of the agents that it gets offers of.
+/// A framework's parsed offer constraints.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ConstraintsOfRoles {
     pub(crate) by_role: BTreeMap<String, Arc<Constraints>>,
-    /// The same as the framework said it, for readers.
+    /// The original message, for the view.
     pub(crate) said: Arc<OfferConstraints>,
 }
 
@@ -46,7 +46,7 @@ pub(crate) fn offer_filters(info: &v1::FrameworkInfo) -> Result<(), String> {
     Ok(())
 }
 
-/// Reads `offer_constraints`, by role; `call` is the field of the call that has them.
+/// Parses `offer_constraints` by role. `call` is the name of the enclosing field, for errors.
 pub(crate) fn offer_constraints(
     call: &str,
     constraints: Option<&OfferConstraints>,
@@ -57,7 +57,7 @@ pub(crate) fn offer_constraints(
     let count: usize = groups.map(|group| group.attribute_constraints.len()).sum();
     if count > CONSTRAINTS_MAX {
         return Err(format!(
-            "{call}.offer_constraints has {count} constraints: it may have {CONSTRAINTS_MAX}"
+            "{call}.offer_constraints has {count} constraints: it may have at most {CONSTRAINTS_MAX}"
         ));
     }
     let bytes = constraints.map_or(0, Message::encoded_len);
@@ -103,13 +103,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn constraints_are_counted_before_they_are_read() {
+    fn rejects_too_many_constraints_before_parsing() {
         let constraint = AttributeConstraint::default();
         let group = |count| Group { attribute_constraints: vec![constraint.clone(); count] };
         let role = RoleConstraints { groups: vec![group(1000), group(1)] };
         let constraints = OfferConstraints { role_constraints: [("*".to_owned(), role)].into() };
         let roles = BTreeSet::from(["*".to_owned()]);
         let refused = offer_constraints("subscribe", Some(&constraints), &roles).expect_err("many");
-        assert_eq!(refused, "subscribe.offer_constraints has 1001 constraints: it may have 1000");
+        assert_eq!(
+            refused,
+            "subscribe.offer_constraints has 1001 constraints: it may have at most 1000"
+        );
     }
 }

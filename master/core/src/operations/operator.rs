@@ -1,4 +1,4 @@
-//! Operators' operations: on resources of an agent that nobody holds.
+//! Operations that operators apply to unused resources of an agent.
 
 use mezzo_proto::storage::v1::PutOperations;
 use mezzo_proto::storage::v1::command::Command as CommandKind;
@@ -13,8 +13,8 @@ use crate::master::Master;
 use crate::validation;
 
 impl Master {
-    /// RESERVE_RESOURCES and its kin. Offers that hold what is needed are rescinded, one by one, until
-    /// there is enough (as Mesos does); answered once the log has the operation.
+    /// Handles RESERVE_RESOURCES and related calls. As in Mesos, offers are rescinded one by one until enough resources
+    /// are free. Replies once the operation is committed.
     pub(crate) fn operator_operation(
         &mut self,
         now: Now,
@@ -86,7 +86,7 @@ impl Master {
         Ok(position)
     }
 
-    /// Converts what nobody holds, after taking back as many offers as it needs.
+    /// Converts unallocated resources, rescinding as many offers as necessary.
     fn free(&mut self, now: Now, id: &AgentId, steps: &[Conversion]) -> Result<(), String> {
         let Some(agent) = self.agents.get(id) else { return Ok(()) };
         let mut offers: Vec<OfferId> = agent.offers.iter().cloned().collect();

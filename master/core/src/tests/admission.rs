@@ -1,4 +1,4 @@
-//! A disk without room: nothing new is promised, and what was promised goes on. Agents of other clusters.
+//! Admission control: a full disk, agents of other clusters, and fault domains.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::{Input, LinkId, Refusal};
 
 const SHORTAGE: &str = "the file system of /data is full";
 
-/// Beyond the time for which a refused offer is not made again.
+/// A duration longer than the default decline filter.
 const FILTER: Duration = Duration::from_secs(6);
 
 fn room(cluster: &mut Cluster, shortage: Option<&str>) {
@@ -30,7 +30,7 @@ fn launches(cluster: &mut Cluster, link: LinkId) -> usize {
 }
 
 #[test]
-fn without_room_launches_are_refused_and_what_runs_goes_on() {
+fn full_disk_rejects_launches_but_handles_running_tasks() {
     for (aware, state) in [(true, TaskState::TaskDropped), (false, TaskState::TaskLost)] {
         let (mut cluster, stream, id, link, agent) = with_task(aware);
         cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
@@ -45,13 +45,13 @@ fn without_room_launches_are_refused_and_what_runs_goes_on() {
         let [status] = statuses.as_slice() else { panic!("expected one status: {statuses:?}") };
         assert_eq!((status.state(), status.reason()), (state, Reason::ContainerLaunchFailed));
         assert_eq!((status.message(), &status.uuid), (SHORTAGE, &None));
-        assert_eq!(cluster.log.len(), written, "nothing is written down");
+        assert_eq!(cluster.log.len(), written, "nothing is persisted");
         assert_eq!(launches(&mut cluster, link), 0);
 
         cluster.update(link, &id, "t", TaskState::TaskFinished, 2);
         assert_eq!(cluster.take_statuses(stream)[0].state(), TaskState::TaskFinished);
         cluster.acknowledge(stream, &id, &agent, "t", 2);
-        assert!(cluster.registry.placements.is_empty(), "its end is written down");
+        assert!(cluster.registry.placements.is_empty(), "the task's end is persisted");
         cluster.take_messages(link);
 
         room(&mut cluster, None);
@@ -63,7 +63,7 @@ fn without_room_launches_are_refused_and_what_runs_goes_on() {
     }
 }
 
-/// Registers on a link of its own; the refusal.
+/// Registers on a separate link and returns the rejection.
 fn refused(cluster: &mut Cluster, id: Option<&str>, highest_term: u64) -> Refused {
     let link = LinkId(77);
     let agent_info = v1::AgentInfo {
@@ -78,12 +78,12 @@ fn refused(cluster: &mut Cluster, id: Option<&str>, highest_term: u64) -> Refuse
     let messages = cluster.take_messages(link);
     let [ToAgent::Refused(refused)] = messages.as_slice() else { panic!("{messages:?}") };
     assert_eq!(cluster.closed_links, [link]);
-    assert_eq!(cluster.log.len(), written, "nothing is written down");
+    assert_eq!(cluster.log.len(), written, "nothing is persisted");
     refused.clone()
 }
 
 #[test]
-fn without_room_new_agents_are_refused_and_known_ones_return() {
+fn full_disk_rejects_new_agents_but_admits_known_agents() {
     let mut cluster = Cluster::new();
     let (link, known) = cluster.agent(RESOURCES);
     cluster.input(Input::LinkClosed { link });
@@ -99,7 +99,7 @@ fn without_room_new_agents_are_refused_and_known_ones_return() {
 }
 
 #[test]
-fn without_room_a_framework_cannot_change() {
+fn full_disk_rejects_framework_updates() {
     let mut cluster = Cluster::new();
     let (stream, id) = cluster.framework(framework_info(true));
     let update = |cluster: &mut Cluster| {
@@ -112,26 +112,27 @@ fn without_room_a_framework_cannot_change() {
     room(&mut cluster, Some(SHORTAGE));
     let written = cluster.log.len();
     assert_eq!(update(&mut cluster), Err(Refusal::Unavailable(SHORTAGE.to_owned())));
-    assert_eq!(cluster.log.len(), written, "nothing is written down");
+    assert_eq!(cluster.log.len(), written, "nothing is persisted");
     room(&mut cluster, None);
     update(&mut cluster).expect("accepted");
 }
 
-/// Whatever terms it has seen, and not to be ended for it: its tasks are its own cluster's.
+/// The rejection does not depend on the agent's term. The agent must not shut down, because its tasks belong to the
+/// other cluster.
 #[test]
-fn an_agent_of_another_cluster_is_told_so() {
+fn rejects_agent_of_another_cluster() {
     for (id, of, term) in [("d-S0", "d", 0), ("d-e-S0", "d-e", 99), ("stranger", "stranger", 1)] {
         let refused = refused(&mut Cluster::new(), Some(id), term);
         let expected = format!(
-            "agent '{id}' belongs to the cluster '{of}', but this master leads the cluster 'c': give the agent its \
-             own master with --master, or an empty --work-dir to let it join this cluster as a new agent"
+            "agent '{id}' belongs to the cluster '{of}', but this master leads the cluster 'c': set --master to a \
+             master of the agent's cluster, or use an empty --work-dir to let it join this cluster as a new agent"
         );
         assert_eq!(refused, Refused { message: expected, shutdown: false });
     }
 }
 
 #[test]
-fn agents_and_masters_both_say_where_they_are() {
+fn rejects_agent_with_unexpected_or_missing_fault_domain() {
     let domain = |text: &str| Some(mezzo_types::parse_domain(text).expect("a domain"));
     let register = |cluster: &mut Cluster, domain: Option<v1::DomainInfo>| {
         let agent_info = v1::AgentInfo {
@@ -154,7 +155,10 @@ fn agents_and_masters_both_say_where_they_are() {
         config.master_info.domain = domain("eu/b");
     });
     let refused = register(&mut strict, None);
-    assert_eq!(refused, "the masters require that agents say where they are: give --domain");
+    assert_eq!(
+        refused,
+        "the masters require agents to have a fault domain: start the agent with --domain"
+    );
     let admitted = register(&mut strict, domain("us/a"));
     assert!(admitted.starts_with("Registered"), "{admitted}");
 }

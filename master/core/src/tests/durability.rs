@@ -1,4 +1,4 @@
-//! What leaves waits for the decisions that it rests on, also for those of others.
+//! Messages wait for the log entries that they depend on, including entries caused by other clients.
 
 use mezzo_proto::internal::v1::agent_to_master::Message as ToMaster;
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
@@ -45,7 +45,7 @@ fn persisted(effects: &[Effect]) -> u64 {
 }
 
 #[test]
-fn an_agent_is_offered_once_the_log_has_it() {
+fn offers_wait_for_commit_of_agent() {
     let mut cluster = Cluster::new();
     cluster.framework(framework_info(true));
     let before = cluster.log.len() as u64;
@@ -59,7 +59,7 @@ fn an_agent_is_offered_once_the_log_has_it() {
 }
 
 #[test]
-fn an_agent_ends_and_forgets_once_the_log_has_removed_the_framework() {
+fn shutdown_and_acknowledgement_wait_for_commit_of_framework_removal() {
     let mut cluster = Cluster::new();
     let (_, id) = cluster.framework(framework_info(true));
     let (link, agent) = cluster.agent("cpus:8;mem:1024");
@@ -104,7 +104,7 @@ fn an_agent_ends_and_forgets_once_the_log_has_removed_the_framework() {
 }
 
 #[test]
-fn what_is_said_of_a_forgotten_task_waits_until_the_log_has_forgotten_it() {
+fn reconciliation_waits_for_commit_of_task_removal() {
     let mut cluster = Cluster::new();
     let (stream, id) = cluster.framework(framework_info(true));
     let (link, agent) = cluster.agent("cpus:8;mem:1024");
@@ -128,8 +128,8 @@ fn what_is_said_of_a_forgotten_task_waits_until_the_log_has_forgotten_it() {
     assert_eq!(cluster.latest_after[&stream], Position(cluster.log.len() as u64));
 }
 
-/// An ended task stays in the ledger until its end is acknowledged, so that for a new leader the
-/// ledger may hold more than an agent has until the agent has spoken.
+/// A terminal task stays in the ledger until it is acknowledged. A new leader's ledger can therefore exceed an agent's
+/// total until the agent reregisters.
 #[test]
 fn a_ledger_that_holds_ended_tasks_breaks_no_invariant() {
     let mut cluster = Cluster::new();
