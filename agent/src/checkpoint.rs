@@ -1,4 +1,4 @@
-//! Records in the store: what survives the agent.
+//! The agent's persistent records, which survive a restart.
 //!
 //! | family | key | value |
 //! |---|---|---|
@@ -13,8 +13,7 @@
 //! | `executors` | framework id, a zero byte, executor id | `ExecutorRecord` |
 //! | `descriptions` | framework id, a zero byte, task id or nothing, a zero byte, executor id or nothing | `DescriptionRecord` |
 //!
-//! Values are messages of `mezzo.storage.v1`. Ids hold no zero byte: the master lets none with a control
-//! character pass.
+//! Values are messages of `mezzo.storage.v1`. Ids contain no zero byte, because the master rejects control characters.
 
 pub(crate) mod marker;
 
@@ -42,10 +41,10 @@ pub(crate) const LAST_LAUNCH: &[u8] = b"last_launch";
 pub(crate) const RESOURCES: &[u8] = b"resources";
 pub(crate) const DRAIN: &[u8] = b"drain";
 
-/// Raise it when an older agent could no longer read what this one writes.
+/// Storage format version. Increase it when an older agent could no longer read the records.
 const FORMAT: u32 = 1;
 
-/// Why records cannot be had.
+/// Failure to open or load the records.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckpointError {
     #[error("could not open the agent's records in {path}")]
@@ -54,27 +53,25 @@ pub enum CheckpointError {
         #[source]
         source: OpenError,
     },
-    #[error("{0} is the work directory of a master; name the agent's own with --work-dir")]
+    #[error("{0} is the work directory of a master; give the agent its own with --work-dir")]
     OfAMaster(PathBuf),
-    /// To start anew here would end the tasks that may still run.
+    /// Starting with an empty store would kill tasks that may still be running.
     #[error(
-        "there are sandboxes in {work_dir}, but {path} with the agent's records is gone: bring it back from a copy, \
-         or name an empty directory with --work-dir to join as a new agent"
+        "there are sandboxes in {work_dir}, but the agent's records in {path} are missing: restore them from \
+         a backup, or set --work-dir to an empty directory to join as a new agent"
     )]
     Missing { path: PathBuf, work_dir: PathBuf },
-    #[error(
-        "could not read the agent's records; `mezzo agent repair` shows what can be saved and saves it"
-    )]
+    #[error("could not read the agent's records; run `mezzo agent repair` to salvage them")]
     Read(#[from] ReadError),
-    /// It says which volumes there are, and is not guessed.
+    /// This record lists the persistent volumes, so the agent cannot start without it.
     #[error(
-        "the record of the agent's reservations and volumes cannot be read; `mezzo agent repair` shows what can be \
-         saved and saves it"
+        "could not read the record of the agent's reservations and volumes; run `mezzo agent repair` to \
+         salvage the records"
     )]
     Resources(#[source] prost::DecodeError),
 }
 
-/// Where the records are.
+/// Returns the directory of the store.
 pub(crate) fn store_path(work_dir: &Path) -> PathBuf {
     work_dir.join("meta")
 }
@@ -87,7 +84,7 @@ pub(crate) fn layout() -> Layout {
     )
 }
 
-/// Whether an agent ran tasks here before. Sandboxes may have a disk of their own, whose root holds a directory of `mkfs`.
+/// Returns whether an agent ran tasks here before. Ignores `lost+found`, as sandboxes may have their own file system.
 fn holds_sandboxes(work_dir: &Path) -> bool {
     let entries = work_dir.join("slaves").read_dir().into_iter().flatten().flatten();
     entries.map(|entry| entry.file_name()).any(|name| name != "lost+found")
@@ -114,7 +111,7 @@ impl Records {
         Ok(Records { store })
     }
 
-    /// Everything that was written down.
+    /// Loads all records.
     pub(crate) fn load(&self) -> Result<Checkpoint, CheckpointError> {
         let mut checkpoint = Checkpoint::default();
         if let Some(value) = self.store.get(AGENT, IDENTITY)? {
@@ -184,7 +181,8 @@ impl Records {
         Ok(checkpoint)
     }
 
-    /// Puts `batch` where it survives the death of this process; `held` is called later if that has to wait.
+    /// Writes `batch` so that it survives a crash of this process. If the write is deferred, `held` is called on
+    /// completion.
     pub(crate) fn write(
         &self,
         batch: Batch,
@@ -193,7 +191,7 @@ impl Records {
         self.store.write_or_hold(batch, held)
     }
 
-    /// Puts `batch` where it survives a loss of power; `done` is called then, on another thread.
+    /// Writes `batch` so that it survives a power loss, then calls `done` on another thread.
     pub(crate) fn write_synced(
         &self,
         batch: Batch,
@@ -202,7 +200,7 @@ impl Records {
         self.store.write_synced_then(batch, done)
     }
 
-    /// Why nothing new may be promised, if the disk has no room for it.
+    /// Returns the shortage if the disk is too full to accept new work.
     pub(crate) fn shortage(&self) -> Option<Shortage> {
         self.store.check_room().err()
     }
@@ -218,7 +216,7 @@ pub(crate) fn name(family: &str, key: &[u8]) -> String {
 }
 
 fn unreadable(checkpoint: &mut Checkpoint, record: &str, error: &prost::DecodeError) {
-    tracing::error!(record, %error, "a record cannot be read; what it told of is lost");
+    tracing::error!(record, %error, "skipping an unreadable record; its contents are lost");
     checkpoint.unreadable += 1;
 }
 
@@ -303,7 +301,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_are_found_again() {
+    fn records_survive_reopening() {
         let work = tempfile::tempdir().unwrap();
         let identity = AgentIdentity { boot_id: "b".into(), highest_term: 3, ..Default::default() };
         let position = LaunchPosition { term: 3, sequence: 9 };
@@ -364,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn sandboxes_without_records_are_an_earlier_agents() {
+    fn rejects_sandboxes_without_records() {
         let work = tempfile::tempdir().unwrap();
         std::fs::create_dir_all(work.path().join("slaves/lost+found")).unwrap();
         drop(Records::open(work.path()).unwrap());
@@ -375,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_of_volumes_is_not_guessed() {
+    fn corrupt_resources_record_is_fatal() {
         let work = tempfile::tempdir().unwrap();
         let records = Records::open(work.path()).unwrap();
         let damaged = Batch::new().put(AGENT, RESOURCES, vec![0xff; 3]);

@@ -1,7 +1,7 @@
-//! The loop: what arrives goes into the core, what the core orders is carried out.
+//! The agent's event loop: feeds inputs to the core and carries out its effects.
 //!
-//! One task owns the core. A round takes what has arrived (up to a bound), drains the core's effects, puts
-//! all records of the round into the store as one batch, and carries out what no record holds back.
+//! One task owns the core. Each round handles a bounded number of inputs, drains the core's effects, writes all records
+//! as one batch, and carries out the effects that are not waiting for a write.
 
 pub(crate) mod executors;
 mod outbox;
@@ -29,25 +29,25 @@ use crate::link::{LinkEvent, LinkHandle};
 use crate::metrics::launch_times::LaunchTimes;
 use crate::view::View;
 
-/// Events of containers that wait for the loop; more make the containers' tasks wait.
+/// Capacity of the container event queue; senders wait when it is full.
 pub(crate) const CONTAINER_EVENTS_MAX: usize = 1024;
-/// Messages of the master that wait for the loop; more make the connection wait.
+/// Capacity of the queue of master messages; the connection waits when it is full.
 pub(crate) const LINK_EVENTS_MAX: usize = 1024;
 /// Inputs per round: enough to share the cost of a write, few enough that answers leave soon.
 const INPUTS_PER_ROUND: usize = 256;
 /// Bytes of the master's messages per round, whose records become one write.
 const BYTES_PER_ROUND: usize = 4 << 20;
-/// How long an agent that left waits until the master has closed the link, which shows that it knows.
-const FAREWELL: Duration = Duration::from_secs(5);
+/// Maximum time that a leaving agent waits for the master to confirm by closing the link.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How an agent is asked to end.
+/// A request to shut down the agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shutdown {
-    /// Only the agent: its tasks go on, and the next start finds them.
+    /// Stop only the agent. Its tasks keep running, and the next start recovers them.
     Stop,
-    /// Leave the cluster: tell the master, end every task, forget who this agent was.
+    /// Leave the cluster: notify the master, kill every task, and discard the agent's identity.
     Leave,
-    /// The same, but tell the master last. If the agent is killed meanwhile, the next start goes on with the tasks.
+    /// Like `Leave`, but notify the master last. If the agent is killed meanwhile, the next start recovers the tasks.
     EndTasksAndLeave,
 }
 
@@ -55,18 +55,18 @@ pub enum Shutdown {
 #[derive(Debug)]
 pub(crate) enum Outcome {
     Stopped,
-    /// It left, and why if it was not asked to.
+    /// The agent left the cluster. Holds the reason if leaving was not requested.
     Left(Option<String>),
 }
 
-/// The loop cannot go on.
+/// A fatal error in the event loop.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LoopError {
-    #[error("records could not be written")]
+    #[error("could not write the agent's records")]
     Write(#[source] WriteError),
-    #[error("records could not be put on the disk")]
+    #[error("could not sync the agent's records to disk")]
     Sync(#[source] WriteError),
-    #[error("the containers' part ended before the agent")]
+    #[error("the containerizer stopped unexpectedly")]
     Containers,
 }
 
@@ -85,7 +85,7 @@ pub(crate) struct Agent {
     pub(crate) agent_key: OwnAgentKey,
 }
 
-/// What arrives.
+/// The loop's input channels.
 #[derive(Debug)]
 pub(crate) struct Inbox {
     pub(crate) links: mpsc::Receiver<LinkEvent>,
@@ -93,15 +93,15 @@ pub(crate) struct Inbox {
     pub(crate) executors: mpsc::Receiver<ExecutorMessage>,
 }
 
-/// What an effect comes to once its records are durable.
+/// Work to do once the records it depends on are durable.
 #[derive(Debug)]
 enum Action {
     Effect(Box<Effect>),
-    /// The container's record is gone: so may be what the containerizer keeps of it.
+    /// The container's record was deleted, so the containerizer can drop its state too.
     Forget(ContainerId),
 }
 
-/// How far the disk is, told by the store's sync thread.
+/// Sync progress, reported by the store's sync thread.
 #[derive(Debug, Default)]
 struct Synced {
     position: Position,
@@ -116,14 +116,14 @@ struct Running {
     link: Option<(LinkId, LinkHandle)>,
     executors: Executors,
     synced: watch::Sender<Synced>,
-    /// The core was told that the disk has no room.
+    /// True if the core was notified that the disk is full.
     short: bool,
     left: Option<Option<String>>,
-    /// What was carried out was answered at once: the core has more orders.
+    /// An effect completed synchronously, so the core may have more effects.
     again: bool,
     /// Memory of the master's messages that this round has taken.
     received_bytes: usize,
-    /// When the latest message of the master was taken.
+    /// Time at which the loop received the latest message from the master.
     message_at: Instant,
 }
 
@@ -154,7 +154,7 @@ impl Agent {
         loop {
             running.settle()?;
             if let Some(reason) = running.left.take() {
-                running.say_goodbye(&mut inbox.links).await;
+                running.await_leave_confirmation(&mut inbox.links).await;
                 return Ok(Outcome::Left(reason));
             }
             let timeout = running.agent.core.poll_timeout();
@@ -167,7 +167,7 @@ impl Agent {
                     Some(event) => running.container_event(event),
                     None => return Err(LoopError::Containers),
                 },
-                // Cancel-safe, as above. Nobody calls once the API is gone, and this loop goes on without it.
+                // Cancel-safe, as above. The loop continues if the API has shut down and the channel is closed.
                 Some(message) = inbox.executors.recv() => running.executor_message(message),
                 // Cancel-safe. `running` holds the sender, so it cannot end.
                 _ = syncs.changed() => running.take_sync(&mut syncs)?,
@@ -186,7 +186,7 @@ impl Agent {
                     }
                 }
             }
-            // Whatever else is there shares this round's write.
+            // Batch other pending inputs into this round's write.
             for _ in 0..INPUTS_PER_ROUND {
                 if running.received_bytes > BYTES_PER_ROUND {
                     break;
@@ -206,13 +206,13 @@ impl Agent {
 }
 
 impl Agent {
-    /// Empty until a master has given it one.
+    /// Returns the agent id, which is empty until a master has assigned it.
     fn id(&self) -> &str {
         let id = self.core.info().and_then(|info| info.id.as_ref());
         id.map(|id| id.value.as_str()).unwrap_or_default()
     }
 
-    /// Gives the container the GPUs that it asks for. Without them its launch fails, with a sentence.
+    /// Assigns the requested GPUs to the container. If that fails, the launch reports the error.
     fn assign_gpus(&self, record: &mut ContainerRecord) {
         let Ok(resources) = Resources::from_proto(&record.resources) else { return };
         let id = ContainerId::from(record.container_id.as_str());
@@ -222,7 +222,9 @@ impl Agent {
         }
         match self.containers.assign_gpus(&id, &resources) {
             Ok(gpus) => record.gpus = gpus,
-            Err(error) => tracing::warn!(container = %id, %error, "no GPUs for a container"),
+            Err(error) => {
+                tracing::warn!(container = %id, %error, "could not assign GPUs to a container")
+            }
         }
     }
 }
@@ -251,7 +253,7 @@ impl Running {
                 self.received_bytes += memory.num_permits();
                 mezzo_fault_points::hit!("agent.master.received");
                 self.message_at = Instant::now();
-                self.look_for_room(&message);
+                self.check_disk_space(&message);
                 self.input(Input::Master { link, message });
                 mezzo_fault_points::hit!("agent.master.handled");
             }
@@ -301,7 +303,7 @@ impl Running {
         Ok(())
     }
 
-    /// Writes down and carries out what the core ordered, also what follows from that.
+    /// Persists and carries out the core's effects, until no more follow.
     fn settle(&mut self) -> Result<(), LoopError> {
         self.received_bytes = 0;
         self.settle_once()?;
@@ -321,17 +323,17 @@ impl Running {
                     self.position = self.position.next();
                     sync |= persist.synced;
                     for change in persist.changes {
-                        self.write_down(&mut batch, change);
+                        self.add_to_batch(&mut batch, change);
                     }
                 }
-                // An answer to a ping says that this loop lives, and waits for no disk.
+                // A pong only proves that this loop is alive, so it does not wait for the disk.
                 effect if is_pong(&effect) => self.carry_out(Action::Effect(Box::new(effect))),
                 effect => {
                     if let Effect::Launch { spec, .. } = &effect {
                         let container = spec.container_id.clone();
                         self.agent.launch_times.begin(container, self.message_at);
                     }
-                    let after = wanted(&effect);
+                    let after = required_position(&effect);
                     self.outbox.push(after, Action::Effect(Box::new(effect)));
                 }
             }
@@ -353,7 +355,7 @@ impl Running {
         Ok(())
     }
 
-    fn write_down(&mut self, batch: &mut Batch, mut change: Change) {
+    fn add_to_batch(&mut self, batch: &mut Batch, mut change: Change) {
         match &mut change {
             Change::PutContainer(record) => {
                 self.agent.assign_gpus(record);
@@ -365,7 +367,7 @@ impl Running {
                     &record.executor_id.as_str().into(),
                     &record.container_id.as_str().into(),
                 );
-                // Ids that are no file names fail at the launch, with a sentence.
+                // Ids that are invalid as file names are reported by the launch.
                 if let Ok(places) = places {
                     record.sandbox = places.sandbox.to_string_lossy().into_owned();
                     record.cgroup = places.cgroup;
@@ -402,8 +404,8 @@ impl Running {
         Ok(())
     }
 
-    /// Tells the core whether it may take a launch. Asked when there is one: nobody has to watch the disk.
-    fn look_for_room(&mut self, message: &MasterToAgent) {
+    /// Updates the core's view of free disk space before a launch or operation. Checking on demand avoids polling.
+    fn check_disk_space(&mut self, message: &MasterToAgent) {
         use master_to_agent::Message::{ApplyOperation, RunTask, RunTaskGroup};
         if !matches!(message.message, Some(RunTask(_) | RunTaskGroup(_) | ApplyOperation(_))) {
             return;
@@ -421,7 +423,7 @@ impl Running {
             Action::Effect(effect) => *effect,
         };
         match effect {
-            // Taken apart in `settle`.
+            // Handled in `settle_once`.
             Effect::Persist(_) => {}
             Effect::Send { link, message, .. } => {
                 let Some((_, handle)) = self.link.as_ref().filter(|(id, _)| *id == link) else {
@@ -455,7 +457,7 @@ impl Running {
                 self.executors.answer(request, result);
             }
             Effect::ExecutorEvent { stream, event, .. } => {
-                // One that is cut off tells of its end, as of any other.
+                // If this disconnects the executor, the stream reports its end as usual.
                 self.executors.send(stream, *event);
             }
             Effect::CloseExecutor { stream, reason, .. } => {
@@ -473,7 +475,8 @@ impl Running {
             Effect::Check { container, check } => {
                 let kind = check.kind;
                 if !self.agent.containers.check(&container, *check) {
-                    let outcome = CheckOutcome::Unavailable("it is not there".to_owned());
+                    let outcome =
+                        CheckOutcome::Unavailable("the container does not exist".to_owned());
                     self.input(Input::Container(ContainerEvent::Checked {
                         container,
                         kind,
@@ -482,11 +485,11 @@ impl Running {
                     self.again = true;
                 }
             }
-            // A few calls of the file system that the records are on. What follows rests on them.
+            // Done inline: it takes only a few calls to the store's file system, and later effects depend on it.
             Effect::MakeVolumes { operation, volumes, .. } => {
                 let outcome = self.agent.volumes.make(&volumes);
                 if let Err(error) = &outcome {
-                    tracing::warn!(%volumes, %error, "persistent volumes are not made");
+                    tracing::warn!(%volumes, %error, "could not create persistent volumes");
                 }
                 let outcome = outcome.map_err(|error| error.to_string());
                 self.input(Input::VolumesMade { operation, outcome });
@@ -529,8 +532,8 @@ impl Running {
         self.agent.view.apply(change);
     }
 
-    /// The master closes the link when it has heard that the agent left.
-    async fn say_goodbye(&mut self, links: &mut mpsc::Receiver<LinkEvent>) {
+    /// Waits for the master to close the link, which confirms that the agent has left.
+    async fn await_leave_confirmation(&mut self, links: &mut mpsc::Receiver<LinkEvent>) {
         let Some((own, _handle)) = self.link.take() else { return };
         let closed = async {
             while let Some(event) = links.recv().await {
@@ -539,7 +542,7 @@ impl Running {
                 }
             }
         };
-        if tokio::time::timeout(FAREWELL, closed).await.is_err() {
+        if tokio::time::timeout(LEAVE_TIMEOUT, closed).await.is_err() {
             tracing::warn!(
                 "the master did not confirm that this agent left; it will notice its absence"
             );
@@ -553,7 +556,7 @@ fn is_pong(effect: &Effect) -> bool {
 }
 
 /// The position that an effect waits for.
-fn wanted(effect: &Effect) -> Position {
+fn required_position(effect: &Effect) -> Position {
     match effect {
         Effect::Send { after, .. }
         | Effect::Launch { after, .. }

@@ -1,4 +1,4 @@
-//! What an operator sets. Names are Mesos' where Mesos has the flag; underscores work, too.
+//! The agent's command-line flags. Names match Mesos where Mesos has the flag; underscores work too.
 
 pub(crate) mod access;
 
@@ -23,45 +23,37 @@ use mezzo_types::{format_domain, format_duration, parse_domain, parse_duration};
 
 use crate::flags::access::AccessFlags;
 
-/// More looks at the disk than these would cost more than they tell.
+/// Minimum of `--disk-watch-interval`; more frequent checks are not worth their cost.
 const DISK_WATCH_MIN: Duration = Duration::from_millis(100);
-/// Smaller files would be rotated all the time.
+/// Minimum of `--task-log-max-size`; smaller files would be rotated constantly.
 const LOG_BYTES_MIN: u64 = 64 << 10;
 
 /// Flags of `mezzo agent`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Flags {
-    /// Where masters are: HOST:PORT[,HOST:PORT...], zk://HOST:PORT,.../PATH, srv://NAME, or file:///PATH
-    /// of a file that holds one of these. The agent finds the one that leads.
+    /// Addresses of the masters; the agent finds the leader.
+    ///
+    /// HOST:PORT[,HOST:PORT...], zk://HOST:PORT,.../PATH, srv://NAME, or file:///PATH of a file that contains one of
+    /// these.
     #[arg(long, env = "MEZZO_MASTER", default_value = "127.0.0.1:5050")]
     pub master: String,
 
-    /// User that runs the master on this machine, if root does not. Without certificates the agent obeys a local master only
-    /// if root or this user runs it, and no task may run as this user.
-    #[arg(long, alias = "master_user", env = "MEZZO_MASTER_USER", value_name = "USER", value_parser = local_user)]
-    pub master_user: Option<LocalUser>,
-
-    /// The files by which masters know this agent, and it them.
-    #[arg(skip)]
-    pub identity: IdentityFlags,
-
-    #[command(flatten)]
-    pub access: AccessFlags,
-
-    /// Address to listen on. Anything but loopback needs callers that are known, or --insecure: whoever reaches it may read
-    /// the files of tasks.
+    /// IP address to listen on.
+    ///
+    /// An address other than loopback requires authentication or --insecure, because the API exposes the files of
+    /// tasks.
     #[arg(long, env = "MEZZO_IP", default_value = "127.0.0.1")]
     pub ip: IpAddr,
 
-    /// Port to listen on; 0 takes a free one and prints it.
+    /// Port to listen on; 0 picks a free port and prints it.
     #[arg(long, env = "MEZZO_PORT", default_value_t = 5051)]
     pub port: u16,
 
-    /// Name under which others reach this agent [default: the address]
+    /// Host name that clients use to reach this agent [default: the IP address]
     #[arg(long, env = "MEZZO_HOSTNAME")]
     pub hostname: Option<String>,
 
-    /// Directory of sandboxes and records; must survive a reboot.
+    /// Directory for sandboxes and the agent's state; must survive a reboot.
     #[arg(
         long,
         alias = "work_dir",
@@ -70,7 +62,7 @@ pub struct Flags {
     )]
     pub work_dir: PathBuf,
 
-    /// Directory of sockets and exit files; need not survive a reboot.
+    /// Directory for sockets and exit status files; need not survive a reboot.
     #[arg(
         long,
         alias = "runtime_dir",
@@ -79,25 +71,33 @@ pub struct Flags {
     )]
     pub runtime_dir: PathBuf,
 
-    /// What the cluster may use, such as `cpus:4;mem:8192;ports:[31000-32000]`, as JSON, or file:///PATH of a file with either. What is
-    /// not named of cpus, mem, disk and ports is detected, and gpus where they are isolated.
+    /// Resources to offer, for example `cpus:4;mem:8192;ports:[31000-32000]`.
+    ///
+    /// Also accepts JSON, or file:///PATH of a file in either format. Omitted cpus, mem, disk and ports are detected,
+    /// as are gpus if `gpus` is in --isolation.
     #[arg(long, env = "MEZZO_RESOURCES", value_parser = text_or_file)]
+    #[arg(help_heading = "Resources")]
     pub resources: Option<String>,
 
-    /// Role that resources without one are reserved for.
+    /// Role for which resources are reserved if they name no role; `*` leaves them unreserved.
     #[arg(long, alias = "default_role", env = "MEZZO_DEFAULT_ROLE", default_value = "*")]
+    #[arg(help_heading = "Resources")]
     pub default_role: String,
 
-    /// What frameworks may know of this machine, such as `rack:a1;ssd:1`, or file:///PATH of a file with it.
+    /// Attributes that frameworks see in offers, for example `rack:a1;ssd:1`, or file:///PATH of a file with them.
     #[arg(long, env = "MEZZO_ATTRIBUTES", value_parser = text_or_file)]
+    #[arg(help_heading = "Resources")]
     pub attributes: Option<String>,
 
-    /// Where this machine stands, such as eu-1/eu-1a, or JSON as in Mesos. The master must say it of itself, too.
+    /// Fault domain of this machine, for example eu-1/eu-1a, or JSON as in Mesos. The master needs --domain too.
     #[arg(long, env = "MEZZO_DOMAIN", value_name = "REGION/ZONE", value_parser = parse_domain)]
+    #[arg(help_heading = "Resources")]
     pub domain: Option<v1::DomainInfo>,
 
-    /// What may have changed of this machine since it joined the cluster: nothing, or what was added
-    /// (resources, attributes and a domain; what was there may grow).
+    /// Configuration changes allowed after the agent has joined the cluster.
+    ///
+    /// `equal` allows no change. `additive` allows adding resources, attributes and a domain, and increasing existing
+    /// resources.
     #[arg(
         long,
         alias = "reconfiguration_policy",
@@ -106,18 +106,22 @@ pub struct Flags {
         value_name = "equal|additive",
         value_parser = reconfiguration_policy
     )]
+    #[arg(help_heading = "Resources")]
     pub reconfiguration_policy: ReconfigurationPolicy,
 
-    /// Isolators of every container, separated by commas.
+    /// Comma-separated isolators to apply to every container.
     #[arg(long, env = "MEZZO_ISOLATION", default_value = DEFAULT_ISOLATION)]
+    #[arg(help_heading = "Isolation")]
     pub isolation: String,
 
-    /// Name of the control group, in every hierarchy, that the containers' lie in.
+    /// Parent cgroup of all containers, in every hierarchy.
     #[arg(long, alias = "cgroups_root", env = "MEZZO_CGROUPS_ROOT", default_value = "mezzo")]
+    #[arg(help_heading = "Isolation")]
     pub cgroups_root: String,
 
-    /// Device nodes that are GPUs, separated by commas, such as `/dev/dri/renderD128`: for hosts whose GPUs NVML does not know. Needs
-    /// `gpus` in --isolation.
+    /// Comma-separated GPU device nodes, for example `/dev/dri/renderD128`.
+    ///
+    /// Use this for GPUs that NVML does not detect. Requires `gpus` in --isolation.
     #[arg(
         long,
         alias = "gpu_devices",
@@ -125,150 +129,197 @@ pub struct Flags {
         value_name = "PATH,…",
         value_delimiter = ','
     )]
+    #[arg(help_heading = "Resources")]
     pub gpu_devices: Vec<PathBuf>,
 
-    /// NVIDIA's management library, by which GPUs are found where `gpus` is in --isolation
-    /// [default: libnvidia-ml.so.1, where the loader finds it]
+    /// Path of the NVIDIA Management Library, used to detect GPUs if `gpus` is in --isolation [default:
+    /// libnvidia-ml.so.1 in the library search path]
     #[arg(long, alias = "nvml_library", env = "MEZZO_NVML_LIBRARY", value_name = "PATH")]
+    #[arg(help_heading = "Resources")]
     pub nvml_library: Option<PathBuf>,
 
-    /// Limit a task's processor time to what it asked for, also on an idle machine.
+    /// Limit each task to the CPU time that it requested, even on an idle machine.
     #[arg(long, alias = "cgroups_enable_cfs", env = "MEZZO_CGROUPS_ENABLE_CFS", num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(help_heading = "Isolation")]
     pub cgroups_enable_cfs: bool,
 
-    /// Processes and threads per container; 0 for no limit.
+    /// Maximum number of processes and threads per container; 0 for no limit.
     #[arg(long, alias = "pids_limit", env = "MEZZO_PIDS_LIMIT", default_value_t = DEFAULT_PIDS_LIMIT)]
+    #[arg(help_heading = "Isolation")]
     pub pids_limit: u64,
 
-    /// What happens when a task binds a port that is not among its resources: it is refused (EPERM), or only
-    /// counted and told, or nothing.
+    /// Policy for tasks that bind a port outside their resources.
+    ///
+    /// `enforce` fails the bind with EPERM, `observe` only counts and logs it, and `off` ignores it.
     #[arg(long, env = "MEZZO_PORTS_POLICY", default_value = "observe", value_name = "enforce|observe|off", value_parser = ports_policy)]
+    #[arg(help_heading = "Isolation")]
     pub ports_policy: PortPolicy,
 
-    /// Let tasks have ports that the kernel chooses, as `bind` without a port asks for.
+    /// Allow tasks to bind ephemeral ports (port 0).
     #[arg(long, env = "MEZZO_PORTS_ALLOW_EPHEMERAL", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(help_heading = "Isolation")]
     pub ports_allow_ephemeral: bool,
 
-    /// Devices for every task, beside null, zero, full, random, urandom, tty, ptmx and pseudo terminals:
-    /// PATH or PATH:ACCESS (of r, w and m), separated by commas, or JSON as in Mesos.
+    /// Additional devices that every task may use.
+    ///
+    /// A comma-separated list of PATH or PATH:ACCESS, where ACCESS combines r, w and m; or JSON as in Mesos. null,
+    /// zero, full, random, urandom, tty, ptmx and pseudo-terminals are always allowed.
     #[arg(
         long,
         alias = "allowed_devices",
         env = "MEZZO_ALLOWED_DEVICES",
         value_name = "PATH[:rwm],…"
     )]
+    #[arg(help_heading = "Isolation")]
     pub allowed_devices: Option<String>,
 
-    /// What processes of tasks can do at most, as root or by programs that run as root: capabilities such as NET_ADMIN,
-    /// separated by commas, ALL, or JSON as in Mesos. By default what Docker leaves to its containers. With `confinement` in
-    /// --isolation.
+    /// Capability bounding set of tasks [default: the same as Docker's]
+    ///
+    /// Limits tasks that run as root, and setuid programs. A comma-separated list of names such as NET_ADMIN, or ALL,
+    /// or JSON as in Mesos. Requires `confinement` in --isolation.
     #[arg(long, alias = "bounding_capabilities", env = "MEZZO_BOUNDING_CAPABILITIES", default_value = DEFAULT_CAPABILITIES, hide_default_value = true, value_name = "NAME,…", value_parser = capabilities)]
+    #[arg(help_heading = "Isolation")]
     pub bounding_capabilities: u64,
 
-    /// Let tasks of ordinary users gain privileges by programs such as `sudo` and `ping`. Without it these run as the task's user.
-    /// With `confinement` in --isolation.
+    /// Allow non-root tasks to gain privileges through programs such as `sudo` and `ping`.
+    ///
+    /// By default such programs run as the task's user. Applies if `confinement` is in --isolation.
     #[arg(long, env = "MEZZO_ALLOW_PRIVILEGE_ESCALATION", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(help_heading = "Isolation")]
     pub allow_privilege_escalation: bool,
 
-    /// Where profiles of system calls are, in files as Docker has them; tasks may name one of them. With `seccomp` in
-    /// --isolation.
+    /// Directory of seccomp profiles, in Docker's format, that tasks can select. Requires `seccomp` in --isolation.
     #[arg(
         long,
         alias = "seccomp_config_dir",
         env = "MEZZO_SECCOMP_CONFIG_DIR",
         value_name = "DIRECTORY"
     )]
+    #[arg(help_heading = "Isolation")]
     pub seccomp_config_dir: Option<PathBuf>,
 
-    /// The profile, a file's name in --seccomp-config-dir, of tasks that name none [default: one of the agent's own, which refuses
-    /// what hardly any program needs]
+    /// Seccomp profile for tasks that do not select a profile: a file name in --seccomp-config-dir [default: a built-in
+    /// profile that denies rarely needed system calls]
     #[arg(
         long,
         alias = "seccomp_profile_name",
         env = "MEZZO_SECCOMP_PROFILE_NAME",
         value_name = "NAME"
     )]
+    #[arg(help_heading = "Isolation")]
     pub seccomp_profile_name: Option<String>,
 
-    /// Where secrets are that tasks name: a directory with `all/` for every task and `roles/ROLE/` for those of a role, and in
-    /// these a file for each secret, or a directory of files, one for each key. Or unix:///SOCKET of a resolver that knows them.
-    #[arg(long, env = "MEZZO_SECRETS", value_name = "DIRECTORY", value_parser = place_flag)]
-    pub secrets: Option<PathBuf>,
-
-    /// Count and guard tasks by eBPF, where this machine lets us, or not at all.
+    /// Use eBPF for task accounting and for port and device control; `auto` enables it if the machine supports it.
     #[arg(long, env = "MEZZO_EBPF", default_value = "auto", value_name = "auto|off", value_parser = ebpf, action = clap::ArgAction::Set)]
+    #[arg(help_heading = "eBPF")]
     pub ebpf: bool,
 
-    /// Containers at a time that the kernel can count and guard; a launch beyond fails. Only those that are there take memory.
+    /// Maximum number of containers that eBPF tracks; further launches fail. Unused capacity takes no memory.
     #[arg(long, env = "MEZZO_EBPF_CAPACITY", default_value_t = CAPACITY, value_parser = clap::value_parser!(u32).range(1..=1 << 20))]
+    #[arg(help_heading = "eBPF")]
     pub ebpf_capacity: u32,
 
-    /// The bpffs that holds what outlives the agent; mounted if it is not there.
+    /// Mount point of the BPF file system, which keeps programs and maps across agent restarts; mounted if necessary.
     #[arg(long, env = "MEZZO_BPFFS", default_value = "/sys/fs/bpf")]
+    #[arg(help_heading = "eBPF")]
     pub bpffs: PathBuf,
 
-    /// Keep histograms of how long tasks wait for a processor, at some 100 ns per context switch.
+    /// Record histograms of the time that tasks wait for a CPU. Costs about 100 ns per context switch.
     #[arg(long, env = "MEZZO_RUN_QUEUE_HISTOGRAM", num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(help_heading = "eBPF")]
     pub run_queue_histogram: bool,
 
-    /// How long the sandbox of an ended task may stay on an empty disk, such as `1weeks` or `12hrs`.
-    /// The fuller the disk, the sooner it goes: at an age of
-    /// gc-delay * max(0, 1 - gc-disk-headroom - disk usage).
+    /// Maximum time to keep the sandbox of an ended task, for example `1weeks` or `12hrs`.
+    ///
+    /// Sandboxes are removed sooner as the disk fills: at an age of gc-delay * max(0, 1 - gc-disk-headroom - disk
+    /// usage).
     #[arg(long, alias = "gc_delay", env = "MEZZO_GC_DELAY", default_value = "1weeks", value_parser = parse_duration)]
+    #[arg(help_heading = "Sandboxes and logs")]
     pub gc_delay: Duration,
 
-    /// Part of the work directory's disk, 0 to 1, that ended tasks' sandboxes leave free.
-    #[arg(long, alias = "gc_disk_headroom", env = "MEZZO_GC_DISK_HEADROOM", default_value_t = 0.1, value_parser = parse_part)]
+    /// Fraction of the work directory's disk, from 0 to 1, to keep free by removing the sandboxes of ended tasks.
+    #[arg(long, alias = "gc_disk_headroom", env = "MEZZO_GC_DISK_HEADROOM", default_value_t = 0.1, value_parser = parse_fraction)]
+    #[arg(help_heading = "Sandboxes and logs")]
     pub gc_disk_headroom: f64,
 
-    /// Between looks at how full the disk is.
+    /// Interval between disk usage checks.
     #[arg(long, alias = "disk_watch_interval", env = "MEZZO_DISK_WATCH_INTERVAL", default_value = "1mins", value_parser = parse_interval)]
+    #[arg(help_heading = "Sandboxes and logs")]
     pub disk_watch_interval: Duration,
 
-    /// Size at which a task's stdout or stderr is rotated, such as `100MB` (units: B, KB, MB, GB,
-    /// of 1024); at least 64KB.
+    /// Size at which a task's stdout or stderr is rotated; at least 64KB. Units are B, KB, MB and GB (powers of 1024).
     #[arg(long, alias = "task_log_max_size", env = "MEZZO_TASK_LOG_MAX_SIZE", default_value = "100MB", value_parser = parse_log_bytes)]
+    #[arg(help_heading = "Sandboxes and logs")]
     pub task_log_max_size: u64,
 
-    /// Rotated files kept beside each stdout and stderr (stdout.1 is the newest).
+    /// Number of rotated files to keep for each stdout and stderr; stdout.1 is the newest.
     #[arg(long, alias = "task_log_files", env = "MEZZO_TASK_LOG_FILES", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=i64::from(PIECES_MAX)))]
+    #[arg(help_heading = "Sandboxes and logs")]
     pub task_log_files: u32,
 
-    /// How long an executor may take to subscribe, from the order to start it.
+    /// Time allowed for an executor to subscribe, counted from the launch request.
     #[arg(long, alias = "executor_registration_timeout", env = "MEZZO_EXECUTOR_REGISTRATION_TIMEOUT", default_value = "1mins", value_parser = parse_duration)]
+    #[arg(help_heading = "Executors")]
     pub executor_registration_timeout: Duration,
 
-    /// How long an executor may take to subscribe again after the agent's start; at most 15secs.
+    /// Time allowed for an executor to resubscribe after an agent restart; at most 15secs.
     #[arg(long, alias = "executor_reregistration_timeout", env = "MEZZO_EXECUTOR_REREGISTRATION_TIMEOUT", default_value = "2secs", value_parser = reregistration_timeout)]
+    #[arg(help_heading = "Executors")]
     pub executor_reregistration_timeout: Duration,
 
-    /// How long an executor may take to end when it is asked to, where its framework does not say so.
+    /// Time allowed for an executor to exit after a shutdown request, unless its framework sets a grace period.
     #[arg(long, alias = "executor_shutdown_grace_period", env = "MEZZO_EXECUTOR_SHUTDOWN_GRACE_PERIOD", default_value = "5secs", value_parser = parse_duration)]
+    #[arg(help_heading = "Executors")]
     pub executor_shutdown_grace_period: Duration,
 
-    /// How long executors wait for an agent that is away before they end by themselves; they are told so.
+    /// Time that executors should wait for a disconnected agent before they exit; passed in their environment.
     #[arg(long, alias = "recovery_timeout", env = "MEZZO_RECOVERY_TIMEOUT", default_value = "15mins", value_parser = parse_duration)]
+    #[arg(help_heading = "Executors")]
     pub recovery_timeout: Duration,
 
-    /// Variables for every executor, as a JSON object of texts, or the path of a file that holds one.
+    /// Environment variables for every executor: a JSON object of strings, or the path of a file with that object.
     #[arg(long, alias = "executor_environment_variables", env = "MEZZO_EXECUTOR_ENVIRONMENT_VARIABLES", value_name = "JSON|PATH", value_parser = environment_variables)]
+    #[arg(help_heading = "Executors")]
     pub executor_environment_variables: Option<Variables>,
 
-    /// How long a peer that does not answer, or takes nothing of what it is sent, is believed to be there;
-    /// at least 1secs. Then its connection is closed.
+    /// Close a connection if the peer does not respond or read for this long; at least 1secs.
     #[arg(long, alias = "peer_timeout", env = "MEZZO_PEER_TIMEOUT", default_value = "2mins", value_parser = peer_timeout)]
     pub peer_timeout: Duration,
 
-    /// The `mezzo-launcher` program [default: the one beside this program]
+    /// Path of `mezzo-launcher` [default: in the directory of this program]
     #[arg(long, env = "MEZZO_LAUNCHER")]
     pub launcher: Option<PathBuf>,
 
     #[command(flatten)]
     pub pages: PageFlags,
 
-    /// Listen on other addresses than loopback although callers are not authenticated.
+    /// Allow listening on an address other than loopback without authentication.
     #[arg(long, env = "MEZZO_INSECURE")]
+    #[arg(help_heading = "Security")]
     pub insecure: bool,
+
+    /// User that runs the master on this machine, if not root.
+    ///
+    /// Without certificates the agent trusts a local master only if it runs as root or as this user. No task may run as
+    /// this user.
+    #[arg(long, alias = "master_user", env = "MEZZO_MASTER_USER", value_name = "USER", value_parser = local_user)]
+    #[arg(help_heading = "Security")]
+    pub master_user: Option<LocalUser>,
+
+    /// Certificates and credentials with which the agent and the masters authenticate each other.
+    #[arg(skip)]
+    pub identity: IdentityFlags,
+
+    #[command(flatten)]
+    pub access: AccessFlags,
+
+    /// Source of the secrets that tasks reference: a directory, or unix:///SOCKET of a secret resolver.
+    ///
+    /// In the directory, `all/` holds the secrets for every task and `roles/ROLE/` the secrets of one role. A secret is
+    /// a file, or a directory with one file per key.
+    #[arg(long, env = "MEZZO_SECRETS", value_name = "DIRECTORY", value_parser = place_flag)]
+    #[arg(help_heading = "Security")]
+    pub secrets: Option<PathBuf>,
 }
 
 /// A user of this machine.
@@ -278,7 +329,7 @@ pub struct LocalUser {
     pub uid: u32,
 }
 
-/// Reads the name of a user, or the number of one that has no name.
+/// Parses a user name or a numeric user id.
 fn local_user(text: &str) -> Result<LocalUser, String> {
     let found = nix::unistd::User::from_name(text)
         .map_err(|errno| format!("could not look up user '{text}': {errno}"))?;
@@ -293,7 +344,7 @@ fn local_user(text: &str) -> Result<LocalUser, String> {
     Ok(LocalUser { name: text.to_owned(), uid })
 }
 
-/// Names and values.
+/// Environment variables as name-value pairs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Variables(pub Vec<(String, String)>);
 
@@ -314,7 +365,7 @@ fn text_or_file(text: &str) -> Result<String, String> {
     }
 }
 
-/// Reads a JSON object of texts, from a file unless it begins like one.
+/// Parses a JSON object of strings. Text that does not begin with `{` is the path of a file.
 fn environment_variables(text: &str) -> Result<Variables, String> {
     let json = match text.trim_start().starts_with('{') {
         true => text.to_owned(),
@@ -325,27 +376,29 @@ fn environment_variables(text: &str) -> Result<Variables, String> {
         }
     };
     let object: std::collections::BTreeMap<String, serde_json::Value> =
-        serde_json::from_str(&json).map_err(|error| format!("is no JSON object: {error}"))?;
+        serde_json::from_str(&json).map_err(|error| format!("not a JSON object: {error}"))?;
     let variable = |(name, value): (String, serde_json::Value)| match value {
         serde_json::Value::String(value) if !name.is_empty() && !name.contains(['=', '\0']) => {
             Ok((name, value))
         }
-        serde_json::Value::String(_) => {
-            Err(format!("variable '{name}' must not be empty nor hold '=' or a zero byte"))
+        serde_json::Value::String(_) => Err(format!(
+            "invalid variable name '{name}': must not be empty or contain '=' or a zero byte"
+        )),
+        value => {
+            Err(format!("the value of '{name}' is {value}; it must be a string, such as \"1\""))
         }
-        value => Err(format!("the value of '{name}' is {value}; it must be a text, such as \"1\"")),
     };
     Ok(Variables(object.into_iter().map(variable).collect::<Result<_, _>>()?))
 }
 
-/// Longer would leave a machine whose executors are gone without its tasks' endings (Mesos' limit).
+/// Mesos' limit. A longer timeout would delay the final status of tasks whose executors are gone.
 const REREGISTRATION_MAX: Duration = Duration::from_secs(15);
 
 fn reregistration_timeout(text: &str) -> Result<Duration, String> {
     let timeout = parse_duration(text).map_err(|error| error.to_string())?;
     if timeout > REREGISTRATION_MAX {
         return Err(format!(
-            "{text} is too long; give at most {}",
+            "{text} is too long; must be at most {}",
             format_duration(REREGISTRATION_MAX)
         ));
     }
@@ -356,7 +409,7 @@ fn reconfiguration_policy(text: &str) -> Result<ReconfigurationPolicy, String> {
     match text {
         "equal" => Ok(ReconfigurationPolicy::Equal),
         "additive" => Ok(ReconfigurationPolicy::Additive),
-        other => Err(format!("`{other}` is no policy: give equal or additive")),
+        other => Err(format!("unknown policy `{other}`: use equal or additive")),
     }
 }
 
@@ -365,7 +418,7 @@ fn ports_policy(text: &str) -> Result<PortPolicy, String> {
         "enforce" => Ok(PortPolicy::Enforce),
         "observe" => Ok(PortPolicy::Observe),
         "off" => Ok(PortPolicy::Off),
-        other => Err(format!("`{other}` is no policy: give enforce, observe or off")),
+        other => Err(format!("unknown policy `{other}`: use enforce, observe or off")),
     }
 }
 
@@ -373,7 +426,7 @@ fn ebpf(text: &str) -> Result<bool, String> {
     match text {
         "auto" => Ok(true),
         "off" => Ok(false),
-        other => Err(format!("give auto or off instead of `{other}`")),
+        other => Err(format!("unknown mode `{other}`: use auto or off")),
     }
 }
 
@@ -399,12 +452,12 @@ impl Flags {
         })
     }
 
-    /// Returns which requests of web pages this agent answers.
+    /// Returns the rules for requests that come from web pages.
     pub(crate) fn page_rules(&self) -> PageRules {
         self.pages.rules(self.ip, self.hostname.as_deref())
     }
 
-    /// What is for the agent alone.
+    /// Returns the paths of keys, credentials and secrets, which must be hidden from tasks.
     pub(crate) fn secret_paths(&self) -> Vec<PathBuf> {
         let IdentityFlags { credential, token, tls_key, .. } = &self.identity;
         let AccessFlags { http_credentials, jwt_keys, jwt_secret_key, .. } = &self.access;
@@ -415,7 +468,7 @@ impl Flags {
             Some(AclsFlag::Authorizer(socket)) => Some(socket.clone()),
             _ => None,
         };
-        // A socket that is made anew is another file: its directory is what stays hidden.
+        // A recreated socket is a new file, so hide its directory instead.
         let of_plugin = |socket: PathBuf| socket.parent().map(Path::to_owned).unwrap_or_default();
         let paths = paths
             .map(|path| plugin_socket(&path).map_or(path, of_plugin))
@@ -430,13 +483,13 @@ impl Flags {
             shutdown_grace: self.executor_shutdown_grace_period,
             recovery_timeout: self.recovery_timeout,
             backoff_max: self.executor_reregistration_timeout,
-            // What an agent that listens everywhere is reached at, nobody told it.
+            // An agent that listens on all addresses does not know which address to advertise.
             ip: (!self.ip.is_unspecified()).then_some(self.ip),
             tokens,
         }
     }
 
-    /// `port` is that on which the agent listens.
+    /// Returns the eBPF options. `port` is the port on which the agent listens.
     pub(crate) fn accounts(&self, port: u16) -> AccountsOptions {
         AccountsOptions {
             enabled: self.ebpf,
@@ -464,7 +517,7 @@ impl Flags {
         paths.collect::<Vec<_>>().join(",")
     }
 
-    /// Every flag that is set, as GET_FLAGS tells it; `master` is what may be told of `--master`.
+    /// Returns the flags that are set, for GET_FLAGS. `master` is the redacted value of `--master`.
     pub(crate) fn told(&self, master: &str) -> Vec<v1::Flag> {
         let policy = match self.reconfiguration_policy {
             ReconfigurationPolicy::Equal => "equal",
@@ -542,17 +595,17 @@ impl Flags {
     }
 }
 
-fn parse_part(text: &str) -> Result<f64, String> {
+fn parse_fraction(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(part) if (0.0..=1.0).contains(&part) => Ok(part),
-        _ => Err("not a part of a whole: a number from 0 to 1, such as 0.1".to_owned()),
+        _ => Err("must be a number from 0 to 1, such as 0.1".to_owned()),
     }
 }
 
 fn peer_timeout(text: &str) -> Result<Duration, String> {
     match parse_duration(text) {
         Ok(timeout) if timeout < PEER_TIMEOUT_MIN => {
-            Err(format!("too short: at least {}", format_duration(PEER_TIMEOUT_MIN)))
+            Err(format!("must be at least {}", format_duration(PEER_TIMEOUT_MIN)))
         }
         Ok(timeout) => Ok(timeout),
         Err(error) => Err(error.to_string()),
@@ -562,14 +615,14 @@ fn peer_timeout(text: &str) -> Result<Duration, String> {
 fn parse_interval(text: &str) -> Result<Duration, String> {
     match parse_duration(text) {
         Ok(interval) if interval < DISK_WATCH_MIN => {
-            Err(format!("too short: at least {}", format_duration(DISK_WATCH_MIN)))
+            Err(format!("must be at least {}", format_duration(DISK_WATCH_MIN)))
         }
         Ok(interval) => Ok(interval),
         Err(error) => Err(error.to_string()),
     }
 }
 
-/// Bytes, as Mesos writes them: `512KB`, `1.5GB`.
+/// Parses a size in Mesos' notation: `512KB`, `1.5GB`.
 fn parse_log_bytes(text: &str) -> Result<u64, String> {
     let unit_at = text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len());
     let (number, unit) = text.split_at(unit_at);
@@ -578,15 +631,14 @@ fn parse_log_bytes(text: &str) -> Result<u64, String> {
         "KB" => 1 << 10,
         "MB" => 1 << 20,
         "GB" => 1 << 30,
-        _ => return Err("not a size: a number and B, KB, MB or GB, such as 100MB".to_owned()),
+        _ => return Err("must be a number followed by B, KB, MB or GB, such as 100MB".to_owned()),
     };
     let number: f64 = number.trim().parse().map_err(|_| format!("'{number}' is not a number"))?;
-    // What does not fit saturates: no disk is as large.
+    // The cast saturates, which is fine: no disk is that large.
     match (number * factor as f64) as u64 {
-        bytes if bytes < LOG_BYTES_MIN => Err(format!(
-            "too small: at least {}KB, or files are rotated all the time",
-            LOG_BYTES_MIN >> 10
-        )),
+        bytes if bytes < LOG_BYTES_MIN => {
+            Err(format!("must be at least {}KB", LOG_BYTES_MIN >> 10))
+        }
         bytes => Ok(bytes),
     }
 }
@@ -628,23 +680,24 @@ mod tests {
     }
 
     #[test]
-    fn sizes_and_parts_are_read_or_told_apart() {
+    fn validates_sizes_fractions_durations_and_variables() {
         assert_eq!(parse_log_bytes("100MB"), Ok(100 << 20));
         assert_eq!(parse_log_bytes("0.5GB"), Ok(512 << 20));
         assert_eq!(parse_log_bytes("65536B"), Ok(65536));
         let variables = |text| environment_variables(text).map(|read| read.0);
         let set = variables(r#"{"A": "1", "B": ""}"#).unwrap();
         assert_eq!(set, [("A".to_owned(), "1".to_owned()), ("B".to_owned(), String::new())]);
-        for (bad, why) in [(r#"{"A": 1}"#, "must be a text"), ("{", "JSON"), ("/nowhere", "read")] {
+        for (bad, why) in [(r#"{"A": 1}"#, "must be a string"), ("{", "JSON"), ("/nowhere", "read")]
+        {
             assert!(variables(bad).unwrap_err().contains(why), "{bad}");
         }
         assert!(reregistration_timeout("16secs").unwrap_err().contains("15secs"));
         for bad in ["", "5", "MB", "-1MB", "1TB", "1KB", "nanGB"] {
             parse_log_bytes(bad).expect_err(bad);
         }
-        assert_eq!(parse_part("0.25"), Ok(0.25));
+        assert_eq!(parse_fraction("0.25"), Ok(0.25));
         for bad in ["", "1.1", "-0.1", "NaN", "10%"] {
-            parse_part(bad).expect_err(bad);
+            parse_fraction(bad).expect_err(bad);
         }
         assert_eq!(parse_interval("1mins"), Ok(Duration::from_secs(60)));
         assert!(parse_interval("1ns").is_err() && parse_interval("60").is_err());

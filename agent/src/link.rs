@@ -1,4 +1,4 @@
-//! The stream to the master that leads: dialled again, there or where another one leads, whenever it ends.
+//! The stream to the leading master. Whenever it ends, the agent finds the leader and reconnects.
 
 mod dial;
 pub(crate) mod local_masters;
@@ -26,37 +26,37 @@ use crate::event_loop::waiting_memory::{Waiting, WaitingMemory};
 use crate::link::dial::dial;
 use crate::link::local_masters::LocalMasters;
 
-/// Messages to the master that wait for the connection. At its return every task sends one update at
-/// once, so this bounds the tasks of one machine; more close the link, which starts anew.
+/// Maximum number of queued messages to the master; overflow closes the link. After a reconnect every task sends an
+/// update at once, so this also bounds the number of tasks per machine.
 const OUTGOING_MAX: usize = 16_384;
-/// Memory of messages of one framework's executors that wait for the connection. Further ones are lost, as in Mesos.
+/// Maximum bytes of queued executor messages per framework. Further messages are dropped, as in Mesos.
 const FRAMEWORK_MESSAGE_BYTES_MAX: usize = 32 << 20;
-/// The same for all frameworks together.
+/// Maximum bytes of queued executor messages for all frameworks together.
 const MESSAGE_BYTES_WAITING_MAX: usize = 64 << 20;
 /// Bytes of messages of the master that wait for the loop; more make the connection wait.
 const INCOMING_BYTES_MAX: usize = 64 << 20;
-/// Largest message of the master: a task with its data. The same as the master takes from a framework.
+/// Maximum size of a message from the master, such as a task with its data. Equals the master's limit for framework
+/// calls.
 const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Waits between rounds of all masters: the first is short, because masters that elect, or one that restarts, are back
-/// soon.
+/// Backoff between rounds over all masters. It starts short, because elections and restarts finish quickly.
 const PAUSES: Pauses = Pauses { first: Duration::from_millis(5), longest: Duration::from_secs(2) };
-/// A link that lasted this long was a good one: after it the others are tried at once.
+/// After a link that lasted this long, the agent reconnects without backoff.
 const GOOD_LINK: Duration = Duration::from_millis(500);
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// With others to try, a host that does not answer is not worth more: it is the time in which TCP tries twice.
+/// Connect timeout if there are other masters to try. Long enough for TCP to retransmit once.
 const CONNECT_TIMEOUT_OF_MANY: Duration = Duration::from_millis(1500);
-/// Between two attempts at a master that is announced as the leader and does not answer as one.
+/// Delay between attempts to reach an announced leader that does not respond as the leader.
 const SUCCESSOR_PAUSE: Duration = Duration::from_secs(5);
 
-/// A master that leads answers at once, and one that does not within about a second.
+/// Time allowed for opening the stream. A leader responds immediately, a follower within about a second.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
-/// A dead host is noticed within twice this, whatever the master's pings do, or sooner where an operator
-/// wants other peers noticed sooner.
+/// HTTP/2 keepalive interval and timeout. A dead host is detected within twice this time, independently of the master's
+/// pings. A short `--peer-timeout` lowers it.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 
-/// What the loop hears of the link. The loop may be behind; the link waits.
+/// An event from the link to the loop. The link waits if the loop falls behind.
 #[derive(Debug)]
 pub(crate) enum LinkEvent {
     Up {
@@ -82,9 +82,9 @@ pub(crate) struct LinkHandle {
     _closed: oneshot::Sender<()>,
 }
 
-/// The stream cannot take more, or is gone.
+/// The queue of outgoing messages is full.
 #[derive(Debug, thiserror::Error)]
-#[error("{OUTGOING_MAX} messages wait for the master and it does not take them")]
+#[error("the master is not reading: {OUTGOING_MAX} messages are queued")]
 pub(crate) struct Congested;
 
 impl LinkHandle {
@@ -104,21 +104,21 @@ impl LinkHandle {
         match self.outgoing.try_send(message) {
             Ok(()) => Ok(()),
             Err(mpsc::error::TrySendError::Full(_)) => Err(Congested),
-            // Its end is on the way to the loop.
+            // The loop is about to receive `LinkEvent::Down`.
             Err(mpsc::error::TrySendError::Closed(_)) => Ok(()),
         }
     }
 }
 
-/// `--master` says nothing by which a master can be found.
+/// The value of `--master` is invalid.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "--master is not HOST:PORT[,HOST:PORT...], zk://HOST:PORT,.../PATH, srv://NAME or file:///PATH of a file with one \
-     of these"
+    "invalid --master: use HOST:PORT[,HOST:PORT...], zk://HOST:PORT,.../PATH, srv://NAME, or file:///PATH of \
+     a file that contains one of these"
 )]
 pub struct MasterAddressError(#[source] LocatorError);
 
-/// Where masters may be, and how to talk to them.
+/// Settings for finding and connecting to the masters.
 #[derive(Debug)]
 pub(crate) struct Masters {
     detector: Detector,
@@ -127,8 +127,8 @@ pub(crate) struct Masters {
 }
 
 impl Masters {
-    /// Reads `--master`. Nothing is believed to be there after `peer_timeout` without an answer. Masters are told by
-    /// `identity` who this agent is.
+    /// Parses `--master`. The agent authenticates with `identity`, and gives up on a master that is silent for
+    /// `peer_timeout`.
     pub(crate) fn parse(
         master: &str,
         identity: Identity,
@@ -138,7 +138,7 @@ impl Masters {
         Ok(Masters { detector, identity, keepalive: KEEPALIVE.min(peer_timeout / 2) })
     }
 
-    /// `--master` without a password that may be in it.
+    /// Returns `--master` with any password redacted.
     pub(crate) fn shown(&self) -> String {
         self.detector.locator().to_string()
     }
@@ -173,7 +173,7 @@ impl Masters {
     }
 }
 
-/// Keeps a stream to the leader open until the loop is gone, and tells its host.
+/// Keeps a stream to the leader open until the loop stops. Publishes the leader's host in `host`.
 pub(crate) async fn keep(
     masters: Masters,
     local: LocalMasters,
@@ -187,7 +187,7 @@ pub(crate) async fn keep(
     for number in 1.. {
         let link = LinkId(number);
         let next = tokio::select! {
-            // Cancel-safe: nobody hunts on.
+            // Cancellation is harmless: the search is not resumed.
             next = hunt.next() => next,
             () = events.closed() => return,
         };
@@ -209,7 +209,7 @@ pub(crate) async fn keep(
                     std::mem::replace(host, address.host().to_owned()) != address.host()
                 });
                 let successor = successor(&masters, &local, &hunt);
-                let Ok(leader) = carry(link, handle, stream, &events, successor).await else {
+                let Ok(leader) = forward(link, handle, stream, &events, successor).await else {
                     return;
                 };
                 hunt.lost(began.elapsed() >= GOOD_LINK);
@@ -234,12 +234,12 @@ fn is_refusal(status: &tonic::Status) -> bool {
     matches!(status.code(), tonic::Code::PermissionDenied | tonic::Code::Unauthenticated)
 }
 
-/// Says once that there is no leader: one that is away for an hour is not news every two seconds.
+/// Deduplicates log messages about connection failures, which would otherwise repeat every two seconds.
 struct Reports {
     masters: String,
     is_reported: bool,
     is_distrust_reported: bool,
-    /// The latest one that was reported.
+    /// The last refusal that was logged.
     refusal: String,
 }
 
@@ -257,7 +257,7 @@ impl Reports {
         }
     }
 
-    /// A process in the master's place is news also after the master was away.
+    /// Reports a possible impostor, even if the master's absence was already reported.
     fn distrusted(&mut self, error: &DialError) {
         if !std::mem::replace(&mut self.is_distrust_reported, true) {
             let error = mezzo_telemetry::chain(error).to_string();
@@ -268,12 +268,12 @@ impl Reports {
     fn failed(&mut self, error: &(dyn std::error::Error + 'static)) {
         let error = mezzo_telemetry::chain(error).to_string();
         if std::mem::replace(&mut self.is_reported, true) {
-            tracing::debug!(error, "no master that leads was found");
+            tracing::debug!(error, "could not find the leading master");
         } else {
             tracing::warn!(
                 master = self.masters,
                 error,
-                "no master that leads was found yet; trying again until one is"
+                "could not find the leading master yet; retrying"
             );
         }
     }
@@ -294,7 +294,7 @@ enum DialError {
     },
     #[error("open the stream to {address}: {}", .status.message())]
     Open { address: Address, status: Box<tonic::Status> },
-    #[error("{address} took the connection and does not answer")]
+    #[error("{address} accepted the connection but does not respond")]
     Silent { address: Address },
 }
 
@@ -308,7 +308,7 @@ impl DialError {
     }
 }
 
-/// The leader that a master which does not lead names.
+/// Returns the leader that a follower named in its error.
 fn leader_of(status: &tonic::Status) -> Option<&str> {
     status.metadata().get(LEADER_METADATA)?.to_str().ok()
 }
@@ -348,20 +348,20 @@ async fn open(
 /// The loop is gone.
 struct LoopGone;
 
-/// Waits until ZooKeeper announces another leader that answers as one. Nobody else is a reason to leave a master: what
-/// ZooKeeper says may be wrong.
+/// Waits until ZooKeeper announces another leader and that master accepts a stream. The announcement alone may be
+/// wrong, so it is no reason to leave the current master.
 async fn successor(masters: &Masters, local: &LocalMasters, hunt: &Hunt) -> Address {
-    let mut is_told = false;
+    let mut is_logged = false;
     loop {
         let address = hunt.moved().await;
         match open(masters, local, &address).await {
             Ok(_) => return address,
             Err(error) => {
-                if !std::mem::replace(&mut is_told, true) {
+                if !std::mem::replace(&mut is_logged, true) {
                     let error = mezzo_telemetry::chain(&error).to_string();
                     tracing::warn!(
                         error,
-                        "staying with the leader: ZooKeeper names another one, which does not lead"
+                        "staying with the leader: the master that ZooKeeper announces does not respond as leader"
                     );
                 }
                 tokio::time::sleep(SUCCESSOR_PAUSE).await;
@@ -370,9 +370,9 @@ async fn successor(masters: &Masters, local: &LocalMasters, hunt: &Hunt) -> Addr
     }
 }
 
-/// Hands on what arrives until either side closes the stream, or there is a `successor` of the master. Returns the leader that the
-/// master named at the end.
-async fn carry(
+/// Forwards incoming messages until either side closes the stream or `successor` resolves. Returns the new leader, if
+/// known.
+async fn forward(
     link: LinkId,
     handle: LinkHandle,
     mut stream: Stream,
@@ -404,7 +404,7 @@ async fn carry(
                     break;
                 }
             },
-            // Kept over all rounds. A master whose machine hangs neither answers nor closes its streams.
+            // This future persists across iterations. A hung master neither answers nor closes its streams.
             address = &mut successor => {
                 tracing::info!(leader = %address, "another master leads");
                 leader = Some(address.to_string());
@@ -425,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn all_forms_are_read_and_shown_without_a_password() {
+    fn parses_master_flag_and_redacts_password() {
         let masters = read("10.0.0.1,[::1]:5050").unwrap();
         assert_eq!(masters.shown(), "10.0.0.1:5050,[::1]:5050");
         assert_eq!(masters.first_host(), "10.0.0.1");
@@ -437,13 +437,13 @@ mod tests {
 
     /// A master that answers each registration with a ping, then closes the stream.
     #[derive(Debug)]
-    struct Fickle;
+    struct DisconnectingMaster;
 
     type Messages =
         std::pin::Pin<Box<dyn futures::Stream<Item = Result<MasterToAgent, tonic::Status>> + Send>>;
 
     #[tonic::async_trait]
-    impl mezzo_proto::internal::v1::agent_link_server::AgentLink for Fickle {
+    impl mezzo_proto::internal::v1::agent_link_server::AgentLink for DisconnectingMaster {
         type ConnectStream = Messages;
 
         async fn connect(
@@ -506,7 +506,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_link_that_ends_is_dialled_again() {
-        let address = serve(Fickle).await;
+        let address = serve(DisconnectingMaster).await;
         let (mut inbox, keeping) = keep_linked(&address);
         let mut last = 0;
         for _ in 0..3 {
@@ -526,26 +526,26 @@ mod tests {
 
     #[tokio::test]
     async fn the_leader_that_a_refusal_names_is_dialled_at_once() {
-        let leader = serve(Fickle).await;
+        let leader = serve(DisconnectingMaster).await;
         let knows = serve(Follower(Some(leader))).await;
         let (mut inbox, _keeping) = keep_linked(&knows);
         comes_up(&mut inbox).await;
     }
 
     #[tokio::test]
-    async fn the_next_is_tried_where_one_does_not_know_or_does_not_answer() {
-        // Bound and not listening: nobody else can answer there.
-        let nobody = tokio::net::TcpSocket::new_v4().unwrap();
-        nobody.bind(([127, 0, 0, 1], 0).into()).unwrap();
-        let nobody = nobody.local_addr().unwrap();
-        let (knows_not, leader) = (serve(Follower(None)).await, serve(Fickle).await);
-        let (mut inbox, _keeping) = keep_linked(&format!("{nobody},{knows_not},{leader}"));
+    async fn skips_unreachable_masters_and_followers_without_leader() {
+        // Bound but not listening, so that no other process can answer on this port.
+        let unreachable = tokio::net::TcpSocket::new_v4().unwrap();
+        unreachable.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let unreachable = unreachable.local_addr().unwrap();
+        let (knows_not, leader) = (serve(Follower(None)).await, serve(DisconnectingMaster).await);
+        let (mut inbox, _keeping) = keep_linked(&format!("{unreachable},{knows_not},{leader}"));
         comes_up(&mut inbox).await;
     }
 
     #[tokio::test]
     async fn a_dropped_handle_closes_the_link() {
-        let address = serve(Fickle).await;
+        let address = serve(DisconnectingMaster).await;
         let (mut inbox, _keeping) = keep_linked(&address);
         let (first, handle) = comes_up(&mut inbox).await;
         drop(handle);
@@ -554,7 +554,7 @@ mod tests {
 
     /// The attack: executors send large messages faster than the master takes them.
     #[tokio::test]
-    async fn messages_of_executors_that_wait_are_bounded() {
+    async fn bounds_queued_executor_messages() {
         let (outgoing, mut waiting) = mpsc::channel(OUTGOING_MAX);
         let memory = WaitingMemory::new(MESSAGE_BYTES_WAITING_MAX, FRAMEWORK_MESSAGE_BYTES_MAX);
         let handle = LinkHandle { outgoing, memory, _closed: oneshot::channel().0 };

@@ -1,5 +1,4 @@
-//! What running tasks use, read from the kernel when somebody asks and never in between: from the files of their control groups,
-//! and from the accounts that eBPF programs keep.
+//! Measures the resource usage of running tasks on demand, from cgroup files and eBPF maps.
 
 mod kernel;
 
@@ -17,7 +16,7 @@ use mezzo_types::{ContainerId, FrameworkId, TaskId};
 
 use crate::view::View;
 
-/// A task that runs, as far as measuring it goes.
+/// A running task or executor to measure.
 #[derive(Clone, Debug)]
 pub(crate) struct Metered {
     pub(crate) framework: FrameworkId,
@@ -27,35 +26,35 @@ pub(crate) struct Metered {
     pub(crate) source: String,
     pub(crate) role: String,
     pub(crate) container: ContainerId,
-    /// Whom it runs as, if not as its framework does.
+    /// The task's user, if it overrides the framework's user.
     pub(crate) user: Option<String>,
     pub(crate) status: Option<v1::ContainerStatus>,
-    /// Processors asked for, and the most it may use; none if only the machine limits it.
+    /// Requested CPUs. `cpus_limit` is the limit, or `None` if unlimited.
     pub(crate) cpus: f64,
     pub(crate) cpus_limit: Option<f64>,
     /// Memory requested, in bytes.
     pub(crate) memory_bytes: u64,
 }
 
-/// What one task uses.
+/// Resource usage of one task.
 #[derive(Clone, Debug)]
 pub(crate) struct Reading {
     pub(crate) of: Metered,
     pub(crate) usage: Usage,
-    /// What the kernel counted of it; none if it is not in the accounts.
+    /// The task's eBPF counters; `None` if eBPF does not track it.
     pub(crate) kernel: Option<accounting::Usage>,
-    /// Both as Mesos tells it.
+    /// Cgroup and eBPF data combined in Mesos' format.
     pub(crate) statistics: v1::ResourceStatistics,
 }
 
-/// What the kernel counts and guards on this machine, and what it does not, with the reasons.
+/// The eBPF features that are on, and the features that are off with their reasons.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Features {
     pub(crate) on: BTreeSet<Feature>,
     pub(crate) off: BTreeMap<Feature, String>,
 }
 
-/// What tasks use, in order of framework and task.
+/// Usage of several tasks, sorted by framework and task.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Readings {
     pub(crate) tasks: Vec<Reading>,
@@ -63,7 +62,7 @@ pub(crate) struct Readings {
 }
 
 impl Reading {
-    /// What the kernel counted of it, as far as it counts here.
+    /// Returns the task's eBPF statistics for the features that are on.
     pub(crate) fn kernel(&self, features: &Features) -> Option<KernelStatistics> {
         self.kernel.as_ref().map(|usage| kernel::statistics(usage, &features.on))
     }
@@ -81,7 +80,7 @@ impl Features {
         features
     }
 
-    /// Those that are off, for messages.
+    /// Lists the features that are off, for API responses.
     pub(crate) fn told(&self) -> Vec<FeatureOff> {
         let off = |(feature, reason): (&Feature, &String)| FeatureOff {
             name: feature.name().to_owned(),
@@ -92,13 +91,13 @@ impl Features {
     }
 }
 
-/// Reads what tasks use. Clones share it.
+/// Measures the resource usage of tasks. Clones share their state.
 #[derive(Clone, Debug)]
 pub(crate) struct Meter {
     view: View,
     containers: Option<Containerizer>,
     clock: Clock,
-    /// One reading at a time: many who ask cost no more at once than one does.
+    /// Serializes measurements, so that concurrent callers do not multiply the load.
     turn: Arc<Mutex<()>>,
 }
 
@@ -107,7 +106,7 @@ impl Meter {
         Meter { view, containers: Some(containers), clock, turn: Arc::default() }
     }
 
-    /// Of an agent that has no containers.
+    /// Creates a meter for an agent without containers.
     #[cfg(test)]
     pub(crate) fn idle() -> Self {
         Meter {
@@ -118,8 +117,8 @@ impl Meter {
         }
     }
 
-    /// All running tasks, and what all that ever ran have used together. One that ends meanwhile is left out. Blocks for some reads
-    /// of kernel files per task, and for one look at the kernel's accounts.
+    /// Measures all running tasks, and returns totals that include ended tasks. Skips a task that ends meanwhile.
+    /// Blocks to read a few cgroup files per task and the eBPF maps.
     pub(crate) fn all(&self) -> (Readings, Totals) {
         let Some(containers) = &self.containers else { return Default::default() };
         let _turn = self.turn();
@@ -134,7 +133,7 @@ impl Meter {
         (Readings { tasks, features }, totals)
     }
 
-    /// Those running tasks that are wanted: nothing else is measured for it.
+    /// Measures only the running tasks that match `wanted`.
     pub(crate) fn some(&self, wanted: impl Fn(&Metered) -> bool) -> Readings {
         let Some(containers) = &self.containers else { return Readings::default() };
         let _turn = self.turn();
@@ -144,7 +143,7 @@ impl Meter {
         Readings { tasks, features }
     }
 
-    /// One task, if it runs, and what it was refused lately, oldest first.
+    /// Measures one task, if it is running. Also returns its recent denials, oldest first.
     pub(crate) fn one(&self, key: &(FrameworkId, TaskId)) -> (Readings, Vec<Denial>) {
         let Some(containers) = &self.containers else { return Default::default() };
         let _turn = self.turn();
@@ -156,7 +155,7 @@ impl Meter {
         (Readings { tasks, features }, denials)
     }
 
-    /// Looks for each by itself in the kernel's accounts: for few.
+    /// Measures tasks with one eBPF lookup each, which suits a small number of tasks.
     fn each(
         &self,
         containers: &Containerizer,
@@ -190,7 +189,7 @@ impl Meter {
     }
 }
 
-/// `timestamp` is in seconds since 1970. What is not counted is absent.
+/// Converts usage to Mesos' format. `timestamp` is in Unix seconds. Values that are not measured stay unset.
 fn statistics(of: &Metered, usage: &Usage, timestamp: f64) -> v1::ResourceStatistics {
     let count = |count: u64| Some(u32::try_from(count).unwrap_or(u32::MAX));
     let mut statistics = v1::ResourceStatistics {
@@ -215,7 +214,7 @@ fn statistics(of: &Metered, usage: &Usage, timestamp: f64) -> v1::ResourceStatis
         statistics.mem_limit_bytes = limit(memory.limit_bytes);
         statistics.mem_soft_limit_bytes =
             Some(limit(memory.soft_limit_bytes).unwrap_or(of.memory_bytes));
-        // As Mesos has it: resident is what is anonymous, and "file" and "cache" are one.
+        // As in Mesos, RSS is anonymous memory, and "file" equals "cache".
         statistics.mem_rss_bytes = Some(memory.anon_bytes);
         statistics.mem_anon_bytes = Some(memory.anon_bytes);
         statistics.mem_file_bytes = Some(memory.cache_bytes);
@@ -264,13 +263,19 @@ mod tests {
             ..MemoryUsage::default()
         };
         let usage = Usage { cpu: Some(cpu), memory: Some(memory), pids: Some(3) };
-        let told = statistics(&of, &usage, 1.5);
-        assert_eq!((told.timestamp, told.cpus_user_time_secs), (1.5, Some(1.5)));
-        assert_eq!((told.cpus_throttled_time_secs, told.cpus_nr_periods), (Some(0.02), Some(7)));
-        assert_eq!((told.cpus_limit, told.cpus_soft_limit), (None, Some(0.5)));
-        assert_eq!((told.mem_total_memsw_bytes, told.mem_rss_bytes), (Some(15), Some(4)));
-        assert_eq!((told.mem_limit_bytes, told.mem_soft_limit_bytes), (None, Some(32 << 20)));
-        assert_eq!(told.threads, Some(3));
+        let reported = statistics(&of, &usage, 1.5);
+        assert_eq!((reported.timestamp, reported.cpus_user_time_secs), (1.5, Some(1.5)));
+        assert_eq!(
+            (reported.cpus_throttled_time_secs, reported.cpus_nr_periods),
+            (Some(0.02), Some(7))
+        );
+        assert_eq!((reported.cpus_limit, reported.cpus_soft_limit), (None, Some(0.5)));
+        assert_eq!((reported.mem_total_memsw_bytes, reported.mem_rss_bytes), (Some(15), Some(4)));
+        assert_eq!(
+            (reported.mem_limit_bytes, reported.mem_soft_limit_bytes),
+            (None, Some(32 << 20))
+        );
+        assert_eq!(reported.threads, Some(3));
         let memory = MemoryUsage { soft_limit_bytes: u64::MAX, ..MemoryUsage::default() };
         let usage = Usage { memory: Some(memory), ..Usage::default() };
         let requested = statistics(&of, &usage, 1.5).mem_soft_limit_bytes;

@@ -1,4 +1,4 @@
-//! What the agent counts, under the names that Mesos' monitoring documents (`docs/monitoring.md`).
+//! The agent's metrics, under the names that Mesos documents (`docs/monitoring.md`).
 
 mod kernel;
 pub(crate) mod launch_times;
@@ -22,7 +22,7 @@ use crate::view::View;
 
 pub(crate) use tasks::register as register_tasks;
 
-/// States that a task is in for a while: gauges.
+/// Gauges for non-terminal task states.
 const NOW: [(TaskState, &str); 4] = [
     (TaskState::TaskStaging, "slave/tasks_staging"),
     (TaskState::TaskStarting, "slave/tasks_starting"),
@@ -30,7 +30,7 @@ const NOW: [(TaskState, &str); 4] = [
     (TaskState::TaskKilling, "slave/tasks_killing"),
 ];
 
-/// States that tasks end in: counters.
+/// Counters for terminal task states.
 const ENDED: [(TaskState, &str); 7] = [
     (TaskState::TaskFinished, "slave/tasks_finished"),
     (TaskState::TaskFailed, "slave/tasks_failed"),
@@ -44,7 +44,7 @@ const ENDED: [(TaskState, &str); 7] = [
 const RESOURCES: [ResourceName; 4] =
     [ResourceName::CPUS, ResourceName::DISK, ResourceName::GPUS, ResourceName::MEM];
 
-/// Makes the endpoints show what view and statistics hold at the moment they are asked.
+/// Registers the metrics that are read from the view and the statistics on each request.
 pub(crate) fn register(
     metrics: &Metrics,
     view: View,
@@ -63,8 +63,7 @@ pub(crate) fn register(
     });
 }
 
-/// The store's: how long its syncs take, what waits in memory for the disk, whether new promises are refused,
-/// whether the disk is slow.
+/// Registers the store's metrics: sync latency, writes held in memory, and whether the disk is full or slow.
 pub(crate) fn register_store(metrics: &Metrics, store: &Store) {
     let syncs = metrics.timer("slave/store_sync_ms");
     store.observe_syncs(move |duration| syncs.observe(duration));
@@ -81,7 +80,7 @@ pub(crate) fn register_store(metrics: &Metrics, store: &Store) {
     });
 }
 
-/// Makes the endpoints show whether tasks are kept to their devices, and whether by eBPF. Nothing is shown before that is known.
+/// Registers whether device access is enforced, and whether by eBPF. The metrics are absent until that is known.
 pub(crate) fn register_device_guard(metrics: &Metrics, containers: Containerizer) {
     metrics.source(move |readings| {
         let Some(guard) = containers.device_guard() else { return };
@@ -91,7 +90,7 @@ pub(crate) fn register_device_guard(metrics: &Metrics, containers: Containerizer
     });
 }
 
-/// Makes the endpoints show which containers could not be destroyed, and what was fetched.
+/// Registers the metrics for failed container destructions and for fetches.
 pub(crate) fn register_containers(metrics: &Metrics, destroy_errors: Counter, fetches: Fetches) {
     metrics.source(move |readings| {
         let errors = destroy_errors.get();
@@ -105,7 +104,7 @@ pub(crate) fn register_containers(metrics: &Metrics, destroy_errors: Counter, fe
     });
 }
 
-/// Makes the endpoints show how full the port is.
+/// Registers the metrics for HTTP connections.
 pub(crate) fn register_port(metrics: &Metrics, gate: ConnectionLimiter) {
     metrics.source(move |readings| {
         readings.gauge("slave/http_connections", gate.open() as f64);
@@ -142,7 +141,7 @@ fn read_view(view: &View, readings: &mut Readings) {
             readings.gauge(format!("slave/{name}_revocable_{part}"), 0.0);
         }
     }
-    // Nobody is: only what uses revocable resources could be.
+    // Always zero: only executors with revocable resources can be preempted.
     readings.counter("slave/executors_preempted", 0);
 }
 
@@ -188,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_exporters_of_mesos_read_is_there() {
+    fn provides_metrics_that_mesos_exporters_read() {
         let metrics = Metrics::new();
         metrics.source(|readings| read_view(&View::default(), readings));
         let (errors, fetches) = (Counter::default(), Fetches::default());

@@ -1,4 +1,4 @@
-//! The readers' copy of the state, fed by the core's effects: reads never wait for the loop.
+//! A read-only copy of the agent's state, updated by the core's effects, so that reads never wait for the loop.
 
 mod history;
 mod overview;
@@ -24,20 +24,20 @@ use crate::meter::Metered;
 
 /// Ended and acknowledged tasks that are remembered.
 const COMPLETED_TASKS_MAX: usize = 1_000;
-/// Memory of them.
+/// Memory limit for completed tasks.
 const COMPLETED_BYTES_MAX: usize = 64 << 20;
 /// Ended executors that are remembered (Mesos: 150 per framework).
 const COMPLETED_EXECUTORS_MAX: usize = 150;
-/// Memory of them.
+/// Memory limit for completed executors.
 const COMPLETED_EXECUTORS_BYTES_MAX: usize = 32 << 20;
 /// Frameworks without tasks that are remembered (Mesos: 50).
 const COMPLETED_FRAMEWORKS_MAX: usize = 50;
 /// Statuses kept per task; more come only from tasks with changing health.
 const STATUSES_MAX: usize = 16;
-/// Bytes of them; the newest one is kept whatever its size.
+/// Size limit for a task's statuses. The newest status is always kept.
 const STATUSES_BYTES_MAX: usize = 1 << 20;
 
-/// What GET_TASKS and its like answer from.
+/// The state behind GET_TASKS and similar calls.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct View {
     state: Arc<RwLock<State>>,
@@ -47,16 +47,16 @@ pub(crate) struct View {
 struct State {
     agent: Option<Box<v1::AgentInfo>>,
     registered: Option<u64>,
-    /// Only as long as the drain has something to end.
+    /// Cleared once the agent has no frameworks or operations left.
     drain: Option<(v1::DrainConfig, i64)>,
     frameworks: BTreeMap<FrameworkId, Arc<v1::FrameworkInfo>>,
     completed_frameworks: VecDeque<Arc<v1::FrameworkInfo>>,
     tasks: BTreeMap<(FrameworkId, TaskId), Entry>,
     completed: History<Entry>,
-    /// Those that run; command tasks have none.
+    /// Running executors. Command tasks have no entry.
     executors: BTreeMap<(FrameworkId, ExecutorId), Box<ExecutorView>>,
     completed_executors: History<Box<ExecutorView>>,
-    /// What the agent has, as operations left it.
+    /// The agent's resources, with all operations applied.
     total: Resources,
     operations: BTreeMap<Uuid16, Box<v1::Operation>>,
 }
@@ -89,32 +89,32 @@ struct Entry {
     stage: watch::Sender<TaskStage>,
 }
 
-/// Where a task is, for those who read its files.
+/// A task's location, for reading its files.
 #[derive(Clone, Debug)]
 pub(crate) struct Located {
     pub(crate) framework: FrameworkId,
     pub(crate) task: TaskId,
-    /// Whose sandbox it is in: its own, for a command task.
+    /// The executor that owns the sandbox; the task's own id for a command task.
     pub(crate) executor: ExecutorId,
     pub(crate) container: Option<ContainerId>,
-    /// Follows the task; closed once it is forgotten.
+    /// Tracks the task's stage; closed once the task is forgotten.
     pub(crate) stage: watch::Receiver<TaskStage>,
 }
 
-/// Numbers of tasks, by what they are doing.
+/// Counts of tasks, executors and resources, for metrics.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Census {
     pub(crate) registered: bool,
     pub(crate) frameworks: usize,
     pub(crate) executors: ExecutorCensus,
-    /// By the newest state; only of tasks that have not ended.
+    /// Number of non-terminal tasks by latest state.
     pub(crate) tasks: BTreeMap<v1::TaskState, usize>,
     /// Resources of tasks that have not ended.
     pub(crate) used: mezzo_types::Quantities,
     pub(crate) total: mezzo_types::Quantities,
 }
 
-/// Numbers of executors; a command task is its own.
+/// Number of executors by phase. A command task counts as its own executor.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ExecutorCensus {
     pub(crate) registering: usize,
@@ -184,7 +184,7 @@ impl View {
                 state.operations.remove(&uuid);
             }
         }
-        // As Mesos' agent: nothing is left that a drain could end.
+        // As in Mesos, a drain is over when no frameworks or operations remain.
         if state.frameworks.is_empty() && state.operations.is_empty() {
             state.drain = None;
         }
@@ -194,12 +194,12 @@ impl View {
         self.state.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Operations whose ending was not acknowledged yet.
+    /// Returns the operations whose terminal status has not been acknowledged.
     pub(crate) fn operations(&self) -> Vec<v1::Operation> {
         self.read().operations.values().map(|operation| (**operation).clone()).collect()
     }
 
-    /// The order to drain, as long as it has something to end, and when it came (nanoseconds since the epoch).
+    /// Returns the active drain and its start time, in nanoseconds since the epoch.
     pub(crate) fn drain(&self) -> Option<(v1::DrainConfig, i64)> {
         self.read().drain
     }
@@ -208,7 +208,7 @@ impl View {
         self.read().agent.as_deref().cloned()
     }
 
-    /// Finds a task; without a framework, the only one of that id. The newest run comes first.
+    /// Finds the latest run of a task. Without `framework`, the task id must be unique.
     ///
     /// # Errors
     /// The frameworks that have a task of that id, if there are several.
@@ -244,7 +244,8 @@ impl View {
         }))
     }
 
-    /// Framework and executor of every container that is known, ended ones included. A command task is its own executor.
+    /// Framework and executor of every container that is known, ended ones included. A command task is its own
+    /// executor.
     pub(crate) fn with_containers(&self) -> Vec<(FrameworkId, ExecutorId, ContainerId)> {
         let state = self.read();
         let of_task = |entry: &Entry| {
@@ -278,7 +279,7 @@ impl View {
         self.read().frameworks()
     }
 
-    /// What has a container and has not ended: command tasks and executors. All, or the one that the named task is in.
+    /// Returns the running command tasks and executors to measure. `only` selects the container of one task.
     pub(crate) fn metered(&self, only: Option<&(FrameworkId, TaskId)>) -> Vec<Metered> {
         let state = self.read();
         let Some(key) = only else {
@@ -290,7 +291,7 @@ impl View {
             None => entry.metered().into_iter().collect(),
             Some(executor) => {
                 let executor = state.executors.get(&(key.0.clone(), executor.clone()));
-                // Under the name that was asked for.
+                // Report it under the requested task id.
                 let named =
                     executor.map(|executor| Metered { task: key.1.clone(), ..metered(executor) });
                 named.into_iter().collect()
@@ -342,7 +343,7 @@ impl State {
         answer
     }
 
-    /// Those that run, and what stands for them of command tasks.
+    /// Returns the running executors, including synthetic executors for command tasks.
     fn executors(&self) -> impl Iterator<Item = Executor> {
         let running = self.executors.values().map(|executor| Executor::of(executor));
         running.chain(self.tasks.values().filter_map(Entry::executor))
@@ -363,7 +364,7 @@ impl State {
         }
     }
 
-    /// What tasks that have not ended and executors have.
+    /// Sums the resources of non-terminal tasks and of executors.
     fn used(&self) -> Resources {
         let living = self.tasks.values().filter(|entry| entry.task.stage != TaskStage::Ended);
         let tasks = living.map(|entry| &entry.task.info.resources);
@@ -448,7 +449,7 @@ impl Entry {
         self.task.executor_id.clone().unwrap_or_else(own)
     }
 
-    /// What stands for the executor of a command task.
+    /// Returns the synthetic executor of a command task.
     fn executor(&self) -> Option<Executor> {
         if self.task.executor_id.is_some() {
             return None;
@@ -501,7 +502,7 @@ fn metered(executor: &ExecutorView) -> Metered {
     let cpus = executor.resources.cpus().to_f64();
     Metered {
         framework: executor.framework_id.clone(),
-        // Readings are known by the id of what the container is for.
+        // An executor's readings use the executor id as their task id.
         task: TaskId::new(executor.executor_id.as_str()),
         name: executor.info.name.clone().unwrap_or_default(),
         #[expect(deprecated, reason = "tools of Mesos still tell executors apart by it")]
@@ -605,7 +606,7 @@ mod tests {
     }
 
     #[test]
-    fn a_drain_is_shown_as_long_as_there_is_something_to_end() {
+    fn shows_drain_until_no_framework_remains() {
         let view = View::default();
         let drain = || view.apply(ViewChange::Drain(Some((v1::DrainConfig::default(), 5))));
         drain();
@@ -617,13 +618,13 @@ mod tests {
         view.apply(ViewChange::TaskGone("f".into(), "t".into()));
         view.apply(ViewChange::FrameworkGone("f".into()));
         assert_eq!(view.drain(), None);
-        // What arrives then, and is turned down, does not bring it back.
+        // A later launch, which is rejected, does not bring the drain back.
         view.apply(ViewChange::Framework("f".into(), Arc::default()));
         assert_eq!(view.drain(), None);
     }
 
     #[test]
-    fn tasks_of_two_frameworks_are_told_apart() {
+    fn distinguishes_same_task_id_in_two_frameworks() {
         let view = View::default();
         put(&view, "f", TaskStage::Running, v1::TaskState::TaskRunning);
         put(&view, "g", TaskStage::Running, v1::TaskState::TaskRunning);

@@ -226,7 +226,7 @@ async fn a_check_that_hangs_ends_its_task_and_leaves_nothing() {
     let said = updates(&probe, "t").iter().filter_map(|status| status.message.as_deref());
     let said: Vec<&str> = said.collect();
     assert!(
-        said.contains(&"The health check failed: it took longer than timeout_seconds, 0.3 s"),
+        said.contains(&"The health check failed: timed out after 0.3 s (timeout_seconds)"),
         "{said:?}"
     );
     cluster

@@ -288,8 +288,8 @@ async fn files_are_browsed_read_and_downloaded_as_mesos_tools_do() {
             400,
             "out of the sandbox",
         ),
-        (format!("/files/read?path={runs}/latest/none&offset=0"), 404, "nothing of that name"),
-        ("/files/browse?path=/etc".to_owned(), 404, "nothing of that name"),
+        (format!("/files/read?path={runs}/latest/none&offset=0"), 404, "no such file or directory"),
+        ("/files/browse?path=/etc".to_owned(), 404, "no such file or directory"),
         (format!("/files/browse?path={}", cluster.agent_work_dir().display()), 404, "nothing"),
         ("/files/nonsense?path=/".to_owned(), 404, "no endpoint"),
     ] {
@@ -347,7 +347,7 @@ async fn people_list_print_and_copy_files() {
     assert_eq!(copied, b"inner\n");
     assert_eq!(mezzo(&["cp", "t:stdout", "-"]).1, "out\n");
     for (arguments, sentence) in [
-        (["fs", "t", "none"], "nothing of that name"),
+        (["fs", "t", "none"], "no such file or directory"),
         (["fs", "t", "pipe"], "a pipe"),
         (["fs", "t", "../../latest"], "out of the sandbox"),
         (["cp", "t:none", &directory], "no file 'none'"),

@@ -134,7 +134,7 @@ async fn an_agent_stays_with_its_leader_whatever_zookeeper_says() {
     let impostor = NoticeBoard::start(at, &nobody, settings(Duration::from_secs(30)));
     impostor.lead();
     let noticed = |cluster: &Cluster| {
-        (cluster.logged(Daemon::Agent, "ZooKeeper names another one") > 0).then_some(())
+        (cluster.logged(Daemon::Agent, "the master that ZooKeeper announces") > 0).then_some(())
     };
     cluster.wait("the agent to doubt it", noticed).expect("said in its log");
     assert_eq!(masters.metric(0, "master/slaves_active"), Some(1.0), "{}", cluster.logs());

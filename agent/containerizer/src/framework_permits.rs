@@ -1,4 +1,4 @@
-//! How much of one kind a framework may do at a time, such as checks.
+//! Per-framework concurrency limits, for example for checks.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -6,29 +6,29 @@ use std::sync::{Arc, Mutex, PoisonError};
 use mezzo_types::FrameworkId;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 
-/// Gives each framework the same number of places, so that no framework waits for others.
+/// Gives each framework its own fixed number of slots, so that no framework waits for another.
 #[derive(Debug)]
 pub(crate) struct FrameworkPermits {
-    of_each: usize,
+    per_framework: usize,
     frameworks: Mutex<BTreeMap<FrameworkId, Arc<Semaphore>>>,
 }
 
 impl FrameworkPermits {
-    pub(crate) fn new(of_each: usize) -> Self {
-        FrameworkPermits { of_each, frameworks: Mutex::default() }
+    pub(crate) fn new(per_framework: usize) -> Self {
+        FrameworkPermits { per_framework, frameworks: Mutex::default() }
     }
 
-    /// Waits until one of the framework's places is free. Cancel-safe.
+    /// Waits until the framework has a free slot. Cancel-safe.
     pub(crate) async fn acquire(
         &self,
         framework: &FrameworkId,
     ) -> Result<OwnedSemaphorePermit, AcquireError> {
         let places = {
             let mut frameworks = self.frameworks.lock().unwrap_or_else(PoisonError::into_inner);
-            // Others have a place or wait for one.
+            // Drop the semaphores that are neither held nor awaited.
             frameworks.retain(|_, places| Arc::strong_count(places) > 1);
             let places = frameworks.entry(framework.clone());
-            Arc::clone(places.or_insert_with(|| Arc::new(Semaphore::new(self.of_each))))
+            Arc::clone(places.or_insert_with(|| Arc::new(Semaphore::new(self.per_framework))))
         };
         places.acquire_owned().await
     }
@@ -40,7 +40,7 @@ mod tests {
 
     use super::*;
 
-    /// The attack: a framework takes all places with checks that never end.
+    /// The attack: a framework takes all slots with checks that never end.
     #[tokio::test]
     async fn framework_with_endless_checks_delays_only_itself() {
         let places = FrameworkPermits::new(2);

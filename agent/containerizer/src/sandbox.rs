@@ -1,13 +1,13 @@
 //! The directory of one run of an executor: where its task starts, and where its output goes.
 //!
-//! `<work_dir>/slaves/<agent>/frameworks/<framework>/executors/<executor>/runs/<container>`, as Mesos lays it out, with `runs/latest`
-//! a link to the newest run. Directories above the run belong to the agent; the run and what is in it belong to the task's user. Nothing
-//! in the run is ever opened through a link that the task may have put there.
+//! `<work_dir>/slaves/<agent>/frameworks/<framework>/executors/<executor>/runs/<container>`, as Mesos lays it out, with
+//! `runs/latest` a link to the newest run. Directories above the run belong to the agent; the run and what is in it
+//! belong to the task's user. Nothing in the run is ever opened through a link that the task may have put there.
 //!
 //! - `log`, `rotation`: output is rotated by size while the task writes it.
 //! - `collector`, `removal`: sandboxes of ended runs go by age and disk headroom.
-//! - `beneath`, `changes`: reading and following what a task may have made hostile.
-//! - `sandboxes`: all of it, for the containerizer.
+//! - `beneath`, `changes`: safely reading and following files that a hostile task controls.
+//! - `sandboxes`: the facade for the containerizer.
 
 pub mod beneath;
 pub mod changes;
@@ -41,7 +41,7 @@ pub use sandboxes::Sandboxes;
 /// Longest name of a directory on Linux's file systems, in bytes.
 const NAME_MAX: usize = 255;
 
-/// Whose run it is.
+/// The ids that identify a sandbox.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SandboxOf {
     pub agent: AgentId,
@@ -84,7 +84,7 @@ pub enum SandboxError {
         #[source]
         source: io::Error,
     },
-    #[error("could not give {path} to user {uid}, group {gid}")]
+    #[error("could not change the owner of {path} to user {uid}, group {gid}")]
     Own {
         path: PathBuf,
         uid: u32,
@@ -100,7 +100,7 @@ pub enum SandboxError {
     },
 }
 
-/// Where the sandbox of a run is, whether or not it exists.
+/// Returns the path of a sandbox, which need not exist.
 pub fn sandbox_path(work_dir: &Path, of: &SandboxOf) -> Result<PathBuf, SandboxError> {
     let mut path = work_dir.to_owned();
     for (group, what, id) in [
@@ -116,7 +116,7 @@ pub fn sandbox_path(work_dir: &Path, of: &SandboxOf) -> Result<PathBuf, SandboxE
 }
 
 impl SandboxOf {
-    /// Whose run the directory `path` is; `None` if it is none below `work_dir`.
+    /// Parses a sandbox path. Returns `None` if `path` is not a sandbox under `work_dir`.
     pub(crate) fn of_path(work_dir: &Path, path: &Path) -> Option<SandboxOf> {
         let below: Vec<&str> = path
             .strip_prefix(work_dir)
@@ -161,7 +161,8 @@ fn component<'a>(what: &'static str, id: &'a str) -> Result<&'a str, SandboxErro
 }
 
 impl Sandbox {
-    /// Makes the sandbox of a new run, with empty `stdout` and `stderr`, owned by `owner` (by the agent's user if `None`).
+    /// Makes the sandbox of a new run, with empty `stdout` and `stderr`, owned by `owner` (by the agent's user if
+    /// `None`).
     pub fn create(
         work_dir: &Path,
         of: &SandboxOf,
@@ -171,7 +172,8 @@ impl Sandbox {
         let runs = path.parent().unwrap_or(work_dir);
         create_open(runs)
             .map_err(|source| SandboxError::Create { path: runs.to_owned(), source })?;
-        // Not recursive: the run must be new. Its group may not read either: many users can share the group of a task's user.
+        // Not recursive: the run must be new. Its group may not read either: many users can share the group of a task's
+        // user.
         DirBuilder::new()
             .mode(0o700)
             .create(&path)
@@ -179,7 +181,7 @@ impl Sandbox {
         let flags = OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
         let directory = open(&path, flags | OFlag::O_RDONLY, Mode::empty())
             .map_err(|errno| SandboxError::Open { path: path.clone(), source: errno.into() })?;
-        give(&directory, &path, owner)?;
+        set_owner(&directory, &path, owner)?;
         let stdout = output(&directory, &path, "stdout", owner)?;
         let stderr = output(&directory, &path, "stderr", owner)?;
         point_latest(runs, of.container.as_str())?;
@@ -203,11 +205,11 @@ fn output(
     let path = || sandbox.join(name);
     let file = openat(directory, name, flags, Mode::from_bits_truncate(0o644))
         .map_err(|errno: Errno| SandboxError::Open { path: path(), source: errno.into() })?;
-    give(&file, &path(), owner)?;
+    set_owner(&file, &path(), owner)?;
     Ok(file)
 }
 
-fn give(file: impl AsFd, path: &Path, owner: Option<Owner>) -> Result<(), SandboxError> {
+fn set_owner(file: impl AsFd, path: &Path, owner: Option<Owner>) -> Result<(), SandboxError> {
     let Some(Owner { uid, gid }) = owner else { return Ok(()) };
     fchown(file, Some(uid), Some(gid)).map_err(|source| SandboxError::Own {
         path: path.to_owned(),
@@ -217,7 +219,7 @@ fn give(file: impl AsFd, path: &Path, owner: Option<Owner>) -> Result<(), Sandbo
     })
 }
 
-/// Makes `runs/latest` point to the newest run, in one step: readers always find some run behind it.
+/// Points `runs/latest` to the newest run atomically, so that the link is never missing.
 fn point_latest(runs: &Path, container: &str) -> Result<(), SandboxError> {
     let path = runs.join("latest");
     let fresh = runs.join(format!(".latest.{container}"));
@@ -244,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_is_laid_out_and_owned() {
+    fn creates_sandbox_with_mesos_layout_and_owner() {
         let work = tempfile::tempdir().expect("tempdir");
         let owner = Owner { uid: 65534, gid: 65534 };
         let first = Sandbox::create(work.path(), &of("c1"), Some(owner)).expect("create");
@@ -274,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_cannot_lead_elsewhere() {
+    fn rejects_ids_that_are_unsafe_in_paths() {
         let work = Path::new("/work");
         for bad in ["", ".", "..", "a/b", "a\0b", "latest", &"x".repeat(256)] {
             let refused = sandbox_path(work, &of(bad)).expect_err("must be refused");

@@ -1,4 +1,4 @@
-//! Secrets of tasks: given by value, or by the name under which the operator keeps them here.
+//! Resolves the secrets of tasks, which are given by value or as a reference into `--secrets`.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -13,31 +13,31 @@ use mezzo_proto::v1::secret::Type;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use tokio::runtime::Handle;
 
-/// More is no secret. A launch takes 1 MiB in all.
+/// Maximum size of a secret. A whole launch request is limited to 1 MiB.
 const MAX_BYTES: u64 = 128 << 10;
-/// Of those below `--secrets`: what all tasks may have, and what those of one role may.
+/// Subdirectories of `--secrets`: for all tasks, and per role.
 const FOR_ALL: &str = "all";
 const OF_ROLES: &str = "roles";
 
-/// Why a task does not get a secret. Never says what it is.
+/// Failure to resolve a secret. Messages never contain the secret's value.
 #[derive(Debug, thiserror::Error)]
 pub enum SecretError {
     #[error("the secret has neither a value nor a reference")]
     Nothing,
     #[error(
-        "its secret is not there any more: the agent was started again before the task was; launch it anew"
+        "the secret's value was lost because the agent restarted before the task started; launch the task again"
     )]
     Withheld,
-    #[error("secret '{name}' is named, but this agent has no --secrets to look it up in")]
+    #[error("secret '{name}' is referenced, but this agent was started without --secrets")]
     NoStore { name: String },
-    #[error("secret '{name}' cannot be read from --secrets, neither for role '{role}' nor for all")]
+    #[error("could not read secret '{name}' from --secrets, for role '{role}' or from all/")]
     Read {
         name: String,
         role: String,
         #[source]
         source: io::Error,
     },
-    #[error("secret '{name}' is not told by the resolver")]
+    #[error("could not resolve secret '{name}'")]
     Resolver {
         name: String,
         #[source]
@@ -47,45 +47,45 @@ pub enum SecretError {
     Large { name: String },
 }
 
-/// Where secrets are that are only named.
+/// The source of referenced secrets.
 #[derive(Clone, Debug, Default)]
 pub enum Secrets {
     #[default]
     Nowhere,
-    /// A directory with `all/` and `roles/ROLE/`, and in these a file for each secret, or a directory of files, one for each key.
-    /// As with volumes a `/` in a role becomes a space, which no role contains.
+    /// A directory with `all/` and `roles/ROLE/`, and in these a file for each secret, or a directory of files, one for
+    /// each key. As with volumes a `/` in a role becomes a space, which no role contains.
     Directory(PathBuf),
-    /// A plugin knows them.
+    /// A resolver plugin.
     Resolver(Resolver),
 }
 
-/// Whose secret it is.
+/// The framework and role that request a secret.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Recipient<'a> {
     pub(crate) framework: &'a v1::FrameworkInfo,
-    /// That the task's resources are allocated to.
+    /// The role that the task's resources are allocated to.
     pub(crate) role: &'a str,
 }
 
 impl Secrets {
-    /// As `--secrets` says. Needs tokio's runtime if that is a plugin's socket.
+    /// Opens the source that `--secrets` names. A plugin socket needs a tokio runtime.
     pub fn new(place: Option<&Path>) -> Self {
         let Some(place) = place else { return Secrets::Nowhere };
         if let Some(socket) = plugin_socket(place) {
             return Secrets::Resolver(Resolver::new(&socket));
         }
         if fs::metadata(place).is_ok_and(|facts| facts.permissions().mode() & 0o077 != 0) {
-            tracing::warn!(path = %place.display(), "others may look into --secrets: chmod 700 it");
+            tracing::warn!(path = %place.display(), "other users can access the --secrets directory; run chmod 700 on it");
         }
         Secrets::Directory(place.to_owned())
     }
 
-    /// Whether somebody else has to be waited for.
+    /// Returns whether resolving waits for another process.
     pub(crate) fn may_be_slow(&self) -> bool {
         matches!(self, Secrets::Resolver(_))
     }
 
-    /// What the secret is. Reads a file, or blocks until a plugin answers: not for the runtime's own threads.
+    /// Returns the secret's value. Blocks on a file or a plugin, so do not call it on a runtime worker thread.
     pub(crate) fn resolve(
         &self,
         secret: &v1::Secret,
@@ -153,14 +153,14 @@ fn ask(
     Ok(Handle::current().block_on(resolver.resolve(request))?.to_vec())
 }
 
-/// The name is the framework's to choose: it leads nowhere else.
+/// Reads a secret without leaving `directory`. The name comes from the framework and is untrusted.
 fn read_beneath(directory: &Path, name: &Path) -> io::Result<Vec<u8>> {
     let how = OpenHow::new()
         .flags(OFlag::O_RDONLY | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC)
         .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_MAGICLINKS);
     let file = File::from(openat2(File::open(directory)?, name, how)?);
     if !file.metadata()?.is_file() {
-        return Err(io::Error::other("it is no file; name a `key`, or another one"));
+        return Err(io::Error::other("not a regular file; set or correct the reference's `key`"));
     }
     let mut data = Vec::new();
     file.take(MAX_BYTES + 1).read_to_end(&mut data)?;
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_looked_up_and_nothing_else_is() {
+    fn resolves_secrets_only_from_own_role_and_shared_directory() {
         let place = tempfile::tempdir().expect("a directory");
         let kept = place.path().join("kept");
         for directory in ["all/db", "roles/web front", "roles/ops"] {
@@ -212,7 +212,7 @@ mod tests {
         }
         let error =
             Secrets::default().resolve(&named("token", None), of("*")).expect_err("no store");
-        assert!(error.to_string().contains("'token' is named"), "{error}");
+        assert!(error.to_string().contains("'token' is referenced"), "{error}");
         let withheld = v1::Secret { r#type: Some(Type::Value as i32), ..v1::Secret::default() };
         assert!(matches!(secrets.resolve(&withheld, of("*")), Err(SecretError::Withheld)));
     }

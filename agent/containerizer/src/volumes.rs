@@ -1,17 +1,17 @@
 //! Persistent volumes: directories that outlive tasks, frameworks and boots.
 //!
-//! | disk | where a volume lies |
+//! | disk | location of a volume |
 //! |---|---|
 //! | the agent's own | `<work_dir>/volumes/roles/<role>/<persistence id>` |
 //! | PATH | the same below the disk's root |
 //! | MOUNT | the root itself |
 //!
-//! As in Mesos a `/` in a role becomes a space, which no role contains. A volume that is destroyed is first moved to
-//! `volumes/.removed` of its disk, in one step, and deleted there when there is time; what a crash leaves there the next agent
-//! deletes. Nothing else ever deletes a volume's data.
+//! As in Mesos, a `/` in a role becomes a space, which no role contains. A destroyed volume is moved atomically to
+//! `volumes/.removed` on its disk and deleted in the background; after a crash, the next agent finishes the deletion.
+//! Nothing else ever deletes a volume's data.
 //!
 //! - `link`: a task's volumes in its sandbox;
-//! - `visible`: which volumes a container sees; `show`: one that it gets while it runs.
+//! - `visible`: the volumes that a container sees; `show`: mounts a volume into a running container.
 
 mod link;
 mod remover;
@@ -35,25 +35,26 @@ pub use self::visible::VolumeRoot;
 
 /// Longest name of a directory on Linux's file systems, in bytes.
 const NAME_MAX: usize = 255;
-/// Below a disk's root, or on a MOUNT disk in it.
+/// Directory for destroyed volumes: in a disk's `volumes`, or in the root of a MOUNT disk.
 const REMOVED: &str = ".removed";
-/// What `mkfs` leaves in the root of a file system.
+/// Created by `mkfs` in the root of a file system.
 const LOST_AND_FOUND: &str = "lost+found";
 
-/// Why a volume is not made, or not moved away.
+/// Failure to create or remove a volume.
 #[derive(Debug, thiserror::Error)]
 pub enum VolumeError {
-    #[error("{volume} is no persistent volume on a disk of the agent")]
+    #[error("{volume} is not a persistent volume on a disk of the agent")]
     NoVolume { volume: String },
     #[error("the {kind} disk of {volume} has no 'root'; name it in --resources")]
     NoRoot { volume: String, kind: &'static str },
-    #[error("role '{role}' is too long to name a directory: {NAME_MAX} bytes are the most")]
+    #[error("role '{role}' is too long for a directory name: the limit is {NAME_MAX} bytes")]
     LongRole { role: String },
     #[error(
-        "{path} is there already and holds files that belong to no volume of this agent; move them away and try again"
+        "{path} already exists and holds files that belong to no volume of this agent; move them away and try \
+         again"
     )]
     Occupied { path: PathBuf },
-    #[error("could not make {path}: {source}")]
+    #[error("could not create {path}: {source}")]
     Make {
         path: PathBuf,
         #[source]
@@ -74,18 +75,18 @@ pub struct Volumes {
     remover: Remover,
 }
 
-/// Where a volume lies.
+/// The location of a volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Place {
     pub(crate) path: PathBuf,
-    /// The directory that holds what was destroyed on the same disk.
+    /// The directory for destroyed volumes on the same disk.
     removed: PathBuf,
     /// The volume is a whole file system, whose root cannot be moved.
     mount: bool,
 }
 
 impl Volumes {
-    /// `total` tells on which disks volumes may be: what was being deleted there is deleted on.
+    /// Starts the background remover, and resumes interrupted deletions on all disks in `total`.
     pub fn start(work_dir: &Path, total: &Resources) -> Self {
         let remover = Remover::start();
         let mut disks = vec![work_dir.join("volumes").join(REMOVED)];
@@ -102,10 +103,10 @@ impl Volumes {
         Volumes { work_dir: work_dir.to_owned(), remover }
     }
 
-    /// Makes the directories of new volumes, empty. What the disk was asked for is on it when this returns.
+    /// Creates empty directories for new volumes and syncs them to disk.
     ///
     /// # Errors
-    /// One cannot be made; those that were made stay, empty.
+    /// Fails if a volume cannot be created. Directories created before the failure remain, empty.
     pub fn make(&self, volumes: &Resources) -> Result<(), VolumeError> {
         for volume in volumes.iter() {
             make(&place(&self.work_dir, volume)?)?;
@@ -113,7 +114,7 @@ impl Volumes {
         Ok(())
     }
 
-    /// Moves destroyed volumes away and has them deleted. One that is not there was moved before.
+    /// Moves destroyed volumes aside and schedules their deletion. A missing volume was already moved.
     pub fn remove(&self, volumes: &Resources) {
         for volume in volumes.iter() {
             let moved = place(&self.work_dir, volume).and_then(|place| {
@@ -122,24 +123,24 @@ impl Volumes {
             });
             match moved {
                 Ok(removed) => self.remover.remove(removed),
-                // It is no volume any more, and a new one of its name is refused until somebody has looked.
+                // The volume counts as destroyed anyway. Its name cannot be reused until an operator removes the data.
                 Err(error) => {
-                    tracing::error!(%volume, %error, "the data of a destroyed volume stays")
+                    tracing::error!(%volume, %error, "could not remove the data of a destroyed volume")
                 }
             }
         }
     }
 }
 
-/// Where the volume lies, whether or not it is there.
+/// Returns the location of a volume, which need not exist.
 ///
 /// # Errors
-/// It has no place.
+/// Fails if the resource is not a persistent volume on a usable disk, or its role is too long.
 pub(crate) fn place(work_dir: &Path, volume: &Resource) -> Result<Place, VolumeError> {
     let no_volume = || VolumeError::NoVolume { volume: volume.to_string() };
     let id = volume.persistence_id().ok_or_else(no_volume)?;
     let role = volume.reservation_role().ok_or_else(no_volume)?;
-    // Both were validated when the resource was read; nothing leads elsewhere by them.
+    // Id and role were validated when the resource was parsed, so they cannot escape the directory.
     let role = role.replace('/', " ");
     if role.len() > NAME_MAX {
         return Err(VolumeError::LongRole { role });
@@ -161,7 +162,7 @@ pub(crate) fn place(work_dir: &Path, volume: &Resource) -> Result<Place, VolumeE
     }
 }
 
-/// The root of the disk that a resource is on; `None` for the agent's own.
+/// Returns the root of a resource's disk, or `None` for the work directory's disk.
 fn disk_root(
     work_dir: &Path,
     resource: &Resource,
@@ -197,7 +198,7 @@ fn make(place: &Place) -> Result<(), VolumeError> {
         if let Some(parent) = path.parent() {
             fs::create_dir_all(parent).map_err(failed)?;
         }
-        // For its user alone, as a sandbox.
+        // Private to its user, like a sandbox.
         match DirBuilder::new().mode(0o700).create(path) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
                 return Err(failed(error));
@@ -205,11 +206,11 @@ fn make(place: &Place) -> Result<(), VolumeError> {
             _ => {}
         }
     }
-    // An empty one may be left of a volume that was about to be made when the agent stopped.
+    // An empty directory is fine: the agent may have stopped while creating this volume.
     if entries(path).map_err(failed)?.next().is_some() {
         return Err(VolumeError::Occupied { path: path.clone() });
     }
-    // The names must not be lost with the power.
+    // Sync the parents too, so that the new entries survive a power loss.
     let mut directory = Some(path.as_path());
     for _ in 0..4 {
         let Some(known) = directory else { break };
@@ -219,9 +220,9 @@ fn make(place: &Place) -> Result<(), VolumeError> {
     Ok(())
 }
 
-/// What somebody put into a volume.
+/// Lists a volume's contents, without `.removed` and `lost+found`.
 fn entries(path: &Path) -> io::Result<impl Iterator<Item = io::Result<PathBuf>>> {
-    // A link in the place of a volume is no volume.
+    // Reject a symbolic link in place of the volume.
     if !fs::symlink_metadata(path)?.is_dir() {
         return Err(Errno::ENOTDIR.into());
     }
@@ -248,16 +249,16 @@ fn move_away(place: &Place) -> Result<(), VolumeError> {
     } else {
         rename_into(path, &place.removed).map_err(failed)?;
     }
-    // Neither may come back with the power.
+    // Sync both directories, so that the move survives a power loss.
     sync(&place.removed).and_then(|()| path.parent().map_or(Ok(()), sync)).map_err(failed)
 }
 
-/// Moves a file into a directory of the same disk under a name that is free, in one step.
+/// Moves an entry atomically to an unused name in a directory on the same file system.
 fn rename_into(path: &Path, directory: &Path) -> io::Result<()> {
     for number in 0_u64.. {
         let to = directory.join(number.to_string());
         match renameat2(AT_FDCWD, path, AT_FDCWD, &to, RenameFlags::RENAME_NOREPLACE) {
-            // As many as are being deleted.
+            // The number of pending deletions bounds the retries.
             Err(Errno::EEXIST) => {}
             done => return done.map_err(io::Error::from),
         }
@@ -298,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_is_made_empty_and_goes_with_all_that_is_in_it() {
+    fn creates_empty_volume_and_removes_its_contents() {
         let work = tempfile::tempdir().unwrap();
         let volumes = Volumes::start(work.path(), &Resources::new());
         let one = Resources::from(volume("eng/web", "v-1", ""));
@@ -315,13 +316,13 @@ mod tests {
         volumes.make(&one).unwrap();
         assert_eq!(path.read_dir().unwrap().count(), 0);
         deleted(&work.path().join("volumes/.removed"));
-        // Once more is no fault.
+        // Removal is idempotent.
         volumes.remove(&one);
         volumes.remove(&one);
     }
 
     #[test]
-    fn what_a_crash_left_is_deleted_by_the_next_agent() {
+    fn finishes_interrupted_deletion_at_startup() {
         let work = tempfile::tempdir().unwrap();
         let removed = work.path().join("volumes/.removed");
         fs::create_dir_all(removed.join("7/deep")).unwrap();
@@ -359,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_in_the_place_of_a_volume_is_none() {
+    fn rejects_symlink_in_place_of_volume() {
         let work = tempfile::tempdir().unwrap();
         let elsewhere = tempfile::tempdir().unwrap();
         fs::write(elsewhere.path().join("precious"), "x").unwrap();

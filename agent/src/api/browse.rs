@@ -1,5 +1,5 @@
-//! Files as Mesos' tools ask for them: `/files/browse`, `/files/read`, `/files/download`, `/files/debug`, and the operator
-//! calls LIST_FILES and READ_FILE. Names, codes, sentences and JSON are those of Mesos' agent.
+//! The Mesos files API: `/files/browse`, `/files/read`, `/files/download`, `/files/debug`, and the operator calls
+//! LIST_FILES and READ_FILE. Names, status codes, messages and JSON match the Mesos agent.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,7 +24,7 @@ use super::mime;
 use super::source::Source;
 use super::virtual_path::{Named, Place};
 
-/// Lists of directories, which may have thousands of files.
+/// Limits concurrent directory listings, which may have thousands of entries.
 static LISTS: HeavyWork = HeavyWork::new();
 
 /// Largest piece of a file in one answer: 16 pages (Mesos, `src/files/files.cpp`).
@@ -42,8 +42,8 @@ impl From<Refused> for Refusal {
 }
 
 impl Files {
-    /// Lists a directory by name, with paths as they were asked for. `write` makes the answer of that where it holds up
-    /// nobody.
+    /// Lists a directory sorted by name, with `path` as the prefix of each entry. `write` builds the response on the
+    /// same blocking thread.
     pub(super) async fn list<T: Send + 'static>(
         &self,
         caller: &Caller,
@@ -104,7 +104,7 @@ impl Files {
         finished(done.await)
     }
 
-    /// Checks whether the caller may see a sandbox, before anybody looks whether it is there.
+    /// Authorizes access to a sandbox. Runs before the lookup, so it does not reveal whether the sandbox exists.
     fn check(&self, caller: &Caller, path: &str) -> Result<(), Refusal> {
         match self.named(path) {
             Some(Named { framework, executor, .. }) => {
@@ -173,12 +173,12 @@ async fn read(files: &Files, caller: &Caller, query: Option<&str>) -> Result<Res
         None => files.piece(caller, &path, 0, Some(0)).await?,
         Some(offset) => files.piece(caller, &path, offset, length).await?,
     };
-    // What was asked for, also if the file ends before it.
+    // Echo the requested offset, even if it is past the end of the file.
     let offset = offset.unwrap_or(size);
     answer(query, &json!({ "offset": offset, "data": String::from_utf8_lossy(&data) }))
 }
 
-/// A number of the query; -1 is as good as none.
+/// Parses a numeric query parameter; -1 counts as absent.
 fn number(query: Option<&str>, name: &str) -> Result<Option<u64>, Refusal> {
     let Some(text) = query_value(query, name) else { return Ok(None) };
     match text.parse::<i64>() {
@@ -186,11 +186,11 @@ fn number(query: Option<&str>, name: &str) -> Result<Option<u64>, Refusal> {
         Ok(value) => u64::try_from(value)
             .map(Some)
             .map_err(|_| Refusal::bad(format!("Negative {name} provided: {value}.\n"))),
-        Err(_) => Err(Refusal::bad(format!("Failed to parse {name}: '{text}' is no number.\n"))),
+        Err(_) => Err(Refusal::bad(format!("Failed to parse {name}: '{text}' is not a number.\n"))),
     }
 }
 
-/// The whole file as it is now, raw. Output that is rotated meanwhile arrives whole.
+/// Streams the raw file up to its current size. Rotation during the download loses no output.
 async fn download(
     files: &Files,
     caller: &Caller,
@@ -214,9 +214,9 @@ async fn download(
         let read = move || {
             let left = usize::try_from(span.end - position).unwrap_or(usize::MAX);
             let (at, data) = source.read(position, left.min(CHUNK_BYTES))?;
-            // The promised length cannot be kept: the connection is broken, so that the caller knows.
+            // The Content-Length cannot be met. Abort the connection so that the caller notices.
             if at != position || data.is_empty() {
-                return Err(io::Error::other("the file was cut short while it was read"));
+                return Err(io::Error::other("the file was truncated while it was being read"));
             }
             io::Result::Ok(data)
         };
@@ -241,7 +241,7 @@ async fn download(
     Ok((headers, Body::from_stream(chunks)).into_response())
 }
 
-/// Virtual paths of the tasks that the agent knows, and where they lead.
+/// Maps the virtual paths of known tasks to their sandbox directories.
 async fn debug(files: &Files, query: Option<&str>) -> Result<Response, Refusal> {
     let files = files.clone();
     let paths = tokio::task::spawn_blocking(move || {
@@ -255,20 +255,20 @@ async fn debug(files: &Files, query: Option<&str>) -> Result<Response, Refusal> 
     answer(query, &Value::Object(paths))
 }
 
-/// JSON, or with `jsonp=name` a call of that function.
+/// Responds with JSON, or with JSONP if the query has `jsonp=name`.
 fn answer(query: Option<&str>, value: &Value) -> Result<Response, Refusal> {
     answer_text(query, &value.to_string())
 }
 
-/// The same for JSON that is text already.
+/// Responds with already serialized JSON, or with JSONP if the query has `jsonp=name`.
 pub(super) fn answer_text(query: Option<&str>, json: &str) -> Result<Response, Refusal> {
     let Some(function) = query_value(query, "jsonp") else {
         return Ok(([(header::CONTENT_TYPE, "application/json")], json.to_owned()).into_response());
     };
-    // It becomes part of a script.
+    // The name becomes part of a script, so guard against injection.
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '$' | '.');
     if function.is_empty() || !function.chars().all(allowed) {
-        return Err(Refusal::bad(format!("'{function}' cannot be the name of a function.\n")));
+        return Err(Refusal::bad(format!("'{function}' is not a valid JSONP function name.\n")));
     }
     let kind = [(header::CONTENT_TYPE, "text/javascript")];
     Ok((kind, format!("{function}({json});")).into_response())
@@ -362,7 +362,7 @@ mod tests {
         (work, files)
     }
 
-    /// The code, the kind of content and the answer to `GET /files/…` about a file of six bytes.
+    /// Returns status, content type and body of `GET /files/…` for a six-byte file.
     async fn get(name: &str, path: &str, query: &str) -> (u16, String, String) {
         let (work, files) = sandbox();
         std::fs::write(work.path().join("slaves/S0").join(RUN).join(name), b"sixbyt").unwrap();
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_piece_begins_where_it_was_asked_for() {
+    async fn read_starts_at_requested_offset() {
         for (query, data, offset) in [
             ("&offset=1&length=2", "ix", 1),
             ("&offset=100&length=5", "", 100),
@@ -391,14 +391,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_download_says_what_it_is() {
+    async fn download_sets_content_type() {
         for (name, kind) in [("a.txt", "text/plain"), ("core", "application/octet-stream")] {
             let answer = get(name, "/files/download", "").await;
             assert_eq!(answer, (200, kind.to_owned(), "sixbyt".to_owned()));
         }
     }
 
-    /// A hundred callers do not read the file that they download, and two hundred list a directory of thousands of files.
+    /// A hundred callers do not read the file that they download, and two hundred list a directory of thousands of
+    /// files.
     async fn flood() {
         let (work, files) = sandbox();
         let directory = work.path().join("slaves/S0").join(RUN);
@@ -427,16 +428,16 @@ mod tests {
     }
 
     #[test]
-    fn lists_and_unread_downloads_hold_up_no_other_request() {
+    fn listings_and_stalled_downloads_do_not_block_other_requests() {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let mut runtime = tokio::runtime::Builder::new_current_thread();
-        // One more than lists may take.
+        // One thread more than listings may occupy.
         runtime.max_blocking_threads((processors / 2).max(1) + 1).enable_all();
         let runtime = runtime.build().unwrap();
         let patience = Duration::from_secs(120);
         let answered = runtime.block_on(async { tokio::time::timeout(patience, flood()).await });
         runtime.shutdown_background();
-        answered.expect("downloads that nobody reads take all threads");
+        answered.expect("stalled downloads occupy all threads");
     }
 
     #[test]
@@ -454,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_gets_no_more_than_a_call() {
+    fn rejects_invalid_jsonp_function_names() {
         answer(Some("jsonp=jQuery1_2.cb"), &json!({})).expect("a name");
         for bad in ["jsonp=alert(1)//", "jsonp=", "jsonp=a%3Cb"] {
             answer(Some(bad), &json!({})).expect_err(bad);

@@ -1,4 +1,4 @@
-//! How bodies are written: checks, codes and sentences are those of Mesos' agent.
+//! Content negotiation for request and response bodies. Checks, status codes and messages match the Mesos agent.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ impl Encoding {
         }
     }
 
-    /// Of the request's body.
+    /// Returns the encoding of the request body.
     pub(super) fn of_body(headers: &HeaderMap) -> Result<Self, Refusal> {
         let Some(value) = headers.get(header::CONTENT_TYPE) else {
             return Err(Refusal::bad("Expecting 'Content-Type' to be present".to_owned()));
@@ -69,7 +69,7 @@ impl Encoding {
         Ok((call, received.charge))
     }
 
-    /// Of the answer: JSON where the caller takes it or does not say.
+    /// Returns the response encoding: JSON if the caller accepts it or sends no `Accept` header.
     pub(super) fn accepted(headers: &HeaderMap) -> Result<Self, Refusal> {
         let values: Vec<String> = headers
             .get_all(header::ACCEPT)
@@ -98,7 +98,7 @@ fn media_type(value: &str) -> &str {
     value.split(';').next().unwrap_or_default().trim()
 }
 
-/// A call that is not answered: an HTTP status and a sentence.
+/// A rejected call: an HTTP status and a message.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Refusal {
     pub(super) code: StatusCode,
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn bodies_say_what_they_are() {
+    fn content_type_selects_request_encoding() {
         let of = |value| Encoding::of_body(&headers(header::CONTENT_TYPE, value));
         assert_eq!(of("application/json; charset=utf-8"), Ok(Encoding::Json));
         assert_eq!(of("application/x-protobuf"), Ok(Encoding::Protobuf));
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_what_the_caller_takes() {
+    fn accept_header_selects_response_encoding() {
         let accepted = |value| Encoding::accepted(&headers(header::ACCEPT, value));
         assert_eq!(Encoding::accepted(&HeaderMap::new()), Ok(Encoding::Json));
         assert_eq!(accepted("text/html, */*;q=0.1"), Ok(Encoding::Json));

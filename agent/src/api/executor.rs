@@ -1,4 +1,4 @@
-//! The executor API, whatever way it comes: what is sent, and how it is written.
+//! Parts of the executor API that HTTP and gRPC share: authentication, the event stream and its encoding.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use super::Context;
 use super::encoding::{Encoding, Refusal};
 use crate::event_loop::executors::Subscription;
 
-/// Between HEARTBEAT events (Mesos: `DEFAULT_EXECUTOR_HEARTBEAT_INTERVAL`).
+/// Interval between HEARTBEAT events (Mesos: `DEFAULT_EXECUTOR_HEARTBEAT_INTERVAL`).
 const HEARTBEAT: Duration = Duration::from_secs(30 * 60);
 
 // Field numbers on the way from `executor::Event` to the TaskInfos in it.
@@ -28,8 +28,8 @@ const LAUNCH_TASK: u32 = 1;
 const LAUNCH_GROUP_TASK_GROUP: u32 = 1;
 const TASK_GROUP_TASKS: u32 = 1;
 
-/// Whether a call comes from the executor that it names, and from which container of it. `authorization` is what its sender shows;
-/// `None` where nothing has to be shown.
+/// Checks that the token in `authorization` belongs to the executor named in the call. Returns the token's container,
+/// or `None` if executor authentication is off.
 pub(super) fn admit(
     context: &Context,
     authorization: Option<&HeaderValue>,
@@ -37,15 +37,14 @@ pub(super) fn admit(
 ) -> Result<Option<ContainerId>, Refusal> {
     let Some(tokens) = &context.tokens else { return Ok(None) };
     let Some(claims) = authorization.and_then(|shown| tokens.shown(shown)) else {
-        let message = "executors have to show the token that they were started with, \
-                       MESOS_EXECUTOR_AUTHENTICATION_TOKEN, as `Authorization: Bearer`";
+        let message = "missing or invalid executor token; send MESOS_EXECUTOR_AUTHENTICATION_TOKEN as `Authorization: Bearer`";
         return Err(Refusal { code: StatusCode::UNAUTHORIZED, message: message.to_owned() });
     };
     if (&claims.fid, &claims.eid) == (&call.framework_id.value, &call.executor_id.value) {
         return Ok(Some(claims.cid.into()));
     }
     let ExecutorClaims { fid, eid, .. } = claims;
-    let message = format!("this is the token of executor '{eid}' of framework '{fid}'");
+    let message = format!("the token belongs to executor '{eid}' of framework '{fid}'");
     Err(Refusal { code: StatusCode::FORBIDDEN, message })
 }
 
@@ -67,7 +66,7 @@ pub(super) fn events(subscription: Subscription) -> impl Stream<Item = ExecutorE
     })
 }
 
-/// An event as it goes over the wire.
+/// Encodes an event for the wire.
 pub(super) fn encode(event: &ExecutorEvent, encoding: Encoding) -> Bytes {
     match encoding {
         Encoding::Json => json::to_vec(&decoded(event)).into(),
@@ -94,7 +93,7 @@ fn decoded(event: &ExecutorEvent) -> Event {
     }
 }
 
-/// Tasks byte for byte as their framework sent them.
+/// Encodes an event as protobuf, with tasks byte for byte as their framework sent them.
 fn encoded(event: &ExecutorEvent) -> Bytes {
     match event {
         ExecutorEvent::Launch(task) => {
@@ -145,13 +144,13 @@ mod tests {
             ..v1::TaskInfo::default()
         };
         let mut raw = info.encode_to_vec();
-        // Field 900, a varint: nothing that this release knows.
+        // Field 900, a varint, is unknown to this release.
         raw.extend([0xa0, 0x38, 0x07]);
         TaskForExecutor { raw: raw.into(), info: Arc::new(info) }
     }
 
     #[tokio::test]
-    async fn an_executor_speaks_for_itself_only() {
+    async fn token_is_valid_only_for_its_executor() {
         let tokens = ExecutorTokens::new(b"secret");
         let claims = ExecutorClaims { fid: "f".into(), eid: "e".into(), cid: "c".into() };
         let shown = HeaderValue::from_str(&format!("Bearer {}", tokens.mint(&claims))).unwrap();
@@ -171,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn both_encodings_say_the_same_and_protobuf_all_of_it() {
+    fn encodings_agree_and_protobuf_keeps_unknown_fields() {
         for event in [
             ExecutorEvent::Launch(task("a")),
             ExecutorEvent::LaunchGroup(vec![task("a"), task("b")]),

@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::encoding::Encoding;
 use super::{Context, executor};
 
-/// Answers that may wait for the executor; beyond that its next call is not read.
+/// Maximum number of unread call results; beyond it the executor's next call is not read.
 const RESULTS_MAX: usize = 256;
 
 // Field numbers of `executor::ConnectResponse`.
@@ -64,7 +64,7 @@ impl Api {
         let subscription = subscribed
             .map_err(|gone| Status::unavailable(gone.to_string()))?
             .map_err(|refusal| match refusal {
-                // Nothing becomes of trying again.
+                // Retrying cannot succeed.
                 ExecutorRefusal::Earlier(_) => Status::permission_denied(refusal.to_string()),
                 _ => Status::failed_precondition(refusal.to_string()),
             })?;
@@ -88,7 +88,7 @@ impl Api {
 
     async fn carry_out(&self, authorization: Option<&HeaderValue>, call: Call) -> (u32, String) {
         if call.r#type == Some(call::Type::Subscribe as i32) {
-            return (400, "SUBSCRIBE is the first call of a stream".to_owned());
+            return (400, "SUBSCRIBE is only valid as the first call of a stream".to_owned());
         }
         if let Err(error) = validate_call(&call) {
             return (400, format!("Failed to validate Executor::Call: {error}"));

@@ -1,5 +1,5 @@
-//! The gRPC service of executors as tonic generates it, but for one thing: answers go as bytes. What a task says that
-//! this release does not know must reach the executor, and encoding a decoded task drops it.
+//! The executor gRPC service. Unlike the service that tonic generates, it sends pre-encoded responses: unknown fields
+//! of a task must reach the executor, and re-encoding a decoded task would drop them.
 
 use std::convert::Infallible;
 use std::marker::PhantomData;
@@ -54,7 +54,7 @@ where
         let connect = Connect(Arc::clone(&self.api));
         async move {
             if request.uri().path() != CONNECT {
-                let message = format!("there is no method '{}'", request.uri().path());
+                let message = format!("unknown method '{}'", request.uri().path());
                 return Ok(Status::unimplemented(message).into_http());
             }
             let mut grpc = Grpc::new(EncodedCodec::default())
@@ -78,7 +78,7 @@ impl StreamingService<ConnectRequest> for Connect {
     }
 }
 
-/// Takes checked messages and gives messages that are encoded already.
+/// A codec that validates incoming messages and sends pre-encoded messages.
 #[derive(Clone, Debug, Default)]
 struct EncodedCodec(PhantomData<Bytes>);
 

@@ -1,8 +1,7 @@
-//! Files of sandboxes, read by others while tasks write them.
+//! Reads sandbox files for API callers while tasks write to them.
 //!
-//! A sandbox belongs to a task that may be hostile: paths are resolved by the kernel with the sandbox as
-//! their bound, and only regular files are read. Following is by notification (inotify) and by the task's
-//! end; nothing is polled.
+//! A task may be hostile, so the kernel confines path resolution to the sandbox, and only regular files are read.
+//! Followers are woken by inotify and by the task's end; nothing is polled.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -29,10 +28,10 @@ use crate::view::{Located, View};
 /// Bytes per message: large enough to be cheap, small enough to be prompt.
 pub(super) const CHUNK_BYTES: usize = 64 * 1024;
 
-/// Smallest hole that is left out. While a task appends to a file, the kernel can take what was just written for a small one.
+/// Minimum size of a hole to skip. While a task appends, the kernel can report freshly written data as a small hole.
 const HOLE_BYTES_MIN: u64 = 64 << 20;
 
-/// Why a file is not read.
+/// Failure to read a sandbox file.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FileError {
     #[error("{0} is missing: name the task and the file to read")]
@@ -43,11 +42,11 @@ pub(crate) enum FileError {
     Ambiguous { task: TaskId, owners: String },
     #[error("task '{task}' is not known to this agent")]
     NoTask { task: TaskId },
-    #[error("task '{task}' has no sandbox: its container was never made")]
+    #[error("task '{task}' has no sandbox: its container was never created")]
     NoSandbox { task: TaskId },
     #[error("there is no file '{path}' in the sandbox of task '{task}'")]
     NoFile { path: String, task: TaskId },
-    #[error("'{path}' in the sandbox of task '{task}' is not read: {why}")]
+    #[error("cannot read '{path}' in the sandbox of task '{task}': {why}")]
     Refused { path: String, task: TaskId, why: Refused },
     #[error(transparent)]
     Denied(#[from] Denied),
@@ -72,7 +71,7 @@ pub(crate) struct Files {
 }
 
 impl Files {
-    /// Must be called within a runtime. Fails if no inotify instance is to be had.
+    /// Must be called within a runtime. Fails if an inotify instance cannot be created.
     pub(crate) fn new(
         view: View,
         work_dir: &Path,
@@ -82,9 +81,10 @@ impl Files {
         Ok(Files { view, work_dir: work_dir.into(), locks, open, changes: Changes::start()? })
     }
 
-    /// Reads a file from an offset; with `follow`, what is appended as well, until the task has ended. Output that is followed or read
-    /// `with_rotated` has the offsets that its bytes had when they were written, whatever was rotated since, and lacks what was never
-    /// written.
+    /// Reads a file from an offset. With `follow`, also reads appended data until the task has ended.
+    ///
+    /// With `follow` or `with_rotated`, offsets count from the first byte ever written, regardless of rotation, and
+    /// large holes are skipped.
     pub(crate) async fn read(
         &self,
         caller: &Caller,
@@ -105,7 +105,7 @@ impl Files {
             Some(mut located) => {
                 self.view.check_sandbox(caller, &located.framework, &located.executor)?;
                 if request.follow {
-                    // Its sandbox is being made.
+                    // Wait until the sandbox has been created.
                     located.stage.wait_for(|stage| *stage != TaskStage::Launching).await.ok();
                 }
                 (self.sandbox(&located)?, Some(located.stage))
@@ -139,7 +139,7 @@ impl Files {
             Err(_) => span.end.saturating_sub(request.offset.unsigned_abs()),
         };
         let source = Arc::new(source);
-        // The watch is set before the first read: what is written after that read is noticed.
+        // Watch before the first read, so that no later write is missed.
         let followed = match stage.filter(|_| request.follow) {
             Some(stage) => {
                 let written = self.changes.follow(source.file()).map_err(read_error)?;
@@ -153,7 +153,7 @@ impl Files {
             position: from.clamp(begin, span.end.max(begin)),
             base,
             skips_holes: positions,
-            // What is appended while it is read is for those who follow.
+            // Only followers get data that is appended during the read.
             until: if request.follow { u64::MAX } else { span.end },
             followed,
             is_over: false,
@@ -179,7 +179,8 @@ impl Files {
         self.find_run(&located.framework, executor, Some(container)).ok_or_else(no_sandbox)
     }
 
-    /// The directory of a run, or of the newest: of the agent's present id if it has one, else of an earlier one.
+    /// Finds the directory of a run, or of the latest run. Looks under the current agent id first, then under earlier
+    /// ids.
     pub(super) fn find_run(
         &self,
         framework: &FrameworkId,
@@ -225,7 +226,7 @@ pub(crate) struct Reader {
     position: u64,
     /// Position of what the caller calls offset 0.
     base: u64,
-    /// Leaves out large parts of the file that were never written: they can have terabytes.
+    /// Skips large holes, which can span terabytes.
     skips_holes: bool,
     until: u64,
     followed: Option<Followed>,
@@ -253,7 +254,7 @@ impl Reader {
 
     async fn read_or_wait(&mut self) -> io::Result<Option<FileChunk>> {
         loop {
-            // Looked at before the file: all that a task wrote is there once it has ended.
+            // Check before reading: once the task has ended, the file is complete.
             let has_ended = match &mut self.followed {
                 Some(followed) => *followed.stage.borrow_and_update() == TaskStage::Ended,
                 None => true,
@@ -309,7 +310,7 @@ mod tests {
 
     use super::*;
 
-    fn anybody() -> Caller {
+    fn anonymous() -> Caller {
         Caller::new(None, Arc::default())
     }
 
@@ -353,7 +354,7 @@ mod tests {
         }
 
         async fn read(&self, request: ReadFileRequest) -> Result<Vec<u8>, FileError> {
-            let mut chunks = self.files.read(&anybody(), request).await?;
+            let mut chunks = self.files.read(&anonymous(), request).await?;
             let mut all = Vec::new();
             while let Some(chunk) = chunks.next().await {
                 let chunk = chunk?;
@@ -390,7 +391,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn output_that_was_never_written_is_left_out() {
+    async fn skips_holes_in_sparse_files() {
         let fixture = Fixture::new();
         fixture.put(TaskStage::Ended);
         for name in ["stdout", "other"] {
@@ -416,7 +417,7 @@ mod tests {
         let files = fixture.files.clone();
         let (heard, mut listened) = mpsc::channel(16);
         let reading = tokio::spawn(async move {
-            let mut chunks = files.read(&anybody(), follow).await.unwrap();
+            let mut chunks = files.read(&anonymous(), follow).await.unwrap();
             let mut all = Vec::new();
             while let Some(chunk) = chunks.next().await {
                 all.extend_from_slice(&chunk.unwrap().data);
@@ -428,7 +429,7 @@ mod tests {
         file.write_all(b"one").unwrap();
         fixture.put(TaskStage::Running);
         assert_eq!(listened.recv().await, Some(3));
-        // Nothing but the write tells the follower of this.
+        // Only inotify can wake the follower here.
         file.write_all(b"two").unwrap();
         assert_eq!(listened.recv().await, Some(6));
         file.write_all(b"three").unwrap();

@@ -1,4 +1,4 @@
-//! `/logging/toggle`, as libprocess has it: how much is logged, and more of it for a while.
+//! `/logging/toggle` as in libprocess: reads the log level or raises it temporarily.
 
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
@@ -10,7 +10,7 @@ use mezzo_proto::v1::agent::call::SetLoggingLevel;
 use super::encoding::Refusal;
 use super::operator::{logging_level, set_logging_level};
 
-/// With `level` and `duration` sets the level for so long; with neither tells it.
+/// Sets the log level to `level` for `duration`. Returns the current level if the query has neither.
 pub(super) fn toggle(caller: &Caller, query: Option<&str>) -> Response {
     let set = match order(query) {
         Ok(None) => return format!("{}\n", logging_level()).into_response(),
@@ -20,7 +20,7 @@ pub(super) fn toggle(caller: &Caller, query: Option<&str>) -> Response {
     set.map_or_else(IntoResponse::into_response, |()| StatusCode::OK.into_response())
 }
 
-/// What the query orders, if anything.
+/// Parses the level change that the query requests, if any.
 fn order(query: Option<&str>) -> Result<Option<SetLoggingLevel>, Refusal> {
     let Some((level, duration)) = log_order(query).map_err(Refusal::bad)? else { return Ok(None) };
     let nanoseconds = i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX);
@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_query_is_an_order_or_a_question() {
+    fn parses_level_and_duration_from_query() {
         assert_eq!(order(None), Ok(None));
         let duration = DurationInfo { nanoseconds: 5_000_000_000 };
         let expected = SetLoggingLevel { level: 2, duration };

@@ -1,6 +1,7 @@
-//! Which kind of content a file has, by its name.
+//! Guesses a file's MIME type from its name.
 
-/// Kinds and their extensions, in Mesos' terms (`3rdparty/libprocess/src/mime.cpp`): those that files of tasks have.
+/// MIME types and their extensions: the part of Mesos' table (`3rdparty/libprocess/src/mime.cpp`) that is relevant to
+/// sandboxes.
 const KINDS: [(&str, &[&str]); 34] = [
     ("application/msword", &["doc", "dot"]),
     ("application/pdf", &["pdf"]),
@@ -38,7 +39,7 @@ const KINDS: [(&str, &[&str]); 34] = [
     ("video/mpeg", &["m1v", "mpa", "mpe", "mpeg", "mpg"]),
 ];
 
-/// Of a file of that name: bytes, if nothing more is known.
+/// Returns the MIME type for a file name; `application/octet-stream` if the extension is unknown.
 pub(super) fn of(name: &str) -> &'static str {
     let extension = name.rsplit_once('.').map_or("", |(_, extension)| extension);
     let known = KINDS.iter().find(|(_, extensions)| extensions.contains(&extension));
@@ -50,7 +51,7 @@ mod tests {
     use super::of;
 
     #[test]
-    fn extensions_decide() {
+    fn extension_selects_mime_type() {
         assert_eq!(of("notes.txt"), "text/plain");
         assert_eq!(of("a.b.html"), "text/html");
         assert_eq!(of(".py"), "text/x-python");

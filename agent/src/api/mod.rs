@@ -1,4 +1,4 @@
-//! Everything the agent answers on its one port: HTTP/1.1 for Mesos' tools, gRPC for new ones.
+//! The agent's API, on a single port: HTTP/1.1 for Mesos tools and gRPC for new clients.
 
 mod browse;
 mod encoding;
@@ -41,10 +41,10 @@ pub(crate) const MAX_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
 /// Largest call of an executor, in bytes: SUBSCRIBE names every task that it holds, with its data.
 pub(crate) const MAX_EXECUTOR_BYTES: usize = 64 * 1024 * 1024;
 
-/// The Mesos release whose v1 API is served; clients of Mesos decide by it.
+/// The Mesos release whose v1 API is served. Mesos clients use it to detect features.
 pub(crate) const MESOS_VERSION: &str = "1.11.0";
 
-/// What handlers share.
+/// State shared by all handlers.
 #[derive(Clone, Debug)]
 pub(crate) struct Context {
     pub(crate) view: View,
@@ -55,11 +55,11 @@ pub(crate) struct Context {
     pub(crate) budget: Budget,
     pub(crate) files: Files,
     pub(crate) executors: ExecutorHandle,
-    /// Know executors by what they show, if they have to.
+    /// Verifies executor tokens; `None` if executor authentication is off.
     pub(crate) tokens: Option<ExecutorTokens>,
-    /// Asked for its room only.
+    /// Used only to report disk health.
     pub(crate) store: Store,
-    /// The host of the master that the agent found last, as it was named to it.
+    /// Host name of the master that the agent found last.
     pub(crate) master_hostname: watch::Receiver<String>,
     /// Name and value of every flag that is set.
     pub(crate) flags: Vec<v1::Flag>,
@@ -69,7 +69,7 @@ pub(crate) struct Context {
 
 #[cfg(test)]
 impl Context {
-    /// Of an agent that shows `view`, and has no containers. To be called within a runtime.
+    /// Creates the context of an agent with `view` and no containers. Must be called within a runtime.
     fn idle(view: View) -> Self {
         let nowhere = std::path::Path::new("/nonexistent");
         let files =

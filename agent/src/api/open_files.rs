@@ -1,15 +1,15 @@
-//! How many files callers may have open at a time.
+//! Limits the number of files that API callers have open.
 //!
-//! Whoever reads or follows a file of a sandbox keeps it open, and one connection can ask for a thousand files. The agent needs
-//! its descriptors for containers, so callers share an eighth of them. When these are taken, only callers with less than an
-//! equal share get more.
+//! Reading or following a sandbox file keeps it open, and one connection can request a thousand files. The agent needs
+//! its descriptors for containers, so callers share an eighth of them. When those are used up, only callers with less
+//! than an equal share get more.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use mezzo_access::Caller;
 use mezzo_agent_core::MemoryBudget;
 
-/// Part of the descriptors that all callers may take, and that one principal may take.
+/// Divisors of the descriptor limit: the share of all callers, and the share of one principal.
 const PART: u64 = 8;
 const PART_OF_ONE: u64 = 16;
 
@@ -17,7 +17,7 @@ const PART_OF_ONE: u64 = 16;
 #[derive(Clone, Debug)]
 pub(crate) struct OpenFiles(Arc<Mutex<MemoryBudget<Option<String>>>>);
 
-/// A file that a caller has open. Dropping it makes room.
+/// A file that a caller has open. Dropping it releases the slot.
 #[derive(Debug)]
 pub(crate) struct OpenFile {
     files: OpenFiles,

@@ -1,4 +1,4 @@
-//! `POST /api/v1`: the operator API over HTTP, and what both ways to it share.
+//! `POST /api/v1`: the operator API over HTTP, and the call handling that gRPC shares.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use prost::Message;
 use super::encoding::{Encoding, Refusal};
 use super::{Context, MAX_MESSAGE_BYTES, MESOS_VERSION, statistics};
 
-/// What `/version` says: the Mesos whose API this is, and Mezzo's own version beside it.
+/// Returns the body of `/version`: the Mesos API version and Mezzo's own version.
 pub(super) fn version_json() -> String {
     let own = env!("CARGO_PKG_VERSION");
     format!(r#"{{"version":"{MESOS_VERSION}","mezzo_version":"{own}"}}"#)
@@ -38,7 +38,7 @@ async fn answer(context: Context, request: Request) -> Result<Response, Refusal>
     let encoding = Encoding::of_body(&parts.headers)?;
     let (call, _charge): (Call, _) =
         encoding.read_call(&context, &parts.headers, body, MAX_MESSAGE_BYTES).await?;
-    // First, as in Mesos: the answers of calls that are not there yet would be streams, and their callers accept nothing else.
+    // Checked before `Accept`, as in Mesos: callers of unimplemented streaming calls accept only streams.
     if let Some(refusal) = not_implemented(&call) {
         return Err(refusal);
     }
@@ -146,7 +146,7 @@ pub(super) async fn invoke(
     Ok(response)
 }
 
-/// Refuses a call that this agent does not answer, whatever else it says.
+/// Returns an error if the call's type is unknown or not implemented.
 fn not_implemented(call: &Call) -> Option<Refusal> {
     let number = call.r#type?;
     let message = match Type::try_from(number) {
@@ -170,19 +170,19 @@ fn not_implemented(call: &Call) -> Option<Refusal> {
             | Type::MarkResourceProviderGone
             | Type::PruneImages),
         ) => {
-            format!("call {} is not answered by this version of Mezzo", kind.as_str_name())
+            format!("call {} is not supported by this version of Mezzo", kind.as_str_name())
         }
         Ok(_) => return None,
     };
     Some(unimplemented(message))
 }
 
-/// What GET_LOGGING_LEVEL tells.
+/// Returns the level for GET_LOGGING_LEVEL.
 pub(super) fn logging_level() -> u32 {
     Verbosity::of_this_process().map_or(0, |verbosity| verbosity.level())
 }
 
-/// SET_LOGGING_LEVEL, for a while: the only order that operators give to an agent.
+/// Handles SET_LOGGING_LEVEL, which sets the level temporarily. It is the agent's only mutating operator call.
 pub(super) fn set_logging_level(caller: &Caller, order: &SetLoggingLevel) -> Result<(), Refusal> {
     let audited = Audited::new(caller, format!("SET_LOGGING_LEVEL {}", json::to_string(order)));
     let outcome = match caller.check(Action::SetLogLevel, None) {
@@ -197,12 +197,13 @@ fn set_level(order: &SetLoggingLevel) -> Result<(), Refusal> {
     let nanoseconds = order.duration.nanoseconds;
     let nanoseconds = u64::try_from(nanoseconds).map_err(|_| {
         Refusal::bad(format!(
-            "set_logging_level.duration is {nanoseconds} ns: it must not be negative; afterwards the \
-             level is as before"
+            "set_logging_level.duration is {nanoseconds} ns: it must not be negative"
         ))
     })?;
     let verbosity = Verbosity::of_this_process().ok_or_else(|| {
-        unimplemented("this process was started without a log of its own".to_owned())
+        unimplemented(
+            "cannot set the log level: logging is not initialized in this process".to_owned(),
+        )
     })?;
     verbosity.set(order.level, Duration::from_nanos(nanoseconds));
     Ok(())

@@ -65,7 +65,7 @@ impl Operator for Api {
 }
 
 fn refused(Refusal { code, message }: Refusal) -> Status {
-    // Over HTTP a sentence is a line.
+    // HTTP error messages end with a newline.
     let message = message.trim_end();
     match code {
         StatusCode::BAD_REQUEST => Status::invalid_argument(message),

@@ -1,5 +1,5 @@
-//! Paths as libprocess served them: an optional `/slave(1)` in front, no trailing slash, and the
-//! longest known prefix.
+//! Routes requests as libprocess does: ignores a `/slave(1)` prefix and trailing slashes, and matches the longest known
+//! prefix.
 
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
@@ -17,7 +17,7 @@ use super::{
     operator_grpc, state, statistics,
 };
 
-/// What Mesos guards by `get_endpoints`, of what an agent has; and the metrics in the form of Prometheus.
+/// Endpoints that need the `get_endpoints` permission: the same as in Mesos, plus the Prometheus metrics.
 pub(crate) const GUARDED: &[&str] = &[
     "/containers",
     "/files/debug",
@@ -27,7 +27,7 @@ pub(crate) const GUARDED: &[&str] = &[
     "/monitor/statistics",
 ];
 
-/// Endpoints that only read. They are answered whatever the method.
+/// Read-only endpoints. They accept any HTTP method.
 const READ_ONLY: [&str; 11] = [
     "/health",
     "/version",
@@ -42,7 +42,7 @@ const READ_ONLY: [&str; 11] = [
     "/files/debug",
 ];
 
-/// The descriptors for gRPC reflection are damaged: a fault of the build.
+/// The descriptors for gRPC reflection are invalid, which indicates a broken build.
 #[derive(Debug, thiserror::Error)]
 #[error("could not set up gRPC reflection")]
 pub struct RoutesError(#[from] tonic_reflection::server::Error);
@@ -81,7 +81,7 @@ async fn dispatch(State(context): State<Context>, request: Request) -> Response 
         "/metrics" => {
             let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
             let metrics = context.metrics.clone();
-            // Tasks are measured for it.
+            // Rendering measures all tasks, which blocks.
             match off_the_loop(move || metrics.render_prometheus()).await {
                 Ok(text) => ([(header::CONTENT_TYPE, kind)], text).into_response(),
                 Err(refusal) => refusal.into_response(),
@@ -115,8 +115,8 @@ async fn dispatch(State(context): State<Context>, request: Request) -> Response 
     }
 }
 
-/// Alive, and a sentence each if nothing new is taken and if the disk is slow. A restart would not help, so the code is
-/// 200 all the same.
+/// Answers `/health`. The body reports a full or slow disk. The status is 200 even then, because a restart would not
+/// help.
 fn health(context: &Context) -> Response {
     let shortage = context.store.check_room().err().map(|shortage| format!("{shortage}\n"));
     let slowness = context.store.slowness().map(|slowness| format!("{slowness}\n"));
@@ -134,7 +134,7 @@ fn flags(context: &Context) -> String {
     serde_json::json!({ "flags": flags }).to_string()
 }
 
-/// What a path means. Libprocess served an agent's paths below its name, too.
+/// Returns the endpoint for a path. As in libprocess, the prefix `/slave(1)` is optional.
 pub(crate) fn endpoint(path: &str) -> &str {
     let path = match path.strip_prefix("/slave(1)") {
         Some(rest) if rest.is_empty() || rest.starts_with('/') => rest,
@@ -182,7 +182,7 @@ mod tests {
     const JSON: (&str, &str) = ("Content-Type", "application/json");
 
     #[tokio::test]
-    async fn what_tools_ask_is_answered_with_and_without_the_prefix() {
+    async fn serves_endpoints_with_and_without_slave_prefix() {
         for prefix in ["", "/slave(1)"] {
             let get = async |path: &str| ask("GET", &format!("{prefix}{path}"), &[], "").await;
             assert_eq!(get("/health").await, (200, String::new()));
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn json_comes_as_a_script_where_that_is_asked_for() {
+    async fn serves_jsonp_on_request() {
         for path in [
             "/version",
             "/flags",
@@ -230,12 +230,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_log_is_toggled_as_by_the_call() {
+    async fn logging_toggle_behaves_like_operator_call() {
         let get = async |query: &str| ask("GET", &format!("/logging/toggle{query}"), &[], "").await;
         assert_eq!(get("").await, (200, "0\n".into()));
         let lacking = (400, "Expecting 'duration=value' in query.\n".into());
         assert_eq!(get("?level=1").await, lacking);
-        // Tests have no log of their own.
+        // Logging is not initialized in tests.
         assert_eq!(get("?level=1&duration=5secs").await.0, 501);
     }
 
@@ -254,12 +254,12 @@ mod tests {
         assert_eq!(lacking, (400, sentence.into()));
         let subscribe = format!(r#"{{{ids},"type":"SUBSCRIBE","subscribe":{{}}}}"#);
         assert_eq!(call(&[JSON, ("Accept", "text/html")], &subscribe).await.0, 406);
-        // Nobody is there to take it.
+        // No event loop is running to receive the call.
         assert_eq!(call(&[JSON], &subscribe).await, (503, "the agent is shutting down".into()));
     }
 
     #[tokio::test]
-    async fn operator_calls_are_answered_or_say_what_is_wrong() {
+    async fn answers_valid_operator_calls_and_rejects_invalid_calls() {
         let call = async |headers: &[(&str, &str)], body: &str| {
             ask("POST", "/api/v1/", headers, body).await
         };

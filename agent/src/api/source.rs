@@ -13,7 +13,7 @@ use mezzo_agent_containerizer::sandbox::log::{Log, LogLocks, first_data};
 #[derive(Debug)]
 pub(super) enum Source {
     File(File),
-    /// Its positions count from the task's first byte.
+    /// Task output. Positions count from the first byte that the task wrote.
     Output(Log),
 }
 
@@ -36,7 +36,7 @@ impl Source {
         }
     }
 
-    /// Positions of the first byte that is kept, of the first that was not rotated out of the file itself, and of the end.
+    /// Returns the positions of the oldest retained byte, of the first byte in the current file, and of the end.
     pub(super) fn span(&self) -> io::Result<Span> {
         match self {
             Source::File(file) => Ok(Span { kept: 0, held: 0, end: file.metadata()?.len() }),
@@ -44,8 +44,8 @@ impl Source {
         }
     }
 
-    /// Up to `max` bytes from `position` on, or from the next that is kept, with the position that they have; nothing at the end. A file
-    /// that was cut short since begins anew.
+    /// Reads up to `max` bytes from `position`, or from the next retained byte. Returns the actual position and the
+    /// data, which is empty at the end. A truncated file is read from its start again.
     pub(super) fn read(&self, position: u64, max: usize) -> io::Result<(u64, Bytes)> {
         let file = match self {
             Source::File(file) => file,

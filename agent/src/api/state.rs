@@ -1,4 +1,4 @@
-//! `/state` as Mesos' agent has it: who the agent is, what it has, and what runs on it.
+//! `/state` in the format of the Mesos agent: identity, resources, frameworks and tasks.
 
 use std::collections::HashMap;
 
@@ -19,7 +19,7 @@ use crate::view::{Executor, Overview, WaitingTask};
 /// Framework and executor.
 type Key = (String, String);
 
-/// What is shown.
+/// The data for one `/state` response.
 struct Shown<'a> {
     seen: Overview,
     /// Container and sandbox of each executor; the newest run.
@@ -29,7 +29,7 @@ struct Shown<'a> {
 
 /// Answers `GET /state`.
 pub(super) async fn answer(context: &Context, caller: Caller, query: Option<String>) -> Response {
-    // Sandboxes are looked for on the disk.
+    // Looking up sandboxes blocks on the disk.
     let context = context.clone();
     let made = off_the_loop(move || state(&context, &caller)).await;
     let answered =
@@ -251,7 +251,7 @@ mod tests {
         })));
     }
 
-    /// What is answered.
+    /// Returns the parsed `/state` response.
     fn shown(view: &View) -> Value {
         serde_json::from_slice(&state(
             &Context::idle(view.clone()),
@@ -273,7 +273,7 @@ mod tests {
         assert_eq!((&executors[0]["id"], &executors[1]["id"]), (&json!("e"), &json!("command")));
         assert_eq!(executors[0]["resources"]["cpus"], 3.5);
         assert_eq!(executors[1]["resources"]["cpus"], 4.0);
-        // What an executor had is not its tasks' any more.
+        // A completed executor no longer includes the resources of its tasks.
         view.apply(ViewChange::TaskGone("f".into(), "waits".into()));
         view.apply(ViewChange::TaskGone("f".into(), "handed-over".into()));
         view.apply(ViewChange::ExecutorGone("f".into(), "e".into()));
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_waits_for_its_executor_is_queued() {
+    async fn task_waiting_for_executor_is_queued() {
         let view = view();
         put_executor(&view, "e", 0.5);
         put_task(&view, "t", Some("e"), 1.0, true);
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_drain_and_the_master_are_shown_as_long_as_they_are_there() {
+    async fn shows_drain_and_master_only_while_present() {
         let view = view();
         let state = shown(&view);
         for absent in ["drain_config", "estimated_drain_start_time_seconds", "master_hostname"] {

@@ -1,4 +1,5 @@
-//! What tasks use: GET_CONTAINERS, `/containers` and `/monitor/statistics` as Mesos has them, and the same over gRPC.
+//! Resource usage of tasks: GET_CONTAINERS, `/containers` and `/monitor/statistics` as in Mesos, and the gRPC
+//! equivalent.
 
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
@@ -16,20 +17,20 @@ use super::browse::answer_text;
 use super::encoding::Refusal;
 use crate::meter::{Metered, Reading, Readings};
 
-/// Answers about all tasks, which are measured and looked for on the disk.
+/// Limits concurrent requests that measure all tasks or look up their sandboxes.
 static OVERVIEWS: HeavyWork = HeavyWork::new();
 
-/// Runs what takes a while, a few at a time, where it holds up nobody.
+/// Runs slow work on a blocking thread, with limited concurrency.
 pub(super) async fn off_the_loop<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Refusal> {
     OVERVIEWS.run(work).await.map_err(|_| Refusal {
         code: StatusCode::INTERNAL_SERVER_ERROR,
-        message: "the agent could not measure its tasks; its log says why".to_owned(),
+        message: "the agent could not measure its tasks; see the agent's log".to_owned(),
     })
 }
 
-/// Of all whose use the caller may know.
+/// Measures all containers that the caller may view.
 async fn read(context: &Context, caller: &Caller) -> Result<Readings, Refusal> {
     let meter = context.meter.clone();
     let readings = off_the_loop(move || meter.all().0).await?;
@@ -64,7 +65,7 @@ pub(super) async fn containers(
     Ok(GetContainers { containers: readings.tasks.into_iter().map(container).collect() })
 }
 
-/// The call of the agent's gRPC service.
+/// Handles the gRPC call `Statistics`.
 pub(super) async fn of_tasks(
     context: &Context,
     caller: &Caller,
@@ -102,24 +103,24 @@ pub(super) async fn of_tasks(
         name: reading.of.name,
         role: reading.of.role,
         statistics: Some(reading.statistics),
-        // There is one task if there are any.
+        // Denials are only collected when a single task is requested.
         denials: std::mem::take(&mut denials),
     };
     let tasks = tasks.into_iter().map(statistics).collect();
     Ok(StatisticsResponse { tasks, features_off: features.told() })
 }
 
-/// Which containers are asked for: one, those of a framework, that of an executor, or all.
+/// The query's container filter: by container, by framework, by executor, or empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Wanted {
+struct Filter {
     container: Option<String>,
     framework: Option<String>,
     executor: Option<String>,
 }
 
-impl Wanted {
+impl Filter {
     fn of(query: Option<&str>) -> Result<Self, Refusal> {
-        let wanted = Wanted {
+        let wanted = Filter {
             container: query_value(query, "container_id"),
             framework: query_value(query, "framework_id"),
             executor: query_value(query, "executor_id"),
@@ -138,23 +139,23 @@ impl Wanted {
         let is = |wanted: &Option<String>, id: &str| wanted.as_ref().is_none_or(|want| want == id);
         is(&self.container, of.container.as_str())
             && is(&self.framework, of.framework.as_str())
-            // Known by the id of what the container is for.
+            // `task` is the executor id if the container runs an executor.
             && is(&self.executor, of.task.as_str())
     }
 }
 
-/// `/containers`: what those use that the query asks for, and the container's status.
+/// Answers `/containers` with the usage and status of the containers that match the query.
 pub(super) async fn containers_json(
     context: &Context,
     caller: &Caller,
     query: Option<&str>,
 ) -> Response {
-    let wanted = match Wanted::of(query) {
+    let wanted = match Filter::of(query) {
         Ok(wanted) => wanted,
         Err(refusal) => return refusal.into_response(),
     };
     let meter = context.meter.clone();
-    let read = match wanted == Wanted::default() {
+    let read = match wanted == Filter::default() {
         true => read(context, caller).await,
         false => {
             let (view, caller) = (context.view.clone(), caller.clone());
@@ -203,7 +204,7 @@ fn entry(reading: &Reading) -> Value {
     })
 }
 
-/// What was written as JSON a moment ago.
+/// Parses JSON that this module has just serialized.
 fn value(json: &[u8]) -> Value {
     serde_json::from_slice(json).unwrap_or_default()
 }
@@ -213,7 +214,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn containers_are_chosen_as_mesos_chooses_them() {
+    fn filters_containers_like_mesos() {
         let of = Metered {
             framework: "f".into(),
             task: "e".into(),
@@ -239,12 +240,12 @@ mod tests {
             (Some("framework_id=f&executor_id=x"), false),
             (Some("framework_id=g&executor_id=e"), false),
         ] {
-            assert_eq!(Wanted::of(query).unwrap().accepts(&of), expected, "{query:?}");
+            assert_eq!(Filter::of(query).unwrap().accepts(&of), expected, "{query:?}");
         }
         for bad in
             ["executor_id=e", "container_id=c&framework_id=f", "container_id=c&executor_id=e"]
         {
-            assert_eq!(Wanted::of(Some(bad)).unwrap_err().code, StatusCode::BAD_REQUEST, "{bad}");
+            assert_eq!(Filter::of(Some(bad)).unwrap_err().code, StatusCode::BAD_REQUEST, "{bad}");
         }
     }
 }

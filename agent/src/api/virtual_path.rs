@@ -1,5 +1,5 @@
-//! Paths under which the API shows sandboxes, those of Mesos:
-//! `/frameworks/<framework>/executors/<executor>/runs/<container or latest>/…`, and where the sandbox really is.
+//! Resolves Mesos' virtual sandbox paths, `/frameworks/<framework>/executors/<executor>/runs/<container or latest>/…`,
+//! to directories.
 
 use std::path::PathBuf;
 
@@ -11,21 +11,21 @@ use super::files::Files;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Place {
     pub(super) sandbox: PathBuf,
-    /// Below it; empty for the sandbox itself.
+    /// Path relative to the sandbox; empty for the sandbox itself.
     pub(super) path: String,
 }
 
-/// What a path names, whether there is such a thing or not.
+/// A parsed sandbox path. The sandbox need not exist.
 pub(super) struct Named<'a> {
     pub(super) framework: FrameworkId,
     pub(super) executor: ExecutorId,
-    /// `None`: the latest.
+    /// `None` selects the latest run.
     container: Option<ContainerId>,
     path: &'a str,
 }
 
 impl Files {
-    /// Of all containers that the agent knows, with and without the id of the run.
+    /// Returns two virtual paths for each known container: with `latest` and with the container id.
     pub(super) fn virtual_paths(&self) -> Vec<String> {
         let mut paths = Vec::new();
         for (framework, executor, container) in self.view.with_containers() {
@@ -36,7 +36,7 @@ impl Files {
         paths
     }
 
-    /// What a virtual or a real path means; `None` if there is no such sandbox. Looks at the disk.
+    /// Resolves a virtual or real path; `None` if there is no such sandbox. Blocks on the disk.
     pub(super) fn place(&self, path: &str) -> Option<Place> {
         let Named { framework, executor, container, path } = self.named(path)?;
         let sandbox = self.find_run(&framework, &executor, container)?;
@@ -45,7 +45,7 @@ impl Files {
 
     pub(super) fn named<'a>(&self, path: &'a str) -> Option<Named<'a>> {
         let below = match self.work_dir.to_str().and_then(|work| path.strip_prefix(work)) {
-            // `slaves/<agent>/frameworks/…`; whether that agent's or another's run is known by its own id.
+            // `slaves/<agent>/frameworks/…`. The agent id is ignored, because the container id identifies the run.
             Some(real) => {
                 let (slaves, rest) = real.strip_prefix('/')?.split_once('/')?;
                 let (_agent, rest) = rest.split_once('/')?;

@@ -1,9 +1,8 @@
-//! Which agent runs from a runtime directory.
+//! Records which agent owns a runtime directory.
 //!
-//! Containers outlive their agent, and an agent that finds no records takes itself for a new one and ends
-//! what it finds. If only the disk with the records is not mounted, that would be a catastrophe; so the
-//! agent's id is written down in the runtime directory as well, which goes with the boot like the
-//! containers do, and both must agree.
+//! Containers outlive their agent. An agent without records considers itself new and kills the containers it finds,
+//! which is disastrous if the disk with the records is merely not mounted. So the agent id is also stored in the
+//! runtime directory, which lasts until reboot like the containers, and both ids must match.
 
 use std::fs;
 use std::io;
@@ -11,12 +10,12 @@ use std::path::{Path, PathBuf};
 
 const NAME: &str = "agent-id";
 
-/// The records and the runtime directory tell of different agents.
+/// The records and the runtime directory belong to different agents.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{path} says that agent '{expected}' runs from this runtime directory, but the records in {work_dir} are {found}: \
-     mount the disk with its records, or name its --work-dir, or another --runtime-dir and --cgroups-root for a second \
-     agent; to give agent '{expected}' up and end its tasks, remove {path}"
+    "{path} says that agent '{expected}' runs from this runtime directory, but the records in {work_dir} are \
+     {found}. Mount the disk with its records or correct --work-dir. To run a second agent, use another \
+     --runtime-dir and --cgroups-root. To abandon agent '{expected}' and kill its tasks, remove {path}"
 )]
 pub struct MarkerError {
     path: PathBuf,
@@ -25,7 +24,7 @@ pub struct MarkerError {
     found: String,
 }
 
-/// Whether an agent with these records (`id` of none if there are none) may run from `runtime_dir`.
+/// Checks that this agent may use `runtime_dir`. `id` is the agent id from the records, if any.
 pub(crate) fn check(
     runtime_dir: &Path,
     work_dir: &Path,
@@ -38,28 +37,28 @@ pub(crate) fn check(
     }
     let found = match id {
         Some(id) => format!("those of agent '{id}'"),
-        None => "none at all".to_owned(),
+        None => "missing".to_owned(),
     };
     Err(MarkerError { path, expected, work_dir: work_dir.to_owned(), found })
 }
 
-/// Writes down who runs from `runtime_dir`.
+/// Records `id` as the owner of `runtime_dir`.
 pub(crate) fn set(runtime_dir: &Path, id: &str) {
     let path = runtime_dir.join(NAME);
     if fs::read_to_string(&path).is_ok_and(|known| known.trim() == id) {
         return;
     }
     if let Err(error) = fs::write(&path, format!("{id}\n")) {
-        tracing::warn!(path = %path.display(), %error, "the agent's id could not be written down");
+        tracing::warn!(path = %path.display(), %error, "could not write the agent id file");
     }
 }
 
-/// Nobody runs from `runtime_dir` any more.
+/// Marks `runtime_dir` as unowned.
 pub(crate) fn clear(runtime_dir: &Path) {
     let path = runtime_dir.join(NAME);
     match fs::remove_file(&path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            tracing::warn!(path = %path.display(), %error, "the agent's id could not be removed");
+            tracing::warn!(path = %path.display(), %error, "could not remove the agent id file");
         }
         _ => {}
     }
@@ -77,7 +76,7 @@ mod tests {
         set(runtime.path(), "c-S1");
         check(Some("c-S1")).expect("the same");
         let text = check(None).expect_err("vanished").to_string();
-        assert!(text.contains("agent 'c-S1' runs") && text.contains("none at all"), "{text}");
+        assert!(text.contains("agent 'c-S1' runs") && text.contains("are missing"), "{text}");
         let text = check(Some("c-S2")).expect_err("another").to_string();
         assert!(text.contains("those of agent 'c-S2'"), "{text}");
         clear(runtime.path());

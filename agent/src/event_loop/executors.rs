@@ -1,4 +1,4 @@
-//! How executors' connections talk to the loop: a handle for the API, and the loop's end of their streams.
+//! Connects executors to the event loop: a handle for the API, and the loop's side of the event streams.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,40 +13,40 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::event_loop::waiting_memory::{Waiting, WaitingMemory};
 
-/// Events that may wait for one executor: more than it is ever given at once. A slower one is cut off, and finds what
-/// it missed by subscribing anew.
+/// Maximum number of queued events per executor, more than any single burst. A slower executor is disconnected and
+/// catches up when it resubscribes.
 const STREAM_EVENTS_MAX: usize = 1024;
-/// Memory of events that wait for the executors of one framework. An executor that subscribes gets all tasks at once that
-/// have waited for it, which is less.
+/// Maximum bytes of queued events per framework. Exceeds the burst of queued tasks that an executor gets when it
+/// subscribes.
 const FRAMEWORK_EVENT_BYTES_MAX: usize = 128 << 20;
-/// The same for all frameworks together.
+/// Maximum bytes of queued events for all frameworks together.
 const EVENT_BYTES_MAX: usize = 256 << 20;
 /// Calls that may wait for the loop; callers beyond that wait on their own connections.
 pub(crate) const CALLS_MAX: usize = 1024;
 
 type Answer = Result<ExecutorAnswer, ExecutorRefusal>;
 
-/// What connections tell the loop.
+/// A message from an executor's connection to the loop.
 #[derive(Debug)]
 pub(crate) enum ExecutorMessage {
     Call {
         call: Box<Call>,
-        /// Whose token came with it, see [`Input::ExecutorCall`].
+        /// The container named in the call's token; see [`Input::ExecutorCall`].
         container: Option<ContainerId>,
         answer: oneshot::Sender<Answer>,
-        /// Of SUBSCRIBE.
+        /// The new event stream, for SUBSCRIBE only.
         stream: Option<(ExecutorStreamId, mpsc::Sender<Waiting<ExecutorEvent>>)>,
     },
     /// The connection of a stream ended.
     Gone(ExecutorStreamId),
 }
 
-/// The loop is gone: the process is on its way out.
+/// The loop has stopped because the agent is shutting down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the agent is shutting down")]
 pub(crate) struct Gone;
 
-/// A way to the loop. Cheap to clone.
+/// Sends executor calls to the loop. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct ExecutorHandle {
     inbox: mpsc::Sender<ExecutorMessage>,
@@ -78,7 +78,7 @@ impl ExecutorHandle {
         debug_assert!(call.r#type() == call::Type::Subscribe);
         let stream = ExecutorStreamId(self.next_stream.fetch_add(1, Ordering::Relaxed));
         let (sender, events) = mpsc::channel(STREAM_EVENTS_MAX);
-        // From here on the loop may know of the stream: whatever happens, it hears of the end.
+        // Created before sending, so that its `Drop` reports the stream's end even if this future is cancelled.
         let subscription = Subscription { stream, events, inbox: self.inbox.clone() };
         let answer = self.send(call, container, Some((stream, sender))).await?;
         Ok(answer.map(|_| subscription))
@@ -115,14 +115,14 @@ impl Subscription {
 impl Drop for Subscription {
     fn drop(&mut self) {
         let (inbox, gone) = (self.inbox.clone(), ExecutorMessage::Gone(self.stream));
-        // A destructor cannot wait for room in the queue itself. The loop may be gone, which is an end, too.
+        // A destructor cannot await, so a task sends the message. The send fails harmlessly if the loop has stopped.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(async move { inbox.send(gone).await.ok() });
         }
     }
 }
 
-/// The loop's end of everything.
+/// The loop's side of all executor streams and pending calls.
 #[derive(Debug)]
 pub(crate) struct Executors {
     streams: HashMap<ExecutorStreamId, (FrameworkId, mpsc::Sender<Waiting<ExecutorEvent>>)>,
@@ -141,7 +141,7 @@ impl Executors {
         }
     }
 
-    /// What a message is to the core.
+    /// Converts a message to an input for the core, and tracks its stream and reply channel.
     pub(crate) fn take(&mut self, message: ExecutorMessage) -> Input {
         match message {
             ExecutorMessage::Gone(stream) => {
@@ -162,17 +162,17 @@ impl Executors {
     }
 
     pub(crate) fn answer(&mut self, request: RequestId, answer: Answer) {
-        // Who asked may have gone meanwhile.
+        // The caller may have disconnected meanwhile.
         if let Some(waiting) = self.requests.remove(&request) {
             let _ = waiting.send(answer);
         }
     }
 
-    /// Hands an event to an executor's connection. `false`: it takes no more, and is cut off.
+    /// Queues an event for an executor. If the queue is full, disconnects the executor and returns false.
     pub(crate) fn send(&mut self, stream: ExecutorStreamId, event: ExecutorEvent) -> bool {
         let Some((framework, events)) = self.streams.get(&stream) else { return true };
         let sent = match self.memory.hold(framework, event.bytes(), event) {
-            // If it is closed, its end is on the way to the loop.
+            // A closed stream reports its end to the loop separately.
             Some(event) => {
                 !matches!(events.try_send(event), Err(mpsc::error::TrySendError::Full(_)))
             }
@@ -222,7 +222,7 @@ mod tests {
 
     /// The attack: a framework sends large messages to an executor that does not read.
     #[tokio::test]
-    async fn large_events_that_nobody_reads_are_bounded() {
+    async fn bounds_memory_of_unread_events() {
         let (mut executors, mut subscription, stream, _messages) = subscribed().await;
         let message = event::Message { data: vec![7; 4 << 20].into() };
         let event =
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_executor_that_does_not_read_is_cut_off() {
+    async fn disconnects_executor_that_does_not_read() {
         let (mut executors, mut subscription, stream, mut messages) = subscribed().await;
         for _ in 0..STREAM_EVENTS_MAX {
             assert!(executors.send(stream, event()));

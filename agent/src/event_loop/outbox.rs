@@ -25,8 +25,8 @@ impl<E> Outbox<E> {
         self.waiting.push_back((after, effect));
     }
 
-    /// The store has a batch that ends with `position`. With `sync` the batch, and all that follows, is
-    /// durable only after [`Self::synced`].
+    /// Records that the batch ending at `position` was written. With `sync`, this and later batches count as durable
+    /// only after [`Self::synced`].
     pub(crate) fn written(&mut self, position: Position, sync: bool) {
         if sync {
             self.syncing.push_back((self.written, position));
@@ -34,7 +34,7 @@ impl<E> Outbox<E> {
         self.written = position;
     }
 
-    /// The batches up to the one that ends with `position` are on the disk.
+    /// Records that all batches up to `position` are on disk.
     pub(crate) fn synced(&mut self, position: Position) {
         while self.syncing.front().is_some_and(|(_, last)| *last <= position) {
             self.syncing.pop_front();
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_is_not_on_the_disk_holds_back_what_follows() {
+    fn unsynced_batch_holds_back_later_effects() {
         let mut outbox = Outbox::default();
         outbox.written(Position(1), false);
         outbox.written(Position(3), true);

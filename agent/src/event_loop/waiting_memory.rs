@@ -1,11 +1,11 @@
-//! Limits the memory of messages that wait for a connection which does not take them.
+//! Limits the memory of messages that are queued for a slow connection.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use mezzo_agent_core::MemoryBudget;
 use mezzo_types::FrameworkId;
 
-/// Counts what waits, by framework. Cheap to clone.
+/// Tracks queued bytes per framework. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct WaitingMemory(Arc<Mutex<MemoryBudget<FrameworkId>>>);
 
@@ -30,7 +30,7 @@ impl WaitingMemory {
         WaitingMemory(Arc::new(Mutex::new(MemoryBudget::new(max, max_of_one))))
     }
 
-    /// Lets a message wait. Returns `None` if too much of the framework waits already.
+    /// Charges a message to the framework's budget. Returns `None` if it does not fit.
     pub(crate) fn hold<T>(
         &self,
         framework: &FrameworkId,
@@ -53,7 +53,7 @@ impl WaitingMemory {
 }
 
 impl<T> Waiting<T> {
-    /// Lets a message wait whose memory is limited elsewhere.
+    /// Wraps a message whose memory is limited elsewhere.
     pub(crate) fn uncounted(message: T) -> Self {
         Waiting { message, _memory: None }
     }

@@ -1,4 +1,4 @@
-//! What an operator sets of who may talk to the agent.
+//! Flags that control authentication and authorization on the agent's port.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -12,26 +12,26 @@ use mezzo_access::{
 
 use crate::api::{endpoint, under};
 
-/// The key that the agent makes, in its work directory.
+/// File in the work directory that holds the generated key for executor tokens.
 pub(crate) const EXECUTOR_KEY: &str = "executor-key";
-/// Of the digest that signs.
+/// Key length, equal to the size of the signing digest.
 const KEY_BYTES: usize = 32;
 
-/// Why the flags about callers cannot be meant.
+/// Invalid or inconsistent access flags.
 #[derive(Debug, thiserror::Error)]
 pub enum AccessError {
     #[error(transparent)]
     Credentials(#[from] SecretFileError),
     #[error(
-        "with --tls-ca the agent's port is encrypted, too, and needs a certificate: give --tls-cert and --tls-key; \
-         `mezzo certs agent --host NAME` makes them"
+        "--tls-ca also enables TLS on the agent's port, which needs a certificate: set --tls-cert and \
+         --tls-key; `mezzo certs agent --host NAME` creates them"
     )]
     NoCertificate,
     #[error(
-        "--allow-plaintext is for clusters that change to encrypted connections: give --tls-ca, --tls-cert and --tls-key, too"
+        "--allow-plaintext is only valid while migrating to TLS: also set --tls-ca, --tls-cert and --tls-key"
     )]
     NothingEncrypted,
-    #[error("could not use {path} as the key of executors' tokens")]
+    #[error("could not use {path} as the signing key for executor tokens")]
     Key {
         path: PathBuf,
         #[source]
@@ -39,46 +39,56 @@ pub enum AccessError {
     },
 }
 
-/// Flags of `mezzo agent` about its callers.
+/// Access control flags of `mezzo agent`.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct AccessFlags {
-    /// Whom this agent knows: a file with principals and secrets, as that of the masters' --credentials. Whoever shows a
-    /// certificate of --tls-ca is known as well. With either, all callers have to prove who they are, but where a flag below
-    /// says otherwise.
+    /// File with the principals and secrets of API callers, in the format of the master's --credentials.
+    ///
+    /// Client certificates signed by --tls-ca are accepted as well. With either flag, all callers must authenticate
+    /// unless an `--authenticate-http-*` flag says otherwise.
     #[arg(long, alias = "http_credentials", env = "MEZZO_HTTP_CREDENTIALS", value_name = "FILE")]
+    #[arg(help_heading = "Security")]
     pub http_credentials: Option<PathBuf>,
 
-    /// Whose tokens this agent believes, as --jwt-keys of masters.
+    /// File with the keys that verify bearer tokens, in the format of the master's --jwt-keys.
     #[arg(long, alias = "jwt_keys", env = "MEZZO_JWT_KEYS", value_name = "FILE")]
+    #[arg(help_heading = "Security")]
     pub jwt_keys: Option<PathBuf>,
 
-    /// What callers may do, by their principals, as --acls of masters. Without it whoever is let in may read everything.
+    /// Access control lists, in the format of the master's --acls. Without them every admitted caller may read
+    /// everything.
     #[arg(long, env = "MEZZO_ACLS", value_name = "JSON", value_parser = acls_flag)]
+    #[arg(help_heading = "Security")]
     pub acls: Option<AclsFlag>,
 
-    /// While a cluster changes to encrypted connections: also accept callers that do not encrypt yet. Without --http-credentials and
-    /// --jwt-keys callers need no certificate, either.
+    /// Also accept unencrypted connections, for use while a cluster migrates to TLS. Callers then need not
+    /// authenticate, unless --http-credentials or --jwt-keys is set.
     #[arg(long, env = "MEZZO_ALLOW_PLAINTEXT")]
+    #[arg(help_heading = "Security")]
     pub allow_plaintext: bool,
 
-    /// Whether those who only read have to prove who they are [default: if callers can be known]
+    /// Require authentication for read-only endpoints [default: true if authentication is configured]
     #[arg(long, alias = "authenticate_http_readonly", env = "MEZZO_AUTHENTICATE_HTTP_READONLY", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    #[arg(help_heading = "Security")]
     pub authenticate_http_readonly: Option<bool>,
 
-    /// Whether operators have to [default: if callers can be known]
+    /// Require authentication for the operator API [default: true if authentication is configured]
     #[arg(long, alias = "authenticate_http_readwrite", env = "MEZZO_AUTHENTICATE_HTTP_READWRITE", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    #[arg(help_heading = "Security")]
     pub authenticate_http_readwrite: Option<bool>,
 
-    /// Whether executors have to show the token that they are started with [default: if callers can be known]
+    /// Require executors to present the token they were started with [default: true if authentication is configured]
     #[arg(long, alias = "authenticate_http_executors", env = "MEZZO_AUTHENTICATE_HTTP_EXECUTORS", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    #[arg(help_heading = "Security")]
     pub authenticate_http_executors: Option<bool>,
 
-    /// A file whose content signs executors' tokens [default: one that the agent makes in its work directory]
+    /// File with the key that signs executor tokens [default: a key generated in the work directory]
     #[arg(long, alias = "jwt_secret_key", env = "MEZZO_JWT_SECRET_KEY", value_name = "FILE")]
+    #[arg(help_heading = "Security")]
     pub jwt_secret_key: Option<PathBuf>,
 }
 
-/// Whom the agent lets in.
+/// Authentication and TLS settings of the agent's port.
 #[derive(Debug, Default)]
 pub(crate) struct Access {
     pub(crate) doors: Option<Authenticator>,
@@ -89,19 +99,19 @@ pub(crate) struct Access {
 }
 
 impl AccessFlags {
-    /// Whether nobody gets anything without proving who it is. `own` are the files by which masters know this agent.
+    /// Returns whether every realm requires authentication. `own` holds the agent's own TLS and credential flags.
     pub(crate) fn is_closed(&self, own: &IdentityFlags) -> bool {
         let can_know = self.can_know() || own.tls_ca.is_some();
-        let closed = |flag: Option<bool>| flag.unwrap_or(self.asks_for_proof(can_know));
+        let closed = |flag: Option<bool>| flag.unwrap_or(self.requires_authentication(can_know));
         can_know
             && closed(self.authenticate_http_readonly)
             && closed(self.authenticate_http_readwrite)
             && closed(self.authenticate_http_executors)
     }
 
-    /// Returns whether callers have to prove who they are if no flag says otherwise. While certificates are introduced, not all callers
-    /// have one.
-    fn asks_for_proof(&self, can_know: bool) -> bool {
+    /// Returns whether authentication is required by default. During a migration to TLS some callers have no
+    /// certificate yet.
+    fn requires_authentication(&self, can_know: bool) -> bool {
         self.can_know() || can_know && !self.allow_plaintext
     }
 
@@ -123,7 +133,7 @@ impl AccessFlags {
             return Err(AccessError::NothingEncrypted);
         }
         let can_know = self.can_know() || acceptor.is_some();
-        let default = self.asks_for_proof(can_know);
+        let default = self.requires_authentication(can_know);
         let tokens = match self.authenticate_http_executors.unwrap_or(default) {
             true => Some(ExecutorTokens::new(&self.key(work_dir)?)),
             false => None,
@@ -136,7 +146,7 @@ impl AccessFlags {
         let doors = can_know.then(|| Authenticator::new(known, None, realm_of));
         let plaintext = match self.allow_plaintext {
             true => Plaintext::Everybody,
-            // Executors of other makers encrypt nothing.
+            // Third-party executors do not use TLS.
             false => Plaintext::Local,
         };
         let acceptor = acceptor.map(|acceptor| acceptor.allowing(plaintext));
@@ -147,7 +157,7 @@ impl AccessFlags {
         let path = self.jwt_secret_key.clone().unwrap_or_else(|| work_dir.join(EXECUTOR_KEY));
         let key = match fs::read(&path) {
             Ok(key) if !key.is_empty() => Ok(key),
-            Ok(_) => Err(io::Error::other("it is empty")),
+            Ok(_) => Err(io::Error::other("the file is empty")),
             Err(error)
                 if error.kind() == io::ErrorKind::NotFound && self.jwt_secret_key.is_none() =>
             {
@@ -158,7 +168,7 @@ impl AccessFlags {
         key.map_err(|source| AccessError::Key { path, source })
     }
 
-    /// Every flag that is set.
+    /// Returns the name and value of each flag; the value is `None` if the flag is unset.
     pub(crate) fn told(&self) -> impl Iterator<Item = (&'static str, Option<String>)> {
         let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
         let is_on = |flag: Option<bool>| flag.map(|is_on| is_on.to_string());
@@ -176,7 +186,7 @@ impl AccessFlags {
     }
 }
 
-/// There whole or not at all, before an executor is started with a token of it.
+/// Generates a key and stores it atomically and durably, before any executor gets a token signed with it.
 fn make_key(path: &Path) -> io::Result<Vec<u8>> {
     let mut key = vec![0; KEY_BYTES];
     File::open("/dev/urandom")?.read_exact(&mut key)?;
@@ -190,7 +200,7 @@ fn make_key(path: &Path) -> io::Result<Vec<u8>> {
     Ok(key)
 }
 
-/// Mesos' realms. Executors prove who they are by another means, where they are answered.
+/// Returns the Mesos authentication realm of a path. The executor API checks executor tokens itself.
 fn realm(path: &str, readonly: bool, readwrite: bool) -> Realm {
     if path == HEALTH_CHECK {
         return Realm::Open;
@@ -219,7 +229,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_path_has_its_realm() {
+    fn maps_paths_to_realms() {
         let readonly = Realm::Closed("mesos-agent-readonly");
         let readwrite = Realm::Closed("mesos-agent-readwrite");
         for (path, expected) in [
@@ -242,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn the_key_is_made_once_and_nobody_else_reads_it() {
+    fn generates_key_once_with_owner_only_permissions() {
         use std::os::unix::fs::PermissionsExt;
         let directory = tempfile::tempdir().expect("a directory");
         let flags = AccessFlags::default();
@@ -252,6 +262,6 @@ mod tests {
             fs::metadata(directory.path().join(EXECUTOR_KEY)).expect("there").permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         let named = AccessFlags { jwt_secret_key: Some("/none".into()), ..AccessFlags::default() };
-        named.key(directory.path()).expect_err("what is named must be there");
+        named.key(directory.path()).expect_err("a configured key file must exist");
     }
 }

@@ -1,7 +1,7 @@
 //! TCP connections to masters.
 //!
-//! Tasks share the ports of the machine, and one that takes all of them would keep the agent from its master. The agent then
-//! connects from a reserved port, which only privileged processes can take.
+//! Tasks share the machine's ephemeral ports, so a task that uses them up could cut the agent off from its master. The
+//! agent then connects from a reserved port, which only privileged processes can bind.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -36,7 +36,7 @@ async fn dial_from_reserved_port(master: &str) -> io::Result<TcpStream> {
                     stream.set_nodelay(true)?;
                     tracing::warn!(
                         port,
-                        "all ports of this machine are in use: connected to the master from a reserved one"
+                        "all ephemeral ports are in use; connected to the master from a reserved port"
                     );
                     return Ok(stream);
                 }
@@ -55,7 +55,7 @@ async fn dial_from(port: u16, address: SocketAddr) -> io::Result<TcpStream> {
         SocketAddr::V4(_) => (TcpSocket::new_v4()?, Ipv4Addr::UNSPECIFIED.into()),
         SocketAddr::V6(_) => (TcpSocket::new_v6()?, Ipv6Addr::UNSPECIFIED.into()),
     };
-    // A connection that ended a moment ago does not keep its port.
+    // Allow reuse of a port in TIME_WAIT.
     socket.set_reuseaddr(true)?;
     socket.bind(SocketAddr::new(any, port))?;
     socket.connect(address).await
@@ -72,7 +72,7 @@ mod tests {
 
     use super::*;
 
-    /// In a network of its own, where there are four ports to connect from.
+    /// Runs in a network namespace with only four ephemeral ports.
     #[test]
     fn reaches_the_master_when_a_task_has_taken_all_ports() {
         let attack = || {

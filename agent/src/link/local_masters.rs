@@ -1,8 +1,8 @@
-//! Masters on the agent's own machine, and how tasks are kept from taking their place.
+//! Prevents tasks from impersonating a master on the agent's own machine.
 //!
-//! A task could bind a master's port while the master restarts. Two things prevent that the agent obeys such a task: the
-//! kernel refuses the ports of local masters to all tasks (where eBPF works), and without certificates the agent talks
-//! to a local master only if its socket belongs to a trusted user.
+//! A task could bind a master's port while the master restarts. There are two defenses. If eBPF is available, the
+//! kernel denies the ports of local masters to all tasks. Without certificates, the agent also talks to a local master
+//! only if a trusted user owns its socket.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -23,7 +23,7 @@ use crate::link::dial::dial;
 /// Time for a local master to accept a connection.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What the agent knows of the masters on its machine. Cheap to clone.
+/// Protects and verifies the masters on this machine. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct LocalMasters {
     /// Refuses ports to tasks.
@@ -33,7 +33,7 @@ pub(crate) struct LocalMasters {
     known: Arc<Mutex<BTreeSet<String>>>,
 }
 
-/// Why a master that answers is not obeyed.
+/// Failure to connect to a master or to verify its owner.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DialError {
     #[error("connect")]
@@ -55,7 +55,7 @@ impl DialError {
         DialError::Connect(Box::new(error))
     }
 
-    /// Whether a process answers that may be an impostor.
+    /// Returns whether the peer may be an impostor.
     pub(crate) fn is_distrust(&self) -> bool {
         matches!(self, DialError::Untrusted { .. })
     }
@@ -70,8 +70,8 @@ impl LocalMasters {
 
     /// Refuses the ports of all masters on this machine to tasks, as far as the detector can name them.
     pub(crate) async fn protect_all(&self, detector: &Detector) {
-        // An ensemble or a file that cannot be read is reported by the search for the leader, which protects each master
-        // that it finds.
+        // An ensemble or a file that cannot be read is reported by the search for the leader, which protects each
+        // master that it finds.
         for address in detector.candidates().await.unwrap_or_default() {
             self.protect(&address).await;
         }
@@ -93,8 +93,7 @@ impl LocalMasters {
         local.for_each(|address| accounts.refuse_to_all(address.port()));
     }
 
-    /// Connects without encryption. A master on this machine must belong to a trusted user, which is checked before it is
-    /// told anything.
+    /// Connects without encryption. Before sending anything, checks that a local master belongs to a trusted user.
     pub(crate) async fn connect(
         &self,
         endpoint: Endpoint,
@@ -105,7 +104,7 @@ impl LocalMasters {
             .map_err(|error| DialError::Connect(error.into()))?;
         self.check(&stream).await?;
         let mut stream = Some(TokioIo::new(stream));
-        // A channel dials again when its connection ends. The next one has to be checked as well, so there is only one.
+        // A channel would reconnect without this check, so the connector yields only one connection.
         let only = service_fn(move |_| {
             let stream = stream.take().ok_or(std::io::ErrorKind::NotConnected);
             std::future::ready(stream.map_err(std::io::Error::from))
@@ -129,7 +128,8 @@ impl LocalMasters {
     }
 }
 
-/// Returns whether an address belongs to this machine: the kernel then talks to it from the same address. Nothing is sent.
+/// Returns whether an address belongs to this machine: the kernel then talks to it from the same address. Nothing is
+/// sent.
 fn is_own(ip: IpAddr) -> bool {
     let any: IpAddr = match ip {
         IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),

@@ -1,4 +1,4 @@
-//! What the kernel counted of a task, as messages tell it.
+//! Converts a task's eBPF counters to API messages.
 
 use std::collections::BTreeSet;
 use std::time::UNIX_EPOCH;
@@ -12,11 +12,11 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::agent as told;
 use mezzo_proto::v1::cgroup_info::blkio;
 
-/// TCP and UDP as IANA numbers them.
+/// IANA protocol numbers.
 const TCP: u32 = 6;
 const UDP: u32 = 17;
 
-/// Mezzo's own message. What the features that are on do not count is absent.
+/// Builds Mezzo's statistics message. Fields of features that are off stay unset.
 pub(super) fn statistics(usage: &Usage, on: &BTreeSet<Feature>) -> told::KernelStatistics {
     let counters = &usage.counters;
     let is_on = |feature| on.contains(&feature);
@@ -79,7 +79,7 @@ fn family(flows: &Flows) -> told::FamilyTraffic {
 
 fn delays(usage: &Usage) -> Vec<told::DelayBucket> {
     let buckets = &usage.delays.buckets;
-    // A task that never waited has not run; so it is switched off.
+    // Every task that has run has waited at least once, so an empty histogram means that it is disabled.
     if buckets.iter().all(|count| *count == 0) {
         return Vec::new();
     }
@@ -90,8 +90,8 @@ fn delays(usage: &Usage) -> Vec<told::DelayBucket> {
     buckets.iter().enumerate().map(bucket).collect()
 }
 
-/// What Mesos has a field for, in its units and directions: in is what the container receives. Percentiles of round-trip times are
-/// not known, only their mean; those fields stay absent.
+/// Fills in the fields that Mesos defines; `rx` is traffic into the container. Round-trip percentiles stay unset,
+/// because only the mean is known.
 pub(super) fn fill(
     statistics: &mut v1::ResourceStatistics,
     counters: &Counters,
@@ -116,8 +116,8 @@ pub(super) fn fill(
     }
 }
 
-/// As the blkio controller's throttling counts it: operations as they enter the block layer. The one entry is of all devices,
-/// which is why it names none.
+/// Reports block I/O like the blkio throttling statistics, which count operations as they enter the block layer. A
+/// single entry without a device covers all devices.
 fn block(counters: &Counters) -> blkio::Statistics {
     let values = |read: u64, written: u64| {
         let value = |op: blkio::Operation, value: u64| blkio::Value {
@@ -138,7 +138,7 @@ fn block(counters: &Counters) -> blkio::Statistics {
     blkio::Statistics { throttling: vec![throttling], ..blkio::Statistics::default() }
 }
 
-/// `None` of what is no refusal.
+/// Converts a refusal to its API message. Returns `None` for other events.
 pub(super) fn denial(refusal: &Refusal) -> Option<told::Denial> {
     let (enforced, what) = match refusal.what {
         Happening::PortDenied { how, transport, ipv6, port, enforced } => {
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_off_is_absent() {
+    fn omits_disabled_features() {
         let mut statistics_off = v1::ResourceStatistics::default();
         fill(&mut statistics_off, &used().counters, &BTreeSet::new());
         assert_eq!(statistics_off, v1::ResourceStatistics::default());

@@ -1,11 +1,11 @@
-//! What the kernel counts, as families for Prometheus: of each task, and of all tasks that ever ran here.
+//! Prometheus metric families for eBPF counters, per task and summed over all tasks.
 
 use std::collections::BTreeSet;
 
 use mezzo_agent_accounting::{Counters, DELAY_BUCKETS, Feature, Flow, Usage, delay_bound_ns};
 use mezzo_telemetry::{Families, Labels};
 
-/// Whose figures they are, which decides what the families are called.
+/// The scope of a metric, which determines its name prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Whose {
     /// `mezzo_task_…`.
@@ -14,7 +14,7 @@ pub(super) enum Whose {
     AllTasks,
 }
 
-/// A family of both.
+/// A family's name in each scope.
 #[derive(Clone, Copy, Debug)]
 struct Name {
     task: &'static str,
@@ -57,7 +57,7 @@ const FLOWS: [([&str; 3], FlowOf); 12] = [
 const NETWORK_BYTES: Name = name!("network_bytes");
 const NETWORK_PACKETS: Name = name!("network_packets");
 
-/// Numbers, nanoseconds and microseconds.
+/// Unit of a raw counter: a plain number, nanoseconds or microseconds.
 #[derive(Clone, Copy, Debug)]
 enum Unit {
     One,
@@ -65,7 +65,7 @@ enum Unit {
     Us,
 }
 
-/// Any other counter: the feature that counts it, its family, and what tells it from others of that family.
+/// A counter other than traffic: its feature, family, distinguishing label, unit and accessor.
 type Counter = (Feature, Name, Option<(&'static str, &'static str)>, Unit, fn(&Counters) -> u64);
 
 const READ: Option<(&str, &str)> = Some(("operation", "read"));
@@ -101,15 +101,15 @@ const COUNTERS: [Counter; 19] = [
     (Feature::Ports, name!("udp_unassigned"), None, Unit::One, |c| c.udp_unassigned),
 ];
 
-/// Of ports and devices alike.
+/// Covers both port and device denials.
 const UNREPORTED: Name = name!("unreported_denials");
 
 const RUN_QUEUE_DELAY: Name = name!("run_queue_delay_seconds");
 
-/// So many buckets of the kernel's are one here: each bound is four times the one before, for half as many lines.
+/// Number of kernel buckets merged into one. This halves the output; each bound is four times the previous bound.
 const BUCKETS_IN_ONE: usize = 2;
 
-/// Adds what the features that are on have counted. What is off is absent.
+/// Adds the metrics of the features that are on.
 pub(super) fn add(
     families: &mut Families,
     whose: Whose,
@@ -142,7 +142,7 @@ pub(super) fn add(
         let unreported = counters.unreported_denials as f64;
         families.counter(UNREPORTED.of(whose), labels, unreported);
     }
-    // Where they are switched off there are none at all.
+    // All buckets are empty if the histogram is disabled.
     let observed = usage.delays.buckets.iter().any(|count| *count > 0);
     if on.contains(&Feature::Scheduler) && observed {
         let sum = counters.run_delay_ns as f64 / 1e9;
@@ -150,7 +150,7 @@ pub(super) fn add(
     }
 }
 
-/// Upper bounds in seconds; the last bucket has none.
+/// Returns the buckets with their upper bounds in seconds; the last bound is infinite.
 fn delays(usage: &Usage) -> Vec<(f64, u64)> {
     let groups = usage.delays.buckets.chunks(BUCKETS_IN_ONE).enumerate();
     let bucket = |(index, group): (usize, &[u64])| {
@@ -189,7 +189,7 @@ mod tests {
         usage.delays.buckets[DELAY_BUCKETS - 1] = 4;
         let labels = Labels::new([("task", "web")]);
         let all = BTreeSet::from(Feature::ALL);
-        let told = text(Whose::Task, labels, usage, all.clone());
+        let rendered = text(Whose::Task, labels, usage, all.clone());
         for line in [
             r#"mezzo_task_network_bytes_total{task="web",family="ipv6",protocol="udp",direction="out"} 76.0"#,
             r#"mezzo_task_network_packets_total{task="web",family="ipv4",protocol="tcp",direction="in"} 0.0"#,
@@ -201,15 +201,15 @@ mod tests {
             r#"mezzo_task_run_queue_delay_seconds_bucket{le="0.000002048",task="web"} 3"#,
             r#"mezzo_task_run_queue_delay_seconds_bucket{le="+Inf",task="web"} 7"#,
         ] {
-            assert!(told.lines().any(|held| held == line), "{line} is not in:\n{told}");
+            assert!(rendered.lines().any(|held| held == line), "{line} is not in:\n{rendered}");
         }
-        assert_eq!(told.matches("run_queue_delay_seconds_bucket").count(), DELAY_BUCKETS / 2);
-        let told = text(Whose::AllTasks, Labels::default(), usage, all);
-        assert!(told.contains("\nmezzo_tasks_cpu_wait_seconds_total 2.0\n"), "{told}");
+        assert_eq!(rendered.matches("run_queue_delay_seconds_bucket").count(), DELAY_BUCKETS / 2);
+        let rendered = text(Whose::AllTasks, Labels::default(), usage, all);
+        assert!(rendered.contains("\nmezzo_tasks_cpu_wait_seconds_total 2.0\n"), "{rendered}");
     }
 
     #[test]
-    fn what_is_off_or_was_never_seen_has_no_line() {
+    fn omits_disabled_features_and_empty_histograms() {
         let usage = Usage::default();
         let nothing = text(Whose::Task, Labels::default(), usage, BTreeSet::new());
         assert_eq!(nothing.lines().count(), 1, "{nothing}");

@@ -1,5 +1,4 @@
-//! How long launches take: from the loop's taking the request to its hearing that the command was
-//! executed.
+//! Measures launch latency, from the loop receiving the request until it learns that the command was executed.
 
 use std::collections::HashMap;
 use std::time::Instant;
@@ -7,7 +6,7 @@ use std::time::Instant;
 use mezzo_telemetry::Timer;
 use mezzo_types::ContainerId;
 
-/// Times launches. Holds one entry for each that is under way, so it is bounded by the tasks.
+/// Times launches. Holds one entry per launch in progress, so the number of tasks bounds its size.
 #[derive(Debug)]
 pub(crate) struct LaunchTimes {
     timer: Timer,
@@ -19,19 +18,19 @@ impl LaunchTimes {
         LaunchTimes { timer, begun: HashMap::new() }
     }
 
-    /// The request for this container was taken at `begin`.
+    /// Starts timing a launch whose request arrived at `begin`.
     pub(crate) fn begin(&mut self, container: ContainerId, begin: Instant) {
         self.begun.insert(container, begin);
     }
 
-    /// Its command runs.
+    /// Records the launch time, now that the container's command runs.
     pub(crate) fn executed(&mut self, container: &ContainerId) {
         if let Some(begin) = self.begun.remove(container) {
             self.timer.observe(begin.elapsed());
         }
     }
 
-    /// Its command will not run.
+    /// Discards the timing of a launch that failed or was cancelled.
     pub(crate) fn forget(&mut self, container: &ContainerId) {
         self.begun.remove(container);
     }
@@ -44,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_launch_is_timed_once_and_only_if_it_came_about() {
+    fn times_only_successful_launches_once() {
         let metrics = Metrics::new();
         let mut times = LaunchTimes::new(metrics.timer("launch_ms"));
         let [one, two] = ["one", "two"].map(ContainerId::from);

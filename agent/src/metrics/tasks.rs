@@ -1,4 +1,4 @@
-//! What each running task uses, for Prometheus, under stable labels.
+//! Prometheus metrics for the resource usage of running tasks, with stable labels.
 
 use mezzo_agent_accounting::Feature;
 use mezzo_agent_containerizer::accounts::Totals;
@@ -7,7 +7,7 @@ use mezzo_telemetry::{Families, Labels, Metrics};
 use super::kernel::{self, Whose};
 use crate::meter::{Features, Meter, Reading};
 
-/// Has Prometheus see what each running task uses, what all that ever ran have used, and what is not counted.
+/// Registers the usage of each running task, the totals including ended tasks, and the status of eBPF features.
 pub(crate) fn register(metrics: &Metrics, meter: Meter) {
     metrics.family_source(move |families| {
         let (readings, totals) = meter.all();
@@ -31,7 +31,7 @@ pub(crate) fn register(metrics: &Metrics, meter: Meter) {
     });
 }
 
-/// What the accounts themselves are like.
+/// Adds the metrics about eBPF accounting itself.
 fn accounts(families: &mut Families, features: &Features, totals: &Totals) {
     let none = Labels::default();
     for feature in Feature::ALL {
@@ -46,7 +46,7 @@ fn accounts(families: &mut Families, features: &Features, totals: &Totals) {
     }
 }
 
-/// What the control groups' controllers say. Those that are not there have no lines.
+/// Adds the metrics of the cgroup controllers that are in use.
 fn controllers(families: &mut Families, labels: &Labels, reading: &Reading) {
     if let Some(cpu) = &reading.usage.cpu {
         let seconds = |ns: u64| ns as f64 / 1e9;

@@ -1,7 +1,7 @@
-//! `mezzo agent repair`: a sound store out of a damaged one.
+//! `mezzo agent repair`: rebuilds a damaged store.
 //!
-//! What is saved must make sense: a record that cannot be read, or that names another thing than its key
-//! does, is left out. What can be told from other records is put together from them; an agent keeps its id.
+//! Records that cannot be decoded or do not match their key are dropped. Missing data is reconstructed from other
+//! records where possible, so that the agent keeps its id.
 
 use std::path::Path;
 
@@ -24,11 +24,11 @@ use crate::checkpoint::{
 const FAMILIES: [&str; 7] =
     [AGENT, TASKS, CONTAINERS, OPERATIONS, EXECUTORS, UPDATES, DESCRIPTIONS];
 
-/// Looks at the records in `work_dir`, whose agent must not run, and replaces them by what can be saved if
-/// `replace` is set and anything is damaged.
+/// Checks the records in `work_dir`, whose agent must be stopped. If `replace` is set and there is damage, replaces the
+/// store with the salvaged records.
 ///
 /// # Errors
-/// There are no records, they are in use, or the new ones cannot be written; nothing is changed then.
+/// Fails without changing anything if the store is missing or in use, or the new store cannot be written.
 pub fn repair(work_dir: &Path, replace: bool) -> Result<RepairReport, SalvageError> {
     let dir = store_path(work_dir);
     let mut salvage = Salvage::read(&dir, &layout())?;
@@ -51,7 +51,7 @@ pub fn repair(work_dir: &Path, replace: bool) -> Result<RepairReport, SalvageErr
     Ok(report)
 }
 
-/// Leaves out what makes no sense, and puts together what is missing.
+/// Drops invalid records and reconstructs missing data.
 fn mend(
     [agent, tasks, containers, operations, executors, updates, descriptions]: &mut [Saved; 7],
     report: &mut RepairReport,
@@ -61,8 +61,8 @@ fn mend(
         agent.remove(RESOURCES);
         report.lost.push("the record of the agent's reservations and volumes".to_owned());
         report.consequences.push(
-            "the agent has none any more; the data of its volumes stays in `volumes` of the work \
-             directory, for a human to save"
+            "the agent loses its reservations and volumes; the data stays under `volumes` in the work \
+             directory for manual recovery"
                 .to_owned(),
         );
     }
@@ -96,14 +96,14 @@ fn mend(
     });
     if report.lost.iter().any(|lost| lost.contains(EXECUTORS)) {
         report.consequences.push(
-            "tasks of lost executors end (TASK_FAILED), and the agent ends what still runs of them"
+            "tasks of lost executors fail (TASK_FAILED), and the agent kills their remaining processes"
                 .to_owned(),
         );
     }
     if report.lost.iter().any(|lost| lost.contains(TASKS)) {
         report.consequences.push(
-            "the master tells the frameworks of lost tasks that they are gone (TASK_GONE, or TASK_LOST), \
-             and the agent ends what still runs of them"
+            "the master reports lost tasks to their frameworks (TASK_GONE or TASK_LOST), and the agent kills \
+             their remaining processes"
                 .to_owned(),
         );
     }
@@ -115,8 +115,7 @@ fn mend(
             if found.is_some() || !tasks.is_empty() {
                 report.lost.push("the position of the last launch".to_owned());
                 report.consequences.push(
-                    "of lost tasks the master may say that they never ran (TASK_DROPPED)"
-                        .to_owned(),
+                    "the master may report that lost tasks never ran (TASK_DROPPED)".to_owned(),
                 );
             }
             LaunchPosition::default()
@@ -133,14 +132,14 @@ fn mend(
                     identity.info.as_ref().and_then(|info| info.id.clone()).unwrap_or_default();
                 agent.insert(IDENTITY.to_vec(), identity.encode_to_vec());
                 report.lost.push(format!(
-                    "the agent's identity, except its id '{}', which its tasks tell",
+                    "the agent's identity, except its id '{}', which was recovered from its tasks",
                     id.value
                 ));
             } else if found.is_some() || !tasks.is_empty() {
                 report.lost.push("the agent's identity".to_owned());
                 report.consequences.push(
-                    "the agent joins as a new one, and ends what still runs of its tasks; the master \
-                     waits for the old one and then tells the frameworks that its tasks are unreachable"
+                    "the agent joins with a new id and kills its remaining tasks; the master waits for the \
+                     old id and then reports those tasks as unreachable"
                         .to_owned(),
                 );
             }
@@ -169,7 +168,7 @@ fn retain(
     });
 }
 
-/// Who the agent was: every status names it, and every container its boot.
+/// Reconstructs the agent's identity: the id from a task record, and the boot id from a container record.
 fn identity_of(
     tasks: &Saved,
     containers: &Saved,
@@ -228,7 +227,7 @@ mod tests {
         let work = tempfile::tempdir().expect("a directory");
         assert!(matches!(repair(work.path(), true), Err(SalvageError::Nothing { .. })));
         fill(work.path(), Batch::new().put(TASKS, &b"f\0t"[..], task("t", "1").encode_to_vec()));
-        // No identity was written yet, but it had to be there before any task.
+        // The identity counts as lost, because it is always written before any task.
         let first = repair(work.path(), true).expect("repairs");
         assert_eq!(first.lost.len(), 2, "{first}");
         let again = repair(work.path(), true).expect("looks");
@@ -237,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_left_out_and_the_id_is_kept() {
+    fn drops_invalid_records_and_keeps_agent_id() {
         let work = tempfile::tempdir().expect("a directory");
         let launch = LastLaunch { position: Some(LaunchPosition { term: 5, sequence: 2 }) };
         let container = ContainerRecord {

@@ -1,7 +1,7 @@
-//! `mezzo agent reset-term`: the way back to the right master for an agent that obeyed an impostor.
+//! `mezzo agent reset-term`: lets an agent return to the real master after it followed an impostor.
 //!
-//! An agent refuses masters whose term is lower than one that it has seen. An impostor that led in a higher term has
-//! thereby cut the agent off from the right master.
+//! An agent rejects masters with a lower term than the highest it has seen. An impostor with a higher term therefore
+//! locks out the real master.
 
 use std::path::{Path, PathBuf};
 
@@ -22,8 +22,8 @@ pub enum ResetTermError {
     Write(#[from] WriteError),
 }
 
-/// Makes the agent of `work_dir`, which must not run, obey the next master that it finds, whatever its term is. Returns the
-/// highest term that the agent had seen. The agent keeps its id and its tasks.
+/// Makes the stopped agent of `work_dir` accept the next master regardless of its term. Returns the highest term that
+/// the agent had seen. The agent keeps its id and tasks.
 ///
 /// # Errors
 /// See [`ResetTermError`].
@@ -36,7 +36,7 @@ pub fn reset_term(work_dir: &Path) -> Result<u64, ResetTermError> {
     let seen = std::mem::take(&mut identity.highest_term);
     let mut batch = Batch::new();
     add(&mut batch, Change::PutIdentity(Box::new(identity)));
-    // Launches that came before the last one are ignored, so this would refuse all of the right master's.
+    // Launches older than the last launch are ignored, so the impostor's position would block the real master.
     add(&mut batch, Change::PutLastLaunch(LaunchPosition::default()));
     records.store().write_and_sync(batch)?;
     Ok(seen)

@@ -1,7 +1,7 @@
-//! The machine's resources, where the operator does not say.
+//! Detects the resources that `--resources` omits.
 //!
-//! As Mesos detects them: all processors; memory less 1 GB for the system (half of it on machines with less than
-//! 2 GB); the disk of the work directory less 5 GB (half of it below 10 GB); ports 31000 to 32000; GPUs where they are isolated.
+//! The defaults match Mesos: all CPUs; memory minus 1 GB (half of it below 2 GB); the work directory's disk minus 5 GB
+//! (half of it below 10 GB); ports 31000 to 32000; and all GPUs if the `gpus` isolator is enabled.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,24 +13,26 @@ use nix::sys::statvfs::statvfs;
 const MB: u64 = 1 << 20;
 const GB_IN_MB: u64 = 1024;
 
-/// Why the resources of an agent are unknown.
+/// Failure to determine the agent's resources.
 #[derive(Debug, thiserror::Error)]
 pub enum ResourcesError {
-    #[error("--resources cannot be read")]
+    #[error("invalid --resources")]
     Flag(#[source] ParseResourcesError),
     #[error(
-        "the machine's memory cannot be read from /proc/meminfo; name it in --resources, as in mem:1024"
+        "could not read the memory size from /proc/meminfo; set it in --resources, for example mem:1024"
     )]
     Memory(#[source] Option<io::Error>),
     #[error(
-        "--resources names {wanted} GPUs, but {found} can be given out; name no more than that, or none to have them detected"
+        "--resources specifies {wanted} GPUs, but {found} are available; lower the number, or omit gpus to \
+         detect them"
     )]
     TooManyGpus { wanted: usize, found: usize },
     #[error(
-        "--resources names {wanted} GPUs, but tasks are given GPUs only where 'gpus' is in --isolation; add it, or leave them out"
+        "--resources specifies {wanted} GPUs, but 'gpus' is not in --isolation; add it there, or remove gpus \
+         from --resources"
     )]
     GpusNotIsolated { wanted: usize },
-    #[error("the disk of {path} cannot be measured; name it in --resources, as in disk:1024")]
+    #[error("could not read the disk size of {path}; set it in --resources, for example disk:1024")]
     Disk {
         path: PathBuf,
         #[source]
@@ -38,8 +40,8 @@ pub enum ResourcesError {
     },
 }
 
-/// What `given` says, and for each kind of which it says nothing, what is detected. `gpus` of them were found; `None`: GPUs are
-/// not isolated, so there are none to give.
+/// Parses `given` and adds detected values for the resources that it omits. `gpus` is the number of discovered GPUs, or
+/// `None` if the `gpus` isolator is off.
 pub(crate) fn resources(
     given: Option<&str>,
     default_role: &str,
@@ -89,7 +91,7 @@ pub(crate) fn resources(
     Ok(resources)
 }
 
-/// Port 0 is no port: programs that bind it get any free one.
+/// Removes port 0, because binding it yields an arbitrary free port.
 fn without_port_0(resource: &mut Resource) {
     if let Value::Ranges(ports) = &mut resource.value
         && resource.name.as_str() == "ports"
@@ -98,7 +100,7 @@ fn without_port_0(resource: &mut Resource) {
     }
 }
 
-/// What is left of `total` when the system keeps `system`, or half on machines with too little for that.
+/// Returns `total` minus the `system` reserve, but at least half of `total`.
 fn spare(total: u64, system: u64) -> u64 {
     if total >= 2 * system { total - system } else { total / 2 }
 }
@@ -128,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_named_is_not_detected() {
+    fn configured_resources_override_detection() {
         let all = resources(Some("cpus:0.5;mem:64;disk:10;ports:[1-2]"), "*", Path::new("/"), None);
         assert_eq!(
             all.unwrap().to_string(),
@@ -144,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn gives_nobody_port_0() {
+    fn never_offers_port_0() {
         let all = resources(Some("ports:[0-10]"), "*", Path::new("/"), None).unwrap();
         assert_eq!(all.ports().to_string(), "[1-10]");
     }
@@ -163,10 +165,10 @@ mod tests {
             assert_eq!(with("", gpus), Ok("0".to_owned()), "{gpus:?}");
         }
         for (given, gpus, words) in [
-            (";gpus:3", Some(2), "names 3 GPUs, but 2 can be given out"),
-            (";gpus(ml):2;gpus:1", Some(2), "names 3 GPUs, but 2 can be given out"),
-            (";gpus:1", Some(0), "names 1 GPUs, but 0 can be given out"),
-            (";gpus:1", None, "only where 'gpus' is in --isolation"),
+            (";gpus:3", Some(2), "specifies 3 GPUs, but 2 are available"),
+            (";gpus(ml):2;gpus:1", Some(2), "specifies 3 GPUs, but 2 are available"),
+            (";gpus:1", Some(0), "specifies 1 GPUs, but 0 are available"),
+            (";gpus:1", None, "'gpus' is not in --isolation"),
         ] {
             let refused = with(given, gpus).expect_err(words);
             assert!(refused.contains(words), "{refused}");

@@ -1,4 +1,4 @@
-//! What the agent itself can do, and with it the launcher and every task: no more than they need.
+//! Drops the privileges that the agent, the launcher and tasks do not need.
 
 use std::io;
 
@@ -8,42 +8,42 @@ use mezzo_agent_sys::{
     bound_capabilities, filter_system_calls, filters_system_calls, limit_capabilities,
 };
 
-/// What containers are made, looked into and guarded with.
+/// Capabilities that the agent needs to create, inspect and confine containers.
 const OWN: &str = "BPF,CHOWN,DAC_OVERRIDE,DAC_READ_SEARCH,FOWNER,FSETID,KILL,LINUX_IMMUTABLE,MKNOD,NET_ADMIN,NET_BIND_SERVICE,\
                    PERFMON,SETGID,SETPCAP,SETUID,SYS_ADMIN,SYS_CHROOT,SYS_PTRACE,SYS_RESOURCE,SYSLOG";
 
-/// What no task gets either, whatever the operator allows: modules, raw devices, the clock and the machine's end, its audit and its
-/// rules. Always the same, for the launcher keeps what the agent had that started it.
-const OF_NOBODY: &str = "AUDIT_CONTROL,AUDIT_READ,BLOCK_SUSPEND,MAC_ADMIN,MAC_OVERRIDE,SYS_BOOT,SYS_MODULE,SYS_PACCT,SYS_RAWIO,\
+/// Capabilities removed from the bounding set regardless of flags: kernel modules, raw I/O, the clock, reboot, audit
+/// and MAC policy. The list is fixed, because the launcher keeps the bounding set of the agent that started it.
+const FORBIDDEN: &str = "AUDIT_CONTROL,AUDIT_READ,BLOCK_SUSPEND,MAC_ADMIN,MAC_OVERRIDE,SYS_BOOT,SYS_MODULE,SYS_PACCT,SYS_RAWIO,\
                          SYS_TIME,WAKE_ALARM";
 
-/// Why the agent keeps what it should not have.
+/// Failure to drop privileges.
 #[derive(Debug, thiserror::Error)]
 pub enum PrivilegesError {
-    #[error("could not give up capabilities that the agent does not need")]
+    #[error("could not drop capabilities that the agent does not need")]
     Capabilities(#[source] io::Error),
-    #[error("could not give up system calls that the agent does not need")]
+    #[error("could not install the agent's seccomp filter")]
     SystemCalls(#[source] io::Error),
     #[error(transparent)]
     Filter(#[from] ProfileError),
 }
 
-/// Gives up for ever what neither the agent nor anything that it starts needs. To be called by root before there are other threads,
-/// which would keep what they have; for others it does nothing.
+/// Permanently drops the privileges that neither the agent nor its children need. Call it before starting threads,
+/// which would keep their privileges. Does nothing unless run as root.
 ///
 /// # Errors
-/// The kernel refuses, or libseccomp does.
+/// Fails if the kernel or libseccomp rejects the change.
 pub fn give_up_privileges() -> Result<(), PrivilegesError> {
     if !nix::unistd::geteuid().is_root() {
         return Ok(());
     }
-    // First, for it needs a capability. An agent that has started again in the same process has its filter.
+    // Install the filter first, because that needs a capability. An agent that re-executed itself already has it.
     if !filters_system_calls() {
         let filter = Filter::of_agent()?;
         filter_system_calls(filter.program()).map_err(PrivilegesError::SystemCalls)?;
     }
     let known = |names| capabilities(names).unwrap_or_default();
-    bound_capabilities(!known(OF_NOBODY))
+    bound_capabilities(!known(FORBIDDEN))
         .and_then(|()| limit_capabilities(known(OWN)))
         .map_err(PrivilegesError::Capabilities)
 }
@@ -53,9 +53,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_agent_knows_its_capabilities() {
-        let [own, of_nobody] = [OWN, OF_NOBODY].map(|names| capabilities(names).expect("known"));
-        assert_eq!((own.count_ones(), of_nobody.count_ones()), (20, 11));
-        assert_eq!(own & of_nobody, 0);
+    fn capability_lists_are_valid_and_disjoint() {
+        let [own, forbidden] = [OWN, FORBIDDEN].map(|names| capabilities(names).expect("known"));
+        assert_eq!((own.count_ones(), forbidden.count_ones()), (20, 11));
+        assert_eq!(own & forbidden, 0);
     }
 }

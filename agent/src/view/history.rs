@@ -1,8 +1,8 @@
-//! What is remembered of tasks and executors that have ended.
+//! A bounded history of completed tasks and executors.
 
 use std::collections::VecDeque;
 
-/// The newest items, limited by their number and by the memory that they take. The newest one is kept whatever its size.
+/// The newest items, limited by count and memory. The latest item is always kept.
 #[derive(Debug)]
 pub(super) struct History<T> {
     items_max: usize,
@@ -16,7 +16,7 @@ impl<T> History<T> {
         History { items_max, bytes_max, bytes: 0, items: VecDeque::new() }
     }
 
-    /// Adds an item that takes `bytes`, and forgets the oldest ones that are too much.
+    /// Adds an item of size `bytes`, and evicts the oldest items beyond the limits.
     pub(super) fn push(&mut self, item: T, bytes: usize) {
         self.bytes += bytes;
         self.items.push_back((bytes, item));

@@ -1,4 +1,4 @@
-//! What `/state` tells, seen at one moment.
+//! A consistent snapshot for `/state`.
 
 use std::sync::Arc;
 
@@ -9,19 +9,19 @@ use mezzo_types::{ExecutorId, FrameworkId, Resources};
 
 use super::{Entry, View};
 
-/// Who the agent is, what it has, and what runs on it.
+/// The agent's identity, resources and workloads.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Overview {
     pub(crate) agent: v1::AgentInfo,
     pub(crate) registered: bool,
-    /// As [`View::drain`] tells it.
+    /// See [`View::drain`].
     pub(crate) drain: Option<(v1::DrainConfig, i64)>,
-    /// What the agent has, as operations left it.
+    /// The agent's resources, with all operations applied.
     pub(crate) total: Resources,
-    /// What tasks that have not ended and executors have.
+    /// Resources of non-terminal tasks and of executors.
     pub(crate) used: Resources,
     pub(crate) tasks: GetTasks,
-    /// What frameworks said of the queued ones among them.
+    /// The original `TaskInfo` of each queued task.
     pub(crate) waiting: Vec<WaitingTask>,
     pub(crate) executors: Vec<Executor>,
     pub(crate) completed_executors: Vec<Executor>,
@@ -36,11 +36,11 @@ pub(crate) struct WaitingTask {
     pub(crate) info: Arc<v1::TaskInfo>,
 }
 
-/// An executor, or what stands for that of a command task.
+/// An executor, or the synthetic executor of a command task.
 #[derive(Clone, Debug)]
 pub(crate) struct Executor {
     pub(crate) info: v1::ExecutorInfo,
-    /// What it has beside its tasks' resources: of a command task nothing, for that is its own executor.
+    /// The executor's resources without those of its tasks. Empty for a command task.
     pub(crate) own: Resources,
 }
 
@@ -54,7 +54,7 @@ impl Executor {
 }
 
 impl View {
-    /// All of it from the same moment.
+    /// Takes a snapshot under a single lock.
     pub(crate) fn overview(&self) -> Overview {
         let state = self.read();
         let waits = |entry: &&Entry| entry.task.waiting && entry.task.stage != TaskStage::Ended;

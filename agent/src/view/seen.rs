@@ -1,4 +1,4 @@
-//! What one caller may see of what runs here, by the rules of Mesos' `VIEW_` actions.
+//! Filters the view for one caller, according to Mesos' `VIEW_` actions.
 
 use std::collections::BTreeMap;
 
@@ -11,12 +11,12 @@ use mezzo_types::{ExecutorId, FrameworkId, Resource, ResourceOperation, Resource
 use super::{Overview, State, View};
 use crate::meter::Metered;
 
-/// One who looks, and whose frameworks are here.
+/// The view as one caller may see it.
 #[derive(Debug)]
 pub(crate) struct Viewer<'a> {
     caller: &'a Caller,
     view: &'a View,
-    /// Whom each framework runs as; `None`: nothing has to be hidden.
+    /// The user of each framework, by id; `None` if the caller may see everything.
     users: Option<BTreeMap<String, String>>,
 }
 
@@ -39,14 +39,14 @@ impl View {
         Viewer { caller, view: self, users }
     }
 
-    /// Whether the caller may have the files of an executor, or of a command task.
+    /// Checks that the caller may access the sandbox of an executor or command task.
     pub(crate) fn check_sandbox(
         &self,
         caller: &Caller,
         framework: &FrameworkId,
         executor: &ExecutorId,
     ) -> Result<(), Denied> {
-        // Of those that were forgotten nobody knows whose they were.
+        // The user is unknown if the executor has dropped out of the history.
         let user = self.read().user_of(framework, executor);
         caller.check(Action::AccessSandboxes, user.as_deref()).inspect_err(|denied| {
             let order = format!("READ sandbox of '{executor}' of framework {framework}");
@@ -56,7 +56,7 @@ impl View {
 }
 
 impl State {
-    /// As whom an executor runs or ran.
+    /// Returns the user that an executor runs or ran as.
     fn user_of(&self, framework: &FrameworkId, executor: &ExecutorId) -> Option<String> {
         // The newest first: an id may have been used before.
         let executors = self.executors.values().chain(self.completed_executors.iter().rev());
@@ -87,7 +87,7 @@ impl Viewer<'_> {
         self.caller.may(Action::ViewFrameworks, users.get(id).map(String::as_str))
     }
 
-    /// Whether it may see what the framework runs as `own`, or as its own user.
+    /// Returns whether the caller may view a workload that runs as `own`, or else as its framework's user.
     fn sees(&self, action: Action, framework: &str, own: Option<&str>) -> bool {
         let Some(users) = &self.users else { return true };
         let user = own.or_else(|| users.get(framework).map(String::as_str));
@@ -104,14 +104,14 @@ impl Viewer<'_> {
         self.sees(Action::ViewExecutors, framework, own)
     }
 
-    /// What is for several roles, one below the other, is seen by those who may see all of them.
+    /// Returns whether the caller may view every role that the resource is reserved for or allocated to.
     fn sees_resource(&self, resource: &Resource) -> bool {
         let reserved = resource.reservations.iter().map(|level| &*level.role);
         let mut roles = reserved.chain(resource.allocation_role.as_deref());
         self.users.is_none() || roles.all(|role| self.caller.may(Action::ViewRoles, Some(role)))
     }
 
-    /// Whether it may know what a container uses.
+    /// Returns whether the caller may view a container's usage.
     pub(crate) fn sees_container(&self, of: &Metered) -> bool {
         self.sees(Action::ViewContainers, of.framework.as_str(), of.user.as_deref())
     }
@@ -168,7 +168,7 @@ impl Viewer<'_> {
         all
     }
 
-    /// What `/state` tells.
+    /// Returns the filtered snapshot for `/state`.
     pub(crate) fn overview(&self) -> Overview {
         let mut seen = self.view.overview();
         if self.users.is_none() {
@@ -196,7 +196,7 @@ mod tests {
 
     use super::*;
 
-    /// By lists that leave `ann` what runs as her, and everybody else all.
+    /// Creates a caller. The ACLs restrict `ann` to workloads that run as her, and allow other principals everything.
     fn caller(principal: &str) -> Caller {
         let rules = r#"[{"principals": {"values": ["ann"]}, "users": {"values": ["ann"]}},
                         {"principals": {"values": ["ann"]}, "users": {"type": "NONE"}}]"#;
@@ -212,11 +212,11 @@ mod tests {
         Caller::new(Some(Principal(principal.into())), Arc::new(acls))
     }
 
-    /// Framework, id and own user of each task. One is of ann's framework, but runs as somebody else.
+    /// Framework, id and user of each task. One task of ann's framework runs as root.
     const TASKS: [(&str, &str, Option<&str>); 3] =
         [("ann", "task-ann", None), ("ann", "task-root", Some("root")), ("bob", "task-bob", None)];
 
-    /// Frameworks whose users are called like them.
+    /// Creates a view with frameworks that are named after their users.
     fn view() -> View {
         let view = View::default();
         for name in ["ann", "bob"] {
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_has_nothing_of_what_its_reader_may_not_see() {
+    fn hides_workloads_that_caller_may_not_view() {
         let view = view();
         let check = || {
             for (seen, all) in answers(&view, "ann").into_iter().zip(answers(&view, "ops")) {
@@ -275,7 +275,7 @@ mod tests {
         let (metered, viewer) = (view.metered(None), view.seen_by(&ann));
         let seen = metered.iter().filter(|of| viewer.sees_container(of));
         assert_eq!(Vec::from_iter(seen.map(|of| of.task.as_str())), ["task-ann"]);
-        // What is over is hidden as well.
+        // Completed tasks and frameworks are hidden too.
         for (framework, id, _) in TASKS {
             view.apply(ViewChange::TaskGone(framework.into(), id.into()));
         }
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_for_those_who_may_have_what_belongs_to_their_user() {
+    fn authorizes_sandbox_access_by_task_user() {
         let view = view();
         let has = |principal: &str, framework: &str, id: &str| {
             view.check_sandbox(&caller(principal), &framework.into(), &id.into()).is_ok()

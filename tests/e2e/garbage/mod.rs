@@ -46,7 +46,7 @@ impl Baseline {
     fn of(cluster: &Cluster) -> Baseline {
         // The agent opens its accounts while it serves.
         let end = Instant::now() + PATIENCE;
-        while cluster.logged(Daemon::Agent, "the kernel counts and guards") == 0 {
+        while cluster.logged(Daemon::Agent, "eBPF accounting is ready") == 0 {
             assert!(Instant::now() < end, "no accounts: {}", cluster.logs());
             std::thread::sleep(Duration::from_millis(20));
         }

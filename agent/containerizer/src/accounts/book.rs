@@ -1,4 +1,4 @@
-//! Whose container it is that the kernel knows by a number, and what was heard of it.
+//! Maps cgroup ids to containers, and records the kernel's events for each container.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -7,15 +7,15 @@ use mezzo_types::{ContainerId, FrameworkId, TaskId};
 
 use super::Refusal;
 
-/// Refusals that are kept of a container, the latest ones; and those that are told in a minute.
+/// Maximum number of refusals kept per container (the latest), and logged per container and minute.
 const REFUSALS_MAX: usize = 16;
 const MINUTE_NS: u64 = 60_000_000_000;
 
-/// Whose container it is.
+/// A container and its owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Holder {
     pub framework: FrameworkId,
-    /// For a command task, which is its own executor, the task.
+    /// The executor's id, or the task's id for a command task, which is its own executor.
     pub task: TaskId,
     pub container: ContainerId,
 }
@@ -25,17 +25,17 @@ struct Entry {
     holder: Holder,
     number: Number,
     refusals: VecDeque<Refusal>,
-    /// Refusals told since then, by the clock of events.
+    /// Number of refusals logged since `told_since_ns`, which is on the clock of events.
     told: usize,
     told_since_ns: u64,
-    /// How its first process ended, by the kernel's word.
+    /// Wait status of the container's first process, as reported by the kernel.
     ended: Option<i32>,
 }
 
 /// An event that deserves a line in the log.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Noted {
-    /// The first of its kind for some time.
+    /// A refusal that does not repeat a recent refusal.
     Refused(Holder, Refusal),
     OutOfMemory(Holder),
 }
@@ -44,10 +44,11 @@ pub(super) enum Noted {
 pub(super) struct Book {
     entries: BTreeMap<ContainerId, Entry>,
     numbers: HashMap<Number, ContainerId>,
-    /// What containers have used that are no more, and how many they were.
+    /// Total usage of removed containers; `departures` counts them.
     pub(super) departed: Usage,
     pub(super) departures: u64,
-    /// The largest sums that were told: a container on its way out is in neither part of the sum for a moment.
+    /// The highest totals reported so far. A container that is being removed is briefly counted neither as running nor
+    /// as departed.
     told: Usage,
 }
 
@@ -71,7 +72,7 @@ impl Book {
         self.departures += 1;
     }
 
-    /// What to tell as the sum of all containers, which only grows.
+    /// Returns the totals to report for `sum`, which never fall below earlier totals.
     pub(super) fn raise(&mut self, sum: &Usage) -> Usage {
         self.told = self.told.max(sum);
         self.told
@@ -102,7 +103,8 @@ impl Book {
         self.entries.get(container)?.ended
     }
 
-    /// Keeps what happened. A refusal that repeats one of those that are kept is not told again, nor are too many in a minute.
+    /// Records an event and returns it if it should be logged. Repeated refusals, and refusals beyond the limit per
+    /// minute, are not returned.
     pub(super) fn note(&mut self, event: &Event) -> Option<Noted> {
         let entry = self.entries.get_mut(self.numbers.get(&event.task)?)?;
         match event.what {
@@ -129,8 +131,8 @@ impl Book {
     }
 }
 
-/// Whether two refusals are of one kind. A port that the kernel chose is another one each time, and what is only observed does not
-/// tell whether it was asked for.
+/// Returns whether two refusals are duplicates. The port is ignored for ephemeral ports, which differ each time, and in
+/// observe mode, where the event does not say whether the port was ephemeral.
 fn alike(one: &Happening, other: &Happening) -> bool {
     let without_port = |what: &Happening| match *what {
         Happening::PortDenied { how, transport, ipv6, enforced, .. }
@@ -158,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_happens_to_a_container_is_kept_as_long_as_it_is_there() {
+    fn keeps_events_until_container_leaves() {
         let mut book = Book::default();
         book.enter(holder("c1"), Number(1));
         assert_eq!(book.note(&event(1, Happening::FirstExit { status: 256 })), None);
@@ -184,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_that_the_kernel_chose_are_one_kind() {
+    fn treats_ephemeral_ports_as_duplicates() {
         let mut book = Book::default();
         book.enter(holder("c1"), Number(1));
         let told = |book: &mut Book, how, port, enforced| {
@@ -201,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_are_bounded_and_repeated_ones_are_told_once() {
+    fn bounds_refusals_and_logs_duplicates_once() {
         let mut book = Book::default();
         book.enter(holder("c1"), Number(1));
         let device =

@@ -1,4 +1,4 @@
-//! The handle.
+//! [`Accounts`], the agent's handle to eBPF accounting.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,7 +17,7 @@ use super::keeper;
 use super::{AccountsOptions, Holder, Refusal};
 use crate::cgroups::{Cgroups, ContainerCgroup};
 
-/// What the kernel counts and guards for the containers of this agent. Cheap to clone.
+/// Handle to eBPF accounting and enforcement for this agent's containers. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Accounts {
     pub(super) shared: Arc<Shared>,
@@ -30,7 +30,7 @@ pub(super) struct Shared {
     stage: Mutex<Stage>,
     settled: Condvar,
     pub(super) book: Mutex<Book>,
-    /// True when nothing is opened any more.
+    /// Becomes true once opening has succeeded or failed.
     opened: watch::Sender<bool>,
     pub(super) end: keeper::End,
     /// Ports of daemons that were found before the accounts were open.
@@ -39,38 +39,39 @@ pub(super) struct Shared {
 
 #[derive(Debug)]
 enum Stage {
-    /// Nothing has been asked for yet.
+    /// Opening has not begun.
     Idle,
     Opening,
     Open(Arc<Accounting>),
-    /// There is none, and why.
+    /// Accounting is unavailable, for the given reason.
     Absent(String),
 }
 
-/// Why a container cannot be counted and guarded as it should be.
+/// Failure to set up accounting and enforcement for a container.
 #[derive(Debug, thiserror::Error)]
 pub enum AdmitFailed {
     #[error("the container has no directory in the cgroup v2 tree")]
     NoCgroup(#[source] Option<io::Error>),
-    #[error("the kernel does not take the container into its accounts")]
+    #[error("could not add the container to eBPF accounting")]
     Admit(#[source] AdmitError),
     #[error(
-        "its ports cannot be guarded, which --ports-policy=enforce asks for: {0}; mend that, or give --ports-policy=observe"
+        "cannot enforce the container's ports as --ports-policy=enforce requires: {0}; fix that, or use \
+         --ports-policy=observe"
     )]
     Unguarded(String),
 }
 
-/// What all containers together have used, and how full the maps are.
+/// Total usage of all containers, and the occupancy of the eBPF maps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
-    /// Of all that ever were, running ones included, since this agent took over.
+    /// Usage of running containers and of containers removed since this agent started.
     pub usage: Usage,
-    /// Containers that have departed since.
+    /// Number of containers removed since this agent started.
     pub departures: u64,
-    /// Containers that are in the maps, and how many could be.
+    /// Number of containers in the maps, out of `capacity`.
     pub entries: u64,
     pub capacity: u64,
-    /// Events that found no room.
+    /// Events dropped because a ring buffer was full.
     pub lost: Lost,
 }
 
@@ -107,22 +108,22 @@ impl Accounts {
         Accounts { shared: Arc::new(shared) }
     }
 
-    /// Takes over what an earlier agent has left, or begins, with the containers that are there already. Returns at once; whoever
-    /// needs the outcome waits for it.
+    /// Starts opening in the background, and adopts the programs and maps of an earlier agent, if any. `there` lists
+    /// the existing containers. Returns immediately; methods that need the outcome wait for it.
     pub(crate) fn begin(&self, there: Vec<(Holder, ContainerCgroup, Grant)>) {
         let mut stage = self.shared.stage();
         match &*stage {
             Stage::Idle => *stage = Stage::Opening,
             Stage::Absent(reason) => {
-                tracing::warn!("nothing is counted or guarded by eBPF: {reason}");
+                tracing::warn!("eBPF accounting and enforcement are off: {reason}");
                 drop(stage);
-                // What they were held to holds on for those that run. A start that finds none detaches it.
+                // Running containers keep their restrictions. The next start without containers detaches the programs.
                 if there.is_empty() {
                     self.discard();
                 } else {
                     tracing::warn!(
                         containers = there.len(),
-                        "what an earlier agent attached goes on for what runs already"
+                        "eBPF programs of an earlier agent stay attached for running containers"
                     );
                 }
                 return;
@@ -143,7 +144,7 @@ impl Accounts {
         keeper::start(Arc::clone(&self.shared), running);
     }
 
-    /// Waits until it is open; `None` if it is not to be.
+    /// Waits until opening has finished. Returns `None` if accounting is unavailable.
     fn wait(&self) -> Option<Arc<Accounting>> {
         let stage = self.shared.stage();
         let opening = |stage: &mut Stage| matches!(stage, Stage::Opening);
@@ -155,8 +156,7 @@ impl Accounts {
         self.shared.stage().open()
     }
 
-    /// Has the kernel refuse a daemon's port to all containers, whatever `--ports-policy` is. Where eBPF does not work nothing
-    /// is refused.
+    /// Denies a daemon's port to all containers, regardless of `--ports-policy`. Has no effect without eBPF.
     pub fn refuse_to_all(&self, port: u16) {
         match &*self.shared.stage() {
             // No container starts before the accounts are open.
@@ -166,11 +166,11 @@ impl Accounts {
         }
     }
 
-    /// Enters a container before any process is in its group, or changes what it may. Waits for the opening.
+    /// Adds a container before any process enters its cgroup, or updates its grant. Waits until opening has finished.
     ///
     /// # Errors
-    /// The container must not start: it would not be guarded as it must be. Where there is no eBPF and nothing must be guarded,
-    /// nothing fails.
+    /// Fails if the grant cannot be enforced; the container must not start then. Missing eBPF support is an error only
+    /// if the grant enforces ports.
     pub(crate) fn admit(
         &self,
         holder: Holder,
@@ -195,9 +195,9 @@ impl Accounts {
 
     /// Forgets a container whose last process is gone, and keeps what it has used in the totals.
     pub(crate) fn remove(&self, container: &ContainerId) {
-        // What was heard of it would be nobody's afterwards.
+        // Pending events could not be attributed to the container after its removal.
         self.shared.drain();
-        // While it is being opened: what the book does not know is removed then.
+        // If opening is still in progress, `settle` removes the map entries that are not in the book.
         let stage = self.shared.stage();
         let Some((holder, number)) = self.shared.book().leave(container) else { return };
         let Some(accounting) = stage.open() else { return };
@@ -222,12 +222,12 @@ impl Accounts {
             Err(error) => {
                 // The next start of the agent removes it.
                 let error = mezzo_telemetry::chain(&error).to_string();
-                tracing::warn!(container = %holder.container, error, "a container stays in the accounts");
+                tracing::warn!(container = %holder.container, error, "could not remove container from eBPF accounting");
             }
         }
     }
 
-    /// What a container has used so far; `None` if it is not counted.
+    /// Returns a container's usage so far, or `None` if the container is not accounted.
     pub fn usage(&self, container: &ContainerId) -> Option<Usage> {
         let accounting = self.now()?;
         let number = self.shared.book().number(container)?;
@@ -235,7 +235,7 @@ impl Accounts {
         Some(Usage { delays: self.delays(usage.delays), ..usage })
     }
 
-    /// What all containers have used so far, in a few system calls.
+    /// Returns the usage of every container. Takes only a few system calls.
     pub fn usages(&self) -> BTreeMap<ContainerId, Usage> {
         let Some(accounting) = self.now() else { return BTreeMap::new() };
         let (Ok(counters), Ok(delays)) = (accounting.snapshot(), accounting.delays()) else {
@@ -250,46 +250,47 @@ impl Accounts {
         counters.into_iter().filter_map(usage).collect()
     }
 
-    /// What was counted while they were kept says nothing when they are not.
+    /// Hides the delays if they are disabled: the maps may hold stale values from an earlier run.
     fn delays(&self, counted: Delays) -> Delays {
         if self.shared.options.delays { counted } else { Delays::default() }
     }
 
-    /// What a container was kept from lately, oldest first.
+    /// Returns a container's recent refusals, oldest first.
     pub fn refusals(&self, container: &ContainerId) -> Vec<Refusal> {
         self.shared.drain();
         self.shared.book().refusals(container)
     }
 
-    /// The wait status of a container's first process by the kernel's own word, for one whose init left none.
+    /// Returns the wait status that the kernel reported for a container's first process. Used if init recorded no
+    /// status.
     pub(crate) fn ended(&self, container: &ContainerId) -> Option<i32> {
         self.wait()?;
         self.shared.drain();
         self.shared.book().ended(container)
     }
 
-    /// What is counted and guarded on this machine, and why not.
+    /// Returns the status of each eBPF feature on this machine, with the reason if it is off.
     pub fn features(&self) -> BTreeMap<Feature, Status> {
         let off = |reason: &str| {
             let off = |feature| (feature, Status::Off(reason.to_owned()));
             Feature::ALL.into_iter().map(off).collect()
         };
         match &*self.shared.stage() {
-            Stage::Idle | Stage::Opening => off("it is being set up"),
+            Stage::Idle | Stage::Opening => off("eBPF is still being set up"),
             Stage::Open(accounting) => accounting.state().features.clone(),
             Stage::Absent(reason) => off(reason),
         }
     }
 
-    /// Whether the kernel keeps containers to their devices. Waits for the opening.
+    /// Returns whether eBPF enforces device access. Waits until opening has finished.
     pub(crate) fn guards_devices(&self) -> bool {
         self.wait();
         self.features().get(&Feature::Devices) == Some(&Status::On)
     }
 
-    /// What each container and what all of them have used, from one look at the maps.
+    /// Returns the usage per container and the totals, from a single read of the maps.
     pub fn survey(&self) -> (BTreeMap<ContainerId, Usage>, Totals) {
-        // Before the look: a container that departs meanwhile is then missing for once, but never there twice.
+        // Read before the maps: a container that is removed meanwhile is missed once, but never counted twice.
         let (departed, departures) = {
             let book = self.shared.book();
             (book.departed, book.departures)
@@ -309,19 +310,19 @@ impl Accounts {
         (usages, totals)
     }
 
-    /// Resolves when it has been opened, or is not to be.
+    /// Resolves once opening has succeeded or failed.
     pub(crate) async fn opened(&self) {
         let mut opened = self.shared.opened.subscribe();
         // The sender is in `self`.
         let _ = opened.wait_for(|opened| *opened).await;
     }
 
-    /// Stops listening. The kernel goes on.
+    /// Stops reading events. The eBPF programs stay attached.
     pub(crate) fn stop(&self) {
         self.shared.end.signal();
     }
 
-    /// Detaches everything, when no container is left and none will come, or when eBPF is not wanted any more.
+    /// Detaches all programs. Call it when the agent has left the cluster, or when eBPF was disabled.
     pub(crate) fn discard(&self) {
         let Some(settings) = &self.shared.settings else { return };
         if self.wait().is_some() {
@@ -330,7 +331,7 @@ impl Accounts {
         }
         if let Err(error) = mezzo_agent_accounting::discard(&settings.pins) {
             let error = mezzo_telemetry::chain(&error).to_string();
-            tracing::warn!(error, "eBPF programs stay attached");
+            tracing::warn!(error, "could not detach eBPF programs");
         }
     }
 }
@@ -358,7 +359,8 @@ impl Shared {
         self.daemon_ports.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Ends the opening. What is in the maps and in no book goes: it ended while no agent looked, or while this one opened.
+    /// Records the outcome of opening. Removes map entries that are not in the book: those containers ended while no
+    /// agent ran, or during opening.
     pub(super) fn settle(&self, outcome: Result<Accounting, String>) {
         let mut stage = self.stage();
         let mut stale = None;
@@ -379,12 +381,12 @@ impl Shared {
         drop(stage);
         self.settled.notify_all();
         self.opened.send_replace(true);
-        // They may be many, and no number is given twice: nobody has to wait for it.
+        // There may be many stale entries. Cgroup ids are never reused, so launches need not wait for the removal.
         if let Some((accounting, unknown)) = stale
             && let Err(error) = unknown.and_then(|there| self.remove_stale(&accounting, &there))
         {
             let error = mezzo_telemetry::chain(&error).to_string();
-            tracing::warn!(error, "containers that are gone stay in the accounts");
+            tracing::warn!(error, "could not remove ended containers from eBPF accounting");
         }
     }
 
@@ -405,12 +407,12 @@ fn refuse_to_all(accounting: &Accounting, ports: &[u16]) {
     }
 }
 
-/// What the kernel calls a container.
+/// Returns the cgroup id that identifies a container in the kernel.
 fn number(cgroup: &ContainerCgroup) -> Result<Number, AdmitFailed> {
     let directory: Option<&Path> = cgroup.unified();
     let directory = directory.ok_or(AdmitFailed::NoCgroup(None))?;
     Number::of(directory).map_err(|error| AdmitFailed::NoCgroup(Some(error)))
 }
 
-/// A task that runs already, for the opening.
+/// Containers that are already running when accounting is opened.
 pub(super) type Running = Vec<Admission>;

@@ -1,4 +1,4 @@
-//! The thread that opens the accounts, and then listens to what the kernel tells.
+//! The thread that opens eBPF accounting and then reads the kernel's events.
 
 use std::os::fd::AsFd;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -14,14 +14,14 @@ use super::book::{Holder, Noted};
 use super::handle::{Running, Shared};
 use super::place::ensure_bpffs;
 
-/// What wakes and ends the thread, and what it listens to.
+/// The thread's stop signal and event stream.
 #[derive(Debug, Default)]
 pub(super) struct End {
     wake: OnceLock<EventFd>,
     events: Mutex<Option<Listening>>,
 }
 
-/// The stream of events, of which there is one reader at a time.
+/// The event stream, which has one reader at a time.
 pub(super) struct Listening(Events);
 
 impl std::fmt::Debug for Listening {
@@ -33,7 +33,7 @@ impl std::fmt::Debug for Listening {
 impl End {
     pub(super) fn signal(&self) {
         if let Some(wake) = self.wake.get() {
-            // It fails only when it is full, and then it is read in a moment.
+            // Fails only if the counter is full, in which case the thread wakes anyway.
             let _ = wake.write(1);
         }
     }
@@ -41,15 +41,15 @@ impl End {
 
 /// Starts the thread.
 pub(super) fn start(shared: Arc<Shared>, running: Running) {
-    // Before the thread runs, so that whoever ends it need not wait for it.
+    // Created before the thread starts, so that the stop signal can be sent right away.
     match EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK) {
         Ok(wake) => drop(shared.end.wake.set(wake)),
-        Err(errno) => return absent(&shared, format!("no eventfd is to be had: {errno}")),
+        Err(errno) => return absent(&shared, format!("could not create an eventfd: {errno}")),
     }
     let thread = std::thread::Builder::new().name("mezzo-accounts".to_owned());
     let keeper = Arc::clone(&shared);
     if let Err(error) = thread.spawn(move || keep(&keeper, &running)) {
-        absent(&shared, format!("no thread can be started: {error}"));
+        absent(&shared, format!("could not start a thread: {error}"));
     }
 }
 
@@ -64,7 +64,7 @@ fn keep(shared: &Shared, running: &Running) {
         take_over = ?state.take_over,
         running = running.len(),
         ms = begun.elapsed().as_millis() as u64,
-        "the kernel counts and guards"
+        "eBPF accounting is ready"
     );
     for complaint in state.complaints() {
         tracing::warn!("{complaint}");
@@ -75,7 +75,7 @@ fn keep(shared: &Shared, running: &Running) {
 
 fn absent(shared: &Shared, reason: String) {
     tracing::warn!(
-        "nothing is counted or guarded by eBPF, figures come from control groups alone: {reason}"
+        "eBPF accounting and enforcement are off, statistics come from cgroups only: {reason}"
     );
     shared.settle(Err(reason));
 }
@@ -85,21 +85,24 @@ fn open(shared: &Shared, running: &Running) -> Result<Accounting, String> {
         return Err("there is no cgroup v2 tree".to_owned());
     };
     if let Err(error) = ensure_bpffs(&shared.options.bpffs) {
-        // The opening says what is missing and how to mend it.
+        // `Accounting::open` reports what is missing and how to fix it.
         tracing::debug!(%error, "could not mount a bpffs");
     }
-    let told = |error: OpenError| chain(&error).to_string();
+    let describe = |error: OpenError| chain(&error).to_string();
     let orphans = shared.options.agents();
     if let Err(error) = discard_orphans(&orphans, &settings.pins) {
-        tracing::warn!(error = told(error), "programs of an agent that is gone stay attached");
+        tracing::warn!(
+            error = describe(error),
+            "could not detach eBPF programs of a removed agent"
+        );
     }
-    let accounting = Accounting::open(settings, running).map_err(told)?;
-    let events = accounting.events().map_err(told)?;
+    let accounting = Accounting::open(settings, running).map_err(describe)?;
+    let events = accounting.events().map_err(describe)?;
     *shared.end.events.lock().unwrap_or_else(PoisonError::into_inner) = Some(Listening(events));
     Ok(accounting)
 }
 
-/// Until it is told to end.
+/// Processes events until the stop signal arrives.
 fn listen(shared: &Shared) {
     let Some(wake) = shared.end.wake.get() else { return };
     let descriptors = {
@@ -108,7 +111,7 @@ fn listen(shared: &Shared) {
         events.descriptors().map(|fd| fd.try_clone_to_owned())
     };
     let [Ok(endings), Ok(refusals)] = descriptors else {
-        tracing::warn!("what the kernel refuses is counted, but not told: out of descriptors");
+        tracing::warn!("out of file descriptors; eBPF denials are counted but not logged");
         return;
     };
     loop {
@@ -118,7 +121,7 @@ fn listen(shared: &Shared) {
         match poll(&mut polled, PollTimeout::NONE) {
             Ok(_) | Err(Errno::EINTR) => {}
             Err(errno) => {
-                tracing::warn!(%errno, "what the kernel refuses is counted, but not told any more");
+                tracing::warn!(%errno, "could not poll eBPF events; denials are counted but no longer logged");
                 return;
             }
         }
@@ -129,28 +132,28 @@ fn listen(shared: &Shared) {
 }
 
 impl Shared {
-    /// Takes what has happened so far.
+    /// Processes all pending events.
     pub(super) fn drain(&self) {
         let mut events = self.end.events.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(Listening(events)) = &mut *events else { return };
         while let Some(event) = events.take() {
             let noted = self.book().note(&event);
             match noted {
-                Some(Noted::Refused(holder, _)) => tell_refusal(&holder, &event),
-                Some(Noted::OutOfMemory(holder)) => tell_kill(&holder, &event),
+                Some(Noted::Refused(holder, _)) => log_refusal(&holder, &event),
+                Some(Noted::OutOfMemory(holder)) => log_oom_kill(&holder, &event),
                 None => {}
             }
         }
     }
 }
 
-fn tell_refusal(holder: &Holder, event: &Event) {
+fn log_refusal(holder: &Holder, event: &Event) {
     let Holder { framework, task, container } = holder;
     let Event { process, command, .. } = event;
     match &event.what {
         Happening::PortDenied { how, transport, port, ipv6, enforced } => tracing::warn!(
             %framework, %task, %container, process, command, port, ?transport, ipv6, ?how, enforced,
-            "a task wants a port that it was not given"
+            "a task tried to use a port that it was not allocated"
         ),
         Happening::DeviceDenied(device) => tracing::warn!(
             %framework, %task, %container, process, command, ?device,
@@ -160,13 +163,13 @@ fn tell_refusal(holder: &Holder, event: &Event) {
     }
 }
 
-fn tell_kill(holder: &Holder, event: &Event) {
+fn log_oom_kill(holder: &Holder, event: &Event) {
     let Holder { framework, task, container } = holder;
     let Event { process, command, .. } = event;
     if let Happening::OomKill { anonymous, file, shared, total } = event.what {
         tracing::info!(
             %framework, %task, %container, process, command, anonymous, file, shared, total,
-            "the kernel killed a process for want of memory"
+            "the kernel killed a process: out of memory"
         );
     }
 }

@@ -1,10 +1,11 @@
-//! What the kernel counts and guards for containers (`mezzo-agent-accounting`), as the agent uses it.
+//! The agent's interface to eBPF accounting and enforcement (`mezzo-agent-accounting`).
 //!
-//! - [`Accounts`]: opened behind the start, asked for by launches, endings and readers.
-//! - [`Holder`]: whose container it is; [`Refusal`]: what the kernel kept a container from.
+//! - [`Accounts`]: opened in the background at startup; used by launches, cleanup and statistics.
+//! - [`Holder`]: a container and its owner. [`Refusal`]: a port or device that the kernel denied.
 //!
-//! Opening takes up to half a second where nothing was there, so the agent serves meanwhile and only launches wait. Where nothing works
-//! one line says why, containers run as before, and [`Accounts::features`] tells readers what is missing.
+//! Loading the programs takes up to half a second. The agent serves requests meanwhile, and only launches wait. If eBPF
+//! is unavailable, the agent logs the reason and runs containers without it; [`Accounts::features`] reports the missing
+//! features.
 
 mod book;
 mod handle;

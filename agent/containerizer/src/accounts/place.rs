@@ -1,4 +1,4 @@
-//! Where programs and maps are pinned.
+//! Accounting options, and the bpffs directory in which programs and maps are pinned.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,13 +11,13 @@ use crate::host::directory_lock::lock_directory;
 /// Settings of [`Accounts`](super::Accounts).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccountsOptions {
-    /// Whether to count and guard by eBPF at all.
+    /// Enables eBPF accounting and enforcement.
     pub enabled: bool,
-    /// Where the bpffs is, or is to be mounted.
+    /// Mount point of the bpffs; mounted if necessary.
     pub bpffs: PathBuf,
     /// Keep run-queue delays as histograms too.
     pub delays: bool,
-    /// Containers at a time; of no effect on maps that are taken over.
+    /// Maximum number of containers. Maps adopted from an earlier agent keep their capacity.
     pub capacity: u32,
     /// The agent's own port, which no task may bind.
     pub agent_port: Option<u16>,
@@ -43,28 +43,28 @@ impl AccountsOptions {
 
     /// Pins of the agent with this cgroup root, which one agent at a time may use.
     pub(super) fn pins(&self, cgroups_root: &str) -> PathBuf {
-        // No name in a bpffs may have a dot, nor a slash. What stands for them must not make two roots one.
+        // Names in a bpffs cannot contain dots or slashes. The escaping must keep different roots distinct.
         let name = cgroups_root.trim_matches('/').replace('_', "__").replace('.', "_d");
         self.agents().join(name.replace('/', "_s"))
     }
 }
 
-/// How long one agent waits for another that mounts a bpffs. Any user can hold that lock, so it is not waited for without end.
-const MOUNT_LASTS: Duration = Duration::from_secs(1);
+/// Maximum wait for another agent that is mounting a bpffs. Bounded because any user can hold the lock.
+const MOUNT_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Mounts a bpffs on an empty directory if there is none. Two agents that did so at once would hide each other's pins, so one of them
-/// waits.
+/// Mounts a bpffs on an empty directory unless it is mounted already. Takes a lock, because two agents that mount
+/// concurrently would hide each other's pins.
 pub(super) fn ensure_bpffs(bpffs: &Path) -> io::Result<()> {
     if is_bpffs(bpffs) {
         return Ok(());
     }
     std::fs::create_dir_all(bpffs)?;
-    let _turn = lock_directory(bpffs, MOUNT_LASTS)?;
+    let _turn = lock_directory(bpffs, MOUNT_LOCK_TIMEOUT)?;
     if is_bpffs(bpffs) {
         return Ok(());
     }
     if std::fs::read_dir(bpffs)?.next().is_some() {
-        // What is in it would be hidden, from everybody.
+        // The mount would hide the directory's contents from the whole machine.
         return Err(io::ErrorKind::DirectoryNotEmpty.into());
     }
     mount_bpffs(bpffs)
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_mounted_over_what_is_there() {
+    fn does_not_mount_over_non_empty_directory() {
         let directory = tempfile::tempdir().expect("a directory");
         std::fs::write(directory.path().join("file"), "").expect("writes");
         let refused = ensure_bpffs(directory.path()).expect_err("must not mount");
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn each_root_has_pins_of_its_own() {
+    fn escapes_cgroup_root_in_pin_path() {
         let options = AccountsOptions::default();
         assert_eq!(options.pins("/mezzo/a.b_c/"), Path::new("/sys/fs/bpf/mezzo/mezzo_sa_db__c"));
     }

@@ -1,23 +1,23 @@
-//! What the kernel kept a container from.
+//! Ports and devices that the kernel denied to a container.
 
 use std::time::{Duration, SystemTime};
 
 use mezzo_agent_accounting::{Event, Happening};
 
-/// A port or a device that was not the container's.
+/// An attempt to use a port or device that the container was not granted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     pub time: SystemTime,
-    /// As the host numbers it.
+    /// Process id in the host's PID namespace.
     pub process: u32,
-    /// The name of its program, at most 15 bytes.
+    /// Command name of the process, at most 15 bytes.
     pub command: String,
     /// [`Happening::PortDenied`] or [`Happening::DeviceDenied`].
     pub what: Happening,
 }
 
 impl Refusal {
-    /// `None` for events that are no refusals.
+    /// Returns `None` if the event is not a refusal.
     pub(super) fn of(event: &Event) -> Option<Self> {
         let refused =
             matches!(event.what, Happening::PortDenied { .. } | Happening::DeviceDenied(_));
@@ -30,7 +30,7 @@ impl Refusal {
     }
 }
 
-/// From the clock of events, which counts from the boot.
+/// Converts the event's monotonic timestamp to wall-clock time.
 fn time_of(event: &Event) -> SystemTime {
     let ago = mezzo_agent_sys::monotonic().saturating_sub(Duration::from_nanos(event.time_ns));
     SystemTime::now().checked_sub(ago).unwrap_or(SystemTime::UNIX_EPOCH)

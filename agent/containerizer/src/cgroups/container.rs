@@ -18,9 +18,9 @@ use super::{
     Version, devices, files, limits, oom, usage,
 };
 
-/// How often a kill is repeated for processes that were forked while the first one went round (v1 only: v2 kills as one act).
+/// Maximum number of kill rounds. On v1, processes can fork during a round; v2 kills atomically.
 const KILL_ROUNDS: usize = 64;
-/// How long one wait for emptiness lasts before the kill is repeated.
+/// Time to wait for the cgroup to empty before killing again.
 const KILL_ROUND: Duration = Duration::from_millis(500);
 /// A directory may be busy for a moment after its last process left.
 const REMOVE_PAUSES_MS: [u64; 9] = [0, 1, 1, 2, 4, 8, 16, 64, 256];
@@ -57,7 +57,7 @@ impl ContainerCgroup {
             .ok_or(CgroupError::MissingController { controller })
     }
 
-    /// Its directory in the v2 tree.
+    /// Returns the container's directory in the v2 tree.
     pub fn unified(&self) -> Option<&Path> {
         self.unified_plane().map(|plane| plane.dir.as_path())
     }
@@ -71,14 +71,14 @@ impl ContainerCgroup {
         limits::set_cpu(&plane.dir, plane.version, limits)
     }
 
-    /// Sets the weight alone.
+    /// Sets only the CPU weight, not the quota.
     pub fn set_cpu_share(&self, limits: &CpuLimits) -> Result<(), CgroupError> {
         let plane = self.plane(Controller::Cpu)?;
         limits::set_cpu_share(&plane.dir, plane.version, limits)
     }
 
-    /// Opens the file that has the quota of a new group. Returns it with what is to be written to it when the command starts: what is
-    /// done for the container before would use up the quota of many periods.
+    /// Opens the CPU quota file of a new cgroup, and returns it with the value to write when the command starts. If the
+    /// quota were set earlier, container setup would use up many periods.
     pub fn open_cpu_quota(&self, quota: CpuQuota) -> Result<(OwnedFd, String), CgroupError> {
         let plane = self.plane(Controller::Cpu)?;
         let (path, value) = limits::cpu_quota(&plane.dir, plane.version, quota);
@@ -93,7 +93,7 @@ impl ContainerCgroup {
         limits::set_memory(&plane.dir, plane.version, limits)
     }
 
-    /// The hard limit now in force; `None` when there is none.
+    /// Returns the current hard limit in bytes; `None` if unlimited.
     pub fn memory_limit(&self) -> Result<Option<u64>, CgroupError> {
         let plane = self.plane(Controller::Memory)?;
         let file = match plane.version {
@@ -114,26 +114,27 @@ impl ContainerCgroup {
         files::read_number(&plane.dir.join(file))
     }
 
-    /// Sets how much earlier than others the processes in it are killed when the machine runs out of memory, up to 1000.
+    /// Sets `oom_score_adj` (at most 1000) for all processes. Higher scores are killed first when the machine runs out
+    /// of memory.
     pub fn set_oom_score(&self, score: u32) -> Result<(), CgroupError> {
         oom::set_score(|| self.pids(), score)
     }
 
-    /// Most processes and threads at a time; `None` lifts the limit.
+    /// Sets the maximum number of processes and threads; `None` lifts the limit.
     pub fn set_pids(&self, limit: Option<u64>) -> Result<(), CgroupError> {
         let plane = self.plane(Controller::Pids)?;
         limits::set_pids(&plane.dir, plane.version, limit)
     }
 
-    /// Denies it all devices but the harmless ones and these. Before any process is in it; where [`Cgroups::guard_devices`] said that
-    /// it works.
+    /// Denies all devices except the safe defaults and `allowed`. Call it before any process enters, and only if
+    /// [`Cgroups::guard_devices`] returned true.
     ///
     /// [`Cgroups::guard_devices`]: super::Cgroups::guard_devices
     pub fn set_devices(&self, allowed: &[Device]) -> Result<(), CgroupError> {
         devices::set(&self.plane(Controller::Devices)?.dir, allowed)
     }
 
-    /// The `cgroup.procs` file of each hierarchy, open for writing: whoever writes "0" to all of them has entered.
+    /// Opens `cgroup.procs` of each hierarchy for writing. A process joins the cgroup by writing "0" to every file.
     pub fn procs_files(&self) -> Result<Vec<OwnedFd>, CgroupError> {
         self.planes
             .iter()
@@ -148,7 +149,7 @@ impl ContainerCgroup {
             .collect()
     }
 
-    /// The only directory, opened, on machines where one is all: a process can be created in it.
+    /// Opens the cgroup's directory on v2-only machines, where a process can be cloned directly into it.
     pub fn unified_directory(&self) -> Result<Option<OwnedFd>, CgroupError> {
         match &*self.planes {
             [plane] if plane.version == Version::V2 => File::open(&plane.dir)
@@ -158,7 +159,7 @@ impl ContainerCgroup {
         }
     }
 
-    /// All that its controllers count.
+    /// Reads the usage from all controllers.
     pub fn usage(&self) -> Result<Usage, CgroupError> {
         let mut reading = Usage::default();
         for plane in &*self.planes {
@@ -177,7 +178,7 @@ impl ContainerCgroup {
         Ok(reading)
     }
 
-    /// Fills in what is known about processor time.
+    /// Fills in the CPU usage.
     pub fn read_cpu(&self, reading: &mut Usage) -> Result<(), CgroupError> {
         let plane = self.plane(Controller::Cpu)?;
         usage::read_cpu(&plane.dir, plane.version, reading)?;
@@ -187,7 +188,7 @@ impl ContainerCgroup {
         }
     }
 
-    /// Fills in what is known about memory.
+    /// Fills in the memory usage.
     pub fn read_memory(&self, reading: &mut Usage) -> Result<(), CgroupError> {
         let plane = self.plane(Controller::Memory)?;
         usage::read_memory(&plane.dir, plane.version, reading)
@@ -215,7 +216,7 @@ impl ContainerCgroup {
         OomReport::read(&plane.dir, plane.version, &self.id)
     }
 
-    /// Whether any process is in it (zombies do not count).
+    /// Returns whether the cgroup has any process. Zombies do not count.
     pub fn populated(&self) -> Result<bool, CgroupError> {
         match self.unified_plane() {
             Some(plane) => match fs::read_to_string(plane.dir.join("cgroup.events")) {
@@ -227,7 +228,7 @@ impl ContainerCgroup {
         }
     }
 
-    /// Processes in any of its hierarchies, and in groups that they made below.
+    /// Lists the processes in all hierarchies, including child cgroups.
     pub fn pids(&self) -> Result<Vec<i32>, CgroupError> {
         let mut pids = Vec::new();
         for plane in &*self.planes {
@@ -239,8 +240,8 @@ impl ContainerCgroup {
         Ok(pids)
     }
 
-    /// Sends SIGKILL to every process in it: in one act where `cgroup.kill` exists (Linux 5.14), else one by one.
-    /// The group must not be used again afterwards.
+    /// Sends SIGKILL to every process: atomically if `cgroup.kill` exists (Linux 5.14), otherwise one by one. The
+    /// cgroup must not be reused.
     pub fn kill(&self) -> Result<(), CgroupError> {
         if let Some(plane) = self.unified_plane() {
             let path = plane.dir.join("cgroup.kill");
@@ -266,8 +267,7 @@ impl ContainerCgroup {
 
     fn kill_listed(&self, pids: &[i32]) -> Result<(), CgroupError> {
         for (pid, pidfd) in pids.iter().filter_map(|pid| Some((pid, PidFd::open(*pid).ok()?))) {
-            // A number may have been given to another process since it was listed; the descriptor now pins the process, so a
-            // second look decides.
+            // The pid may have been reused since it was listed. The pidfd now pins the process, so check again.
             if !self.pids()?.contains(pid) {
                 continue;
             }
@@ -282,8 +282,8 @@ impl ContainerCgroup {
         Ok(())
     }
 
-    /// Waits until no process is in it, told by the kernel: by `cgroup.events` where the v2 tree is mounted, else by the
-    /// processes' own descriptors. Returns whether it is empty; false after `limit`.
+    /// Waits until the cgroup is empty; returns false if `limit` expires first. Uses `cgroup.events` if the v2 tree is
+    /// mounted, and pidfds otherwise.
     pub async fn wait_empty(&self, limit: Duration) -> Result<bool, CgroupError> {
         match tokio::time::timeout(limit, self.until_empty()).await {
             Ok(ended) => ended.map(|()| true),
@@ -340,13 +340,13 @@ impl ContainerCgroup {
         Ok(pids)
     }
 
-    /// Removes the group, and groups that its processes made below, from every hierarchy. It must be empty.
+    /// Removes the cgroup and its children from every hierarchy. The cgroup must have no processes.
     pub async fn remove(&self) -> Result<(), CgroupError> {
         for plane in &*self.planes {
             let mut last = None;
             for pause in REMOVE_PAUSES_MS {
                 if pause > 0 {
-                    // Busy although empty: wait for the kernel's word first, then a breath for v1, which gives none.
+                    // Still busy. Wait for the kernel's notification, then pause briefly because v1 does not notify.
                     self.wait_empty(KILL_ROUND).await?;
                     tokio::time::sleep(Duration::from_millis(pause)).await;
                 }
@@ -368,8 +368,8 @@ impl ContainerCgroup {
         Ok(())
     }
 
-    /// Kills everything in it, waits until it is empty and removes it. Gives up after about half a minute, which only a process stuck
-    /// in the kernel can cause; calling it again goes on.
+    /// Kills all processes, waits until the cgroup is empty, and removes it. Gives up after about half a minute, which
+    /// happens only if a process is stuck in the kernel. Safe to retry.
     pub async fn destroy(&self) -> Result<(), CgroupError> {
         self.kill_and_wait().await?;
         self.remove().await

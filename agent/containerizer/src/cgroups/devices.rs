@@ -1,4 +1,4 @@
-//! Which devices a group may use, by v1's controller. On v2 there is none: eBPF does it there, and here too where it can.
+//! Device access control with the v1 devices controller. This is the fallback for eBPF; v2 has no such controller.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -7,13 +7,13 @@ use mezzo_agent_accounting::{Access, Device, DeviceKind, SAFE_DEVICES};
 
 use super::{CgroupError, files};
 
-/// Denies all devices but the harmless ones and these to a group that has neither processes nor groups below it, and reads the list
-/// back.
+/// Denies all devices except the safe defaults and `devices`, then verifies the list. The cgroup must have no processes
+/// and no children.
 pub(super) fn set(dir: &Path, devices: &[Device]) -> Result<(), CgroupError> {
     files::write(&dir.join("devices.deny"), "a")?;
     let rules = rules(devices);
     let allow = dir.join("devices.allow");
-    // One rule a write: the kernel takes no more.
+    // The kernel accepts only one rule per write.
     rules.iter().try_for_each(|rule| files::write(&allow, rule))?;
     let path = dir.join("devices.list");
     let text = files::read(&path)?;
@@ -27,7 +27,7 @@ pub(super) fn set(dir: &Path, devices: &[Device]) -> Result<(), CgroupError> {
     Err(CgroupError::NotApplied { path, wanted: wanted.join(", "), found: found.join(", ") })
 }
 
-/// As the kernel writes them, such as `c 1:3 rwm`; one for each device, whose accesses are added up.
+/// Formats rules as the kernel does, such as `c 1:3 rwm`. Entries for the same device are merged.
 fn rules(devices: &[Device]) -> Vec<String> {
     let mut accesses: BTreeMap<(DeviceKind, u32, Option<u32>), Access> = BTreeMap::new();
     for Device { kind, major, minor, access } in SAFE_DEVICES.iter().chain(devices) {
@@ -68,7 +68,7 @@ mod tests {
         for rule in ["c 195:0 rw", "b 8:1 rm", "c 1:3 rwm", "c 136:* rwm"] {
             assert!(rules.iter().any(|other| other == rule), "{rule}: {rules:?}");
         }
-        // What is allowed twice is one rule, with all of it; what is allowed nothing is none.
+        // Duplicate devices merge into one rule. A device without any access yields no rule.
         let write = Access { write: true, ..Access::default() };
         let twice = [Device::character(10, 1, Access::READ), Device::character(10, 1, write)];
         assert!(super::rules(&twice).contains(&"c 10:1 rw".to_owned()));

@@ -1,11 +1,11 @@
-//! What can go wrong with a control group, one variant per step.
+//! Errors of cgroup operations.
 
 use std::io;
 use std::path::PathBuf;
 
 use super::Controller;
 
-/// Failure of one step on control groups; the system's own error is the source.
+/// A failed cgroup operation; the OS error is the source.
 #[derive(Debug, thiserror::Error)]
 pub enum CgroupError {
     #[error(
@@ -45,7 +45,7 @@ pub enum CgroupError {
         #[source]
         source: io::Error,
     },
-    #[error("{path} holds '{text}', which is not a number as expected")]
+    #[error("expected a number in {path}, found '{text}'")]
     Malformed { path: PathBuf, text: String },
     #[error("could not write '{value}' to {path}")]
     Write {
@@ -54,9 +54,9 @@ pub enum CgroupError {
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    #[error("limit did not take: wrote '{wanted}' to {path}, the kernel reads back '{found}'")]
+    #[error("limit was not applied: wrote '{wanted}' to {path}, but read back '{found}'")]
     NotApplied { path: PathBuf, wanted: String, found: String },
-    #[error("could not open {path} for processes to enter")]
+    #[error("could not open {path} to add processes")]
     OpenProcs {
         path: PathBuf,
         #[source]
@@ -74,7 +74,7 @@ pub enum CgroupError {
         #[source]
         source: io::Error,
     },
-    #[error("processes {pids:?} in {path} are still there {waited_ms} ms after SIGKILL")]
+    #[error("processes {pids:?} in {path} are still running {waited_ms} ms after SIGKILL")]
     StillPopulated { path: PathBuf, pids: Vec<i32>, waited_ms: u64 },
     #[error("could not remove cgroup {path}")]
     Remove {

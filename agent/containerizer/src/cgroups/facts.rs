@@ -1,4 +1,4 @@
-//! What the machine's control groups offer, found once at start.
+//! Detects the machine's cgroup hierarchies and controllers, once at startup.
 
 use std::fmt;
 use std::fs;
@@ -57,15 +57,15 @@ pub enum Version {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hierarchy {
     pub version: Version,
-    /// Where it is mounted, for instance `/sys/fs/cgroup/memory`.
+    /// Mount point, for example `/sys/fs/cgroup/memory`.
     pub mount_point: PathBuf,
-    /// Those of the agent's controllers that it carries; none in the v2 tree of a hybrid machine.
+    /// The hierarchy's controllers that the agent uses. Empty for the v2 tree of a hybrid machine.
     pub controllers: Vec<Controller>,
-    /// Where the agent itself sits in it, as `/proc/self/cgroup` says; "" when not listed.
+    /// The agent's own cgroup, from `/proc/self/cgroup`; empty if not listed.
     pub own_path: String,
 }
 
-/// How controllers are spread over the two versions.
+/// Distribution of the controllers over cgroup v1 and v2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Layout {
     /// The controllers are on v2.
@@ -138,7 +138,7 @@ impl Facts {
                         mount.super_options.split(',').filter_map(Controller::of_name).collect();
                     let first = match controllers.first() {
                         Some(first) => *first,
-                        // freezer, named hierarchies: not ours
+                        // The agent does not use this hierarchy (freezer, named hierarchies).
                         None => continue,
                     };
                     // The same hierarchy may be mounted several times; the first mount is as good as any.

@@ -14,7 +14,7 @@ pub(super) fn read(path: &Path) -> Result<String, CgroupError> {
     fs::read_to_string(path).map_err(|source| CgroupError::Read { path: path.to_owned(), source })
 }
 
-/// A file of one number. The word `max` reads as `u64::MAX`.
+/// Reads a file that holds one number. The word `max` reads as `u64::MAX`.
 pub(super) fn read_number(path: &Path) -> Result<u64, CgroupError> {
     let text = read(path)?;
     number(text.trim()).ok_or_else(|| CgroupError::Malformed {
@@ -54,7 +54,7 @@ pub(super) fn pids(text: &str) -> Vec<i32> {
     text.lines().filter_map(|line| line.trim().parse().ok()).collect()
 }
 
-/// Has the runtime watch a descriptor, as a file.
+/// Registers a descriptor with the tokio runtime.
 #[expect(deprecated, reason = "its successor is unsafe; an owned `File` is what makes it sound")]
 pub(crate) fn watch(file: impl Into<OwnedFd>, interest: Interest) -> io::Result<AsyncFd<File>> {
     AsyncFd::with_interest(File::from(file.into()), interest)

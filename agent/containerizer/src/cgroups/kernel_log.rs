@@ -1,4 +1,4 @@
-//! Who was killed: the kernel names the victim of an out-of-memory kill only in its log.
+//! Finds the victim of an out-of-memory kill, which the kernel names only in its log.
 
 use std::fs;
 use std::io::{self, Read};
@@ -9,17 +9,17 @@ use nix::libc;
 /// The process that the kernel chose.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OomVictim {
-    /// As the agent's machine sees it, not as the container does.
+    /// Process id in the host's PID namespace.
     pub pid: i32,
-    /// At most 15 characters, as the kernel keeps it.
+    /// Command name, which the kernel truncates to 15 characters.
     pub name: String,
 }
 
-/// Greatest record that `/dev/kmsg` hands out.
+/// Maximum size of a `/dev/kmsg` record.
 const RECORD_BYTES: usize = 8192;
 
-/// The newest victim in the cgroup called `name`, if the kernel's log still tells. The log is limited in size and rate and may
-/// not be readable at all, so its silence means nothing.
+/// Returns the latest victim in the cgroup `name`. `None` does not rule out a kill: the kernel log is limited in size
+/// and rate, and may be unreadable.
 pub(super) fn victim_in(name: &str) -> Option<OomVictim> {
     let mut log =
         fs::OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open("/dev/kmsg").ok()?;

@@ -1,4 +1,4 @@
-//! Limits of a container: the numbers that Mesos users know, written and read back.
+//! Writes container limits and verifies them by reading them back. The values match Mesos.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,13 +10,13 @@ use cgroups_rs::fs::pid::PidController;
 
 use super::{CgroupError, Version, files};
 
-/// Length of the window in which a quota of processor time may be used, in microseconds.
+/// CPU quota period, in microseconds.
 pub const CPU_PERIOD_US: u64 = 100_000;
-/// The least quota per window: below it the kernel's own granularity starves a container.
+/// Minimum quota per period; below it the kernel's granularity starves a container.
 pub const MIN_CPU_QUOTA_US: u64 = 1_000;
-/// The least share that the kernel accepts.
+/// Minimum CPU shares that the kernel accepts.
 pub const MIN_CPU_SHARES: u64 = 2;
-/// The least memory limit, as in Mesos: below it not even a shell starts.
+/// Minimum memory limit, as in Mesos; below it not even a shell starts.
 pub const MIN_MEMORY_BYTES: u64 = 32 * 1024 * 1024;
 
 /// The kernel reports "no limit" on v1 as the greatest multiple of its page size.
@@ -24,7 +24,7 @@ const UNLIMITED_FROM: u64 = 1 << 62;
 /// Limits are rounded down to the page; no page of a supported machine is greater than this.
 const LARGEST_PAGE: u64 = 64 * 1024;
 
-/// A hard share of processor time: `quota_us` in each `period_us`.
+/// A hard CPU limit: `quota_us` in each `period_us`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CpuQuota {
     pub quota_us: u64,
@@ -36,12 +36,12 @@ pub struct CpuQuota {
 pub struct CpuLimits {
     /// Weight against siblings, on v1's scale: 1024 for one processor.
     pub shares: u64,
-    /// `None`: may use whatever is idle.
+    /// `None` lets the container use all idle CPU time.
     pub quota: Option<CpuQuota>,
 }
 
 impl CpuLimits {
-    /// Share of `request_millis` thousandths of a processor, at most `limit_millis` of it if given.
+    /// Derives shares from `request_millis` and the quota from `limit_millis`, both in thousandths of a CPU.
     pub fn of_millis(request_millis: u64, limit_millis: Option<u64>) -> Self {
         CpuLimits {
             shares: (request_millis.saturating_mul(1024) / 1000).max(MIN_CPU_SHARES),
@@ -56,14 +56,14 @@ impl CpuLimits {
 /// Memory limits, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryLimits {
-    /// What the container asked for: reclaim spares it (v2 `memory.low`), or falls first on what exceeds it (v1 soft limit).
+    /// The container's request. Reclaim spares this amount (v2 `memory.low`) or takes the excess first (v1 soft limit).
     pub soft_bytes: u64,
-    /// Beyond it the kernel kills; memory and swap together. On v1 the buffers of TCP sockets are counted apart, and have the
-    /// same limit once more. `None`: no limit.
+    /// Limit on memory plus swap, enforced by the OOM killer; `None` if unlimited. On v1, TCP buffers are counted
+    /// separately and get a limit of the same size.
     pub hard_bytes: Option<u64>,
 }
 
-/// v1's shares (2 to 262144) on v2's scale (1 to 10000).
+/// Converts v1 shares (2 to 262144) to a v2 weight (1 to 10000).
 pub fn weight_of_shares(shares: u64) -> u64 {
     let shares = shares.clamp(MIN_CPU_SHARES, 262_144);
     1 + (shares - 2) * 9_999 / 262_142
@@ -168,7 +168,7 @@ pub(super) fn set_memory(
         }
         Version::V2 => {
             set_hard()?;
-            // On v2 swap has a limit of its own: none at all keeps memory and swap together at the limit.
+            // v2 limits swap separately. Disabling swap keeps memory plus swap within the limit.
             let swap = dir.join("memory.swap.max");
             if limits.hard_bytes.is_some() && swap.exists() {
                 files::write(&swap, "0")?;
@@ -178,21 +178,21 @@ pub(super) fn set_memory(
     }
     let soft_path = dir.join(soft_file);
     memory.set_soft_limit(soft).map_err(|e| refused(&soft_path, soft, e))?;
-    // Newer kernels have no soft limit on v1: they accept any value and keep none (seen on Linux 7.3).
+    // Newer kernels accept but ignore the v1 soft limit (seen on Linux 7.3).
     if version == Version::V1 && files::read_number(&soft_path)? >= UNLIMITED_FROM {
         return Ok(());
     }
     check_bytes(&soft_path, Some(limits.soft_bytes))
 }
 
-/// Limits the buffers of TCP sockets, which v1 does not count as memory of the container. Near the limit connections become
-/// slower, and nothing is killed. The kernel counts sockets that were opened since the limit was first set.
+/// Limits the buffers of TCP sockets, which v1 does not count as memory of the container. Near the limit connections
+/// become slower, and nothing is killed. The kernel counts sockets that were opened since the limit was first set.
 fn limit_tcp(dir: &Path, bytes: i64) -> Result<(), CgroupError> {
     let path = dir.join("memory.kmem.tcp.limit_in_bytes");
     match files::write_io(&path, &bytes.to_string()) {
-        // A kernel that was built without it.
+        // The kernel was built without TCP memory accounting.
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        // The buffers hold more than that at the moment. The former limit stays, which must not end a running container.
+        // The buffers currently exceed the new limit. Keep the old limit rather than fail a running container.
         Err(error) if error.kind() == io::ErrorKind::ResourceBusy => Ok(()),
         written => written.map_err(|source| CgroupError::Write {
             path,
@@ -217,12 +217,12 @@ pub(super) fn set_pids(
     check(&path, wanted, |found| found == wanted)
 }
 
-/// Eighths of the machine's processes and threads that all containers together may have. The rest is left to the system: without
-/// a free process id no administrator can log in and end the tasks.
+/// Eighths of the machine's processes and threads that all containers together may have. The rest is left to the
+/// system: without a free process id no administrator can log in and end the tasks.
 const TASKS_EIGHTHS: u64 = 7;
 
-/// Maximum number of processes and threads of all containers together. The kernel has `pid_max` process ids, and memory for
-/// `threads_max` threads.
+/// Maximum number of processes and threads of all containers together. The kernel has `pid_max` process ids, and memory
+/// for `threads_max` threads.
 pub(super) fn pids_of_all(pid_max: u64, threads_max: u64) -> u64 {
     (pid_max.min(threads_max) / 8 * TASKS_EIGHTHS).max(1)
 }

@@ -5,14 +5,14 @@
 //! container has one directory in each of them plus, where it is mounted, one in the v2 tree: that tree has no
 //! controllers there, but it tells when a container is empty and kills all of it in one write.
 //!
-//! - [`Facts`] is what the machine offers, read once at start; everything else follows from it.
+//! - [`Facts`] describes the machine's hierarchies, detected once at startup.
 //! - [`Cgroups`] is the agent's root in each hierarchy; it creates, finds and lists container groups.
 //! - [`ContainerCgroup`] is one container's groups: limits, usage, kill, wait, remove.
-//! - v1's controller of devices joins only where eBPF does not guard them ([`Cgroups::guard_devices`]).
-//! - [`OomWatch`] reports out-of-memory kills as they happen, never by failure counters (they lie).
+//! - The v1 devices controller is used only if eBPF cannot control devices ([`Cgroups::guard_devices`]).
+//! - [`OomWatch`] reports out-of-memory kills from kernel events. Failure counters are unreliable and not used.
 //!
-//! `cgroups-rs` writes the knobs that it has right on both versions. The weight scale, the unified tree on hybrid machines,
-//! swap, out-of-memory events, killing and waiting are written here because the crate lacks them or has them wrong.
+//! `cgroups-rs` writes the settings that it handles correctly on both versions. This module implements the rest: weight
+//! conversion, the v2 tree on hybrid machines, swap, out-of-memory events, killing and waiting.
 //!
 //! Rules that hold everywhere in this module: limits are in place, and read back, before any process enters;
 //! a group that was killed is never used again; nothing outside the agent's root is touched.

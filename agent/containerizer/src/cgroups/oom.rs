@@ -1,8 +1,8 @@
 //! Out-of-memory kills, reported by the kernel's events.
 //!
-//! v2 raises a priority event on `memory.events` after each kill. v1 signals an eventfd when memory has run out, *before* it
-//! kills, so the counter of kills is read until it has moved. Failure counters are not used: they stay 0 when memory and swap
-//! share one limit.
+//! v2 raises a priority event on `memory.events` after each kill. v1 signals an eventfd when memory has run out,
+//! *before* it kills, so the counter of kills is read until it has moved. Failure counters are not used: they stay 0
+//! when memory and swap share one limit.
 
 use std::fmt;
 use std::fs::File;
@@ -17,11 +17,11 @@ use tokio::io::unix::AsyncFd;
 
 use super::{CgroupError, OomVictim, Version, files, kernel_log};
 
-/// Pauses between looks at v1's counter after its event. The kill follows within microseconds, unless the kernel first writes a long
-/// report to a slow console.
-const V1_LOOKS_MS: [u64; 14] = [0, 1, 1, 2, 2, 5, 5, 10, 20, 50, 100, 200, 500, 1000];
+/// Delays between reads of the v1 kill counter after an event. The kill follows within microseconds, unless the kernel
+/// first writes a long report to a slow console.
+const V1_POLL_DELAYS_MS: [u64; 14] = [0, 1, 1, 2, 2, 5, 5, 10, 20, 50, 100, 200, 500, 1000];
 
-/// A standing watch on one container.
+/// Watches one container for out-of-memory kills.
 #[derive(Debug)]
 pub struct OomWatch {
     source: Source,
@@ -64,19 +64,19 @@ impl OomWatch {
         Ok(OomWatch { source, seen: 0 })
     }
 
-    /// Waits for kills not yet reported; returns how many there were in all. Cancel-safe: nothing is lost when the future is
-    /// dropped, because what was seen is counted by the kernel. Fails when the cgroup is removed.
+    /// Waits for a new kill and returns the total number of kills. Fails when the cgroup is removed. Cancel-safe,
+    /// because the kernel keeps the count.
     pub async fn next(&mut self) -> Result<u64, CgroupError> {
         loop {
             match &mut self.source {
                 Source::V1 { event, control } => {
-                    for pause in V1_LOOKS_MS {
+                    for pause in V1_POLL_DELAYS_MS {
                         let kills = files::keyed(&files::read(control)?, "oom_kill");
                         if kills > self.seen {
                             self.seen = kills;
                             return Ok(kills);
                         }
-                        // Only a pending event makes it worth while to look again.
+                        // Poll the counter again only if an event is pending.
                         let mut count = [0; 8];
                         let pending = event.get_mut().read(&mut count).is_ok();
                         if pause == 0 && !pending {
@@ -107,7 +107,7 @@ impl OomWatch {
     }
 }
 
-/// Reads a control file again from its begin, which also re-arms its event.
+/// Rereads a control file from its start, which also re-arms its event.
 pub(super) fn reread(file: &mut File) -> io::Result<String> {
     let mut text = String::new();
     file.rewind()?;
@@ -115,8 +115,8 @@ pub(super) fn reread(file: &mut File) -> io::Result<String> {
     Ok(text)
 }
 
-/// Sets `/proc/PID/oom_score_adj` of all processes that `pids` lists. Children that are forked meanwhile inherit it from those that
-/// have it, so the others are found after a few rounds.
+/// Sets `/proc/PID/oom_score_adj` for all processes that `pids` lists. Takes several rounds, because a child that is
+/// forked meanwhile may inherit the old score.
 pub(super) fn set_score(
     pids: impl Fn() -> Result<Vec<i32>, CgroupError>,
     score: u32,
@@ -127,7 +127,7 @@ pub(super) fn set_score(
         let mut is_changed = false;
         for pid in pids()? {
             let path = PathBuf::from(format!("/proc/{pid}/oom_score_adj"));
-            // Those that cannot be read have ended.
+            // An unreadable file means that the process has exited.
             if std::fs::read_to_string(&path).is_ok_and(|now| now.trim() != score) {
                 match files::write_io(&path, &score) {
                     Err(error) if is_ended(&error) => {}
@@ -159,10 +159,10 @@ pub(super) fn kills(dir: &Path, version: Version) -> Result<u64, CgroupError> {
     Ok(files::keyed(&files::read(&dir.join(file))?, "oom_kill"))
 }
 
-/// The numbers of an out-of-memory kill. Its text is what a framework reads as the message of the task's last update.
+/// Details of an out-of-memory kill. The `Display` text becomes the message of the task's final status update.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OomReport {
-    /// `u64::MAX` when the container had none and the machine ran out.
+    /// `u64::MAX` if the container had no limit and the machine ran out of memory.
     pub limit_bytes: u64,
     pub usage_bytes: u64,
     pub peak_bytes: u64,

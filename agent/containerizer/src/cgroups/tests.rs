@@ -1,4 +1,4 @@
-//! On fixture text and directories, and on the machine's own kernel (as root; they fail where they cannot run).
+//! Tests on fixtures and on the real kernel. The kernel tests need root, and fail without it.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -47,7 +47,7 @@ fn facts_of_a_hybrid_machine() {
 }
 
 #[test]
-fn facts_of_a_unified_machine_and_of_none() {
+fn detects_unified_layout_and_missing_cgroups() {
     let mounts = "30 23 0:26 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n";
     let facts = facts(mounts, "0::/user.slice\n", "cpuset cpu io memory pids\n");
     assert_eq!(facts.layout(), Layout::Unified);
@@ -58,7 +58,7 @@ fn facts_of_a_unified_machine_and_of_none() {
 }
 
 #[test]
-fn numbers_are_those_of_mesos() {
+fn cpu_limits_match_mesos() {
     let of = |request, limit| CpuLimits::of_millis(request, limit);
     let quota = |quota_us| Some(CpuQuota { quota_us, period_us: 100_000 });
     assert_eq!(of(1_000, Some(1_000)), CpuLimits { shares: 1024, quota: quota(100_000) });
@@ -104,7 +104,7 @@ fn a_victim_is_found_by_the_name_of_its_group() {
     assert_eq!(kernel_log::parse("6,1,2,-;oom-killer off", "c-1"), None);
 }
 
-/// A root of this test's own on the real kernel, removed at the end.
+/// A private cgroup root on the real kernel, removed on drop.
 struct Root {
     cgroups: Cgroups,
     name: String,
@@ -118,7 +118,7 @@ impl Root {
         Self::of(Facts::probe().expect("this machine has cgroups"))
     }
 
-    /// As on a machine without the v2 tree; `None` where all controllers are in it.
+    /// Simulates a machine without the v2 tree. Returns `None` on v2-only machines.
     fn legacy() -> Option<Self> {
         let mut facts = Facts::probe().expect("this machine has cgroups");
         facts.hierarchies.retain(|hierarchy| hierarchy.version == Version::V1);
@@ -185,7 +185,7 @@ fn first_line(child: &mut Child) -> String {
 #[tokio::test]
 async fn a_tree_of_processes_is_killed_and_nothing_is_left() {
     check_kill(Root::new()).await;
-    // The way without cgroup.kill and cgroup.events.
+    // Cover the fallback without cgroup.kill and cgroup.events.
     if let Some(root) = Root::legacy() {
         check_kill(root).await;
     }
@@ -221,13 +221,13 @@ async fn groups_made_inside_are_removed_too() {
 }
 
 #[tokio::test]
-async fn a_quota_holds() {
+async fn enforces_cpu_quota() {
     let root = Root::new();
     let group = root.cgroups.create("quota").expect("create");
     group.set_cpu(&CpuLimits::of_millis(200, Some(200))).expect("cpu");
     let mut child = inside(&group, "echo up; while :; do :; done");
     assert_eq!(first_line(&mut child), "up\n");
-    // The kernel's own count of windows is the clock: it does not depend on who else uses the machine.
+    // Use the kernel's period count as the clock, which is independent of the machine's load.
     let cpu = || group.usage().expect("usage").cpu.expect("is counted");
     let begin = cpu();
     let deadline = Instant::now() + Duration::from_secs(60);
@@ -281,7 +281,7 @@ async fn a_memory_hog_is_reported_with_numbers() {
 }
 
 #[tokio::test]
-async fn a_limit_on_processes_holds() {
+async fn enforces_pids_limit() {
     let root = Root::new();
     let group = root.cgroups.create("pids").expect("create");
     group.set_pids(Some(5)).expect("pids");
@@ -296,7 +296,7 @@ async fn a_limit_on_processes_holds() {
     group.destroy().await.expect("destroy");
 }
 
-/// Eight containers with the default limit had all processes of a machine.
+/// Regression test: eight containers with the default limit used up a machine's process ids.
 #[test]
 fn leaves_processes_to_the_system() {
     assert_eq!(limits::pids_of_all(32_768, 192_690), 28_672);
@@ -341,7 +341,7 @@ async fn limits_the_buffers_of_tcp_sockets() {
 }
 
 #[tokio::test]
-async fn devices_are_guarded_where_v1_can() {
+async fn v1_controller_restricts_devices() {
     use mezzo_agent_accounting::{Access, Device};
     use nix::sys::stat::{Mode, SFlag, makedev, mknod};
     let root = Root::new();
@@ -353,7 +353,7 @@ async fn devices_are_guarded_where_v1_can() {
     let group = root.cgroups.create("guarded").expect("create");
     let mine = Device::character(195, 240, Access::READ_WRITE);
     if !v1 {
-        let refused = group.set_devices(&[mine]).expect_err("nobody can");
+        let refused = group.set_devices(&[mine]).expect_err("no devices controller");
         assert!(matches!(refused, CgroupError::MissingController { .. }), "{refused}");
         return group.destroy().await.expect("destroy");
     }
@@ -364,7 +364,7 @@ async fn devices_are_guarded_where_v1_can() {
         let device = makedev(195, minor);
         mknod(&directory.path().join(name), SFlag::S_IFCHR, mode, device).expect("a node");
     }
-    // In a group of its own making too. What is allowed and has no driver is ENXIO.
+    // The rules also apply in a child cgroup. Opening an allowed device without a driver gives ENXIO.
     let script = format!(
         "cd {}; mkdir {deeper}; echo 0 > {deeper}/cgroup.procs; : < /dev/null; \
          for node in mine other; do (: < $node) 2>&1 | sed 's/.*: //'; done | tr '\\n' ','; echo",
@@ -381,7 +381,7 @@ async fn devices_are_guarded_where_v1_can() {
     assert_eq!(line, "No such device or address,Operation not permitted,\n");
     child.wait().expect("reap");
     group.destroy().await.expect("destroy");
-    // An agent that has no use for it finds what the one before left in it.
+    // An agent that does not need the devices controller still finds its predecessor's cgroups there.
     let name = format!("{}-next", root.name);
     let first = Cgroups::open(&root.facts, &name, &ALL).expect("root");
     assert!(first.guard_devices().expect("works"));
@@ -397,7 +397,7 @@ async fn devices_are_guarded_where_v1_can() {
 }
 
 #[tokio::test]
-async fn a_root_has_one_user_and_harmless_names() {
+async fn root_is_exclusive_and_rejects_unsafe_names() {
     let root = Root::new();
     let second = Cgroups::open(&root.facts, &root.name, &ALL).expect_err("in use");
     let CgroupError::RootInUse { path } = second else { panic!("{second}") };

@@ -35,9 +35,9 @@ struct Inner {
     /// Normalized: parts joined by '/', without a leading one.
     root: String,
     planes: Vec<Plane>,
-    /// v1's controller of devices, where no plane has it.
+    /// The v1 devices hierarchy, unless `planes` already covers it.
     devices: Option<Hierarchy>,
-    /// Its plane, from when it is used on.
+    /// The root in the devices hierarchy, set on first use.
     devices_plane: OnceLock<Plane>,
     /// Held for as long as this agent uses the root; the kernel drops it when the agent ends, however it ends.
     _lock: Flock<File>,
@@ -49,14 +49,14 @@ impl Inner {
     }
 }
 
-/// Whether it is v1's, with the controller of devices.
+/// Returns whether this is the v1 hierarchy with the devices controller.
 fn has_devices(hierarchy: &Hierarchy) -> bool {
     hierarchy.version == Version::V1 && hierarchy.controllers.contains(&Controller::Devices)
 }
 
 impl Cgroups {
-    /// Creates the root (a relative path such as `mezzo`) in each hierarchy that carries one of the `needed` controllers, and in
-    /// the v2 tree wherever there is one. Fails when another agent uses the same root.
+    /// Creates the root (a relative path such as `mezzo`) in each hierarchy that carries one of the `needed`
+    /// controllers, and in the v2 tree wherever there is one. Fails when another agent uses the same root.
     pub fn open(facts: &Facts, root: &str, needed: &[Controller]) -> Result<Self, CgroupError> {
         let bad_root = || CgroupError::BadRoot { root: root.to_owned() };
         let parts: Vec<&str> = root.split('/').filter(|part| !part.is_empty()).collect();
@@ -99,7 +99,7 @@ impl Cgroups {
             }
             planes.push(open_plane(hierarchy, &parts, controllers)?);
         }
-        // Facts hold one hierarchy at least, but with nothing needed it may be one that is of no use.
+        // There is at least one hierarchy, but it may have been skipped if `needed` is empty.
         let first = planes
             .first()
             .ok_or(CgroupError::MissingController { controller: Controller::Memory })?;
@@ -113,7 +113,7 @@ impl Cgroups {
         let devices = rest
             .find(|_| !planes.iter().any(|plane| plane.controllers.contains(&Controller::Devices)));
         let root = parts.join("/");
-        // An earlier run of the agent used it: its containers are there too.
+        // If an earlier run used the devices hierarchy, its containers have cgroups there too.
         let used = devices.is_some_and(|devices| devices.mount_point.join(&root).is_dir());
         let inner = Inner {
             root,
@@ -129,7 +129,7 @@ impl Cgroups {
         Ok(cgroups)
     }
 
-    /// Puts containers that are made from now on into v1's controller of devices too. Whether this machine has it.
+    /// Adds future containers to the v1 devices hierarchy. Returns false if the machine lacks that controller.
     pub fn guard_devices(&self) -> Result<bool, CgroupError> {
         if self.inner.planes().any(|plane| plane.controllers.contains(&Controller::Devices)) {
             return Ok(true);
@@ -137,7 +137,7 @@ impl Cgroups {
         let Some(hierarchy) = &self.inner.devices else { return Ok(false) };
         let parts: Vec<&str> = self.inner.root.split('/').collect();
         let plane = open_plane(hierarchy, &parts, vec![Controller::Devices])?;
-        // Whoever came first made the same.
+        // A concurrent caller would have set the same value.
         let _ = self.inner.devices_plane.set(plane);
         Ok(true)
     }
@@ -165,7 +165,8 @@ impl Cgroups {
         Ok(group)
     }
 
-    /// The group of a container that was created earlier, by this agent or the one before it; `None` if no hierarchy has it.
+    /// The group of a container that was created earlier, by this agent or the one before it; `None` if no hierarchy
+    /// has it.
     pub fn find(&self, id: &str) -> Result<Option<ContainerCgroup>, CgroupError> {
         check_name(id)?;
         let group = self.group(id);
@@ -193,7 +194,8 @@ impl Cgroups {
         Ok(ids.into_iter().collect())
     }
 
-    /// The launcher's own group beside the containers', which is never limited nor killed; made if it is not there.
+    /// Returns the launcher's cgroup, and creates it if necessary. This sibling of the containers' cgroups has no
+    /// limits of its own and is never killed.
     pub fn launcher(&self) -> Result<ContainerCgroup, CgroupError> {
         let group = self.group(LAUNCHER);
         for plane in group.planes() {
@@ -212,18 +214,18 @@ impl Cgroups {
         &self.inner.root
     }
 
-    /// The root in the v2 tree; `None` on a machine without one.
+    /// Returns the root in the v2 tree, or `None` if v2 is not mounted.
     pub fn unified_root(&self) -> Option<&Path> {
         let mut planes = self.inner.planes.iter();
         planes.find(|plane| plane.version == Version::V2).map(|plane| plane.dir.as_path())
     }
 
-    /// The path of a container's group below each mount point, with a leading '/'; what a record keeps.
+    /// Returns a container's cgroup path relative to the mount points, with a leading '/', as stored in its record.
     pub fn path_of(&self, id: &str) -> String {
         format!("/{}/{id}", self.inner.root)
     }
 
-    /// Removes the root and the launcher's group where nothing uses them any more; what is in use stays.
+    /// Removes the root and the launcher's cgroup unless they are in use.
     pub fn remove_unused(&self) {
         for plane in self.inner.planes() {
             let _ = fs::remove_dir(plane.dir.join(LAUNCHER));
@@ -262,8 +264,8 @@ fn open_plane(
     Ok(Plane { dir, version: hierarchy.version, controllers })
 }
 
-/// Limits the processes of all containers together. The launcher is counted, too: at the limit new containers fail, which could not
-/// start a process anyway.
+/// Limits the processes of all containers together. The launcher is counted, too: at the limit new containers fail,
+/// which could not start a process anyway.
 fn limit_all_pids(root: &Plane) -> Result<(), CgroupError> {
     let kernel = |name| files::read_number(&Path::new("/proc/sys/kernel").join(name));
     let limit = limits::pids_of_all(kernel("pid_max")?, kernel("threads-max")?);
@@ -292,21 +294,20 @@ fn delegate(dir: &Path, version: Version, controllers: &[Controller]) -> Result<
     })
 }
 
-/// How long the lock of an agent that has ended may last: a child that it was starting has it, too, until it becomes another
-/// program.
-const LOCK_LASTS: Duration = Duration::from_millis(500);
+/// Maximum wait for the lock of an agent that has exited. A child that it had just forked holds the lock until `exec`.
+const LOCK_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Locks a directory for this agent.
 fn lock(dir: &Path) -> Result<Flock<File>, CgroupError> {
     let failed = |source| CgroupError::Read { path: dir.to_owned(), source };
-    // Whoever can open it can lock it. A task that did so while the agent was restarted kept it from starting. Below it, tasks find
-    // their own limits as before.
+    // Any process that can open the directory can lock it, so a task could block a restart of the agent. Mode 0711
+    // prevents that and still lets tasks read their own limits.
     fs::set_permissions(dir, Permissions::from_mode(0o711)).map_err(failed)?;
-    let lock = lock_directory(dir, LOCK_LASTS).map_err(failed)?;
+    let lock = lock_directory(dir, LOCK_TIMEOUT).map_err(failed)?;
     lock.ok_or_else(|| CgroupError::RootInUse { path: dir.to_owned() })
 }
 
-/// Ids are chosen by the master, but become path names here: only harmless ones pass.
+/// Rejects ids that are unsafe as directory names. The master chooses the ids.
 fn check_name(id: &str) -> Result<(), CgroupError> {
     let harmless = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     if id.is_empty()

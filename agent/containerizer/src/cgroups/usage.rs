@@ -1,13 +1,13 @@
-//! What a container uses, as its control groups count it.
+//! Reads a container's resource usage from its cgroups.
 
 use std::path::Path;
 
 use super::{CgroupError, Version, files};
 
-/// What v1 counts processor time of user and system in: USER_HZ is 100 on every architecture that agents run on.
+/// Unit of user and system time on v1. USER_HZ is 100 on all supported architectures.
 const TICK_NS: u64 = 10_000_000;
 
-/// One reading. What no controller counts here is absent.
+/// A usage sample. A field is `None` if its controller is not in use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     pub cpu: Option<CpuUsage>,
@@ -20,30 +20,30 @@ pub struct Usage {
 pub struct CpuUsage {
     /// Processor time of all processes that ever were in the container, in nanoseconds.
     pub total_ns: u64,
-    /// The same in programs and in the kernel for them, as its ticks have it: the sum may differ from the exact figure.
+    /// User and system time, sampled by ticks. The sum may differ from `total_ns`.
     pub user_ns: u64,
     pub system_ns: u64,
-    /// Windows in which the container ran, those in which its quota ran out, and how long it then waited.
+    /// Number of periods in which the container ran, number of throttled periods, and total throttled time.
     pub periods: u64,
     pub throttled_periods: u64,
     pub throttled_ns: u64,
 }
 
-/// In bytes.
+/// Memory usage in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemoryUsage {
-    /// Charged now, page cache included, and the most that ever was.
+    /// Current and peak usage, including the page cache.
     pub bytes: u64,
     pub peak_bytes: u64,
-    /// Parts of it: anonymous memory, page cache, of that what is mapped, what cannot be reclaimed.
+    /// Breakdown of `bytes`: anonymous memory, page cache, mapped page cache, and unevictable memory.
     pub anon_bytes: u64,
     pub cache_bytes: u64,
     pub mapped_bytes: u64,
     pub unevictable_bytes: u64,
     pub swap_bytes: u64,
-    /// Buffers of TCP sockets: on v1 beside `bytes`, on v2 a part of it.
+    /// TCP socket buffers. Included in `bytes` on v2, but not on v1.
     pub tcp_bytes: u64,
-    /// The hard and the soft limit in force; `u64::MAX` is none.
+    /// Current hard and soft limits; `u64::MAX` means unlimited.
     pub limit_bytes: u64,
     pub soft_limit_bytes: u64,
 }
@@ -91,7 +91,7 @@ pub(super) fn read_memory(
             usage.mapped_bytes = files::keyed(&stat, "total_mapped_file");
             usage.unevictable_bytes = files::keyed(&stat, "total_unevictable");
             usage.swap_bytes = files::keyed(&stat, "total_swap");
-            // Some kernels are built without it.
+            // Some kernels are built without TCP memory accounting.
             let tcp = files::read_number(&dir.join("memory.kmem.tcp.usage_in_bytes"));
             usage.tcp_bytes = tcp.unwrap_or(0);
             usage.limit_bytes = limit(dir, "memory.limit_in_bytes")?;
@@ -109,14 +109,14 @@ pub(super) fn read_memory(
             usage.swap_bytes = files::read_number(&dir.join("memory.swap.current")).unwrap_or(0);
             usage.tcp_bytes = files::keyed(&stat, "sock");
             usage.limit_bytes = limit(dir, "memory.max")?;
-            // What asked for memory is protected up to there: what v1 calls a soft limit.
+            // `memory.low` protects the requested memory; it corresponds to the v1 soft limit.
             usage.soft_limit_bytes = limit(dir, "memory.low")?;
         }
     }
     Ok(())
 }
 
-/// A limit so large that it is none reads as `u64::MAX`.
+/// Reads a limit, and maps the kernel's values for "unlimited" to `u64::MAX`.
 fn limit(dir: &Path, file: &str) -> Result<u64, CgroupError> {
     let bytes = files::read_number(&dir.join(file))?;
     Ok(if bytes < 1 << 62 { bytes } else { u64::MAX })

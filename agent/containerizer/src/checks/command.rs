@@ -1,4 +1,4 @@
-//! A command beside a task's own.
+//! Command checks: runs a command inside a task's container.
 
 use std::ffi::OsString;
 use std::io;
@@ -21,17 +21,17 @@ use super::{Checks, Target, context, process, too_late};
 use crate::cgroups::watch_descriptor;
 use crate::{CommandLine, chain, value_of};
 
-/// Why there is nothing to be heard.
-enum Trouble {
-    /// The check cannot be run, here or anywhere.
+/// Failure to start the check's command.
+enum StartError {
+    /// The check's definition is invalid, so the check fails.
     Check(String),
-    /// This time it could not.
+    /// A temporary problem of the agent, which says nothing about the task.
     Agent(String),
 }
 
-impl From<io::Error> for Trouble {
+impl From<io::Error> for StartError {
     fn from(error: io::Error) -> Self {
-        Trouble::Agent(error.to_string())
+        StartError::Agent(error.to_string())
     }
 }
 
@@ -45,14 +45,14 @@ pub(super) async fn look(
     let entered = {
         let shared = Arc::clone(&checks);
         let Ok(_turn) = shared.starts.acquire().await else {
-            return CheckOutcome::Unavailable("the agent is ending".to_owned());
+            return CheckOutcome::Unavailable("the agent is shutting down".to_owned());
         };
         task::spawn_blocking(move || enter(&checks, &target, &command, launcher)).await
     };
     let socket = match entered {
         Ok(Ok(socket)) => socket,
-        Ok(Err(Trouble::Check(why))) => return CheckOutcome::Failed(why),
-        Ok(Err(Trouble::Agent(why))) => return CheckOutcome::Unavailable(why),
+        Ok(Err(StartError::Check(why))) => return CheckOutcome::Failed(why),
+        Ok(Err(StartError::Agent(why))) => return CheckOutcome::Unavailable(why),
         Err(error) => return CheckOutcome::Unavailable(error.to_string()),
     };
     // The command ends when the socket is closed.
@@ -66,23 +66,26 @@ pub(super) async fn look(
     outcome.unwrap_or_else(|error| CheckOutcome::Unavailable(error.to_string()))
 }
 
-/// Has the launcher start the command. Returns the socket on which the command's ending is reported; closing it ends the command
-/// with all its descendants. Blocks for a moment.
+/// Starts the command through the launcher. Returns the socket that reports the command's exit; closing it kills the
+/// command and its descendants. Blocks briefly.
 fn enter(
     checks: &Checks,
     target: &Target,
     command: &v1::CommandInfo,
     launcher: impl FnOnce() -> Option<Arc<LauncherClient>>,
-) -> Result<OwnedFd, Trouble> {
-    let failed = |error: &dyn std::error::Error| Trouble::Agent(chain(error));
-    let line = CommandLine::of(Some(command)).map_err(|error| Trouble::Check(chain(&error)))?;
+) -> Result<OwnedFd, StartError> {
+    let failed = |error: &dyn std::error::Error| StartError::Agent(chain(error));
+    let line = CommandLine::of(Some(command)).map_err(|error| StartError::Check(chain(&error)))?;
     let pidfd = process::open(target.process)?;
     let own = variables(command)?;
     let procs = match &target.cgroup {
         Some(cgroup) => cgroup.procs_files().map_err(|error| failed(&error))?,
-        None => return Err(Trouble::Agent("the task's control groups are not known".to_owned())),
+        None => {
+            return Err(StartError::Agent("the task's control groups are not known".to_owned()));
+        }
     };
-    let client = launcher().ok_or_else(|| Trouble::Agent("there is no launcher".to_owned()))?;
+    let client = launcher()
+        .ok_or_else(|| StartError::Agent("could not start or reach mezzo-launcher".to_owned()))?;
     let (socket, report) = check_socket()?;
     let mut enter = Enter {
         program: line.program,
@@ -109,16 +112,16 @@ fn enter(
 }
 
 /// The variables that the check sets itself, `NAME=value`.
-fn variables(command: &v1::CommandInfo) -> Result<Vec<OsString>, Trouble> {
+fn variables(command: &v1::CommandInfo) -> Result<Vec<OsString>, StartError> {
     let own = command.environment.iter().flat_map(|own| &own.variables);
     own.map(|variable| {
-        let value = value_of(variable).map_err(|error| Trouble::Check(chain(&error)))?;
+        let value = value_of(variable).map_err(|error| StartError::Check(chain(&error)))?;
         Ok(OsString::from(format!("{}={value}", variable.name)))
     })
     .collect()
 }
 
-/// Waits for what becomes of the command.
+/// Waits for the command's result.
 async fn outcome(socket: OwnedFd) -> io::Result<CheckOutcome> {
     let socket = watch_descriptor(socket, Interest::READABLE)?;
     loop {
@@ -131,7 +134,7 @@ async fn outcome(socket: OwnedFd) -> io::Result<CheckOutcome> {
             // Not ready after all.
             Err(_) => continue,
             Ok(Err(error)) if error.raw_os_error() == Some(Errno::EINTR as i32) => continue,
-            // As an end.
+            // Treat other errors as end of file.
             Ok(Err(_)) => 0,
             Ok(Ok(length)) => length,
         };
@@ -164,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn endings() {
+    fn maps_wait_status_to_outcome() {
         assert_eq!(ended(0), CheckOutcome::Exited(0));
         assert_eq!(ended(3 << 8), CheckOutcome::Exited(3));
         assert!(matches!(ended(9), CheckOutcome::Failed(why) if why.ends_with("signal Killed")));

@@ -1,9 +1,9 @@
-//! User and environment of a task whose launch the launcher does not remember: another launcher started it, which was killed
-//! or did not remember launches yet.
+//! Reconstructs the user and environment of a task that the launcher does not know, because an earlier launcher started
+//! it.
 //!
-//! User, groups, capabilities and filter must not come from the container's processes, because a task may change these. The
-//! owner of the sandbox is the task's user, and only root can change that. The environment does come from the first process.
-//! It decides nothing: the check has no more rights than the task itself, whatever the variables are.
+//! User, groups, capabilities and seccomp filter must not be read from the container's processes, because a task can
+//! change them. The user is the sandbox's owner, which only root can change. The environment is read from the first
+//! process. That is safe, because no variable gives the check more privileges than the task has.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -22,7 +22,7 @@ use crate::isolators::Demand;
 /// Limit for an environment, the same as for a request to the launcher.
 const ENVIRONMENT_MAX: u64 = 1024 * 1024;
 
-/// Returns whom a command of the container has to run as. It gets the capabilities and the filter that tasks usually have.
+/// Returns the credentials for a command in the container, with the default capabilities and seccomp filter of tasks.
 pub(super) fn run_as(target: &Target) -> io::Result<RunAs> {
     let User { uid, gid, groups, .. } = owner(&target.sandbox)?;
     let usual = target.isolators.prepare(&Demand::default()).map_err(io::Error::other)?.process;
@@ -51,7 +51,7 @@ pub(super) fn environment(target: &Target, pidfd: &PidFd) -> io::Result<Vec<OsSt
         File::open(format!("/proc/{pid}/environ"))?.take(ENVIRONMENT_MAX).read_to_end(&mut bytes)
     })?;
     let entries = bytes.split(|&byte| byte == 0);
-    // The launcher refuses others.
+    // The launcher rejects entries that are not `NAME=value`.
     let valid = entries.filter(|entry| entry.iter().skip(1).any(|&byte| byte == b'='));
     Ok(valid.map(|entry| OsString::from_vec(entry.to_vec())).collect())
 }
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sandbox_tells_the_user() {
+    fn takes_user_from_sandbox_owner() {
         let sandbox = tempfile::tempdir().expect("directory");
         assert_eq!(owner(sandbox.path()).expect("root").uid, 0);
         std::os::unix::fs::chown(sandbox.path(), Some(65_534), None).expect("root can");

@@ -1,4 +1,4 @@
-//! GET from a task.
+//! HTTP checks: sends a GET request to a task.
 
 use std::fmt::Write;
 use std::pin::pin;
@@ -14,28 +14,27 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{Target, network, tls};
 
-/// Redirects that are followed in one look.
+/// Maximum number of redirects per check.
 const REDIRECTS_MAX: usize = 10;
-/// Bytes of an answer's head; more is no answer.
+/// Maximum size of the response head in bytes; a larger head fails the check.
 const HEAD_MAX: usize = 64 * 1024;
 
-/// Where to look.
+/// The URL to request from the task.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Place {
+struct LocalUrl {
     https: bool,
     ipv6: bool,
     port: u16,
-    /// Path and query, in characters that a request line can have.
+    /// Percent-encoded path and query.
     path: String,
 }
 
-/// The head of an answer.
-struct Answer {
+struct ResponseHead {
     status: StatusCode,
     location: Option<String>,
 }
 
-/// The status code at the end of all redirects that lead back to the task; one that leads away is itself the answer.
+/// Returns the final status code. Follows only redirects that lead back to the task; any other redirect is the result.
 pub(super) async fn look(
     target: &Target,
     https: bool,
@@ -43,18 +42,18 @@ pub(super) async fn look(
     port: u16,
     path: String,
 ) -> CheckOutcome {
-    let mut place = Place { https, ipv6, port, path: encoded(&path) };
+    let mut url = LocalUrl { https, ipv6, port, path: encoded(&path) };
     for _ in 0..=REDIRECTS_MAX {
-        let answer = match ask(target, &place).await {
+        let answer = match ask(target, &url).await {
             Ok(answer) => answer,
             Err(outcome) => return outcome,
         };
         let next = answer
             .location
             .filter(|_| is_redirect(answer.status))
-            .and_then(|location| place.redirected(&location));
+            .and_then(|location| url.redirected(&location));
         match next {
-            Some(next) => place = next,
+            Some(next) => url = next,
             None => return CheckOutcome::Answered(answer.status.as_u16()),
         }
     }
@@ -65,31 +64,31 @@ fn is_redirect(status: StatusCode) -> bool {
     matches!(status.as_u16(), 301 | 302 | 303 | 307 | 308)
 }
 
-async fn ask(target: &Target, place: &Place) -> Result<Answer, CheckOutcome> {
-    let stream = network::connect(target, place.ipv6, place.port).await;
+async fn ask(target: &Target, url: &LocalUrl) -> Result<ResponseHead, CheckOutcome> {
+    let stream = network::connect(target, url.ipv6, url.port).await;
     let stream = stream.map_err(|failed| match failed {
         network::Failed::Unavailable(why) => CheckOutcome::Unavailable(why),
         network::Failed::Refused(error) => {
-            CheckOutcome::Failed(format!("no connection to port {}: {error}", place.port))
+            CheckOutcome::Failed(format!("no connection to port {}: {error}", url.port))
         }
     })?;
-    let address = network::address(place.ipv6, place.port);
-    let got = if place.https {
+    let address = network::address(url.ipv6, url.port);
+    let got = if url.https {
         let stream = tls::wrap(stream, address.ip()).await;
         let stream = stream.map_err(|error| CheckOutcome::Failed(format!("TLS: {error}")))?;
-        get(stream, &address.to_string(), &place.path).await
+        get(stream, &address.to_string(), &url.path).await
     } else {
-        get(stream, &address.to_string(), &place.path).await
+        get(stream, &address.to_string(), &url.path).await
     };
     got.map_err(|error| CheckOutcome::Failed(format!("no answer: {error}")))
 }
 
-/// One request on a connection of its own. What follows the head of the answer is not read.
+/// Sends one request on a new connection. The response body is not read.
 async fn get(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     host: &str,
     path: &str,
-) -> Result<Answer, Box<dyn std::error::Error + Send + Sync>> {
+) -> Result<ResponseHead, Box<dyn std::error::Error + Send + Sync>> {
     let request = Request::get(path)
         .header(HOST, host)
         .header(USER_AGENT, concat!("mezzo-agent/", env!("CARGO_PKG_VERSION")))
@@ -102,22 +101,22 @@ async fn get(
         biased;
         // Not cancel-safe, and polled to its end either here or below.
         response = &mut response => response?,
-        // Ends when the other side does. What it did wrong behind the head of its answer does not count.
+        // Resolves when the connection ends. Protocol errors after the response head are ignored.
         ended = connection => match (response.await, ended) {
             (Ok(response), _) => response,
             (Err(_), Err(error)) | (Err(error), Ok(())) => return Err(error.into()),
         },
     };
     let location = response.headers().get(LOCATION);
-    Ok(Answer {
+    Ok(ResponseHead {
         status: response.status(),
         location: location.and_then(|value| value.to_str().ok()).map(str::to_owned),
     })
 }
 
-impl Place {
-    /// Where a redirect leads; `None` if that is not the task.
-    fn redirected(&self, location: &str) -> Option<Place> {
+impl LocalUrl {
+    /// Resolves a redirect. Returns `None` if it leads away from the task.
+    fn redirected(&self, location: &str) -> Option<LocalUrl> {
         let location = location.split('#').next().unwrap_or_default();
         let absolute = if let Some(rest) = location.strip_prefix("//") {
             let scheme = if self.https { "https" } else { "http" };
@@ -134,7 +133,7 @@ impl Place {
                     format!("{directory}{location}")
                 }
             };
-            return Some(Place { path: encoded(&path), ..self.clone() });
+            return Some(LocalUrl { path: encoded(&path), ..self.clone() });
         };
         let (origin, path) = absolute.split_at(path_start(&absolute));
         let uri: Uri = format!("{origin}/").parse().ok()?;
@@ -151,11 +150,11 @@ impl Place {
         };
         let port = uri.port_u16().unwrap_or(if https { 443 } else { 80 });
         let path = if path.starts_with('/') { path.to_owned() } else { format!("/{path}") };
-        Some(Place { https, ipv6, port, path: encoded(&path) })
+        Some(LocalUrl { https, ipv6, port, path: encoded(&path) })
     }
 }
 
-/// Where the path of an absolute address begins, or its query if it has no path.
+/// Returns the index of an absolute URL's path, or of its query if it has no path.
 fn path_start(absolute: &str) -> usize {
     let authority = absolute.find("://").map_or(0, |at| at + 3);
     absolute[authority..].find(['/', '?']).map_or(absolute.len(), |at| authority + at)
@@ -165,7 +164,7 @@ fn without_query(path: &str) -> &str {
     path.split('?').next().unwrap_or_default()
 }
 
-/// What a request line cannot have is written as `%XX`; what is written so already stays.
+/// Percent-encodes the bytes that are invalid in a request line. Existing escapes are kept.
 fn encoded(path: &str) -> String {
     let mut text = String::with_capacity(path.len());
     for byte in path.bytes() {
@@ -187,25 +186,25 @@ fn encoded(path: &str) -> String {
 mod tests {
     use super::*;
 
-    fn place(path: &str) -> Place {
-        Place { https: false, ipv6: false, port: 8080, path: path.to_owned() }
+    fn url(path: &str) -> LocalUrl {
+        LocalUrl { https: false, ipv6: false, port: 8080, path: path.to_owned() }
     }
 
     #[test]
-    fn redirects_lead_back_or_nowhere() {
-        let here = place("/a/b?q=1");
+    fn resolves_only_local_redirects() {
+        let here = url("/a/b?q=1");
         for (location, path) in
             [("/x", "/x"), ("c", "/a/c"), ("?r=2", "/a/b?r=2"), ("/x y#z", "/x%20y"), ("", "/a/")]
         {
-            assert_eq!(here.redirected(location), Some(place(path)), "{location}");
+            assert_eq!(here.redirected(location), Some(url(path)), "{location}");
         }
-        let secure = Place { https: true, port: 443, ..place("/l?x") };
+        let secure = LocalUrl { https: true, port: 443, ..url("/l?x") };
         assert_eq!(here.redirected("https://localhost/l?x"), Some(secure.clone()));
         assert_eq!(
             secure.redirected("//127.0.0.1:8080"),
-            Some(Place { https: true, ..place("/") })
+            Some(LocalUrl { https: true, ..url("/") })
         );
-        let six = Place { ipv6: true, port: 1, ..place("/?q") };
+        let six = LocalUrl { ipv6: true, port: 1, ..url("/?q") };
         assert_eq!(here.redirected("http://[::1]:1?q"), Some(six));
         for away in ["http://example.com/", "ftp://127.0.0.1/", "http://10.0.0.1:8080/", "https://"]
         {
@@ -214,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_are_made_fit_for_a_request_line() {
+    fn percent_encodes_paths() {
         assert_eq!(encoded("/a%20b?x=[1]&y='ä'"), "/a%20b?x=[1]&y='%C3%A4'");
         assert_eq!(encoded("/a b\r\nHost: x"), "/a%20b%0D%0AHost:%20x");
         assert!(Request::get(encoded("/\"<>\\^`{|}\u{7f}[]!'()*;")).body(()).is_ok());

@@ -1,4 +1,4 @@
-//! Looks at tasks for their checks, from inside their containers.
+//! Runs checks and health checks inside the containers of tasks.
 //!
 //! | probe | how |
 //! |---|---|
@@ -6,13 +6,13 @@
 //! | TCP | a socket of the task's network namespace connects to the loopback interface |
 //! | HTTP(S) | over such a socket, GET; certificates are not verified; redirects are followed as long as they lead back to the task |
 //!
-//! No process is started for what goes over the network, and nothing polls. What takes too long is given up, and a command
-//! is killed with all that descends from it. The core decides when to look and what follows (`mezzo-agent-core`, `checks`).
+//! Network checks start no process, and nothing polls. A check that times out is abandoned, and its command is killed
+//! with all descendants. The core schedules checks and acts on the results (`mezzo-agent-core`, `checks`).
 //!
-//! - [`Checks`]: all looks; [`Target`]: the container that is looked at;
+//! - [`Checks`] runs checks; [`Target`] is the container to check;
 //! - `process`: the first process of a container;
 //! - `context`: for commands in containers that the launcher does not remember;
-//! - `command`, `network`, `http`, `tls`: the ways to look.
+//! - `command`, `network`, `http`, `tls`: the probes.
 
 mod command;
 mod context;
@@ -40,35 +40,35 @@ use crate::cgroups::ContainerCgroup;
 use crate::framework_permits::FrameworkPermits;
 use crate::isolators::Isolators;
 
-/// Commands of checks of one framework that run at a time. Each is a process in its task's own control groups and a socket here.
-/// Others wait; their time begins with their turn.
+/// Maximum number of concurrent check commands per framework. Each takes a process in its task's cgroups and a socket
+/// in the agent. Further commands wait, and waiting does not count towards their timeout.
 const COMMANDS_AT_ONCE: usize = 512;
-/// Commands that are being started at a time: each opens a dozen files of control groups meanwhile.
+/// Maximum number of commands being started concurrently. Each start opens a dozen cgroup files.
 const STARTS_AT_ONCE: usize = 8;
-/// Connections to tasks of one framework at a time, each one descriptor.
+/// Maximum number of concurrent check connections per framework. Each takes one descriptor.
 const CONNECTIONS_AT_ONCE: usize = 1024;
 
-/// What all looks share.
+/// State shared by all checks.
 #[derive(Debug)]
 pub(crate) struct Checks {
-    /// A check without a timeout can keep its place for ever, so that frameworks do not share them. All together need no limit: a
-    /// container has one check of each kind at a time.
+    /// Slots are per framework, because a check without a timeout can hold its slot forever. No global limit is needed:
+    /// a container runs one check of each kind at a time.
     commands: FrameworkPermits,
     starts: Semaphore,
     connections: FrameworkPermits,
-    /// Open for reading and writing.
+    /// `/dev/null`, open for reading and writing.
     null: OwnedFd,
 }
 
-/// A container whose command runs.
+/// A running container to check.
 #[derive(Clone, Debug)]
 pub(crate) struct Target {
     pub(crate) container: ContainerId,
     pub(crate) framework: FrameworkId,
-    /// Its first process: pid and start time in ticks.
+    /// Pid and start time, in ticks, of the container's first process.
     pub(crate) process: (i32, u64),
     pub(crate) cgroup: Option<ContainerCgroup>,
-    /// As the task sees it.
+    /// Sandbox path as the task sees it.
     pub(crate) sandbox: PathBuf,
     pub(crate) isolators: Isolators,
 }
@@ -84,7 +84,8 @@ impl Checks {
         })
     }
 
-    /// Looks once, for `timeout` at most. `launcher` finds the launcher, and may block. Dropping the future ends the look.
+    /// Runs one check, for at most `timeout`. `launcher` finds the launcher and may block. Dropping the future cancels
+    /// the check.
     pub(crate) async fn look(
         self: &Arc<Self>,
         target: Target,
@@ -97,7 +98,7 @@ impl Checks {
             Probe::Http { .. } | Probe::Tcp { .. } => &self.connections,
         };
         let Ok(_turn) = places.acquire(&target.framework).await else {
-            return CheckOutcome::Unavailable("the agent is ending".to_owned());
+            return CheckOutcome::Unavailable("the agent is shutting down".to_owned());
         };
         match probe {
             Probe::Command(command) => {
@@ -133,8 +134,5 @@ async fn within(
 }
 
 fn too_late(timeout: Duration) -> CheckOutcome {
-    CheckOutcome::Failed(format!(
-        "it took longer than timeout_seconds, {} s",
-        timeout.as_secs_f64()
-    ))
+    CheckOutcome::Failed(format!("timed out after {} s (timeout_seconds)", timeout.as_secs_f64()))
 }

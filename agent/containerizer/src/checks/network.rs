@@ -15,9 +15,9 @@ use super::{Target, process};
 /// Why there is no connection.
 #[derive(Debug)]
 pub(super) enum Failed {
-    /// Nobody was there, or it did not want one.
+    /// The task did not accept the connection.
     Refused(io::Error),
-    /// The task was not asked.
+    /// The agent could not attempt the connection.
     Unavailable(String),
 }
 

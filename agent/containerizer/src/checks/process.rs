@@ -14,7 +14,8 @@ fn gone() -> io::Error {
     io::Error::other("the task has ended")
 }
 
-/// Reads something of the process at `pidfd`, which has this pid: what is read is its own, because it lived after that.
+/// Runs `read`, which looks up a process by pid, then checks that `pidfd` is still alive. That proves the pid was not
+/// reused.
 pub(super) fn read_of<T>(pidfd: &PidFd, read: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     let read = read();
     if pidfd.wait(Some(Duration::ZERO))? {

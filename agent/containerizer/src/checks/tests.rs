@@ -1,4 +1,4 @@
-//! Looks over the network, on the real kernel: as root, because a namespace of its own needs that.
+//! Tests of network checks on the real kernel. They need root to create network namespaces.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
@@ -17,7 +17,7 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use super::{Checks, Target};
 use crate::isolators::{IsolationOptions, Isolators};
 
-/// Signed by itself, for nobody in particular.
+/// A self-signed certificate that matches no host.
 const CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----
 MIIBdTCCARugAwIBAgIUZyBwCoj9l0BoNkA3neeo0v6+t0wwCgYIKoZIzj0EAwIw
 DzENMAsGA1UEAwwEdGFzazAgFw0yNjExMzAxNDAyMjFaGA8yMTI2MTEwNjE0MDIy
@@ -36,7 +36,7 @@ OrObICDE3qIuO82G6RZZzVEZYy4CtTZU0TFOtpIOmcrDOvAQH6fxjD38
 -----END PRIVATE KEY-----
 ";
 
-/// A process that is looked at; ended with the test.
+/// A process to check; killed on drop.
 struct Task(Child);
 
 impl Task {
@@ -44,7 +44,7 @@ impl Task {
         Task(command.stdout(Stdio::piped()).spawn().expect("it starts"))
     }
 
-    /// In this test's own network namespace.
+    /// Starts a process in the test's own network namespace.
     fn here() -> Task {
         Task::new(Command::new("sleep").arg("1000"))
     }
@@ -102,7 +102,7 @@ fn http(port: u16, path: &str) -> Probe {
 }
 
 #[tokio::test]
-async fn a_port_is_there_or_not() {
+async fn tcp_check_detects_open_and_closed_ports() {
     let task = Task::here();
     for (ipv6, address) in [(false, "127.0.0.1:0"), (true, "[::1]:0")] {
         let listener = TcpListener::bind(address).await.expect("bind");
@@ -115,7 +115,7 @@ async fn a_port_is_there_or_not() {
 }
 
 #[tokio::test]
-async fn statuses_are_told_and_redirects_followed_to_the_task_only() {
+async fn reports_status_and_follows_only_local_redirects() {
     let port = server(|path| {
         let (status, location) = match path {
             "/ok" => ("200 OK", None),
@@ -153,7 +153,7 @@ async fn statuses_are_told_and_redirects_followed_to_the_task_only() {
 }
 
 #[tokio::test]
-async fn what_is_no_answer_is_a_failure() {
+async fn fails_without_valid_http_response() {
     let task = Task::here();
     let port = server(|_| "220 smtp ready\r\n".to_owned()).await;
     let failed = |outcome| match outcome {
@@ -167,16 +167,16 @@ async fn what_is_no_answer_is_a_failure() {
     assert!(why.starts_with("no answer: "), "{why}");
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let port = listener.local_addr().expect("address").port();
-    // The kernel takes the connection, nobody answers.
+    // The kernel accepts the connection, but no response follows.
     let why = failed(look_for(&task, http(port, "/"), Duration::from_millis(200)).await);
-    assert_eq!(why, "it took longer than timeout_seconds, 0.2 s");
+    assert_eq!(why, "timed out after 0.2 s (timeout_seconds)");
     drop(listener);
     let why = failed(look(&task, http(port, "/")).await);
     assert!(why.starts_with(&format!("no connection to port {port}: ")), "{why}");
 }
 
 #[tokio::test]
-async fn any_certificate_will_do() {
+async fn https_check_accepts_any_certificate() {
     let certificate = CertificateDer::from_pem_slice(CERTIFICATE.as_bytes()).expect("certificate");
     let key = PrivateKeyDer::from_pem_slice(KEY.as_bytes()).expect("key");
     let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
@@ -205,7 +205,7 @@ async fn any_certificate_will_do() {
 }
 
 #[tokio::test]
-async fn the_network_namespace_is_the_tasks() {
+async fn connects_in_network_namespace_of_task() {
     const SERVER: &str = "import http.server as h, sys\n\
         s = h.HTTPServer(('127.0.0.1', 0), h.SimpleHTTPRequestHandler)\n\
         print(s.server_address[1], flush=True)\n\
@@ -231,7 +231,7 @@ async fn the_network_namespace_is_the_tasks() {
     assert_eq!(
         look(&inside, Probe::Tcp { ipv6: false, port }).await,
         CheckOutcome::Connected(false),
-        "what listens here is not there"
+        "a host port must not be reachable from the task's namespace"
     );
     let own = std::fs::read_link("/proc/self/ns/net").expect("own namespace");
     let is_elsewhere = |thread: std::io::Result<std::fs::DirEntry>| {
@@ -239,16 +239,16 @@ async fn the_network_namespace_is_the_tasks() {
         let of = std::fs::read_link(thread.expect("thread").path().join("ns/net"));
         of.is_ok_and(|of| of != own)
     };
-    // The thread that went there has done its work, but the kernel may not have removed it yet.
+    // The thread that entered the namespace has finished, but the kernel may not have removed it yet.
     let end = Instant::now() + Duration::from_secs(10);
     while std::fs::read_dir("/proc/self/task").expect("threads").any(is_elsewhere) {
-        assert!(Instant::now() < end, "a thread stays there");
+        assert!(Instant::now() < end, "a thread remains in the task's namespace");
         tokio::task::yield_now().await;
     }
 }
 
 #[tokio::test]
-async fn a_task_that_has_ended_says_nothing() {
+async fn check_of_ended_task_is_unavailable() {
     let mut task = Task::here();
     let target = task.target();
     task.0.kill().expect("kill");

@@ -1,4 +1,4 @@
-//! Unpacking.
+//! Unpacks fetched archives.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek};
@@ -23,7 +23,7 @@ const TARGET_MAX: u64 = 4096;
 /// Buffer between file and decompressor.
 const BUFFER: usize = 128 * 1024;
 
-/// What a file's name says it is.
+/// Archive format, derived from the file name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// Compressed or not.
@@ -47,7 +47,7 @@ impl Kind {
         (".zip", Kind::Zip),
     ];
 
-    /// `None`: not an archive.
+    /// Returns `None` if the name has no archive extension.
     pub(super) fn of(path: &Path) -> Option<Kind> {
         let name = path.file_name()?.to_string_lossy();
         Kind::ENDINGS.iter().find(|(ending, _)| name.ends_with(ending)).map(|(_, kind)| *kind)
@@ -77,7 +77,7 @@ pub(super) fn unpack(
     }
 }
 
-/// `x.gz` becomes `x`, beside it.
+/// Decompresses `x.gz` to `x` in the same directory.
 fn unpack_gzip(mut content: impl Read, name: &Path, tree: &Tree) -> Result<(), FetchFault> {
     let path = name.with_extension("");
     let file = tree.create_file(&path)?;
@@ -111,7 +111,7 @@ fn unpack_tar(content: impl Read, tree: &Tree, context: &Context<'_>) -> Result<
         }
     }
     if entries == 0 {
-        return Err(FetchFault::BadArchive("it is empty, or no tar archive".into()));
+        return Err(FetchFault::BadArchive("it is empty or not a tar archive".into()));
     }
     Ok(())
 }
@@ -153,7 +153,7 @@ fn unpack_zip(
             };
             return Err(FetchFault::Entry { path: path.display().to_string(), rule });
         }
-        // What earlier entries unpacked to counts for this one.
+        // The size limit applies to all entries together.
         let mut content = Metered { passed: unpacked, ..Metered::new(entry, context) };
         if is_symlink {
             let mut target = Vec::new();
@@ -186,14 +186,14 @@ fn link_target(path: &[u8], target: Vec<u8>) -> Result<Vec<u8>, FetchFault> {
     let refuse =
         |rule| Err(FetchFault::Entry { path: String::from_utf8_lossy(path).into_owned(), rule });
     match target.len() as u64 {
-        0 => refuse("is a link to nothing"),
+        0 => refuse("is a link without a target"),
         length if length > TARGET_MAX => refuse("is a link to a path that is too long"),
         _ if target.contains(&0) => refuse("is a link to a path with a NUL character"),
         _ => Ok(target),
     }
 }
 
-/// Years that every file system can store.
+/// Returns whether the time is in a range that file systems can store.
 fn is_storable(time: &SystemTime) -> bool {
     const YEAR_2200_SECS: u64 = 7_258_118_400;
     time.duration_since(SystemTime::UNIX_EPOCH)
@@ -232,7 +232,7 @@ impl<R> Metered<R> {
     }
 }
 
-/// A fault on its way through code that only knows `io::Error`.
+/// Carries a `FetchFault` through code that only passes on `io::Error`.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 struct Stopped(FetchFault);
@@ -252,7 +252,7 @@ impl<R: Read> Read for Metered<R> {
     }
 }
 
-/// The fault that was on its way, or that the archive is damaged.
+/// Extracts a wrapped `FetchFault`. Any other error means that the archive is corrupt.
 pub(super) fn read_fault(error: io::Error) -> FetchFault {
     match error.downcast::<Stopped>() {
         Ok(Stopped(fault)) => fault,
@@ -265,7 +265,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_longest_ending_decides() {
+    fn longest_extension_selects_format() {
         let kind = |name: &str| Kind::of(Path::new(name));
         assert_eq!(kind("d/x.tar.gz"), Some(Kind::Tar));
         assert_eq!(kind("x.gz"), Some(Kind::Gzip));

@@ -1,8 +1,8 @@
 //! Opening archives, with bounded memory.
 //!
-//! An archive says how much memory is needed to unpack it: 8 MiB with the usual settings of xz and zstd, 128 MiB and more with the
-//! highest, and some for each entry of a zip archive. A framework that sends small archives which need much could fill the agent. So
-//! a principal unpacks one of them at a time, and never waits for another principal.
+//! An archive dictates the memory needed to unpack it: 8 MiB with the usual xz and zstd settings, 128 MiB or more with
+//! the highest, and some for each zip entry. A framework could exhaust the agent's memory with small archives. So each
+//! principal unpacks one memory-hungry archive at a time, and never waits for another principal.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -18,7 +18,7 @@ use liblzma::stream::{CONCATENATED, Stream};
 use super::Context;
 use super::error::FetchFault;
 
-/// How often a launch that waits looks whether it was cancelled.
+/// Interval at which a waiting launch checks for cancellation.
 const CANCEL_PAUSE: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,11 +59,11 @@ const USUAL: Memory = Memory { xz_bytes: 16 << 20, zstd_window_log: 23, zip_list
 /// Enough for every preset of these tools, and for some 150,000 entries.
 const LARGE: Memory = Memory { xz_bytes: 256 << 20, zstd_window_log: 27, zip_list_bytes: 16 << 20 };
 
-/// Reads what is in a tar archive, however that is compressed.
+/// Opens a tar archive and decompresses it if necessary.
 ///
 /// # Errors
-/// The archive is damaged or needs too much memory, or the launch was cancelled while it waited for another archive of its
-/// principal. An archive of several parts fails later if only a later part needs much memory.
+/// The archive is damaged or needs too much memory, or the launch was cancelled while it waited for another archive of
+/// its principal. An archive of several parts fails later if only a later part needs much memory.
 pub(super) fn open(
     mut input: BufReader<File>,
     context: &Context<'_>,
@@ -78,10 +78,11 @@ pub(super) fn open(
     })
 }
 
-/// Opens something in an archive with the usual memory, or with much if that fails and it is the turn of this launch.
+/// Calls `open` with the usual memory limit. If that fails, waits for the principal's permit and retries with the large
+/// limit.
 ///
 /// # Errors
-/// As [`open`].
+/// The same as for [`open`].
 pub(super) fn with_memory<T>(
     input: BufReader<File>,
     context: &Context<'_>,
@@ -90,12 +91,12 @@ pub(super) fn with_memory<T>(
     let again = input.get_ref().try_clone().map_err(unusable)?;
     let capacity = input.capacity();
     if let Ok(inner) = open(input, USUAL) {
-        return Ok(Opened { inner, _place: None });
+        return Ok(Opened { inner, _permit: None });
     }
-    let place = context.large_archives.acquire(context)?;
+    let permit = context.large_archives.acquire(context)?;
     let mut input = BufReader::with_capacity(capacity, again);
     input.rewind().map_err(unusable)?;
-    Ok(Opened { inner: open(input, LARGE).map_err(unusable)?, _place: Some(place) })
+    Ok(Opened { inner: open(input, LARGE).map_err(unusable)?, _permit: Some(permit) })
 }
 
 fn xz(input: BufReader<File>, memory: Memory) -> io::Result<impl Read + use<>> {
@@ -109,7 +110,7 @@ fn zstd(input: BufReader<File>, memory: Memory) -> io::Result<impl Read + use<>>
     begun(decoder)
 }
 
-/// Decompresses the first bytes: a decoder says at the beginning that it needs more memory.
+/// Decompresses the first bytes, which fails if the memory limit is too low.
 fn begun<R: Read>(decoder: R) -> io::Result<BufReader<R>> {
     let mut decoder = BufReader::new(decoder);
     decoder.fill_buf()?;
@@ -120,10 +121,10 @@ fn unusable(error: io::Error) -> FetchFault {
     FetchFault::BadArchive(error.to_string())
 }
 
-/// Something in an archive, with the right to the memory that it takes.
+/// An open archive, with the permit for its memory if it needed the large limit.
 pub(super) struct Opened<T> {
     pub(super) inner: T,
-    _place: Option<Place>,
+    _permit: Option<Permit>,
 }
 
 impl<R: Read> Read for Opened<R> {
@@ -132,7 +133,8 @@ impl<R: Read> Read for Opened<R> {
     }
 }
 
-/// The principals that have an archive unpacked which needs much memory. `None`: frameworks without authentication, which count as one. Clones share them.
+/// The principals that are currently unpacking a memory-hungry archive. Unauthenticated frameworks share the entry
+/// `None`. Clones share the set.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LargeArchives(Arc<Users>);
 
@@ -149,8 +151,8 @@ impl Users {
 }
 
 impl LargeArchives {
-    /// Waits until the launch's principal uses no other one.
-    fn acquire(&self, context: &Context<'_>) -> Result<Place, FetchFault> {
+    /// Waits until the launch's principal has no other large archive open.
+    fn acquire(&self, context: &Context<'_>) -> Result<Permit, FetchFault> {
         let principal = context.principal.map(str::to_owned);
         let mut principals = self.0.principals();
         while !principals.insert(principal.clone()) {
@@ -158,17 +160,17 @@ impl LargeArchives {
             let waited = self.0.one_left.wait_timeout(principals, CANCEL_PAUSE);
             principals = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
-        Ok(Place { archives: self.clone(), principal })
+        Ok(Permit { archives: self.clone(), principal })
     }
 }
 
-/// The right to use much memory, until it is dropped.
-struct Place {
+/// Permission to use the large memory limit; released on drop.
+struct Permit {
     archives: LargeArchives,
     principal: Option<String>,
 }
 
-impl Drop for Place {
+impl Drop for Permit {
     fn drop(&mut self) {
         self.archives.0.principals().remove(&self.principal);
         self.archives.0.one_left.notify_all();
@@ -206,7 +208,7 @@ mod tests {
         BufReader::new(file)
     }
 
-    /// 16 archives of 67 KB once took 2 GB of an agent.
+    /// Regression test: 16 archives of 67 KB took 2 GB of the agent's memory.
     #[test]
     fn a_principal_has_one_large_archive_at_a_time() {
         let (large_archives, cancel) = (LargeArchives::default(), Arc::new(AtomicBool::new(false)));

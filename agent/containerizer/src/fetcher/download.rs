@@ -1,4 +1,4 @@
-//! From a place into a file, hashing on the way.
+//! Copies a source into a file and verifies its checksum.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -16,14 +16,14 @@ use super::{Context, local};
 /// Bytes copied at once.
 const CHUNK: usize = 128 * 1024;
 
-/// Permissions of what comes from the web.
+/// Mode of downloaded files.
 const WEB_MODE: u32 = 0o644;
 /// Permissions of a local file that its copy keeps. The task's user can always read the copy.
 const LOCAL_MODES: u32 = 0o755;
 const READABLE: u32 = 0o400;
 
-/// Copies the content of `source` to the new `file` and checks it. Local files are read as `user`. Returns the permissions that the
-/// copy is to have.
+/// Copies the content of `source` to the new `file` and checks it. Local files are read as `user`. Returns the
+/// permissions that the copy is to have.
 pub(super) fn download(
     source: &Source,
     file: &File,
@@ -57,7 +57,7 @@ pub(super) fn download(
     Ok(mode)
 }
 
-/// Copies everything; `fault` says what a failure to read after so many bytes means.
+/// Copies to the end of the input. `fault` converts a read error, given the number of bytes copied so far.
 fn copy(
     from: &mut impl Read,
     to: &File,
@@ -88,7 +88,7 @@ fn copy(
     }
 }
 
-/// Computes what the source asked for.
+/// Computes the checksum that the URI specifies.
 enum Hasher {
     None,
     Sha256(Sha256),

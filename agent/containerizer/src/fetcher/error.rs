@@ -1,4 +1,4 @@
-//! Why a fetch failed, in sentences for the task's owner.
+//! Fetch errors, worded for the task's owner.
 
 use std::io;
 
@@ -6,13 +6,12 @@ use std::io;
 #[derive(Debug, thiserror::Error)]
 #[error("failed to fetch `{uri}`: {fault}")]
 pub struct FetchError {
-    /// As the user gave it, without a password.
+    /// The URI as given, without credentials.
     pub uri: String,
     pub fault: FetchFault,
 }
 
-/// The step that failed. Sources are part of the sentences, because these end up in the status
-/// of a task, in one piece.
+/// The step that failed. Messages include their causes, because they become the message of a task status.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchFault {
     #[error("the fetch was cancelled")]
@@ -28,12 +27,12 @@ pub enum FetchFault {
         "the scheme `{scheme}` is not supported; use an absolute path, file://, http:// or https://"
     )]
     Scheme { scheme: String },
-    #[error("`file://` URIs have no host, or `localhost`, not `{host}`")]
+    #[error("the host of a `file://` URI must be empty or `localhost`, not `{host}`")]
     FileHost { host: String },
     #[error("the URI does not end in a file name; set `output_file`")]
     NoFileName,
     #[error(
-        "the checksum `{given}` is not usable; write #sha256= and 64, or #sha512= and 128 hexadecimal digits"
+        "invalid checksum `{given}`; use #sha256= with 64 or #sha512= with 128 hexadecimal digits"
     )]
     Checksum { given: String },
     #[error("`output_file` is `{name}`, which {rule}; give a relative path inside the sandbox")]
@@ -48,7 +47,7 @@ pub enum FetchFault {
     #[error("it is on procfs, whose files cannot be fetched; read it in the task itself")]
     Procfs,
     #[error(
-        "its path has too many symbolic links, or one of procfs such as /proc/self/fd/0; give the path that it leads to"
+        "its path has too many symbolic links, or a procfs link such as /proc/self/fd/0; use the resolved path"
     )]
     Links,
     #[error(
@@ -74,9 +73,9 @@ pub enum FetchFault {
     Redirects { limit: u32 },
     #[error("the request failed: {0}")]
     Request(String),
-    #[error("the download broke off after {bytes} bytes: {error}")]
+    #[error("the download was interrupted after {bytes} bytes: {error}")]
     BrokeOff { bytes: u64, error: String },
-    #[error("it is larger than {limit} bytes, the most that is fetched")]
+    #[error("it is larger than the limit of {limit} bytes")]
     TooLarge { limit: u64 },
     #[error("its {algorithm} is {actual}, not {expected}; the content has changed or is damaged")]
     Mismatch { algorithm: &'static str, expected: String, actual: String },
@@ -90,9 +89,9 @@ pub enum FetchFault {
     BadArchive(String),
     #[error("the archive's entry `{path}` {rule}")]
     Entry { path: String, rule: &'static str },
-    #[error("the archive unpacks to more than {limit} bytes, the most that is unpacked")]
+    #[error("the archive unpacks to more than the limit of {limit} bytes")]
     UnpacksTooLarge { limit: u64 },
-    #[error("the archive has more than {limit} entries, the most that is unpacked")]
+    #[error("the archive has more than the limit of {limit} entries")]
     TooManyEntries { limit: u64 },
 }
 

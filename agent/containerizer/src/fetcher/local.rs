@@ -1,10 +1,10 @@
 //! Opening local files for a task.
 //!
-//! A task must not read through the agent what it cannot read itself. The file is opened with the permissions of the task's
-//! user. Files that this user may read but the task does not see are refused: those on procfs, which show the environments
-//! of other tasks, and those of the agent, among them the sandboxes of other tasks.
+//! A task must not read through the agent what it cannot read itself. The file is opened with the permissions of the
+//! task's user. Files that this user may read but the task does not see are refused: those on procfs, which show the
+//! environments of other tasks, and those of the agent, among them the sandboxes of other tasks.
 //!
-//! Every decision is made on the open file. What its path leads to may change at any time.
+//! All checks use the open file, because the path can change at any time.
 
 use std::fs::{self, File, Metadata};
 use std::io;
@@ -20,7 +20,7 @@ use nix::unistd::geteuid;
 
 use super::error::FetchFault;
 
-/// Device and inode: a directory has the same in every bind mount.
+/// Device and inode numbers, which are the same through every bind mount.
 type Identity = (u64, u64);
 
 fn identity(facts: &Metadata) -> Identity {
@@ -33,7 +33,7 @@ pub(super) fn open(
     user: Option<FileAccess<'_>>,
     hidden: &[PathBuf],
 ) -> Result<File, FetchFault> {
-    // As the agent: the user may not even see them. Paths that do not exist hide nothing.
+    // Done as the agent, because the user may lack access. Paths that do not exist are skipped.
     let hidden: Vec<Identity> =
         hidden.iter().flat_map(fs::metadata).map(|facts| identity(&facts)).collect();
     let open = || {
@@ -43,7 +43,7 @@ pub(super) fn open(
             false => Ok(file),
         }
     };
-    // An agent that is not root has no other user's permissions, and its tasks have its own user.
+    // A non-root agent cannot switch users, and its tasks run as the agent's user.
     let Some(user) = user.filter(|_| geteuid().is_root()) else { return open() };
     let opened = with_file_access(user, open).map_err(FetchFault::OpenSource)?;
     opened.map_err(|fault| match fault {
@@ -71,7 +71,7 @@ fn open_regular(path: &str) -> Result<File, FetchFault> {
     if !found.metadata().map_err(FetchFault::OpenSource)?.is_file() {
         return Err(FetchFault::NotAFile);
     }
-    // The same file, whatever the path leads to by now. A lease that its owner holds must not make the agent wait.
+    // Reopen the same file, even if the path has changed. O_NONBLOCK keeps a lease from blocking the agent.
     File::options()
         .read(true)
         .custom_flags(nix::libc::O_NONBLOCK | nix::libc::O_NOCTTY)
@@ -79,7 +79,8 @@ fn open_regular(path: &str) -> Result<File, FetchFault> {
         .map_err(FetchFault::OpenSource)
 }
 
-/// Looks at the file and at all directories above it. As the user, since root may have no access to directories on a network.
+/// Returns whether the file or an ancestor is hidden. Runs as the user, because root may lack access on a network file
+/// system.
 fn is_hidden(file: &File, hidden: &[Identity]) -> io::Result<bool> {
     if hidden.contains(&identity(&file.metadata()?)) {
         return Ok(true);

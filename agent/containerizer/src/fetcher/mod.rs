@@ -1,19 +1,19 @@
-//! Brings a task's files into its sandbox, before the task starts.
+//! Fetches a task's files into its sandbox before the task starts.
 //!
 //! | module | what it does |
 //! |---|---|
 //! | `source` | reads a URI: where from, which checksum, which file name |
 //! | `download` | copies a local file or a web resource, hashing as it goes |
 //! | `local` | opens local files, as the task's user |
-//! | `web`, `pace` | asks web servers, and ends downloads that are too slow |
+//! | `web`, `pace` | makes HTTP requests, and aborts downloads that are too slow |
 //! | `archive`, `decoder`, `tape` | unpacks what was fetched |
 //! | `tree`, `sparse` | the only code that writes: it cannot be led out of the sandbox |
 //!
-//! A URI is an absolute path, `file://`, `http://` or `https://`. Its content is checked if it ends in
-//! `#sha256=HEX` or `#sha512=HEX`; the fragment is never sent. Archives (`.tar`, `.tar.gz`, `.tgz`,
-//! `.tar.bz2`, `.tbz2`, `.tar.xz`, `.txz`, `.tar.zst`, `.gz`, `.zip`) are unpacked beside the file that
-//! was fetched, which stays, as with Mesos; `executable` marks a file executable instead, and
-//! `extract: false` leaves it alone. How a tar archive is compressed is told by its content. Local files keep their permissions.
+//! A URI is an absolute path, `file://`, `http://` or `https://`. Its content is checked if it ends in `#sha256=HEX` or
+//! `#sha512=HEX`; the fragment is never sent. Archives (`.tar`, `.tar.gz`, `.tgz`, `.tar.bz2`, `.tbz2`, `.tar.xz`,
+//! `.txz`, `.tar.zst`, `.gz`, `.zip`) are unpacked beside the file that was fetched, which stays, as with Mesos;
+//! `executable` marks a file executable instead, and `extract: false` leaves it alone. How a tar archive is compressed
+//! is detected from its content. Local files keep their permissions.
 //!
 //! Everything fetched belongs to the task's user. Local files are opened with that user's
 //! permissions, and files that the task does not see are refused.
@@ -51,7 +51,7 @@ use decoder::LargeArchives;
 use source::Source;
 use tree::Tree;
 
-/// Bounds on what one URI may bring in.
+/// Limits for fetching one URI.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// Bytes downloaded or copied.
@@ -60,13 +60,13 @@ pub struct Limits {
     pub unpacked_bytes: u64,
     /// Files, directories and links in an archive.
     pub entries: u64,
-    /// How long a server may stay silent.
+    /// Maximum time that a server may send nothing.
     pub stall: Duration,
     /// Minimum speed of a download in bytes per second, on average over each period of `stall`.
     pub minimum_speed: u64,
 }
 
-/// Slower downloads are ended: a server that sends a byte now and then would occupy the fetcher for ever. A modem is faster.
+/// Minimum download speed in bytes per second. Without it, a trickling server could occupy the fetcher forever.
 const MINIMUM_SPEED: u64 = 1024;
 
 impl Default for Limits {
@@ -82,7 +82,7 @@ impl Default for Limits {
     }
 }
 
-/// Fetches. Blocks the calling thread; each call is independent of all others.
+/// The fetcher. Calls block the calling thread and may run concurrently.
 #[derive(Clone, Debug, Default)]
 pub struct Fetcher {
     limits: Limits,
@@ -91,20 +91,20 @@ pub struct Fetcher {
     large_archives: LargeArchives,
 }
 
-/// How the calls of a fetcher ended that had something to fetch. Clones count together.
+/// Counts the outcomes of fetches with at least one URI. Clones share the counters.
 #[derive(Clone, Debug, Default)]
 pub struct Fetches {
     pub succeeded: Counter,
-    /// Among them those that were cancelled, as in Mesos.
+    /// Includes cancelled fetches, as in Mesos.
     pub failed: Counter,
 }
 
-/// What all steps of one call share.
+/// State shared by all steps of one fetch.
 struct Context<'a> {
     limits: Limits,
     hidden: &'a [PathBuf],
     cancel: &'a Arc<AtomicBool>,
-    /// Whose framework it is that has something fetched.
+    /// Principal of the task's framework.
     principal: Option<&'a str>,
     large_archives: &'a LargeArchives,
 }
@@ -128,13 +128,13 @@ impl Fetcher {
         &self.fetches
     }
 
-    /// Fetches each URI into the directory `sandbox`, in order, and gives everything to `user`
-    /// (`None`: to the user the agent runs as), who must be able to read it. `principal` is that of the framework. Setting `cancel`
-    /// ends the call within a quarter of a second or so. Returns where the files are, relative to the sandbox.
+    /// Fetches each URI into `sandbox`, in order, and returns the paths relative to the sandbox.
+    ///
+    /// `user` (`None`: the agent's user) becomes the owner of the files and must be able to read local sources.
+    /// `principal` is the framework's principal. Setting `cancel` aborts the call within about 250 ms.
     ///
     /// # Errors
-    /// The first URI that fails, and why, as a sentence for the task's status. What was fetched
-    /// before stays in the sandbox.
+    /// Returns the error of the first URI that fails. Files fetched earlier stay in the sandbox.
     pub fn fetch(
         &self,
         uris: &[Uri],

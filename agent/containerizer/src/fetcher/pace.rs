@@ -6,8 +6,8 @@ use super::error::FetchFault;
 
 /// Checks the speed of a connection over consecutive periods.
 ///
-/// Only the time that is spent waiting for the server counts, from the first bytes of its answer on: before them the server may
-/// think, and a slow disk is not the server's fault.
+/// Only time spent waiting for the server counts, so a slow disk is not blamed on the server. Timing starts with the
+/// first bytes of the response, so the server may take time to prepare it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pace {
     period: Duration,
@@ -22,7 +22,7 @@ impl Pace {
         Pace { period, minimum, waited: Duration::ZERO, received: 0 }
     }
 
-    /// Begins a new answer.
+    /// Starts a new measurement period.
     pub(super) fn restart(&mut self) {
         (self.waited, self.received) = (Duration::ZERO, 0);
     }

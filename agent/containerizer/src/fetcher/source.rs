@@ -1,31 +1,31 @@
-//! What a URI says.
+//! Parses fetcher URIs.
 
 use super::error::FetchFault;
 
-/// A URI taken apart.
+/// A parsed URI.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Source {
     pub(super) place: Place,
     pub(super) checksum: Option<Checksum>,
 }
 
-/// Where the content is.
+/// Location of the content.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Place {
     /// Absolute path.
     Local(String),
-    /// Without its fragment.
+    /// URL without its fragment.
     Web(String),
 }
 
-/// What the content must hash to; lower-case hexadecimal.
+/// Expected digest of the content, in lower-case hexadecimal.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Checksum {
     Sha256(String),
     Sha512(String),
 }
 
-/// Fragments that begin so are meant as checksums, and must not be passed over in silence.
+/// Fragments with these prefixes are meant as checksums, and must not be ignored silently.
 const CHECKSUM_PREFIXES: [&str; 2] = ["sha", "md5"];
 
 impl Source {
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn says_what_is_wrong_with_a_uri() {
+    fn explains_invalid_uris() {
         let say = |uri: &str| {
             let fault = match Source::parse(uri) {
                 Ok(source) => source.file_name().map(str::to_owned).unwrap_err(),
@@ -174,7 +174,7 @@ mod tests {
         );
         assert_eq!(
             say("file://other/x"),
-            "`file://` URIs have no host, or `localhost`, not `other`"
+            "the host of a `file://` URI must be empty or `localhost`, not `other`"
         );
         assert_eq!(say("http://host"), "the URI does not end in a file name; set `output_file`");
         assert_eq!(
@@ -184,7 +184,7 @@ mod tests {
         assert_eq!(say("/opt/.."), "the URI does not end in a file name; set `output_file`");
         for bad in ["sha256=12", "md5=d41d8cd98f00b204e9800998ecf8427e", "sha1=00"] {
             let sentence = format!(
-                "the checksum `{bad}` is not usable; write #sha256= and 64, or #sha512= and 128 hexadecimal digits"
+                "invalid checksum `{bad}`; use #sha256= with 64 or #sha512= with 128 hexadecimal digits"
             );
             assert_eq!(say(&format!("http://h/x#{bad}")), sentence);
         }

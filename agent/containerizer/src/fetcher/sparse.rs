@@ -1,11 +1,10 @@
-//! Writing files without the zeros in them.
+//! Writes sparse files.
 
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 
-/// Writes a new file from its beginning. Chunks of zeros become holes: a task cannot fill the disk with what takes no space
-/// where it comes from.
+/// Writes a new file sequentially. Chunks of zeros become holes, so a sparse source cannot fill the disk.
 pub(super) struct SparseWriter<'a> {
     file: &'a File,
     length: u64,
@@ -24,7 +23,7 @@ impl<'a> SparseWriter<'a> {
         Ok(())
     }
 
-    /// Gives the file its length: it may end in a hole.
+    /// Sets the final length, because the file may end in a hole.
     pub(super) fn finish(self) -> io::Result<()> {
         self.file.set_len(self.length)
     }

@@ -1,7 +1,7 @@
 //! Reading tar archives with bounded memory.
 //!
-//! The headers are the tar crate's; the walk from one to the next is done here, because a
-//! hostile archive may announce gigabytes of file name, and these must not be read into memory.
+//! The tar crate parses single headers, but this module iterates over them: a hostile archive can announce a file name
+//! of gigabytes, which must not be read into memory.
 
 use std::io::{self, Read};
 
@@ -25,7 +25,7 @@ pub(super) struct Tape<R> {
     padding_left: u64,
 }
 
-/// What an entry is to become.
+/// An archive entry to create.
 pub(super) struct Entry {
     pub(super) path: Vec<u8>,
     pub(super) mode: u32,
@@ -35,7 +35,7 @@ pub(super) struct Entry {
 }
 
 pub(super) enum What {
-    /// Its content is read from the tape.
+    /// A regular file; read its content from the `Tape`.
     File,
     Directory,
     Symlink {
@@ -46,7 +46,7 @@ pub(super) enum What {
     },
 }
 
-/// What extension headers said about the entry that follows them.
+/// Overrides that extension headers set for the next entry.
 #[derive(Default)]
 struct Extensions {
     path: Option<Vec<u8>>,
@@ -60,7 +60,7 @@ impl<R: Read> Tape<R> {
         Tape { reader, content_left: 0, padding_left: 0 }
     }
 
-    /// The next entry; skips what is left of the last one. `None` at the end of the archive.
+    /// Skips the rest of the current entry and returns the next entry, if any.
     pub(super) fn next(&mut self) -> Result<Option<Entry>, FetchFault> {
         let mut extensions = Extensions::default();
         for _ in 0..=EXTENSIONS_MAX {
@@ -77,7 +77,7 @@ impl<R: Read> Tape<R> {
                     let records = self.metadata(size)?;
                     extensions.read(&records)?;
                 }
-                // Defaults for all entries; none of them is of use here.
+                // Global defaults are ignored.
                 EntryType::XGlobalHeader => {
                     check_metadata(size)?;
                     self.set_content(size)?;
@@ -110,7 +110,9 @@ impl<R: Read> Tape<R> {
             (EntryType::Directory, _) => What::Directory,
             (EntryType::Symlink, Some(target)) => What::Symlink { target },
             (EntryType::Link, Some(existing)) => What::HardLink { existing },
-            (EntryType::Symlink | EntryType::Link, None) => return refuse("is a link to nothing"),
+            (EntryType::Symlink | EntryType::Link, None) => {
+                return refuse("is a link without a target");
+            }
             (EntryType::Block | EntryType::Char, _) => {
                 return refuse("is a device; devices are not unpacked");
             }
@@ -118,7 +120,7 @@ impl<R: Read> Tape<R> {
             (EntryType::GNUSparse, _) => {
                 return refuse("is a sparse file; pack it without --sparse");
             }
-            _ => return refuse("is of a kind that is not unpacked"),
+            _ => return refuse("has an unsupported type"),
         };
         // Only files have content; the sizes that some writers give links mean nothing.
         if matches!(what, What::File) {
@@ -126,7 +128,7 @@ impl<R: Read> Tape<R> {
         }
         Ok(Entry {
             path,
-            // Some writers leave it blank, for links above all.
+            // Some writers leave the mode blank, especially for links.
             mode: header.mode().unwrap_or(0o644),
             modified: extensions.modified.or_else(|| header.mtime().ok()).unwrap_or(0),
             what,
@@ -233,8 +235,9 @@ impl Extensions {
                 b"path" => self.path = Some(value.to_vec()),
                 b"linkpath" => self.link = Some(value.to_vec()),
                 b"size" => {
-                    let size = number()
-                        .ok_or_else(|| FetchFault::BadArchive("a size is no number".into()))?;
+                    let size = number().ok_or_else(|| {
+                        FetchFault::BadArchive("an entry's size is not a number".into())
+                    })?;
                     self.size = Some(size);
                 }
                 b"mtime" => {
@@ -258,7 +261,7 @@ fn damaged(error: io::Error) -> FetchFault {
     FetchFault::BadArchive(error.to_string())
 }
 
-/// A failure below: of the decompressor, or a limit that was reached.
+/// Converts an error of the underlying reader: a decompression failure or an exceeded limit.
 fn unreadable(error: io::Error) -> FetchFault {
     super::archive::read_fault(error)
 }

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use super::*;
 
-/// What a server does with the path that was asked for.
+/// A test server's handler for a request path.
 type Answer = dyn Fn(&str, &mut TcpStream) + Send + Sync;
 
 /// An HTTP server on the loopback interface, one request a connection. Ends with the test.
@@ -41,7 +41,7 @@ fn respond(stream: &mut TcpStream, status: &str, headers: &str, body: &[u8]) {
     let head = format!(
         "HTTP/1.1 {status}\r\nContent-Length: {length}\r\nConnection: close\r\n{headers}\r\n"
     );
-    // The client may have hung up, which is its right.
+    // The client may have disconnected.
     let _ = stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(body));
 }
 
@@ -49,19 +49,21 @@ fn uri(value: &str) -> Uri {
     Uri { value: value.to_owned(), ..Default::default() }
 }
 
-struct Place {
+struct Fixture {
     directory: TempDir,
     fetcher: Fetcher,
 }
 
-impl Place {
-    fn new() -> Place {
-        Place::with(Limits::default())
+impl Fixture {
+    fn new() -> Fixture {
+        Fixture::with(Limits::default())
     }
 
-    fn with(limits: Limits) -> Place {
-        let place =
-            Place { directory: TempDir::new().unwrap(), fetcher: Fetcher::new(limits, Vec::new()) };
+    fn with(limits: Limits) -> Fixture {
+        let place = Fixture {
+            directory: TempDir::new().unwrap(),
+            fetcher: Fetcher::new(limits, Vec::new()),
+        };
         fs::create_dir(place.sandbox()).unwrap();
         place
     }
@@ -100,7 +102,7 @@ impl Place {
 
 #[test]
 fn copies_local_files_and_marks_executables() {
-    let place = Place::new();
+    let place = Fixture::new();
     let tool = place.source("tool.sh", b"#!/bin/sh\n");
     assert_eq!(place.fetch(uri(&tool)).unwrap(), [PathBuf::from("tool.sh")]);
     assert_eq!((place.read("tool.sh").as_str(), place.mode("tool.sh")), ("#!/bin/sh\n", 0o644));
@@ -115,13 +117,13 @@ fn copies_local_files_and_marks_executables() {
     assert_eq!(
         place.mode("tool.sh"),
         0o755,
-        "its permissions are kept, but for those of others to write"
+        "permissions are kept, except write access for group and others"
     );
 }
 
 #[test]
-fn counts_what_it_was_called_for() {
-    let place = Place::new();
+fn counts_only_non_empty_fetches() {
+    let place = Fixture::new();
     let file = place.source("x", b"x");
     place.fetcher.fetch(&[], &place.sandbox(), None, None, &Arc::default()).unwrap();
     let two = [uri(&file), Uri { output_file: Some("y".into()), ..uri(&file) }];
@@ -132,22 +134,22 @@ fn counts_what_it_was_called_for() {
 }
 
 #[test]
-fn says_why_a_local_file_cannot_be_had() {
-    let place = Place::new();
+fn explains_why_local_file_cannot_be_fetched() {
+    let place = Fixture::new();
     assert_eq!(
         place.fetch(uri("/nonexistent/x")).unwrap_err().to_string(),
         "failed to fetch `/nonexistent/x`: could not open it: No such file or directory (os error 2)"
     );
     assert_eq!(place.refuse(uri("/dev/null")), "it is not a regular file");
     assert_eq!(place.refuse(uri("/etc")), "it is not a regular file");
-    let small = Place::with(Limits { fetched_bytes: 4, ..Limits::default() });
+    let small = Fixture::with(Limits { fetched_bytes: 4, ..Limits::default() });
     let five = small.source("five", b"12345");
-    assert_eq!(small.refuse(uri(&five)), "it is larger than 4 bytes, the most that is fetched");
+    assert_eq!(small.refuse(uri(&five)), "it is larger than the limit of 4 bytes");
 }
 
 #[test]
 fn output_files_stay_in_the_sandbox() {
-    let place = Place::new();
+    let place = Fixture::new();
     let file = place.source("x", b"x");
     let to = |name: &str| Uri { output_file: Some(name.into()), ..uri(&file) };
     for (name, rule) in [
@@ -180,8 +182,8 @@ fn output_files_stay_in_the_sandbox() {
 }
 
 #[test]
-fn checks_what_it_fetched() {
-    let place = Place::new();
+fn verifies_checksums() {
+    let place = Fixture::new();
     let file = place.source("data", b"content");
     let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let sha256 = hex(&Sha256::digest(b"content"));
@@ -207,7 +209,7 @@ fn fetches_over_http_and_follows_redirects() {
         }
         _ => respond(stream, "404 Not Found", "", b"no"),
     });
-    let place = Place::new();
+    let place = Fixture::new();
     assert_eq!(
         place.fetch(uri(&format!("{server}/a/file?q=1#top"))).unwrap(),
         [PathBuf::from("file")]
@@ -248,19 +250,19 @@ fn listen_once() -> (String, thread::JoinHandle<String>) {
 fn sends_decoded_user_names_and_passwords() {
     let (server, request) = listen_once();
     let server = server.replace("http://", "http://us%65r:p%40ss%3A@");
-    Place::new().fetch(uri(&format!("{server}/x"))).unwrap();
+    Fixture::new().fetch(uri(&format!("{server}/x"))).unwrap();
     let request = request.join().unwrap();
     // user:p@ss:
     assert!(request.contains(&"authorization: Basic dXNlcjpwQHNzOg==".to_lowercase()), "{request}");
 }
 
-/// Set for the process that fetches: variables of this one would be seen by the other tests.
+/// Marks the child process that fetches. Proxy variables set in this process would affect other tests.
 const FETCH: &str = "MEZZO_TEST_FETCH";
 
 #[test]
 fn asks_proxies_for_whole_urls() {
     if let Ok(url) = std::env::var(FETCH) {
-        Place::new().fetch(uri(&url)).unwrap();
+        Fixture::new().fetch(uri(&url)).unwrap();
         return;
     }
     let (proxy, request) = listen_once();
@@ -278,9 +280,9 @@ fn asks_proxies_for_whole_urls() {
 }
 
 #[test]
-fn says_when_a_server_is_gone_silent_or_breaks_off() {
+fn reports_stalled_interrupted_and_refused_downloads() {
     let limits = Limits { stall: Duration::from_millis(300), ..Limits::default() };
-    let place = Place::with(limits);
+    let place = Fixture::with(limits);
     let (hold, held) = mpsc::channel::<()>();
     let held = std::sync::Mutex::new(held);
     let server = serve(move |path, stream| {
@@ -297,7 +299,7 @@ fn says_when_a_server_is_gone_silent_or_breaks_off() {
     );
     drop(hold);
     let broken = place.refuse(uri(&format!("{server}/short")));
-    assert!(broken.starts_with("the download broke off after 5 bytes: "), "{broken}");
+    assert!(broken.starts_with("the download was interrupted after 5 bytes: "), "{broken}");
     let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let refused = place.refuse(uri(&format!("http://{closed}/x")));
     assert!(
@@ -315,7 +317,7 @@ fn a_cancelled_fetch_ends_though_the_server_is_silent() {
         reached.lock().unwrap().send(()).unwrap();
         let _ = held.lock().unwrap().recv();
     });
-    let place = Place::new();
+    let place = Fixture::new();
     let cancel = Arc::new(AtomicBool::new(false));
     thread::scope(|scope| {
         let fetch = scope.spawn(|| {
@@ -396,7 +398,7 @@ fn usual() -> Vec<u8> {
         .finish()
 }
 
-fn check_usual(place: &Place) {
+fn check_usual(place: &Fixture) {
     assert_eq!(place.read("dir/run"), "run");
     assert_eq!(place.mode("dir/run"), 0o755, "setuid is not kept");
     assert_eq!(place.mode("dir"), 0o700, "its owner can write to it");
@@ -436,28 +438,28 @@ fn unpacks_tar_archives_however_compressed() {
         ("a.tar.xz", xz(&tar)),
         ("a.txz", [xz(&tar[..512]), xz(&tar[512..])].concat()),
         ("a.tar.zst", zstd::encode_all(Cursor::new(&tar), 3).unwrap()),
-        // Names that are wrong.
+        // Extensions that do not match the content.
         ("b.tar.gz", tar.clone()),
         ("b.tar", xz(&tar)),
         ("b.txz", gzip(&tar)),
     ];
     for (name, bytes) in archives {
-        let place = Place::new();
+        let place = Fixture::new();
         let source = place.source(name, &bytes);
         assert_eq!(place.fetch(uri(&source)).unwrap(), [PathBuf::from(name)], "{name}");
         check_usual(&place);
         assert_eq!(fs::read(place.sandbox().join(name)).unwrap(), bytes, "the archive stays");
-        // A second time over what is there.
+        // Unpack again over the existing files.
         place.fetch(uri(&source)).unwrap();
         check_usual(&place);
-        let plain = Place::new();
+        let plain = Fixture::new();
         plain.fetch(Uri { extract: Some(false), ..uri(&source) }).unwrap();
         assert_eq!(fs::read_dir(plain.sandbox()).unwrap().count(), 1);
-        let plain = Place::new();
+        let plain = Fixture::new();
         plain.fetch(Uri { executable: Some(true), ..uri(&source) }).unwrap();
         assert_eq!(fs::read_dir(plain.sandbox()).unwrap().count(), 1);
     }
-    let place = Place::new();
+    let place = Fixture::new();
     let source = place.source("log.txt.gz", &gzip(b"text"));
     place.fetch(uri(&source)).unwrap();
     assert_eq!(place.read("log.txt"), "text");
@@ -486,7 +488,7 @@ fn long_names_and_extended_headers_are_understood() {
     pax.append(&header, &b"ab"[..]).unwrap();
 
     for bytes in [gnu.into_inner().unwrap(), pax.into_inner().unwrap()] {
-        let place = Place::new();
+        let place = Fixture::new();
         let source = place.source("a.tar", &bytes);
         place.fetch(uri(&source)).unwrap();
         assert_eq!(place.read(&long), "ab");
@@ -540,10 +542,13 @@ fn hostile_archives_are_refused_and_nothing_outside_is_touched() {
         (node(EntryType::Char), "the archive's entry `n` is a device; devices are not unpacked"),
         (node(EntryType::Block), "the archive's entry `n` is a device; devices are not unpacked"),
         (node(EntryType::Fifo), "the archive's entry `n` is a pipe; pipes are not unpacked"),
-        (Pack::new().symlink("s", "").finish(), "the archive's entry `s` is a link to nothing"),
+        (
+            Pack::new().symlink("s", "").finish(),
+            "the archive's entry `s` is a link without a target",
+        ),
     ];
     for (bytes, sentence) in cases {
-        let place = Place::new();
+        let place = Fixture::new();
         let secret = place.source("secret", b"secret");
         let outside = place.directory.path().join("outside");
         fs::create_dir(&outside).unwrap();
@@ -558,7 +563,7 @@ fn hostile_archives_are_refused_and_nothing_outside_is_touched() {
 
 #[test]
 fn a_link_in_the_place_of_a_file_or_directory_is_replaced() {
-    let place = Place::new();
+    let place = Fixture::new();
     let secret = place.source("secret", b"secret");
     fs::create_dir(place.directory.path().join("outside")).unwrap();
     let bytes = Pack::new()
@@ -578,7 +583,7 @@ fn a_link_in_the_place_of_a_file_or_directory_is_replaced() {
 #[test]
 fn bombs_are_stopped_at_the_limits() {
     let limits = Limits { unpacked_bytes: 1 << 20, entries: 10, ..Limits::default() };
-    let too_large = "the archive unpacks to more than 1048576 bytes, the most that is unpacked";
+    let too_large = "the archive unpacks to more than the limit of 1048576 bytes";
     let zeros = vec![0; 2 << 20];
     let gzip = |bytes: &[u8]| {
         let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::best());
@@ -592,7 +597,7 @@ fn bombs_are_stopped_at_the_limits() {
     }
     let zip = zip.finish().unwrap().into_inner();
     let many = (0..11).fold(Pack::new(), |pack, at| pack.file(&at.to_string(), b"")).finish();
-    // A file name of two gigabytes, none of which is there.
+    // Announces a file name of two gigabytes without supplying it.
     let mut header = tar::Header::new_gnu();
     header.set_entry_type(tar::EntryType::GNULongName);
     header.set_size(2 << 30);
@@ -610,7 +615,7 @@ fn bombs_are_stopped_at_the_limits() {
         ("a.tgz", gzip(&Pack::new().file("z", &zeros).finish()), too_large),
         ("a.gz", gzip(&zeros), too_large),
         ("a.zip", zip, too_large),
-        ("b.tar", many, "the archive has more than 10 entries, the most that is unpacked"),
+        ("b.tar", many, "the archive has more than the limit of 10 entries"),
         (
             "c.tar",
             header.as_bytes().to_vec(),
@@ -620,7 +625,7 @@ fn bombs_are_stopped_at_the_limits() {
         ("e.tar", headers, "the archive cannot be read: an entry has more than 16 headers"),
     ];
     for (name, bytes, sentence) in cases {
-        let place = Place::with(limits);
+        let place = Fixture::with(limits);
         assert_eq!(place.refuse(uri(&place.source(name, &bytes))), sentence, "{name}");
     }
 }
@@ -642,10 +647,10 @@ fn damaged_archives_are_refused() {
             tar[..3 * 512 + 1].to_vec(),
             "the archive cannot be read: it ends in the middle of a file",
         ),
-        ("d.tar", Vec::new(), "the archive cannot be read: it is empty, or no tar archive"),
+        ("d.tar", Vec::new(), "the archive cannot be read: it is empty or not a tar archive"),
     ];
     for (name, bytes, sentence) in cases {
-        let place = Place::new();
+        let place = Fixture::new();
         assert_eq!(place.refuse(uri(&place.source(name, &bytes))), sentence, "{name}");
     }
     let beginnings: [(&str, &[u8]); 5] = [
@@ -656,7 +661,7 @@ fn damaged_archives_are_refused() {
         ("i.tar.zst", &[0x28, 0xb5, 0x2f, 0xfd]),
     ];
     for (name, beginning) in beginnings {
-        let place = Place::new();
+        let place = Fixture::new();
         let sentence = place.refuse(uri(&place.source(name, &[beginning, &tar].concat())));
         assert!(sentence.starts_with("the archive cannot be read: "), "{name}: {sentence}");
     }
@@ -681,7 +686,7 @@ fn unpacks_zip_archives_and_refuses_hostile_ones() {
         }
         zip.finish().unwrap().into_inner()
     };
-    let place = Place::new();
+    let place = Fixture::new();
     let good = [
         ("d/", 0o755, ""),
         ("d/run", 0o4755, "run"),
@@ -703,16 +708,16 @@ fn unpacks_zip_archives_and_refuses_hostile_ones() {
         ),
     ];
     for (entries, sentence) in hostile {
-        let place = Place::new();
+        let place = Fixture::new();
         assert_eq!(place.refuse(uri(&place.source("b.zip", &pack(entries)))), sentence);
         assert!(!place.directory.path().join("evil").exists());
     }
 }
 
-/// Only root can give files away, or take on a user's permissions.
+/// Needs root to change file owners and to assume a user's permissions.
 #[test]
 fn files_belong_to_the_task_and_are_read_with_its_permissions() {
-    let place = Place::new();
+    let place = Fixture::new();
     fs::set_permissions(place.directory.path(), PermissionsExt::from_mode(0o755)).unwrap();
     let open = place.source("open.tar", &usual());
     let closed = place.source("closed", b"secret");
@@ -728,7 +733,7 @@ fn files_belong_to_the_task_and_are_read_with_its_permissions() {
     assert_eq!(place.fetch_as(&closed, TASK).unwrap_err().to_string(), sentence);
     std::os::unix::fs::chown(&closed, None, Some(12_347)).unwrap();
     place.fetch_as(&closed, FileAccess { groups: &[12_347], ..TASK }).unwrap();
-    // The thread that had the user's permissions has gone; this one still has its own.
+    // Only a temporary thread assumed the user's permissions; this thread is still root.
     fs::read(&closed).unwrap();
 }
 
@@ -737,7 +742,7 @@ const TASK: FileAccess<'_> = FileAccess { uid: 12_345, gid: 12_346, groups: &[] 
 /// The attack: a task read the environment and the secrets of another task of the same user.
 #[test]
 fn refuses_files_on_procfs_and_links_of_procfs() {
-    let place = Place::new();
+    let place = Fixture::new();
     fs::set_permissions(place.directory.path(), PermissionsExt::from_mode(0o755)).unwrap();
     let mut victim = std::process::Command::new("/bin/sleep")
         .arg("1000")
@@ -834,8 +839,8 @@ fn refuses_files_of_the_agent_by_every_path() {
 
 /// Opening a pipe waits for a writer, and opening a device can have effects.
 #[test]
-fn refuses_what_is_no_regular_file_without_opening_it() {
-    let place = Place::new();
+fn rejects_special_files_without_opening_them() {
+    let place = Fixture::new();
     let pipe = place.directory.path().join("pipe");
     nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
     for path in [pipe.to_str().unwrap(), "/dev/null", "/dev", "/dev/full"] {
@@ -845,7 +850,7 @@ fn refuses_what_is_no_regular_file_without_opening_it() {
 
 #[test]
 fn zeros_take_no_space() {
-    let place = Place::new();
+    let place = Fixture::new();
     let source = place.source("zeros", b"begin");
     File::options().append(true).open(&source).unwrap().set_len(256 << 20).unwrap();
     place.fetch(uri(&source)).unwrap();
@@ -861,7 +866,7 @@ fn zeros_take_no_space() {
 #[test]
 fn ends_a_download_that_is_slower_than_the_minimum_speed() {
     let limits = Limits { stall: Duration::from_secs(1), ..Limits::default() };
-    let place = Place::with(limits);
+    let place = Fixture::with(limits);
     let server = serve(|path, stream| {
         let head = b"HTTP/1.1 200 OK\r\nContent-Length: 1000\r\n\r\n";
         let at_once = if path == "/head" { 0 } else { head.len() };

@@ -1,7 +1,7 @@
 //! Writing below one directory and nowhere else.
 //!
-//! Every path is resolved by the kernel with `RESOLVE_BENEATH`: whatever symbolic links lie in the
-//! sandbox (an archive may have just put them there), nothing outside is opened, made or changed.
+//! The kernel resolves every path with `RESOLVE_BENEATH`. So nothing outside the sandbox is opened, created or changed,
+//! even if an archive has just created symbolic links that point there.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -35,8 +35,8 @@ impl Tree {
         Ok(Tree { root, owner })
     }
 
-    /// A new, empty file, readable and writable, in place of whatever file or link had its name.
-    /// Directories on the way are made.
+    /// Creates an empty file for reading and writing, replacing any file or link of that name. Creates missing parent
+    /// directories.
     pub(super) fn create_file(&self, path: &Path) -> Result<File, FetchFault> {
         let (parent, name) = self.parent(path)?;
         remove(&parent, name, path)?;
@@ -46,7 +46,7 @@ impl Tree {
         Ok(File::from(file))
     }
 
-    /// Gives a written file its owner, its permissions and its time.
+    /// Sets the owner, permissions and modification time of a written file.
     pub(super) fn finish_file(
         &self,
         file: &File,
@@ -56,7 +56,7 @@ impl Tree {
         let path = Path::new("the file");
         if let Some(owner) = self.owner {
             fchown(file, Some(Uid::from_raw(owner.uid)), Some(Gid::from_raw(owner.gid)))
-                .map_err(|errno| fault("give away", path, errno))?;
+                .map_err(|errno| fault("change the owner of", path, errno))?;
         }
         // After the change of owner, which clears bits.
         fchmod(file, Mode::from_bits_truncate(mode & PERMISSIONS))
@@ -71,11 +71,11 @@ impl Tree {
         Ok(())
     }
 
-    /// Makes a directory, or sets the permissions of the one that is there. Its owner can always
-    /// enter it and write to it: the rest of an archive has to go in.
+    /// Creates a directory, or sets the permissions of an existing directory. The owner always gets full access, so
+    /// that the rest of the archive can be unpacked.
     pub(super) fn make_directory(&self, path: &Path, mode: u32) -> Result<(), FetchFault> {
         if path.as_os_str().is_empty() {
-            // The sandbox itself, which is not the archive's to change.
+            // An archive must not change the sandbox directory itself.
             return Ok(());
         }
         let (parent, name) = self.parent(path)?;
@@ -90,7 +90,7 @@ impl Tree {
             }
             Err(errno) => return Err(fault("open", path, errno)),
         };
-        // A handle from O_PATH cannot be changed; one to read from can.
+        // `fchmod` does not work on an O_PATH descriptor.
         let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY;
         let directory =
             openat2(&directory, ".", beneath(flags)).map_err(|errno| fault("open", path, errno))?;
@@ -98,17 +98,16 @@ impl Tree {
             .map_err(|errno| fault("set the permissions of", path, errno))
     }
 
-    /// A symbolic link. It may point anywhere: it is the task's, and is followed with the task's
-    /// permissions.
+    /// Creates a symbolic link. It may point anywhere, because the task follows it with its own permissions.
     pub(super) fn make_symlink(&self, path: &Path, target: &[u8]) -> Result<(), FetchFault> {
         let (parent, name) = self.parent(path)?;
         remove(&parent, name, path)?;
         symlinkat(OsStr::from_bytes(target), &parent, name)
             .map_err(|errno| fault("make the link", path, errno))?;
-        self.give(&parent, name, path)
+        self.set_owner(&parent, name, path)
     }
 
-    /// Another name for a file in the sandbox.
+    /// Creates a hard link to a file in the sandbox.
     pub(super) fn make_hard_link(&self, path: &Path, existing: &Path) -> Result<(), FetchFault> {
         let (from_parent, from_name) = self.parent(existing)?;
         let (parent, name) = self.parent(path)?;
@@ -119,7 +118,7 @@ impl Tree {
             .map_err(|errno| fault("make the link", path, errno))
     }
 
-    /// The directory that `path` is in, made if need be, and the last component.
+    /// Opens or creates the parent directory of `path`, and returns it with the last component.
     fn parent<'p>(&self, path: &'p Path) -> Result<(OwnedFd, &'p OsStr), FetchFault> {
         let name = path.file_name().ok_or_else(|| fault("name", path, Errno::EINVAL))?;
         let parent = path.parent().unwrap_or(Path::new(""));
@@ -156,18 +155,18 @@ impl Tree {
     fn make(&self, parent: &OwnedFd, name: &OsStr, path: &Path) -> Result<OwnedFd, FetchFault> {
         let failed = |errno| fault("make the directory", path, errno);
         mkdirat(parent, name, Mode::from_bits_truncate(0o755)).map_err(failed)?;
-        self.give(parent, name, path)?;
+        self.set_owner(parent, name, path)?;
         self.enter(parent, Path::new(name)).map_err(failed)
     }
 
-    /// Gives a name to the owner, without following it.
-    fn give(&self, parent: &OwnedFd, name: &OsStr, path: &Path) -> Result<(), FetchFault> {
+    /// Changes the owner of an entry, without following links.
+    fn set_owner(&self, parent: &OwnedFd, name: &OsStr, path: &Path) -> Result<(), FetchFault> {
         let Some(owner) = self.owner else {
             return Ok(());
         };
         let (uid, gid) = (Uid::from_raw(owner.uid), Gid::from_raw(owner.gid));
         fchownat(parent, name, Some(uid), Some(gid), AtFlags::AT_SYMLINK_NOFOLLOW)
-            .map_err(|errno| fault("give away", path, errno))
+            .map_err(|errno| fault("change the owner of", path, errno))
     }
 }
 
@@ -188,14 +187,14 @@ fn remove(parent: impl AsFd, name: &OsStr, path: &Path) -> Result<(), FetchFault
 fn fault(step: &'static str, path: &Path, errno: Errno) -> FetchFault {
     let path = path.display().to_string();
     match errno {
-        // How the kernel says that RESOLVE_BENEATH was violated.
+        // EXDEV means that RESOLVE_BENEATH was violated.
         Errno::EXDEV => FetchFault::LedOut { path },
         errno => FetchFault::Sandbox { step, path, source: io::Error::from(errno) },
     }
 }
 
-/// A relative path that stays where it is put, without `.` components; empty for `.` itself. The
-/// error completes a sentence about the path.
+/// Checks that a path is relative and has no `..`, and removes `.` components; `.` itself becomes empty. The error
+/// completes a sentence about the path.
 pub(super) fn confined(path: &[u8]) -> Result<PathBuf, &'static str> {
     if path.is_empty() {
         return Err("is empty");

@@ -1,7 +1,7 @@
-//! Answers of web servers.
+//! HTTP and HTTPS downloads.
 //!
-//! Proxies are those that the agent's environment names: `http_proxy`, `https_proxy`, `all_proxy` and `no_proxy`, as with curl. A user
-//! name and a password in the URL are sent as Basic authentication.
+//! Proxies are those that the agent's environment names: `http_proxy`, `https_proxy`, `all_proxy` and `no_proxy`, as
+//! with curl. A user name and a password in the URL are sent as Basic authentication.
 
 use std::error::Error;
 use std::io::{self, Read};
@@ -20,13 +20,13 @@ use super::Context;
 use super::error::FetchFault;
 use super::pace::Pace;
 
-/// Redirections followed.
+/// Maximum number of redirects.
 const REDIRECTS_MAX: u32 = 10;
 
 /// Interval at which a wait for the server checks whether the fetch was cancelled.
 const CANCEL_CHECK: Duration = Duration::from_millis(250);
 
-/// The body of an answer, read by a thread that may block. Errors of reading are [`FetchFault`]s.
+/// A response body with blocking reads. Read errors wrap [`FetchFault`]s.
 pub(super) struct WebAnswer<'a> {
     context: &'a Context<'a>,
     /// Taken when this is dropped.
@@ -38,12 +38,12 @@ pub(super) struct WebAnswer<'a> {
 }
 
 impl<'a> WebAnswer<'a> {
-    /// Asks for `url`, and waits until the answer begins.
+    /// Requests `url` and waits for the response head.
     pub(super) fn to(url: &str, context: &'a Context<'a>) -> Result<WebAnswer<'a>, FetchFault> {
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| FetchFault::Request(error.to_string()))?;
         let request = async { client()?.get(url).send().await.map_err(fault) };
-        let response = match runtime.block_on(patiently(context, request)) {
+        let response = match runtime.block_on(with_stall_timeout(context, request)) {
             Ok(response) if response.status().is_success() => Ok(response),
             Ok(response) => Err(FetchFault::Status { status: response.status().as_u16() }),
             Err(FetchFault::Stalled { seconds }) => Err(FetchFault::NoAnswer { seconds }),
@@ -65,7 +65,7 @@ impl<'a> WebAnswer<'a> {
         let Some(runtime) = &self.runtime else { return Ok(None) };
         let since = Instant::now();
         let chunk = async { self.response.chunk().await.map_err(fault) };
-        let chunk = runtime.block_on(patiently(self.context, chunk))?;
+        let chunk = runtime.block_on(with_stall_timeout(self.context, chunk))?;
         if let Some(bytes) = &chunk {
             self.pace.count(since.elapsed(), bytes.len() as u64)?;
         }
@@ -89,36 +89,36 @@ impl Read for WebAnswer<'_> {
 
 impl Drop for WebAnswer<'_> {
     fn drop(&mut self) {
-        // A lookup of a name may go on for long, and cannot be interrupted.
+        // Do not wait: a DNS lookup can take long and cannot be interrupted.
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }
     }
 }
 
-/// One client for all: it reads the certificates of the machine's authorities.
+/// Returns the HTTP client, which is shared because building it loads the system's CA certificates.
 fn client() -> Result<&'static Client, FetchFault> {
     static CLIENT: LazyLock<Result<Client, String>> = LazyLock::new(|| {
-        // Fails if there is one already, which is as good.
+        // Fails harmlessly if a provider is already installed.
         let _ = ring::default_provider().install_default();
         let builder = || {
             Client::builder()
                 .redirect(Policy::limited(REDIRECTS_MAX as usize))
-                // A URL may have a token in it, which is not for the server that the answer names.
+                // A URL may contain a token, which must not leak to the redirect target.
                 .referer(false)
                 // Each fetch has a runtime of its own, which a connection does not outlive.
                 .pool_max_idle_per_host(0)
                 .user_agent(concat!("mezzo-agent/", env!("CARGO_PKG_VERSION")))
         };
-        // A machine without authorities can still fetch by http://.
+        // A machine without CA certificates can still fetch http:// URLs.
         let client = builder().build().or_else(|_| builder().tls_certs_only([]).build());
         client.map_err(|error| error.to_string())
     });
     CLIENT.as_ref().map_err(|error| FetchFault::Request(error.clone()))
 }
 
-/// Waits for the server, but no longer than it may be silent, and not after the fetch was cancelled.
-async fn patiently<T>(
+/// Awaits `work` until the stall timeout expires or the fetch is cancelled.
+async fn with_stall_timeout<T>(
     context: &Context<'_>,
     work: impl Future<Output = Result<T, FetchFault>>,
 ) -> Result<T, FetchFault> {
@@ -138,7 +138,7 @@ async fn patiently<T>(
     }
 }
 
-/// Says what an error of the client means to the task's owner.
+/// Converts a client error to a fault for the task's owner.
 fn fault(error: reqwest::Error) -> FetchFault {
     if error.is_redirect() {
         return FetchFault::Redirects { limit: REDIRECTS_MAX };

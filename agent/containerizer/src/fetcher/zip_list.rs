@@ -1,7 +1,7 @@
-//! The list of entries at the end of a ZIP archive.
+//! Limits the size of a ZIP archive's list of entries (its central directory).
 //!
-//! The whole list is in memory while an archive is unpacked, some 300 bytes for each entry, and several tasks may fetch at a
-//! time. So only a list of limited size is read.
+//! The whole list is in memory while an archive is unpacked, some 300 bytes for each entry, and several tasks may fetch
+//! at a time. So only a list of limited size is read.
 
 use std::cell::Cell;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -13,7 +13,7 @@ use zip::result::ZipError;
 /// Opens an archive whose list has `bytes_max` at most.
 ///
 /// # Errors
-/// It is none, or its list is too long.
+/// Fails if the input is not a ZIP archive or its list is too long.
 pub(super) fn open<R: Read + Seek>(
     input: R,
     bytes_max: u64,
@@ -24,11 +24,11 @@ pub(super) fn open<R: Read + Seek>(
     Ok(archive)
 }
 
-/// An archive of which a limited number of bytes is read.
+/// A reader that fails after a limited number of bytes.
 pub(super) struct Limited<R> {
     input: R,
     bytes_max: u64,
-    /// `None`: no limit any more.
+    /// Remaining bytes; `None` once the limit is lifted.
     left: Rc<Cell<Option<u64>>>,
 }
 

@@ -1,4 +1,4 @@
-//! What belongs to no GPU and is needed for each.
+//! NVIDIA's control devices, which all GPUs share.
 
 use std::path::Path;
 
@@ -6,12 +6,12 @@ use mezzo_agent_accounting::{Access, Device};
 
 use crate::host::device_node::device_at;
 
-/// What whoever uses an NVIDIA GPU opens besides it (NVIDIA's documentation of the driver, "Device files").
+/// Nodes that every user of an NVIDIA GPU also opens (NVIDIA's driver documentation, "Device files").
 const CONTROL_NODES: [&str; 4] =
     ["/dev/nvidiactl", "/dev/nvidia-uvm", "/dev/nvidia-uvm-tools", "/dev/nvidia-modeset"];
 
-/// The devices beside the GPU itself that the user of an NVIDIA GPU needs, of those whose nodes are there now: the driver makes
-/// some of them when they are first asked for, so they are looked for at each launch.
+/// Returns the control devices that currently exist. Called at each launch, because the driver creates some nodes on
+/// demand.
 pub fn control_devices() -> Vec<Device> {
     CONTROL_NODES
         .iter()

@@ -1,61 +1,61 @@
-//! Finding them.
+//! GPU discovery.
 
 use std::path::{Path, PathBuf};
 
 use super::nvml::Answer;
 use super::{Inventory, NamedError, named, nvml};
 
-/// Where GPUs are looked for.
+/// Options for GPU discovery.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GpuOptions {
-    /// `--gpu-devices`: nodes, each of them a GPU; NVML is not asked then.
+    /// `--gpu-devices`: one device node per GPU. If set, NVML is not used.
     pub devices: Vec<PathBuf>,
-    /// `--nvml-library`, where it is not the loader's to find.
+    /// `--nvml-library`: overrides the library search path.
     pub nvml_library: Option<PathBuf>,
 }
 
-/// Why it is unknown what GPUs there are.
+/// Failure to discover GPUs.
 #[derive(Debug, thiserror::Error)]
 pub enum DiscoverError {
-    #[error("--gpu-devices cannot be used")]
+    #[error("invalid --gpu-devices")]
     Named(#[source] NamedError),
     #[error(
-        "--nvml-library names {0}, which is not there; correct it, or leave it out to have the library found"
+        "--nvml-library {0} does not exist; correct the path, or omit the flag to use the library search path"
     )]
     NoLibrary(PathBuf),
     #[error(
-        "NVML did not answer within {0} s: a GPU or its driver hangs, see the kernel's log (dmesg); to go on without GPUs leave 'gpus' out of \
-         --isolation"
+        "NVML did not answer within {0} s: a GPU or its driver hangs; see the kernel log (dmesg), or remove \
+         'gpus' from --isolation to run without GPUs"
     )]
     Stuck(u64),
 }
 
-/// Looks for GPUs. A machine without NVML has none, nor has one whose NVML fails, which is logged. Blocks, with a driver that
-/// sleeps for seconds.
+/// Discovers the GPUs. If NVML is missing or fails, logs that and returns an empty inventory. Can block for seconds
+/// while the driver wakes up.
 pub fn discover(options: &GpuOptions) -> Result<Inventory, DiscoverError> {
     if !options.devices.is_empty() {
         let inventory = named::named(&options.devices).map_err(DiscoverError::Named)?;
-        tracing::info!(gpus = inventory.len(), "GPUs are those of --gpu-devices");
+        tracing::info!(gpus = inventory.len(), "using the GPUs from --gpu-devices");
         return Ok(inventory);
     }
     let library = options.nvml_library.as_ref();
     tracing::debug!("asking NVML for GPUs");
     match nvml::ask(library.map(|path| path.as_os_str()), Path::new("/dev")) {
         Answer::Found(inventory) => {
-            tracing::info!(gpus = inventory.len(), "GPUs are those that NVML knows");
+            tracing::info!(gpus = inventory.len(), "detected GPUs with NVML");
             Ok(inventory)
         }
         Answer::Absent => match library {
             Some(path) => Err(DiscoverError::NoLibrary(path.clone())),
             None => {
-                tracing::info!("no GPUs: NVML is not installed, and --gpu-devices names none");
+                tracing::info!("no GPUs: NVML is not installed, and --gpu-devices is not set");
                 Ok(Inventory::default())
             }
         },
         Answer::Failed(error) => {
             tracing::warn!(
                 error = crate::chain(&error),
-                "no GPUs: NVML is there but fails; is the driver loaded, and of the library's version?"
+                "no GPUs: NVML failed; check that the driver is loaded and matches the library's version"
             );
             Ok(Inventory::default())
         }

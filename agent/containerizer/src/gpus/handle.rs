@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 use super::holdings::Holdings;
 use super::{Gpu, Inventory, TooFew};
 
-/// An agent's GPUs and who has them. Cheap to clone.
+/// The agent's GPUs and their assignment to containers. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct Gpus {
     inner: Arc<Inner>,
@@ -18,7 +18,7 @@ pub struct Gpus {
 struct Inner {
     inventory: Inventory,
     holdings: Mutex<Holdings>,
-    /// Some GPU has another holder.
+    /// Notified when a GPU is released.
     changed: Notify,
 }
 
@@ -34,8 +34,8 @@ impl Gpus {
         self.inner.holdings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Gives a container `wanted` GPUs, by id; those that it has already if it has any. They are nobody else's
-    /// before it is gone; once it is being destroyed, others may be told to wait for them.
+    /// Assigns `wanted` GPUs to a container and returns their ids. A container that already has GPUs keeps those. The
+    /// assignment is exclusive until release, but other containers can queue for the GPUs once destruction begins.
     pub fn assign(&self, container: &ContainerId, wanted: usize) -> Result<Vec<String>, TooFew> {
         let mut holdings = self.holdings();
         let new = holdings.of(container).is_empty();
@@ -46,8 +46,7 @@ impl Gpus {
         Ok(gpus)
     }
 
-    /// Gives a container that runs more GPUs, or takes some from it: it has `wanted` then. One that cannot have them keeps
-    /// what it has.
+    /// Changes the number of a running container's GPUs to `wanted`. On failure the container keeps its GPUs.
     pub fn resize(&self, container: &ContainerId, wanted: usize) -> Result<Vec<String>, TooFew> {
         let before = self.of(container).len();
         let gpus = self.holdings().resize(container, wanted)?;
@@ -57,14 +56,14 @@ impl Gpus {
         Ok(gpus)
     }
 
-    /// Takes up what the record of a container says. `started`: processes of it may be there.
+    /// Restores an assignment from a container's record. `started` means that the container may have processes.
     pub(crate) fn recover(&self, container: &ContainerId, ids: &[String], started: bool) {
         let mut gpus = Vec::new();
         for id in ids {
             if let Some(gpu) = self.find(id) {
                 gpus.push(gpu.id.clone());
             } else {
-                tracing::warn!(%container, id, "a container has a GPU that this machine has not any more");
+                tracing::warn!(%container, id, "a container is assigned a GPU that no longer exists");
                 gpus.push(id.clone());
             }
         }
@@ -81,11 +80,11 @@ impl Gpus {
         self.inner.inventory.find(id)
     }
 
-    /// Waits until no other container has any of this one's GPUs. Cancel-safe.
+    /// Waits until earlier containers have released this container's GPUs. Cancel-safe.
     pub(crate) async fn turn(&self, container: &ContainerId) {
         loop {
             let mut changed = std::pin::pin!(self.inner.changed.notified());
-            // Before the look, so that no change is missed.
+            // Enable before checking, so that no change is missed.
             changed.as_mut().enable();
             if self.holdings().has_all(container) {
                 return;
@@ -96,12 +95,12 @@ impl Gpus {
         }
     }
 
-    /// The container is being destroyed.
+    /// Marks the container as being destroyed, so that other containers can queue for its GPUs.
     pub(crate) fn ending(&self, container: &ContainerId) {
         self.holdings().end(container);
     }
 
-    /// The container is gone, and its record.
+    /// Releases the GPUs once the container and its record are gone.
     pub(crate) fn release(&self, container: &ContainerId) {
         if self.holdings().release(container) {
             self.inner.changed.notify_waiters();

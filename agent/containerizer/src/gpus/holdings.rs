@@ -1,8 +1,8 @@
-//! Who has which GPU.
+//! Tracks which container holds each GPU.
 //!
-//! A GPU is its holder's until that is gone with all its processes. The master takes a task's resources for free as soon as it
-//! hears of its end, which is a little earlier: a GPU may be promised to the next container while the last one is being
-//! destroyed. That one then waits for it.
+//! A container holds its GPUs until all its processes are gone. The master frees a task's resources slightly earlier,
+//! when it learns that the task ended. So a GPU can be assigned to a new container while the previous holder is being
+//! destroyed; the new container then waits.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -10,7 +10,7 @@ use mezzo_types::ContainerId;
 
 /// A container asks for more GPUs than are free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{wanted} GPUs are wanted, but only {free} of {all} are free")]
+#[error("{wanted} GPUs were requested, but only {free} of {all} are free")]
 pub struct TooFew {
     pub wanted: usize,
     pub free: usize,
@@ -21,13 +21,13 @@ pub struct TooFew {
 #[derive(Debug)]
 struct Slot {
     id: String,
-    /// Those that a record names but the machine has not, or not any more, are given to nobody.
-    given_out: bool,
-    /// The first has it, the others wait for it.
+    /// False for a GPU that a record names but the agent does not offer; it is never assigned again.
+    assignable: bool,
+    /// The current holder, followed by the waiting containers.
     containers: VecDeque<ContainerId>,
 }
 
-/// GPUs and containers.
+/// The assignment of GPUs to containers.
 #[derive(Debug, Default)]
 pub(super) struct Holdings {
     slots: Vec<Slot>,
@@ -36,13 +36,13 @@ pub(super) struct Holdings {
 }
 
 impl Holdings {
-    /// All free. They are given out in this order.
+    /// Starts with all GPUs free. They are assigned in the given order.
     pub(super) fn new(ids: impl IntoIterator<Item = String>) -> Self {
-        let slot = |id| Slot { id, given_out: true, containers: VecDeque::new() };
+        let slot = |id| Slot { id, assignable: true, containers: VecDeque::new() };
         Holdings { slots: ids.into_iter().map(slot).collect(), ending: BTreeSet::new() }
     }
 
-    /// Gives a container `wanted` GPUs, or none. One that has some keeps exactly those.
+    /// Assigns exactly `wanted` GPUs, or fails. A container that already has GPUs keeps exactly those.
     pub(super) fn assign(
         &mut self,
         container: &ContainerId,
@@ -53,25 +53,24 @@ impl Holdings {
             return Ok(held);
         }
         let ending = &self.ending;
-        let all = self.slots.iter().filter(|slot| slot.given_out).count();
+        let all = self.slots.iter().filter(|slot| slot.assignable).count();
         let mut free: Vec<&mut Slot> = self
             .slots
             .iter_mut()
-            .filter(|slot| slot.given_out)
+            .filter(|slot| slot.assignable)
             .filter(|slot| slot.containers.iter().all(|other| ending.contains(other)))
             .collect();
         if free.len() < wanted {
             return Err(TooFew { wanted, free: free.len(), all });
         }
-        // Stable: among those that are as free as others, the first.
+        // Prefer short queues. The sort is stable, so ties keep their order.
         free.sort_by_key(|slot| slot.containers.len());
         let mut given: Vec<&mut Slot> = free.into_iter().take(wanted).collect();
         given.iter_mut().for_each(|slot| slot.containers.push_back(container.clone()));
         Ok(self.of(container))
     }
 
-    /// Gives a container that runs GPUs beside those that it has, up to `wanted`; or takes those from it that it was
-    /// given last.
+    /// Changes the number of a running container's GPUs to `wanted`. Shrinking releases the last GPUs first.
     pub(super) fn resize(
         &mut self,
         container: &ContainerId,
@@ -85,10 +84,10 @@ impl Holdings {
             }
             return Ok(self.of(container));
         }
-        // Only what nobody has at all: a container that runs cannot wait for another's end.
+        // Use only unassigned GPUs, because a running container cannot wait.
         let missing = wanted - held.len();
-        let all = self.slots.iter().filter(|slot| slot.given_out).count();
-        let empty = |slot: &&mut Slot| slot.given_out && slot.containers.is_empty();
+        let all = self.slots.iter().filter(|slot| slot.assignable).count();
+        let empty = |slot: &&mut Slot| slot.assignable && slot.containers.is_empty();
         let mut free: Vec<&mut Slot> = self.slots.iter_mut().filter(empty).collect();
         if free.len() < missing {
             return Err(TooFew { wanted: missing, free: free.len(), all });
@@ -99,13 +98,14 @@ impl Holdings {
         Ok(self.of(container))
     }
 
-    /// Takes up what a record says. `started`: a process of the container may be there, so it comes before those that wait.
+    /// Restores an assignment from a record. A `started` container may have processes, so it goes ahead of waiting
+    /// containers.
     pub(super) fn recover(&mut self, container: &ContainerId, ids: &[String], started: bool) {
         for id in ids {
             let known = self.slots.iter().position(|slot| slot.id == *id);
             let at = known.unwrap_or_else(|| {
                 let containers = VecDeque::new();
-                self.slots.push(Slot { id: id.clone(), given_out: false, containers });
+                self.slots.push(Slot { id: id.clone(), assignable: false, containers });
                 self.slots.len() - 1
             });
             let containers = &mut self.slots[at].containers;
@@ -117,26 +117,26 @@ impl Holdings {
         }
     }
 
-    /// What a container has or waits for, in the order in which they are given out.
+    /// Returns the GPUs that a container holds or waits for, in inventory order.
     pub(super) fn of(&self, container: &ContainerId) -> Vec<String> {
         let has = |slot: &&Slot| slot.containers.contains(container);
         self.slots.iter().filter(has).map(|slot| slot.id.clone()).collect()
     }
 
-    /// Whether a container waits for none of its GPUs.
+    /// Returns whether a container holds all GPUs assigned to it.
     pub(super) fn has_all(&self, container: &ContainerId) -> bool {
         let mine = self.slots.iter().filter(|slot| slot.containers.contains(container));
         mine.into_iter().all(|slot| slot.containers.front() == Some(container))
     }
 
-    /// The container is being destroyed: others may wait for what it has.
+    /// Marks the container as being destroyed, so that other containers can queue for its GPUs.
     pub(super) fn end(&mut self, container: &ContainerId) {
         if self.slots.iter().any(|slot| slot.containers.contains(container)) {
             self.ending.insert(container.clone());
         }
     }
 
-    /// The container is gone. Whether it had any.
+    /// Releases a container's GPUs. Returns whether it had any.
     pub(super) fn release(&mut self, container: &ContainerId) -> bool {
         self.ending.remove(container);
         let mut had = false;
@@ -145,7 +145,7 @@ impl Holdings {
             slot.containers.retain(|other| other != container);
             had |= slot.containers.len() < before;
         }
-        self.slots.retain(|slot| slot.given_out || !slot.containers.is_empty());
+        self.slots.retain(|slot| slot.assignable || !slot.containers.is_empty());
         had
     }
 }

@@ -1,4 +1,4 @@
-//! What GPUs a machine has.
+//! The list of a machine's GPUs.
 
 use std::path::{Path, PathBuf};
 
@@ -6,21 +6,21 @@ use mezzo_agent_accounting::{Access, Device, DeviceKind};
 
 use crate::host::device_node::device_at;
 
-/// Who told of a GPU, which decides by what variables its user is told of it.
+/// The GPU's vendor, as far as known. Determines the environment variables that announce the GPU to a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Maker {
     /// NVML: the id is one that CUDA and NVIDIA's container tools understand.
     Nvidia,
-    /// The operator: it may be anybody's.
+    /// Listed in `--gpu-devices`; could be from any vendor.
     Unknown,
 }
 
 /// One GPU.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gpu {
-    /// Its UUID as NVML tells it, `GPU-…`; of one that the operator named, the path of its node. The same after every restart.
+    /// The NVML UUID (`GPU-…`), or the node's path for a GPU from `--gpu-devices`. Stable across restarts.
     pub id: String,
-    /// Its node, such as `/dev/nvidia0`.
+    /// Device node, such as `/dev/nvidia0`.
     pub path: PathBuf,
     pub device: Device,
     pub maker: Maker,
@@ -30,21 +30,21 @@ pub struct Gpu {
 const NVIDIA_MAJOR: u32 = 195;
 
 impl Gpu {
-    /// Whether it is driven by NVIDIA's driver, whoever told of it.
+    /// Returns whether the GPU uses NVIDIA's driver, however it was discovered.
     pub fn is_nvidia(&self) -> bool {
         self.maker == Maker::Nvidia
             || (self.device.kind == DeviceKind::Character && self.device.major == NVIDIA_MAJOR)
     }
 }
 
-/// The GPUs of a machine, in the order in which they are given out. Ids and devices differ.
+/// The GPUs of a machine, in assignment order. Ids and devices are unique.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Inventory {
     gpus: Vec<Gpu>,
 }
 
 impl Inventory {
-    /// A GPU whose id or device is another's already is left out; it is returned as the second.
+    /// Builds an inventory. GPUs with a duplicate id or device are left out and returned separately.
     pub(crate) fn new(found: Vec<Gpu>) -> (Self, Vec<Gpu>) {
         let mut gpus: Vec<Gpu> = Vec::new();
         let mut twice = Vec::new();
@@ -70,7 +70,7 @@ impl Inventory {
         self.gpus.is_empty()
     }
 
-    /// The GPU of this id. A path is also that of a GPU which the operator names by another path now.
+    /// Finds a GPU by id. A path also matches a GPU that is now configured under another path to the same device.
     pub fn find(&self, id: &str) -> Option<&Gpu> {
         let named = self.gpus.iter().find(|gpu| gpu.id == id);
         named.or_else(|| {

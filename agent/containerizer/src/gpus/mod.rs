@@ -1,9 +1,9 @@
-//! GPUs: which there are, and who has which.
+//! GPU discovery and assignment.
 //!
-//! - [`discover`]: those that NVML knows, or that the operator names, as an [`Inventory`];
-//! - [`Gpus`]: the agent's, each with the container that has it: a GPU is one container's until that is gone.
+//! - [`discover`] builds an [`Inventory`] from NVML or from `--gpu-devices`.
+//! - [`Gpus`] assigns each GPU to one container at a time.
 //!
-//! What a container may do with them is the business of the isolator `gpus`.
+//! The `gpus` isolator gives containers access to their GPUs.
 
 mod control;
 mod discover;

@@ -1,4 +1,4 @@
-//! GPUs that the operator names by their nodes.
+//! GPUs listed in `--gpu-devices`.
 
 use std::path::{Path, PathBuf};
 
@@ -10,15 +10,15 @@ use crate::host::device_node::{NodeError, device_at};
 /// Why `--gpu-devices` cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum NamedError {
-    #[error("'{path}' is no absolute path; name nodes such as /dev/dri/renderD128")]
+    #[error("'{path}' is not an absolute path; list device nodes such as /dev/dri/renderD128")]
     Relative { path: PathBuf },
-    #[error("a path of the list is of no use; correct it, or load the driver that makes the node")]
+    #[error("unusable path; correct it, or load the driver that creates the node")]
     Node(#[source] NodeError),
-    #[error("{path} is the same device as another of the list; name each once")]
+    #[error("{path} is the same device as another entry; list each GPU once")]
     Twice { path: PathBuf },
 }
 
-/// One GPU for each path, known by it: the path is its id.
+/// Builds an inventory with one GPU per path. The path is the GPU's id.
 pub(super) fn named(paths: &[PathBuf]) -> Result<Inventory, NamedError> {
     let gpus = paths.iter().map(|path| gpu(path)).collect::<Result<_, _>>()?;
     match Inventory::new(gpus) {

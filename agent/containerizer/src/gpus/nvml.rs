@@ -1,5 +1,5 @@
-//! GPUs that NVIDIA's management library knows. The library belongs to the driver: it is looked for when the agent starts,
-//! and a machine without it is one without GPUs.
+//! Detects GPUs with the NVIDIA Management Library (NVML). The library ships with the driver and is loaded at startup;
+//! without it no GPUs are detected.
 
 use std::ffi::OsStr;
 use std::path::Path;
@@ -11,30 +11,30 @@ use nvml_wrapper::error::NvmlError;
 use super::{Gpu, Inventory, Maker};
 use crate::host::device_node::device_at;
 
-/// As the driver's packages install it; the loader finds it.
+/// The library's name, as installed by the driver packages.
 const LIBRARY: &str = "libnvidia-ml.so.1";
-/// More GPUs than any machine has: a library that tells of more is out of its mind.
+/// Sanity limit on the number of GPUs that NVML reports.
 const GPUS_MAX: u32 = 1024;
 
-/// What asking the library comes to.
+/// The result of querying NVML.
 #[derive(Debug)]
 pub(super) enum Answer {
     Found(Inventory),
     /// There is no library.
     Absent,
-    /// It is there, but something is wrong with it or its driver.
+    /// The library exists, but it or the driver failed.
     Failed(NvmlError),
 }
 
-/// Asks the library at `path`, or the one that the loader finds; `nodes` is where the GPUs' nodes are. May take seconds where the
-/// driver has to be woken up.
+/// Queries the library at `path`, or the default library. `nodes` is the directory of the device nodes. Can take
+/// seconds while the driver wakes up.
 pub(super) fn ask(path: Option<&OsStr>, nodes: &Path) -> Answer {
     let path = path.unwrap_or(OsStr::new(LIBRARY));
     match list(path, nodes) {
         Ok(gpus) => {
             let (inventory, twice) = Inventory::new(gpus);
             for gpu in twice {
-                tracing::warn!(id = gpu.id, path = %gpu.path.display(), "NVML tells of a GPU twice");
+                tracing::warn!(id = gpu.id, path = %gpu.path.display(), "NVML reports a GPU twice");
             }
             Answer::Found(inventory)
         }
@@ -47,15 +47,15 @@ fn list(path: &OsStr, nodes: &Path) -> Result<Vec<Gpu>, NvmlError> {
     let library = Nvml::builder().lib_path(path).init()?;
     let count = library.device_count()?;
     if count > GPUS_MAX {
-        tracing::warn!(count, used = GPUS_MAX, "NVML tells of more GPUs than are used");
+        tracing::warn!(count, used = GPUS_MAX, "NVML reports more GPUs than are supported");
     }
     let mut gpus = Vec::new();
     for index in 0..count.min(GPUS_MAX) {
-        // One that has fallen off the bus does not take the others with it.
+        // A GPU that has fallen off the bus must not disable the remaining GPUs.
         match gpu(&library, index, nodes) {
             Ok(gpu) => gpus.extend(gpu),
             Err(error) => {
-                tracing::warn!(index, %error, "a GPU is not used: NVML cannot tell of it")
+                tracing::warn!(index, %error, "skipping a GPU that NVML cannot query")
             }
         }
     }
@@ -73,14 +73,14 @@ fn gpu(library: &Nvml, index: u32, nodes: &Path) -> Result<Option<Gpu>, NvmlErro
             tracing::warn!(
                 id,
                 error,
-                "a GPU is not used: make its node, for instance by `nvidia-modprobe`"
+                "skipping a GPU without a device node; create it, for example with `nvidia-modprobe`"
             );
             Ok(None)
         }
     }
 }
 
-/// The loader tells a missing file and a damaged one apart in words only.
+/// Returns whether the library is missing. Only the loader's message distinguishes that from a corrupt file.
 fn is_absent(error: &NvmlError, path: &OsStr) -> bool {
     let absent =
         format!("{}: cannot open shared object file: No such file", path.to_string_lossy());

@@ -1,5 +1,5 @@
-/* Stands for NVIDIA's management library in the tests of discovery: two GPUs, and what nvml-wrapper calls to know them.
-   With BROKEN it is a library whose driver is of another version, with HALF one that has lost its second GPU. */
+/* A stub of NVML for the discovery tests: reports two GPUs through the calls that nvml-wrapper makes.
+   BROKEN simulates a driver version mismatch; HALF simulates the loss of the second GPU. */
 #include <string.h>
 
 typedef int result;

@@ -1,4 +1,4 @@
-//! Discovery by a library that the test compiles, and who gets what.
+//! Tests of discovery, with a stub of NVML, and of assignment.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use super::holdings::Holdings;
 use super::nvml::{self, Answer};
 use super::*;
 
-/// GPUs as the kernel numbers NVIDIA's (Linux, `Documentation/admin-guide/devices.txt`).
+/// Major number of NVIDIA GPUs (Linux, `Documentation/admin-guide/devices.txt`).
 const NVIDIA: u32 = 195;
 
 /// The stub of NVML, compiled into `directory`.
@@ -45,11 +45,11 @@ fn asked(path: impl AsRef<OsStr>, nodes: &Path) -> Inventory {
 }
 
 #[test]
-fn nvml_tells_of_gpus_that_have_nodes() {
+fn detects_only_gpus_with_device_nodes() {
     let directory = tempfile::tempdir().expect("tempdir");
     let nodes = directory.path();
     let whole = library(nodes, "WHOLE");
-    assert!(asked(&whole, nodes).is_empty(), "without nodes nobody can use them");
+    assert!(asked(&whole, nodes).is_empty(), "GPUs without nodes are unusable");
     let paths = [node(nodes, "nvidia0", 0), node(nodes, "nvidia1", 1)];
     let found = asked(&whole, nodes);
     let of = |id: &str, minor: u32| Gpu {
@@ -64,14 +64,14 @@ fn nvml_tells_of_gpus_that_have_nodes() {
 }
 
 #[test]
-fn a_library_that_fails_is_told_from_one_that_is_not_there() {
+fn distinguishes_failing_library_from_missing_library() {
     let directory = tempfile::tempdir().expect("tempdir");
     let broken = library(directory.path(), "BROKEN");
     assert!(matches!(nvml::ask(Some(broken.as_os_str()), directory.path()), Answer::Failed(_)));
     let no_library = directory.path().join("empty.so");
     std::fs::write(&no_library, "").expect("writes");
     assert!(matches!(nvml::ask(Some(no_library.as_os_str()), directory.path()), Answer::Failed(_)));
-    // As `libnvidia-ml.so.1` is on most machines: nowhere that the loader looks.
+    // Not in the search path, like `libnvidia-ml.so.1` on most machines.
     let absent = nvml::ask(Some(OsStr::new("libmezzo-nowhere.so.1")), directory.path());
     assert!(matches!(absent, Answer::Absent), "{absent:?}");
     // A machine whose library fails has no GPUs, and starts.
@@ -79,10 +79,7 @@ fn a_library_that_fails_is_told_from_one_that_is_not_there() {
     assert!(discover(&options).expect("goes on").is_empty());
     let options = GpuOptions { nvml_library: Some("/no/such.so".into()), ..GpuOptions::default() };
     let refused = discover(&options).expect_err("the operator named it").to_string();
-    assert!(
-        refused.starts_with("--nvml-library names /no/such.so, which is not there"),
-        "{refused}"
-    );
+    assert!(refused.starts_with("--nvml-library /no/such.so does not exist"), "{refused}");
 }
 
 #[test]
@@ -98,7 +95,7 @@ fn named_nodes_are_gpus() {
     assert_eq!(ids, [paths[0].to_str().unwrap(), paths[1].to_str().unwrap()]);
     assert_eq!(found.gpus()[1].device, Device::character(NVIDIA, 241, Access::READ_WRITE));
 
-    // By another path it is the same one, also to records of a time when it was called so.
+    // Another path to the same device finds the same GPU, so old records stay valid.
     let link = directory.path().join("link");
     std::os::unix::fs::symlink(&paths[1], &link).expect("links");
     assert_eq!(found.find(link.to_str().unwrap()), Some(&found.gpus()[1]));
@@ -108,14 +105,14 @@ fn named_nodes_are_gpus() {
     let file = directory.path().join("file");
     std::fs::write(&file, "").expect("writes");
     for (path, words) in [
-        (PathBuf::from("nvidia0"), "'nvidia0' is no absolute path"),
-        (directory.path().join("missing"), "missing cannot be looked at"),
-        (file, "file is no device node"),
+        (PathBuf::from("nvidia0"), "'nvidia0' is not an absolute path"),
+        (directory.path().join("missing"), "missing cannot be accessed"),
+        (file, "file is not a device node"),
         (again, "again is the same device as another"),
     ] {
         let refused = named(&[paths[0].clone(), path]).expect_err(words);
         assert!(
-            refused.starts_with("--gpu-devices cannot be used") && refused.contains(words),
+            refused.starts_with("invalid --gpu-devices") && refused.contains(words),
             "{refused}"
         );
     }
@@ -126,7 +123,7 @@ fn holdings(ids: &[&str]) -> Holdings {
 }
 
 #[test]
-fn a_gpu_is_one_containers_until_that_is_gone() {
+fn gpu_is_exclusive_until_released() {
     let [one, two, three, four] = ["one", "two", "three", "four"].map(ContainerId::from);
     let mut gpus = holdings(&["a", "b", "c"]);
     assert_eq!(gpus.resize(&one, 0), Ok(vec![]));
@@ -140,7 +137,7 @@ fn a_gpu_is_one_containers_until_that_is_gone() {
     assert_eq!(gpus.assign(&one, 2), Ok(vec!["a".to_owned(), "b".to_owned()]), "it keeps them");
     assert_eq!(gpus.assign(&two, 1), Ok(vec!["c".to_owned()]));
     let refused = gpus.assign(&three, 1).expect_err("none is free");
-    assert_eq!(refused.to_string(), "1 GPUs are wanted, but only 0 of 3 are free");
+    assert_eq!(refused.to_string(), "1 GPUs were requested, but only 0 of 3 are free");
     assert_eq!(gpus.of(&three), [""; 0]);
     // The master knows of the end before the container is gone.
     gpus.end(&one);
@@ -150,7 +147,7 @@ fn a_gpu_is_one_containers_until_that_is_gone() {
     assert!(gpus.release(&one) && !gpus.release(&one));
     assert!(gpus.has_all(&three));
     assert_eq!(gpus.assign(&four, 1), Ok(vec!["b".to_owned()]));
-    // One that gives up before its turn is out of the way.
+    // A container that ends while waiting leaves the queue.
     gpus.end(&three);
     assert_eq!(gpus.assign(&one, 1), Ok(vec!["a".to_owned()]));
     gpus.end(&one);
@@ -159,10 +156,10 @@ fn a_gpu_is_one_containers_until_that_is_gone() {
 }
 
 #[test]
-fn records_are_taken_up() {
+fn recovers_assignments_from_records() {
     let [runs, waited, new] = ["z-runs", "a-waited", "new"].map(ContainerId::from);
     let mut gpus = holdings(&["a", "b"]);
-    // Whatever the order of the records, what may run comes first.
+    // A started container comes first, regardless of the order of the records.
     gpus.recover(&waited, &["a".to_owned()], false);
     gpus.recover(&runs, &["a".to_owned(), "gone".to_owned()], true);
     assert!(gpus.has_all(&runs) && !gpus.has_all(&waited));
@@ -191,9 +188,9 @@ async fn the_next_container_waits_for_its_turn() {
 }
 
 proptest! {
-    /// Whatever happens, in whatever order: whoever lives shares with nobody, and gets what it asked for or nothing.
+    /// Live containers never share a GPU, and assignments are all or nothing, in any order of events.
     #[test]
-    fn no_two_share(steps in proptest::collection::vec((0..3, 0..6usize, 1..4usize), 1..60)) {
+    fn live_containers_never_share_gpu(steps in proptest::collection::vec((0..3, 0..6usize, 1..4usize), 1..60)) {
         let mut gpus = holdings(&["a", "b", "c", "d"]);
         let ids: Vec<ContainerId> = (0..6).map(|n| format!("c{n}").as_str().into()).collect();
         let mut ending = [false; 6];

@@ -1,4 +1,4 @@
-//! Nodes of devices, which stand for numbers.
+//! Resolves device nodes to device numbers.
 
 use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
@@ -7,22 +7,22 @@ use std::path::{Path, PathBuf};
 use mezzo_agent_accounting::{Access, Device, DeviceKind};
 use nix::sys::stat::{major, minor};
 
-/// Why a path is no device.
+/// Failure to resolve a path to a device.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
-    #[error("{path} cannot be looked at")]
+    #[error("{path} cannot be accessed")]
     Look {
         path: PathBuf,
         #[source]
         source: io::Error,
     },
-    #[error("{path} is no device node")]
+    #[error("{path} is not a device node")]
     NoDevice { path: PathBuf },
     #[error("the device numbers of {path} are out of range")]
     Numbers { path: PathBuf },
 }
 
-/// The device behind a node, for this access.
+/// Returns the device that the node at `path` refers to, with the given access.
 pub(crate) fn device_at(path: &Path, access: Access) -> Result<Device, NodeError> {
     let facts = std::fs::metadata(path)
         .map_err(|source| NodeError::Look { path: path.to_owned(), source })?;

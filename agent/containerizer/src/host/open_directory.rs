@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 /// Mode of a directory that all users may enter. Only root may list it: it can have names of tasks.
 const MODE: u32 = 0o711;
 
-/// Makes a directory and those above it that do not exist, as `mkdir -p`. All users can pass through them, whatever the umask of the
-/// agent is: otherwise tasks could not open files in their own sandboxes by absolute paths.
+/// Creates a directory and its missing parents, like `mkdir -p`. All users can traverse them regardless of the agent's
+/// umask; otherwise tasks could not open their sandbox files by absolute path.
 pub fn create_open(path: &Path) -> io::Result<()> {
     match DirBuilder::new().mode(MODE).create(path) {
         Ok(()) => fs::set_permissions(path, Permissions::from_mode(MODE)),

@@ -151,7 +151,7 @@ async fn a_check_that_takes_too_long_ends_with_all_that_descends_from_it() {
     let line = "setsid sh -c 'sleep 1000 & exec sleep 1000' & sleep 1000 & wait";
     assert!(f.containers.check(&"c1".into(), check(line, Some(Duration::from_millis(500)))));
     let outcome = f.checked("c1").await;
-    let why = "it took longer than timeout_seconds, 0.5 s";
+    let why = "timed out after 0.5 s (timeout_seconds)";
     assert_eq!(outcome, CheckOutcome::Failed(why.to_owned()));
     f.until("all of it ends", |f| processes(f) == before).await;
 

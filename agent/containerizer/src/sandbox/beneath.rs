@@ -1,7 +1,7 @@
-//! Files of a sandbox whose task may be hostile, opened so that nothing leads out of it.
+//! Opens files in the sandbox of a possibly hostile task, without escaping from the sandbox.
 //!
-//! The kernel resolves paths with the sandbox as their bound. What is found is looked at before it is opened, so that no pipe is
-//! waited for and no device is woken.
+//! The kernel confines path resolution to the sandbox. The file type is checked before opening, because opening a pipe
+//! can block and opening a device can have side effects.
 
 use std::fs::File;
 use std::io;
@@ -13,13 +13,13 @@ use nix::errno::Errno;
 use nix::fcntl::{AtFlags, OFlag, OpenHow, ResolveFlag, open, openat2};
 use nix::sys::stat::{FileStat, Mode, SFlag, fstatat};
 
-/// Entries of a directory that are listed at most: an answer is built in memory.
+/// Maximum number of entries in a listing, which is built in memory.
 pub(crate) const ENTRIES_MAX: usize = 20_000;
 
-/// Why something in a sandbox is not shown.
+/// Failure to open or list a path in a sandbox.
 #[derive(Debug, thiserror::Error)]
 pub enum Refused {
-    #[error("there is nothing of that name")]
+    #[error("no such file or directory")]
     Missing,
     #[error("it leads out of the sandbox")]
     Outside,
@@ -27,13 +27,11 @@ pub enum Refused {
     Kind(&'static str),
     #[error("it is a hard link to a file of another user")]
     Foreign,
-    #[error("it is no directory")]
+    #[error("it is not a directory")]
     NoDirectory,
-    #[error(
-        "the directory has more than {ENTRIES_MAX} entries, which is more than one answer holds"
-    )]
+    #[error("the directory has more than {ENTRIES_MAX} entries, too many to list")]
     TooMany,
-    #[error("the system refused")]
+    #[error("I/O error")]
     Failed(#[source] io::Error),
 }
 
@@ -53,21 +51,21 @@ impl From<io::Error> for Refused {
     }
 }
 
-/// Something in a directory.
+/// A directory entry.
 #[derive(Debug)]
 pub struct Entry {
     pub name: String,
     pub facts: FileStat,
 }
 
-/// What a path leads to.
+/// An opened file or directory.
 #[derive(Debug)]
 pub(crate) enum Found {
     File(File),
     Directory(OwnedFd),
 }
 
-/// Whether a path stays below where it starts, links aside.
+/// Returns whether a path is relative and has no `..`. Does not consider symbolic links.
 pub fn is_beneath(path: &str) -> bool {
     let inside = |component| matches!(component, Component::Normal(_) | Component::CurDir);
     Path::new(path).components().all(inside)
@@ -84,7 +82,7 @@ pub fn open_beneath(directory: impl AsFd, path: &str) -> Result<File, Refused> {
 /// Opens a regular file or a directory below `directory`.
 pub(crate) fn find_beneath(directory: impl AsFd, path: &str) -> Result<Found, Refused> {
     let path = if path.is_empty() { "." } else { path };
-    let found = File::from(look_beneath(&directory, Path::new(path))?);
+    let found = File::from(resolve_beneath(&directory, Path::new(path))?);
     let facts = found.metadata()?;
     let kind = SFlag::from_bits_truncate(facts.mode() & SFlag::S_IFMT.bits());
     let directory_wanted = match kind {
@@ -93,29 +91,29 @@ pub(crate) fn find_beneath(directory: impl AsFd, path: &str) -> Result<Found, Re
         kind => return Err(Refused::Kind(kind_name(kind))),
     };
     if kind == SFlag::S_IFREG && facts.nlink() > 1 {
-        // Where hard links are not protected (fs.protected_hardlinks), anybody can link to anything.
+        // Without fs.protected_hardlinks, a task can hard-link any user's file.
         let owner = nix::sys::stat::fstat(&directory)?.st_uid;
         if owner != 0 && owner != facts.uid() {
             return Err(Refused::Foreign);
         }
     }
-    // The very same file, whatever lies at the path by now.
+    // Reopen the same file, even if the path has changed.
     let again = format!("/proc/self/fd/{}", found.as_raw_fd());
     let flags = OFlag::O_RDONLY | OFlag::O_NONBLOCK | OFlag::O_NOCTTY | OFlag::O_CLOEXEC;
     let opened = open(again.as_str(), flags | directory_wanted, Mode::empty())?;
     Ok(if kind == SFlag::S_IFDIR { Found::Directory(opened) } else { Found::File(opened.into()) })
 }
 
-/// Finds what a path below `directory` leads to, without opening it.
-fn look_beneath(directory: impl AsFd, path: &Path) -> Result<OwnedFd, Errno> {
+/// Resolves a path below `directory` to an O_PATH descriptor.
+fn resolve_beneath(directory: impl AsFd, path: &Path) -> Result<OwnedFd, Errno> {
     let how = OpenHow::new()
         .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
         .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_MAGICLINKS);
     openat2(directory, path, how)
 }
 
-/// The entries of a directory below `directory`, by name. Of a link it tells what that leads to, as Mesos does, unless that is
-/// nothing, or outside.
+/// Lists a directory below `directory`, sorted by name. As in Mesos, a symbolic link shows its target's metadata,
+/// unless the target is missing or outside the sandbox.
 pub fn list_beneath(directory: impl AsFd, path: &str) -> Result<Vec<Entry>, Refused> {
     let Found::Directory(found) = find_beneath(&directory, path)? else {
         return Err(Refused::NoDirectory);
@@ -126,11 +124,11 @@ pub fn list_beneath(directory: impl AsFd, path: &str) -> Result<Vec<Entry>, Refu
         if entries.len() == ENTRIES_MAX {
             return Err(Refused::TooMany);
         }
-        // It may have gone since.
+        // The entry may have been removed meanwhile.
         let flags = AtFlags::AT_SYMLINK_NOFOLLOW;
         let Ok(mut facts) = fstatat(&found, name.as_os_str(), flags) else { continue };
         if facts.st_mode & SFlag::S_IFMT.bits() == SFlag::S_IFLNK.bits() {
-            let target = look_beneath(&directory, &Path::new(path).join(&name));
+            let target = resolve_beneath(&directory, &Path::new(path).join(&name));
             facts = target.and_then(nix::sys::stat::fstat).unwrap_or(facts);
         }
         entries.push(Entry { name: name.to_string_lossy().into_owned(), facts });
@@ -144,7 +142,7 @@ fn kind_name(kind: SFlag) -> &'static str {
         SFlag::S_IFIFO => "a pipe",
         SFlag::S_IFSOCK => "a socket",
         SFlag::S_IFBLK | SFlag::S_IFCHR => "a device",
-        _ => "no regular file",
+        _ => "a special file",
     }
 }
 
@@ -157,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_leads_out_or_is_no_file_is_refused_with_the_reason() {
+    fn rejects_escapes_and_special_files_with_reason() {
         let work = tempfile::tempdir().expect("tempdir");
         let sandbox = work.path().join("sandbox");
         std::fs::create_dir_all(sandbox.join("deep/er")).expect("directories");
@@ -186,7 +184,7 @@ mod tests {
         assert_eq!(said("null"), "it is a device, and only regular files are read");
         assert_eq!(said("deep"), "it is a directory, and only regular files are read");
         assert_eq!(said("hard"), "it is a hard link to a file of another user");
-        assert_eq!(said("none"), "there is nothing of that name");
+        assert_eq!(said("none"), "no such file or directory");
 
         let names = |path: &str| {
             let entries = list_beneath(&directory, path).unwrap_or_else(|e| panic!("{path}: {e}"));

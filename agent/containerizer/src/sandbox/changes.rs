@@ -1,4 +1,4 @@
-//! Notices of writes to files, for all who follow one: a single inotify instance, of which a user has few.
+//! Notifies followers of writes to files. All share one inotify instance, because instances per user are limited.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -16,7 +16,7 @@ use tokio::task::AbortHandle;
 /// An inotify instance that the runtime waits on.
 pub(super) struct Notices {
     inotify: Inotify,
-    /// The same open description.
+    /// A duplicate of the inotify descriptor.
     ready: AsyncFd<OwnedFd>,
 }
 
@@ -33,17 +33,17 @@ impl Notices {
     }
 
     pub(super) fn add(&self, file: &File, flags: AddWatchFlags) -> io::Result<WatchDescriptor> {
-        // By its descriptor: the task may have put another file in its place.
+        // Watch through the descriptor, because the task may have replaced the file.
         let path = format!("/proc/self/fd/{}", file.as_raw_fd());
         Ok(self.inotify.add_watch(path.as_str(), flags)?)
     }
 
     pub(super) fn remove(&self, watch: WatchDescriptor) {
-        // It went by itself if the file did, or if it was for one notice.
+        // The watch is already gone if the file was deleted or a one-shot watch fired.
         let _ = self.inotify.rm_watch(watch);
     }
 
-    /// What happened since the last time; waits for something.
+    /// Waits for events and returns them.
     pub(super) async fn next(&self) -> io::Result<Vec<InotifyEvent>> {
         let mut ready = self.ready.readable().await?;
         // Cleared first: an event between the two makes the descriptor ready again.
@@ -51,7 +51,7 @@ impl Notices {
         self.now()
     }
 
-    /// What happened since the last time, if anything did.
+    /// Returns the pending events without waiting.
     pub(super) fn now(&self) -> io::Result<Vec<InotifyEvent>> {
         match self.inotify.read_events() {
             Ok(events) => Ok(events),
@@ -72,11 +72,11 @@ struct Shared {
 
 struct Hub {
     notices: Notices,
-    /// As many as there are files that somebody follows.
+    /// One entry per followed file.
     followed: Mutex<BTreeMap<WatchDescriptor, watch::Sender<()>>>,
 }
 
-/// One reader's interest in one file; ends when it is dropped.
+/// One reader's subscription to one file; ends on drop.
 pub struct Following {
     hub: Arc<Hub>,
     watch: WatchDescriptor,
@@ -103,13 +103,13 @@ impl Changes {
         let pumped = Arc::clone(&hub);
         let pump = tokio::spawn(async move {
             while let Ok(events) = pumped.notices.next().await {
-                pumped.tell(&events);
+                pumped.notify(&events);
             }
         });
         Ok(Changes(Arc::new(Shared { hub, pump: pump.abort_handle() })))
     }
 
-    /// Follows a file: whatever is written to it from now on is noticed.
+    /// Subscribes to all future writes to a file.
     pub fn follow(&self, file: &File) -> io::Result<Following> {
         let hub = Arc::clone(&self.0.hub);
         let mut followed = hub.followed.lock().unwrap_or_else(PoisonError::into_inner);
@@ -127,11 +127,11 @@ impl Drop for Shared {
 }
 
 impl Hub {
-    fn tell(&self, events: &[InotifyEvent]) {
+    fn notify(&self, events: &[InotifyEvent]) {
         let followed = self.followed.lock().unwrap_or_else(PoisonError::into_inner);
         for event in events {
             if event.mask.contains(AddWatchFlags::IN_Q_OVERFLOW) {
-                // Something was missed: everybody looks.
+                // Events were lost, so wake all followers.
                 for file in followed.values() {
                     file.send_replace(());
                 }
@@ -145,12 +145,12 @@ impl Hub {
 impl Following {
     /// Waits until the file was written to since the last time. Cancel-safe.
     pub async fn changed(&mut self) {
-        let told = match &mut self.changed {
+        let notified = match &mut self.changed {
             Some(changed) => changed.changed().await.is_ok(),
             None => false,
         };
-        if !told {
-            // The sender lives as long as this does; nothing will ever be told otherwise.
+        if !notified {
+            // Not expected: the sender outlives this subscription.
             std::future::pending::<()>().await;
         }
     }
@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn all_who_follow_a_file_are_told_and_nothing_stays_when_they_stop() {
+    async fn notifies_all_followers_and_removes_unused_watch() {
         let changes = Changes::start().expect("inotify");
         let mut file = tempfile::tempfile().expect("a file");
         let mut one = changes.follow(&file).expect("follows");

@@ -1,9 +1,11 @@
-//! Garbage collection: sandboxes of ended runs go by age and disk headroom.
+//! Garbage collection: removes the sandboxes of ended runs, based on age and disk headroom.
 //!
-//! The rule is the core's ([`Collection`], [`Retention`]); here are the clock, the disk and the directories. A sandbox's time of
-//! ending is its modification time: the agent sets it when a run ends, so a later agent, also one with another id, reads
-//! it off the directory. A sandbox that goes is first moved to `removing/`, in one step, and removed there: nobody sees half a
-//! sandbox, and what a crash leaves there is removed by the next agent.
+//! The core defines the policy ([`Collection`], [`Retention`]); this module supplies the clock and the file operations.
+//! The agent stores a run's end time as the sandbox's modification time, so any later agent can read it, even under
+//! another agent id.
+//!
+//! A sandbox is moved atomically to `removing/` and deleted there. So a partly deleted sandbox is never visible, and
+//! the next agent finishes a removal that a crash interrupted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -25,15 +27,16 @@ use super::removal::{RemovalError, remove_tree};
 use super::{SandboxOf, sandbox_path};
 use crate::host::clock::Clock;
 
-/// Trees that are removed at the same time: a huge one does not keep the others waiting, and the disk is the tasks'.
+/// Maximum number of concurrent removals: a huge tree must not block the queue, but tasks need the disk too.
 const REMOVALS_AT_ONCE: usize = 2;
-/// Where sandboxes are, in the work directory. They may have a disk of their own there.
+/// Subdirectory of the work directory that holds the sandboxes. It may be a separate file system.
 pub(crate) const SANDBOXES: &str = "slaves";
-/// Where sandboxes go to be removed: in the work directory, or among the sandboxes if they have a disk of their own.
+/// Directory for sandboxes that are being deleted. If the sandboxes have their own file system, `REMOVING_OF_OWN` on
+/// that file system is used instead.
 pub(crate) const REMOVING: &str = "removing";
 const REMOVING_OF_OWN: &str = ".removing";
 
-/// What the collector has done and has to do, for `gc/…` metrics.
+/// Removal counts for the `gc/…` metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Removals {
     pub pending: u64,
@@ -44,13 +47,13 @@ pub struct Removals {
 #[derive(Debug)]
 pub(super) struct Collector {
     work_dir: PathBuf,
-    /// On the same disk as the sandboxes, so that they go there in one step.
+    /// Shares a file system with the sandboxes, so that moving them is atomic.
     removing_dir: PathBuf,
     clock: Clock,
     retention: Retention,
     interval: Duration,
     state: Mutex<State>,
-    /// Read while directories for a run are made, written while empty ones are removed.
+    /// Read-locked while a run's directories are created, write-locked while empty directories are removed.
     pub(super) layout: RwLock<()>,
     changed: Notify,
     turns: Arc<Semaphore>,
@@ -60,16 +63,15 @@ pub(super) struct Collector {
     stop: AtomicBool,
 }
 
-/// As large as the set of sandboxes that are there.
+/// The collector's state. The number of sandboxes on disk bounds its size.
 #[derive(Debug, Default)]
 struct State {
     /// Containers that have not ended, with their sandboxes if those are known.
     living: BTreeMap<ContainerId, Option<SandboxOf>>,
     ended: Collection<SandboxOf>,
-    /// Could not be put away. Tried again after the next look at the disk, not at once: what is in the way seldom goes
-    /// sooner.
+    /// Sandboxes that could not be moved. Retried after the next disk check, since an immediate retry rarely helps.
     refused: Vec<SandboxOf>,
-    /// In `removing/`, and could not be removed entirely. Tried again at each look at the disk.
+    /// Entries of `removing/` that could not be fully deleted. Retried at each disk check.
     stuck: BTreeSet<String>,
     next: u64,
 }
@@ -77,8 +79,8 @@ struct State {
 impl Collector {
     pub(super) fn new(work_dir: &Path, retention: Retention, interval: Duration) -> Arc<Collector> {
         let removing_dir = removing_dir(work_dir);
-        // On a full disk it could not be made any more, and nothing could be removed. If it cannot be made now, it is
-        // when it is needed, and that says why not.
+        // Create it early: on a full disk that would fail and block all removals. After a failure here, the first
+        // removal tries again and reports the error.
         let _ = make_private(&removing_dir);
         Arc::new(Collector {
             work_dir: work_dir.to_owned(),
@@ -97,15 +99,15 @@ impl Collector {
         })
     }
 
-    /// A container that is about to run, or was found running: its sandbox stays.
+    /// Protects the sandbox of a container that is about to run or was found running.
     pub(super) fn begin(&self, container: &ContainerId, sandbox: Option<SandboxOf>) {
         self.state().living.insert(container.clone(), sandbox);
     }
 
-    /// The container has ended, from now on its sandbox ages. A few calls of the file system.
+    /// Starts aging the sandbox of an ended container. Makes a few file system calls.
     pub(super) fn ended(&self, container: &ContainerId) {
         let sandbox = self.state().living.remove(container);
-        // One that is not known yet is found by the scan.
+        // If the sandbox is not known yet, the scan finds it.
         if let Some(Some(sandbox)) = sandbox {
             self.age_from_now(sandbox);
         }
@@ -113,12 +115,12 @@ impl Collector {
 
     fn age_from_now(&self, sandbox: SandboxOf) {
         let Ok(path) = sandbox_path(&self.work_dir, &sandbox) else { return };
-        match note_ending(&path) {
+        match record_end_time(&path) {
             Ok(()) => {}
-            // The launch did not come as far.
+            // The launch failed before it created the sandbox.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return,
             Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "the time of a run's ending could not be noted");
+                tracing::warn!(path = %path.display(), %error, "could not record the end time of a sandbox");
             }
         }
         let now = self.clock.now();
@@ -126,8 +128,8 @@ impl Collector {
         self.changed.notify_one();
     }
 
-    /// Looks for sandboxes of earlier agents, also of earlier ids of this one. `recorded` are those whose ending was not seen: the
-    /// machine went down under them. Blocks.
+    /// Finds the sandboxes of earlier agents, under any agent id. `recorded` lists containers whose end was not
+    /// observed because the machine went down; they start aging now. Blocks.
     pub(super) fn scan(&self, recorded: &BTreeSet<ContainerId>) {
         let mut found = 0;
         for (sandbox, modified_unix_ns) in sandboxes(&self.work_dir) {
@@ -168,8 +170,8 @@ impl Collector {
         }
     }
 
-    /// The age that the formula allows with the disk as it is now. Zero if the agent takes no new tasks for lack of space: on a
-    /// small disk that happens before the formula gives zero.
+    /// Returns the maximum sandbox age for the current disk usage. Zero if the disk is too full for new tasks, which on
+    /// a small disk happens before the formula reaches zero.
     pub(super) fn allowed_age(&self) -> Duration {
         let disk = disk_of_sandboxes(&self.work_dir);
         match lacks_room(&disk) {
@@ -178,7 +180,7 @@ impl Collector {
         }
     }
 
-    /// Collects for ever. While nothing waits, nothing wakes it.
+    /// Runs the collector forever. Sets no timer while no sandbox awaits removal.
     pub(super) async fn collect(self: Arc<Self>) {
         let mut allowed = self.allowed_age();
         let mut measured = self.clock.now();
@@ -189,7 +191,7 @@ impl Collector {
                 self.retry_refused();
                 self.retry_stuck();
             } else if allowed.is_zero() {
-                // What was removed since may have been enough.
+                // Recent removals may have freed enough space.
                 allowed = self.allowed_age();
             }
             self.remove_older(allowed);
@@ -199,7 +201,7 @@ impl Collector {
                 let left = !state.refused.is_empty() || !state.stuck.is_empty();
                 let waiting = due.is_some() || left;
                 let look = waiting.then(|| measured.plus(self.interval));
-                // With all turns taken, the one that ends tells.
+                // If all permits are taken, the next removal to finish wakes this loop.
                 let due = due.filter(|_| self.turns.available_permits() > 0);
                 look.into_iter().chain(due).min()
             };
@@ -232,16 +234,16 @@ impl Collector {
             self.removing.fetch_add(1, Ordering::Relaxed);
             let this = Arc::clone(self);
             tokio::task::spawn_blocking(move || {
-                match this.put_away(&sandbox, &name) {
+                match this.move_to_trash(&sandbox, &name) {
                     Ok(true) => this.remove(name, false),
-                    // Somebody else removed it.
+                    // The sandbox was removed externally.
                     Ok(false) => {}
                     Err(error) => {
                         this.failed.fetch_add(1, Ordering::Relaxed);
                         tracing::warn!(
                             container = %sandbox.container,
                             %error,
-                            "a sandbox could not be removed; it is tried again later"
+                            "a sandbox could not be removed; will retry"
                         );
                         this.state().refused.push(sandbox);
                     }
@@ -253,7 +255,7 @@ impl Collector {
         }
     }
 
-    /// They age anew, unless the disk is so full that no age is allowed.
+    /// Requeues the sandboxes that could not be moved, with their age reset to zero.
     fn retry_refused(&self) {
         let now = self.clock.now();
         let mut state = self.state();
@@ -276,7 +278,7 @@ impl Collector {
         }
     }
 
-    /// Removes what was put away. Blocks for as long as it takes.
+    /// Deletes an entry of `removing/`. Blocks until done.
     fn remove(&self, name: String, again: bool) {
         match remove_tree(&self.removing_dir, &name, &self.stop) {
             Ok(()) => {
@@ -287,25 +289,22 @@ impl Collector {
                 if !again {
                     self.failed.fetch_add(1, Ordering::Relaxed);
                     let error = mezzo_telemetry::chain(&error).to_string();
-                    tracing::warn!(
-                        error,
-                        "a sandbox could not be removed entirely; it is tried again"
-                    );
+                    tracing::warn!(error, "a sandbox could not be removed entirely; will retry");
                 }
                 self.state().stuck.insert(name);
             }
         }
     }
 
-    /// Moves a sandbox to where it is removed, with the directories above that are empty then. Whether it was there.
-    fn put_away(&self, sandbox: &SandboxOf, name: &str) -> io::Result<bool> {
+    /// Moves a sandbox to `removing/` and deletes its empty parents. Returns whether the sandbox existed.
+    fn move_to_trash(&self, sandbox: &SandboxOf, name: &str) -> io::Result<bool> {
         let path = sandbox_path(&self.work_dir, sandbox).map_err(io::Error::other)?;
         make_private(&self.removing_dir)?;
         let to = self.removing_dir.join(name);
         let _guard = self.layout.write().unwrap_or_else(PoisonError::into_inner);
         let moved = match fs::rename(&path, &to) {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                // Only `chattr` can keep root from it.
+                // For root, only a `chattr` flag can cause this.
                 let directory = open_directory(&path)?;
                 clear_protection(&directory)?;
                 fs::rename(&path, &to)
@@ -324,7 +323,7 @@ impl Collector {
         {
             fs::remove_file(&latest)?;
         }
-        // `runs`, the executor, `executors`, the framework, `frameworks`, the agent: whatever is empty.
+        // Remove empty parents, from `runs` up to the agent's directory.
         for directory in runs.ancestors().take_while(|path| !path.ends_with(SANDBOXES)) {
             if fs::remove_dir(directory).is_err() {
                 break;
@@ -357,7 +356,7 @@ fn removing_dir(work_dir: &Path) -> PathBuf {
     }
 }
 
-/// Part of the disk that is in use, 0 to 1, of its blocks or of its files, whichever is fuller. What cannot be measured is no number.
+/// Returns the used fraction (0 to 1) of blocks or inodes, taking the higher value. NaN if it cannot be measured.
 fn disk_usage(path: &Path) -> f64 {
     let Ok(facts) = statvfs(path) else { return f64::NAN };
     let used = |total: u64, free: u64| {
@@ -372,12 +371,12 @@ fn open_directory(path: &Path) -> io::Result<File> {
     fs::OpenOptions::new().read(true).custom_flags(flags).open(path)
 }
 
-/// Makes the directory's modification time the time of the run's ending.
-fn note_ending(path: &Path) -> io::Result<()> {
+/// Records the run's end time as the directory's modification time.
+fn record_end_time(path: &Path) -> io::Result<()> {
     open_directory(path)?.set_modified(SystemTime::now())
 }
 
-/// Every run's directory, of whatever agent id, with its modification time.
+/// Lists the sandboxes under all agent ids, with their modification times.
 fn sandboxes(work_dir: &Path) -> impl Iterator<Item = (SandboxOf, i64)> {
     below(work_dir.join(SANDBOXES)).flat_map(|(agent, path)| {
         below(path.join("frameworks")).flat_map(move |(framework, path)| {
@@ -400,7 +399,7 @@ fn sandboxes(work_dir: &Path) -> impl Iterator<Item = (SandboxOf, i64)> {
     })
 }
 
-/// Directories in a directory, links aside.
+/// Lists subdirectories, ignoring symbolic links.
 fn below(path: PathBuf) -> impl Iterator<Item = (String, PathBuf)> {
     let entries = fs::read_dir(path).into_iter().flatten().flatten();
     entries
@@ -441,7 +440,7 @@ mod tests {
             Fixture { work, collector }
         }
 
-        /// As a later agent begins.
+        /// Simulates an agent restart.
         fn restart(&mut self, retention: Retention) {
             self.collector.stop();
             self.collector =
@@ -465,7 +464,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_cannot_be_put_away_is_tried_again_at_the_next_look_only() {
+    async fn retries_failed_move_at_next_disk_check() {
         let mut fixture = Fixture::new(AT_ONCE);
         let of = of("a", "e", "c");
         let path = fixture.create(&of);
@@ -485,14 +484,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn ended_runs_go_with_their_empty_parents_and_living_ones_stay() {
+    async fn removes_ended_runs_with_empty_parents_and_keeps_live_runs() {
         let fixture = Fixture::new(AT_ONCE);
         let (ended, lives) = (of("a", "e1", "c1"), of("a", "e2", "c2"));
         for of in [&ended, &lives] {
             fixture.collector.begin(&of.container, Some(of.clone()));
             fixture.create(of);
         }
-        // A scan that comes late finds both, and takes neither for an ended one.
+        // A late scan finds both sandboxes and must treat them as live.
         fixture.collector.scan(&BTreeSet::new());
         assert_eq!(fixture.collector.removals().pending, 0);
         fixture.collector.ended(&ended.container);
@@ -505,7 +504,7 @@ mod tests {
         assert_eq!(fixture.collector.removals().failed, 0);
     }
 
-    /// 64 MiB in memory.
+    /// A 64 MiB tmpfs.
     struct SmallDisk(PathBuf);
 
     impl SmallDisk {
@@ -522,7 +521,8 @@ mod tests {
         }
     }
 
-    /// On a small disk that is 88 % full the agent takes no new tasks, and the formula lets old sandboxes stay for hours.
+    /// On a small disk that is 88 % full the agent takes no new tasks, and the formula lets old sandboxes stay for
+    /// hours.
     #[tokio::test]
     async fn removes_sandboxes_when_the_disk_is_too_full_for_new_tasks() {
         let work = tempfile::tempdir().expect("tempdir");
@@ -576,14 +576,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_crash_left_half_removed_goes_and_links_are_not_followed() {
+    async fn finishes_interrupted_removal_without_following_links() {
         let mut fixture = Fixture::new(NEVER);
         let outside = tempfile::tempdir().expect("tempdir");
         fs::write(outside.path().join("data"), "precious").expect("writes");
         let gone = of("a", "e", "c");
         let path = fixture.create(&gone);
         symlink(outside.path(), path.join("link")).expect("links");
-        assert!(fixture.collector.put_away(&gone, "1.0").expect("moves"));
+        assert!(fixture.collector.move_to_trash(&gone, "1.0").expect("moves"));
         assert!(!path.exists() && fixture.work.path().join("removing/1.0/stdout").exists());
         fixture.restart(NEVER);
         fixture.collector.scan(&BTreeSet::new());

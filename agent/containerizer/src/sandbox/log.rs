@@ -1,26 +1,27 @@
-//! One output file of a run, and what was rotated out of it.
+//! One output file of a run and its rotated files.
 //!
-//! The task holds the file open for appending, so the bytes before its end never change. Rotation copies
-//! the oldest of them to a *piece* (`stdout.1` is the newest, higher numbers are older) and takes them out of
-//! the file's head in one step of the file system, which writers cannot get between: no byte is lost or
-//! doubled, nobody is stopped, and no process copies.
+//! The task holds the file open for appending, so existing bytes never change. Rotation copies the oldest bytes to a
+//! rotated file, called a *piece* (`stdout.1` is the newest). It then removes them from the head of the file with a
+//! call that is atomic with respect to writers. No byte is lost or duplicated, the task keeps running, and no logger
+//! process is needed.
 //!
 //! Where the file system can collapse a range (ext4, XFS), the head disappears. Where it can only punch
 //! holes (btrfs, tmpfs), the space is given back and the file's offsets go on growing: the head is a hole.
 //!
-//! Holes of the file are not copied but become holes of the piece: a task can make a file of terabytes that takes no space.
+//! Holes of the file are not copied but become holes of the piece: a task can make a file of terabytes that takes no
+//! space.
 //!
-//! Positions count the bytes that the task wrote since it began, whatever was rotated since. A piece
-//! carries, in an attribute that only root can set, where it starts and how much had been collapsed before.
+//! A *position* counts bytes from the task's first write, regardless of rotation. Each piece has an extended attribute,
+//! writable only by root, with its start position and the number of bytes collapsed before it.
 //!
 //! # Crashes
-//! The order is: copy to a draft and put it on the disk, punch the head, rename the draft to `.1`, collapse the
-//! hole. What is there tells how far it came, without any record:
+//! The steps are: copy to a draft and sync it, punch a hole in the head, rename the draft to `.1`, and collapse the
+//! hole. The files themselves show how far an interrupted rotation got:
 //!
-//! | draft | head | then |
+//! | draft | head | recovery |
 //! |---|---|---|
-//! | there | data | the copy was not taken out: the draft is dropped |
-//! | there | hole | the draft is the only copy: it becomes `.1` |
+//! | exists | data | the data is still in the file: the draft is dropped |
+//! | exists | hole | the draft is the only copy: it becomes `.1` |
 //! | – | hole of `.1`'s length | collapsed, if the file system can |
 
 use std::fs::File;
@@ -39,32 +40,33 @@ use nix::unistd::{UnlinkatFlags, Whence, lseek, unlinkat};
 
 use super::beneath::open_beneath;
 
-/// Pieces that one output file may have at most, so that finding them is a bounded number of calls.
+/// Maximum number of pieces per output file, which bounds the search for them.
 pub const PIECES_MAX: u32 = 100;
-/// Only root can set or remove it: a task cannot lie about positions.
+/// Extended attribute with a piece's position. Only root can change it, so tasks cannot forge positions.
 const ATTRIBUTE: &std::ffi::CStr = c"trusted.mezzo.log";
-/// Locks shared by all files, by inode: readers of a file wait for the moment of its rotation only.
+/// Number of lock stripes, selected by inode. Readers wait only during the final step of a rotation.
 const LOCKS: usize = 64;
 
-/// How much is kept of an output file.
+/// Rotation limits for an output file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogLimits {
-    /// Bytes in the file, and in a piece, until it is rotated.
+    /// Size in bytes above which the file is rotated; also the size of a piece.
     pub max_bytes: u64,
     /// Pieces that are kept, 1 to 100.
     pub pieces: u32,
 }
 
-/// How the head of a file can be taken away here.
+/// The file system's method for removing the head of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Method {
     pub(crate) collapse: bool,
-    /// Ranges begin and end at multiples of it, in bytes.
+    /// Required alignment of ranges, in bytes.
     pub(crate) align: u64,
 }
 
 impl Method {
-    /// Tries what the file system of `directory` can do. `None`: neither, or it keeps no attributes.
+    /// Probes the file system of `directory`. Returns `None` if it can neither collapse ranges nor punch holes, or
+    /// lacks extended attributes.
     pub fn probe(directory: impl AsFd) -> io::Result<Option<Method>> {
         let name = ".mezzo-probe";
         let flags = OFlag::O_RDWR | OFlag::O_CREAT | OFlag::O_TRUNC | OFlag::O_NOFOLLOW;
@@ -75,7 +77,7 @@ impl Method {
             return Ok(None);
         }
         let block = file.metadata()?.blksize().max(512);
-        // Some file systems allocate several blocks at a time, and collapse no less.
+        // Some file systems allocate, and collapse, only whole clusters of blocks.
         for align in (0..9).map(|shift| block << shift) {
             file.set_len(0)?;
             file.write_all_at(&vec![b'x'; usize::try_from(align).unwrap_or(0)], 0)?;
@@ -106,12 +108,12 @@ impl LogLocks {
     }
 }
 
-/// Positions between which something can be read.
+/// The range of positions that can be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
-    /// The oldest byte that is kept, in whatever piece.
+    /// The oldest retained byte.
     pub kept: u64,
-    /// The first byte that is in no piece: where the file itself begins.
+    /// The first byte of the current file, which has not been rotated yet.
     pub held: u64,
     /// After the newest byte.
     pub end: u64,
@@ -127,7 +129,7 @@ pub struct Log {
     locks: LogLocks,
 }
 
-/// A piece as its attribute tells it.
+/// A rotated file, with the position from its extended attribute.
 #[derive(Debug)]
 struct Piece {
     file: File,
@@ -143,13 +145,13 @@ impl Piece {
         self.start.saturating_add(self.length)
     }
 
-    /// Offset in the file at which its bytes were.
+    /// Returns the offset that the piece's bytes had in the output file.
     fn offset(&self) -> u64 {
         self.start.saturating_sub(self.collapsed)
     }
 }
 
-/// A byte of the output.
+/// The location of one byte of output.
 #[derive(Debug)]
 struct Found {
     /// Piece that has the byte, or `None` if the file itself has it.
@@ -167,12 +169,12 @@ impl Found {
     }
 }
 
-/// Where the file itself begins.
+/// The start of the unrotated data in the output file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Head {
     /// Position of the first byte that is in no piece.
     position: u64,
-    /// Its offset in the file.
+    /// File offset of that byte.
     offset: u64,
 }
 
@@ -183,8 +185,8 @@ impl Head {
 }
 
 impl Log {
-    /// The output file `name` of the sandbox `directory`, to be rotated: opened for writing, and only if it is what the agent made, as
-    /// far as can be told; with certainty if its inode is known.
+    /// Opens the output file `name` in the sandbox `directory` for rotation. Verifies that the agent created the file:
+    /// by `inode` if known, otherwise by owner and link count.
     pub fn open(
         directory: OwnedFd,
         name: &str,
@@ -194,7 +196,7 @@ impl Log {
         let flags = OFlag::O_RDWR | OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
         let file = File::from(openat(&directory, name, flags, Mode::empty())?);
         let facts = file.metadata()?;
-        // A task may have put a link to somebody else's file in its place.
+        // A task may have replaced it with a link to another user's file.
         let made = match inode {
             Some(inode) => facts.ino() == inode,
             None => {
@@ -208,7 +210,7 @@ impl Log {
         Ok(Log { directory, inode: facts.ino(), file, name: name.to_owned(), locks })
     }
 
-    /// The same for reading, from a file that was opened.
+    /// Wraps an already opened output file for reading.
     pub fn reader(directory: OwnedFd, file: File, name: &str, locks: LogLocks) -> io::Result<Log> {
         let inode = file.metadata()?.ino();
         Ok(Log { directory, file, inode, name: name.to_owned(), locks })
@@ -221,7 +223,7 @@ impl Log {
     /// Finishes or undoes what a crash interrupted.
     pub fn recover(&self, method: Method) -> io::Result<()> {
         let _guard = self.lock().write().unwrap_or_else(PoisonError::into_inner);
-        // Every interruption leaves the draft behind: without it nothing else has to be looked at.
+        // Pieces need repair only if a draft was left behind.
         if self.exists(&self.draft_name())? {
             if let Some(draft) = self.piece_named(&self.draft_name())?
                 && first_data(&self.file, draft.offset())?
@@ -231,7 +233,7 @@ impl Log {
                 self.rename(&self.draft_name(), &self.piece_name(1))?;
             }
             self.close_gaps()?;
-            // Last, for the next start if this one is interrupted as well.
+            // Remove the draft last, so that an interrupted recovery is repeated.
             self.remove(&self.draft_name())?;
         }
         if method.collapse
@@ -246,9 +248,9 @@ impl Log {
         Ok(())
     }
 
-    /// Whether there is something to rotate. A file that cannot be measured says so when it is rotated.
+    /// Returns whether the file exceeds its size limit. Errors are left for the rotation to report.
     pub fn is_over(&self, limits: LogLimits) -> bool {
-        // Cheap for the many that are not: a file is no shorter than what it holds.
+        // Check the length first: it is cheap, and an upper bound of the unrotated data.
         let length = self.file.metadata().map_or(0, |facts| facts.len());
         length > limits.max_bytes
             && self
@@ -256,10 +258,11 @@ impl Log {
                 .map_or(true, |head| length.saturating_sub(head.offset) > limits.max_bytes)
     }
 
-    /// Rotates until the file holds less than its limit. Returns how many times it did. Blocks for as long as copying takes.
+    /// Rotates until the file holds less than its limit. Returns how many times it did. Blocks for as long as copying
+    /// takes.
     pub(crate) fn rotate(&self, limits: LogLimits, method: Method) -> io::Result<u32> {
         let mut times = 0;
-        // A task that writes faster than this copies ends the loop, for others wait.
+        // Bounded, so that a task that writes faster than the copy cannot starve other files.
         while times < limits.pieces && self.rotate_once(limits, method)? {
             times += 1;
         }
@@ -268,7 +271,7 @@ impl Log {
 
     fn rotate_once(&self, limits: LogLimits, method: Method) -> io::Result<bool> {
         let facts = self.file.metadata()?;
-        // Removed by its task: pieces would outlive what they are of.
+        // The task deleted the file, so do not leave pieces of it behind.
         if facts.nlink() == 0 {
             return Ok(false);
         }
@@ -280,13 +283,13 @@ impl Log {
         let limit = head.offset.saturating_add(limits.max_bytes.max(method.align));
         // A hole that begins before the limit is rotated as a whole, as it takes no room.
         let most = first_data(&self.file, limit)?.max(limit);
-        // A file that was rotated is not empty, so that a hole at its head is known from data.
+        // Keep at least one byte, so that a hole at the head can be distinguished from the end of the file.
         let most = most.saturating_sub(head.offset).min(held - 1);
         let length = most - most % method.align;
         if length == 0 {
             return Ok(false);
         }
-        // First, so that a full disk has room for the next.
+        // Delete old pieces first, to make room on a full disk.
         for number in limits.pieces..=PIECES_MAX {
             self.remove(&self.piece_name(number))?;
         }
@@ -296,7 +299,7 @@ impl Log {
         let _guard = self.lock().write().unwrap_or_else(PoisonError::into_inner);
         let draft = self.draft_name();
         if self.file.metadata()?.len() <= head.offset.saturating_add(length) {
-            // Cut short by its task meanwhile.
+            // The task truncated the file meanwhile.
             self.remove(&draft)?;
             return Ok(false);
         }
@@ -309,7 +312,7 @@ impl Log {
         Ok(true)
     }
 
-    /// Copies the first `length` bytes to the draft, all the way to the disk.
+    /// Copies the first `length` bytes to the draft and syncs it.
     fn draft(&self, head: Head, length: u64, like: &std::fs::Metadata) -> io::Result<()> {
         let flags =
             OFlag::O_RDWR | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
@@ -344,7 +347,7 @@ impl Log {
             // The standard library has the kernel copy, and shares blocks where the file system can.
             let copied = io::copy(&mut (&self.file).take(to.saturating_sub(from)), &mut draft)?;
             if copied == 0 || copied < to.saturating_sub(from) {
-                return Err(io::Error::other("it was cut short while it was copied"));
+                return Err(io::Error::other("the file was truncated while it was being copied"));
             }
             from = first_data(&self.file, to)?;
         }
@@ -393,7 +396,7 @@ impl Log {
         }
     }
 
-    /// Removes a file. A directory of that name can only be the task's: it gets another name, since it may be huge.
+    /// Removes a file. A directory of that name belongs to the task and may be huge, so it is renamed instead.
     fn remove(&self, name: &str) -> io::Result<()> {
         match unlinkat(&self.directory, name, UnlinkatFlags::NoRemoveDir) {
             Ok(()) | Err(Errno::ENOENT) => Ok(()),
@@ -406,7 +409,7 @@ impl Log {
         }
     }
 
-    /// What can be read now.
+    /// Returns the range of positions that can be read now.
     pub fn span(&self) -> io::Result<Span> {
         let _guard = self.lock().read().unwrap_or_else(PoisonError::into_inner);
         let head = self.head()?;
@@ -419,8 +422,8 @@ impl Log {
         })
     }
 
-    /// Returns up to `max` bytes from `position` on, or from the next position that is kept, and the position that they have. At the
-    /// end there are none.
+    /// Reads up to `max` bytes from `position`, or from the next retained byte. Returns the actual position and the
+    /// data, which is empty at the end.
     pub fn read(&self, position: u64, max: usize) -> io::Result<(u64, Bytes)> {
         let _guard = self.lock().read().unwrap_or_else(PoisonError::into_inner);
         let head = self.head()?;
@@ -429,7 +432,7 @@ impl Log {
         let length = found.file(self).read_at(&mut buffer, found.offset)?;
         buffer.truncate(length);
         if length == 0 && found.piece.is_none() {
-            // Behind the end only if the task cut its own file short.
+            // The position is past the end only if the task truncated its file.
             let held = self.file.metadata()?.len().saturating_sub(head.offset);
             let end = head.position.saturating_add(held);
             return Ok((found.position.min(end), Bytes::new()));
@@ -437,8 +440,8 @@ impl Log {
         Ok((found.position, Bytes::from(buffer)))
     }
 
-    /// Returns the position of the first byte from `position` on that was written: a task can make its file terabytes long without
-    /// writing anything.
+    /// Returns the position of the first byte from `position` on that was written: a task can make its file terabytes
+    /// long without writing anything.
     pub fn next_written(&self, position: u64) -> io::Result<u64> {
         let _guard = self.lock().read().unwrap_or_else(PoisonError::into_inner);
         let found = self.find(self.head()?, position)?;
@@ -450,7 +453,7 @@ impl Log {
     fn find(&self, head: Head, position: u64) -> io::Result<Found> {
         let mut piece = None;
         if position < head.position {
-            // From the newest to the oldest: the last that ends behind the position has it, or the next byte after it.
+            // Take the oldest piece that ends after the position; it holds that byte or the next retained byte.
             piece = self.pieces()?.into_iter().take_while(|piece| piece.end() > position).last();
         }
         Ok(match piece {
@@ -471,7 +474,7 @@ impl Log {
         let Some(newest) = self.newest()? else { return Ok(Head { position: 0, offset: 0 }) };
         let offset = newest.offset();
         let after = offset.saturating_add(newest.length);
-        // The hole that it left is still there, for good or for a moment.
+        // The piece's hole remains if the range cannot be collapsed, or has not been yet.
         let punched = first_data(&self.file, offset)? >= after;
         Ok(Head { position: newest.end(), offset: if punched { after } else { offset } })
     }
@@ -480,7 +483,7 @@ impl Log {
         self.piece_named(&self.piece_name(1))
     }
 
-    /// From the newest to the oldest.
+    /// Returns the pieces, newest first.
     fn pieces(&self) -> io::Result<Vec<Piece>> {
         let mut pieces = Vec::new();
         for number in 1..=PIECES_MAX {
@@ -490,7 +493,7 @@ impl Log {
         Ok(pieces)
     }
 
-    /// `None` for what is no piece of ours, whatever the task put there.
+    /// Opens a piece. Returns `None` if the file is missing or was not created by rotation.
     fn piece_named(&self, name: &str) -> io::Result<Option<Piece>> {
         let Ok(file) = open_beneath(&self.directory, name) else { return Ok(None) };
         let Some(value) = get_xattr(&file, ATTRIBUTE)? else { return Ok(None) };
@@ -512,7 +515,7 @@ impl Log {
     }
 }
 
-/// Returns the offset of the first byte at or after `offset` that is not in a hole; the file's length if there is none.
+/// Returns the offset of the first data byte at or after `offset`, or the file's length if no data follows.
 pub fn first_data(file: &File, offset: u64) -> io::Result<u64> {
     seek(file, offset, Whence::SeekData)
 }
@@ -572,7 +575,7 @@ mod tests {
     }
 
     impl Fixture {
-        /// On a disk, or in memory, where files cannot be collapsed but punched.
+        /// Creates the fixture under `at`. On tmpfs, holes can be punched but ranges cannot be collapsed.
         fn new(at: &Path) -> Fixture {
             let directory = tempfile::tempdir_in(at).expect("tempdir");
             let probed = Method::probe(File::open(directory.path()).expect("opens"));
@@ -627,7 +630,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_rotated_is_kept_in_order_and_the_oldest_goes() {
+    fn keeps_pieces_in_order_and_drops_oldest() {
         for fixture in fixtures() {
             let (log, mut file) = (fixture.log(), fixture.append());
             assert_eq!(log.rotate(LIMITS, fixture.method).expect("rotates"), 0, "nothing to do");
@@ -648,9 +651,9 @@ mod tests {
             assert_eq!(span.kept, all.len() as u64 - kept.len() as u64);
             let names = std::fs::read_dir(fixture.directory.path()).expect("lists");
             assert_eq!(names.count(), 4, "stdout and three pieces");
-            // What was rotated away is a jump to the oldest that is kept.
+            // Reading a dropped position skips to the oldest retained byte.
             assert_eq!(log.read(0, 10).expect("reads").0, span.kept);
-            // For those who look at the files themselves.
+            // Reading the files directly gives the same data.
             let mut files = Vec::new();
             for name in ["stdout.3", "stdout.2", "stdout.1", "stdout"] {
                 files.extend(std::fs::read(fixture.path(name)).expect("reads"));
@@ -673,7 +676,7 @@ mod tests {
                     all.chunks(70).for_each(|part| file.write_all(part).expect("writes"));
                     done.store(true, Ordering::Release);
                 });
-                // A follower that keeps up sees the same bytes, whatever is rotated under it.
+                // A follower that keeps up sees the same bytes despite rotation.
                 let follower = scope.spawn(|| {
                     let log = fixture.log();
                     let mut seen = Vec::new();
@@ -702,7 +705,7 @@ mod tests {
         }
     }
 
-    /// Every state that a crash can leave is made by hand, and taken up.
+    /// Constructs each state that a crash can leave, and recovers from it.
     #[test]
     fn a_crash_at_any_step_loses_nothing_and_doubles_nothing() {
         for fixture in fixtures() {
@@ -751,7 +754,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_task_puts_in_the_way_is_not_touched() {
+    fn does_not_follow_links_planted_by_task() {
         let fixture = Fixture::new(&std::env::temp_dir());
         let victim = fixture.path("victim");
         std::fs::write(&victim, "precious").expect("writes");
@@ -765,7 +768,7 @@ mod tests {
         log.rotate(LIMITS, fixture.method).expect("rotates");
         assert_eq!(std::fs::read(&victim).expect("reads"), b"precious");
         assert!(fixture.read() == all);
-        // Nor is a file that is not the one that was made.
+        // A replaced output file is rejected too.
         std::fs::remove_file(fixture.path("stdout")).expect("removes");
         std::fs::hard_link(&victim, fixture.path("stdout")).expect("links");
         Log::open(fixture.directory(), "stdout", None, LogLocks::default()).expect_err("a link");
@@ -817,7 +820,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_its_task_cuts_short_is_read_from_its_end() {
+    fn continues_reading_after_truncation() {
         let fixture = Fixture::new(&std::env::temp_dir());
         let (log, mut file) = (fixture.log(), fixture.append());
         file.write_all(&lines(0..3000)).expect("writes");

@@ -1,7 +1,7 @@
 //! Removing a directory tree that a hostile task may have made.
 //!
-//! Nothing outside is ever touched: links are removed and not followed, mounts are not entered. Few files are open however
-//! deep the tree is: what lies too deep is moved up first. What is immutable is made mutable.
+//! Nothing outside the tree is touched: links are not followed and mounts are not entered. Deeply nested directories
+//! are moved to the top first, which bounds the number of open files. Immutable flags are cleared.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -16,13 +16,13 @@ use nix::fcntl::{AtFlags, OFlag, OpenHow, ResolveFlag, open, openat, openat2, re
 use nix::sys::stat::{Mode, SFlag, fstatat};
 use nix::unistd::{UnlinkatFlags, unlinkat};
 
-/// Directories that are open at the same time.
+/// Maximum depth of recursion, which bounds the number of open directories.
 const DEPTH_MAX: usize = 32;
 
-/// Why a tree is still there, at least in part.
+/// Failure to remove all of a tree.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RemovalError {
-    #[error("{path} is a mount point; unmount it and it is removed")]
+    #[error("{path} is a mount point; unmount it so that it can be removed")]
     Mounted { path: PathBuf },
     #[error("could not remove {path}")]
     Remove {
@@ -34,11 +34,11 @@ pub(crate) enum RemovalError {
     Stopped,
 }
 
-/// Removes the directory `name` of `parent`, which belongs to the agent, with all that is in it, as far as it goes. Blocks for as long
-/// as that takes, looking at `stop` at each step.
+/// Recursively removes the directory `name` in `parent`, which must belong to the agent. Blocks, and checks `stop` at
+/// each step.
 ///
 /// # Errors
-/// The first of what could not be removed; the rest is.
+/// Returns the first failure, after removing everything else.
 pub(crate) fn remove_tree(
     parent: &Path,
     name: &str,
@@ -53,7 +53,7 @@ pub(crate) fn remove_tree(
     loop {
         let before = removal.moved;
         removal.contents(&root, &path, 0)?;
-        // What was moved up is at the top now.
+        // Directories that were moved to the top need another pass.
         if removal.moved == before {
             break;
         }
@@ -80,7 +80,7 @@ impl Removal<'_> {
         path: &Path,
         depth: usize,
     ) -> Result<(), RemovalError> {
-        // The directory that is open, whatever lies at its path by now.
+        // Read the open directory, even if its path has changed.
         let entries = match fs::read_dir(format!("/proc/self/fd/{}", directory.as_raw_fd())) {
             Ok(entries) => entries,
             Err(error) => {
@@ -130,7 +130,7 @@ impl Removal<'_> {
             }
             self.contents(&inner, &path(), depth + 1)?;
             match unlink(directory, name, UnlinkatFlags::RemoveDir) {
-                // Something in it stays, which was noted, or moves up in the next round.
+                // If it is not empty, an error was already recorded or another pass follows.
                 Ok(()) | Err(Errno::ENOENT | Errno::ENOTEMPTY | Errno::EEXIST) => {}
                 Err(errno) => self.note(&path(), errno),
             }
@@ -144,7 +144,7 @@ impl Removal<'_> {
             self.moved += 1;
             match renameat(directory, name, self.root, to.as_str()) {
                 Ok(()) => return,
-                // Of an earlier try, or the task's.
+                // The name is taken by an earlier attempt or by the task.
                 Err(Errno::EEXIST | Errno::ENOTEMPTY | Errno::ENOTDIR) => {}
                 Err(errno) => {
                     self.moved -= 1;
@@ -165,18 +165,18 @@ impl Removal<'_> {
     }
 }
 
-/// Unlinks a name; what `chattr` protects, too.
+/// Unlinks an entry, clearing `chattr` protection if necessary.
 pub(super) fn unlink(directory: &OwnedFd, name: &OsStr, flags: UnlinkatFlags) -> Result<(), Errno> {
     match unlinkat(directory, name, flags) {
         Err(Errno::EPERM) => {}
         done => return done,
     }
-    // Either the directory or what is in it may be immutable. Neither may be possible: then it stays.
+    // The directory or the entry may be immutable. If clearing fails, the final unlink reports the error.
     let _ = clear_protection(directory);
     let how = OpenHow::new()
         .flags(OFlag::O_RDONLY | OFlag::O_NONBLOCK | OFlag::O_NOCTTY | OFlag::O_CLOEXEC)
         .resolve(ResolveFlag::RESOLVE_NO_SYMLINKS | ResolveFlag::RESOLVE_BENEATH);
-    // Pipes and devices cannot be protected, so opening them is of no use: they are looked at first.
+    // Check the type first: pipes and devices have no such flags and should not be opened.
     let facts = fstatat(directory, name, AtFlags::AT_SYMLINK_NOFOLLOW)?;
     let kind = SFlag::from_bits_truncate(facts.st_mode & SFlag::S_IFMT.bits());
     if matches!(kind, SFlag::S_IFREG | SFlag::S_IFDIR)
@@ -187,7 +187,7 @@ pub(super) fn unlink(directory: &OwnedFd, name: &OsStr, flags: UnlinkatFlags) ->
     unlinkat(directory, name, flags)
 }
 
-/// Not through links, and not into mounts, of whatever file system.
+/// Opens a subdirectory without following links or crossing mounts.
 fn open_directory(directory: impl AsFd, name: &OsStr) -> Result<OwnedFd, Errno> {
     let how =
         OpenHow::new().flags(OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC).resolve(
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn links_pipes_and_full_directories_go_and_nothing_outside_does() {
+    fn removes_links_pipes_and_large_directories_but_nothing_outside() {
         let fixture = Fixture::new();
         fs::create_dir_all(fixture.path("tree/a/b/c")).expect("creates");
         fs::write(fixture.path("outside"), "precious").expect("writes");
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tree_deeper_than_any_path_goes() {
+    fn removes_tree_deeper_than_path_max() {
         let fixture = Fixture::new();
         let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY;
         let mut at = open(&fixture.path("tree"), flags, Mode::empty()).expect("opens");
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_immutable_goes() {
+    fn removes_immutable_files() {
         let fixture = Fixture::new();
         fs::create_dir_all(fixture.path("tree/a/b")).expect("creates");
         fs::write(fixture.path("tree/a/b/file"), "").expect("writes");
@@ -283,14 +283,14 @@ mod tests {
     }
 
     #[test]
-    fn a_mount_is_not_entered_and_everything_else_goes() {
+    fn skips_mount_and_removes_everything_else() {
         let fixture = Fixture::new();
         fs::create_dir_all(fixture.path("tree/a/mounted")).expect("creates");
         fs::create_dir(fixture.path("elsewhere")).expect("creates");
         fs::write(fixture.path("elsewhere/data"), "precious").expect("writes");
         fs::write(fixture.path("tree/a/file"), "").expect("writes");
         let at = fixture.path("tree/a/mounted");
-        // Of the same file system, where a device number tells nothing.
+        // A bind mount from the same file system, which the device number does not reveal.
         let nothing = None::<&str>;
         mount(Some(&fixture.path("elsewhere")), &at, nothing, MsFlags::MS_BIND, nothing)
             .expect("root");
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removal_that_is_stopped_goes_on_later() {
+    fn stopped_removal_can_resume() {
         let fixture = Fixture::new();
         fs::write(fixture.path("tree/file"), "").expect("writes");
         let stopped = remove_tree(fixture.parent.path(), "tree", &AtomicBool::new(true));

@@ -1,7 +1,7 @@
-//! When output files are rotated.
+//! Schedules the rotation of output files.
 //!
-//! The kernel says when a file is written to, once; the file is then looked at a second later and watched
-//! again. So a quiet task costs nothing and a chatty one a look a second, however much it writes.
+//! A one-shot inotify watch reports a write. One second later the file's size is checked and the watch is re-armed. So
+//! a quiet task costs nothing, and a busy task costs one check per second.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -21,9 +21,9 @@ use tokio::task::AbortHandle;
 use super::changes::Notices;
 use super::log::{Log, LogLimits, LogLocks, Method};
 
-/// From a write to the look at the file's size.
-const LOOK_AFTER: Duration = Duration::from_secs(1);
-/// Files that are copied at the same time: the disk is the tasks'.
+/// Delay from a write to the size check.
+const CHECK_DELAY: Duration = Duration::from_secs(1);
+/// Maximum number of concurrent rotations, to leave disk bandwidth to tasks.
 const ROTATIONS_AT_ONCE: usize = 2;
 /// The files that tasks' output goes to.
 pub const OUTPUTS: [&str; 2] = ["stdout", "stderr"];
@@ -33,18 +33,18 @@ pub const OUTPUTS: [&str; 2] = ["stdout", "stderr"];
 pub(crate) struct Rotation(Arc<Shared>);
 
 struct Shared {
-    keeper: Arc<Keeper>,
+    rotator: Arc<Rotator>,
     pump: Option<AbortHandle>,
 }
 
-struct Keeper {
+struct Rotator {
     limits: LogLimits,
-    /// `None`: the file system can take away no file's head.
+    /// `None` if the file system does not support rotation.
     method: Option<Method>,
     locks: LogLocks,
     notices: Notices,
     state: Mutex<State>,
-    /// Something is due that no notice told of.
+    /// Signals that a file became due without an inotify event.
     due: Notify,
     turns: Arc<Semaphore>,
 }
@@ -52,7 +52,7 @@ struct Keeper {
 #[derive(Default)]
 struct State {
     next: u64,
-    /// As many as running containers have output files.
+    /// One entry per output file of a running container.
     logs: BTreeMap<u64, Arc<Watched>>,
     of: BTreeMap<ContainerId, Vec<u64>>,
     armed: BTreeMap<WatchDescriptor, u64>,
@@ -60,20 +60,20 @@ struct State {
     due: BTreeSet<u64>,
 }
 
-/// No file is kept open: there may be thousands.
+/// A watched output file. It is not kept open, because there may be thousands.
 struct Watched {
     container: ContainerId,
     sandbox: PathBuf,
     name: &'static str,
     inode: u64,
     rotating: AtomicBool,
-    /// The last try failed, and that was said.
+    /// The last attempt failed, and the failure was logged.
     failed: AtomicBool,
 }
 
 impl std::fmt::Debug for Rotation {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Rotation").field("limits", &self.0.keeper.limits).finish_non_exhaustive()
+        f.debug_struct("Rotation").field("limits", &self.0.rotator.limits).finish_non_exhaustive()
     }
 }
 
@@ -96,7 +96,7 @@ impl Rotation {
             ),
             Some(_) => {}
         }
-        let keeper = Arc::new(Keeper {
+        let rotator = Arc::new(Rotator {
             limits,
             method,
             locks,
@@ -105,51 +105,51 @@ impl Rotation {
             due: Notify::new(),
             turns: Arc::new(Semaphore::new(ROTATIONS_AT_ONCE)),
         });
-        let pump = method.map(|_| tokio::spawn(Arc::clone(&keeper).keep()).abort_handle());
-        Ok(Rotation(Arc::new(Shared { keeper, pump })))
+        let pump = method.map(|_| tokio::spawn(Arc::clone(&rotator).keep()).abort_handle());
+        Ok(Rotation(Arc::new(Shared { rotator, pump })))
     }
 
-    /// Looks after the output of a container that is about to run.
+    /// Starts rotating the output of a container that is about to run.
     pub(crate) fn watch(&self, container: &ContainerId, sandbox: &Path, outputs: [&OwnedFd; 2]) {
-        let keeper = &self.0.keeper;
-        if keeper.method.is_none() {
+        let rotator = &self.0.rotator;
+        if rotator.method.is_none() {
             return;
         }
         for (name, output) in OUTPUTS.into_iter().zip(outputs) {
             match nix::sys::stat::fstat(output) {
-                Ok(facts) => keeper.take(container, sandbox, name, facts.st_ino),
+                Ok(facts) => rotator.take(container, sandbox, name, facts.st_ino),
                 Err(error) => tracing::warn!(%container, name, %error, "output is not rotated"),
             }
         }
     }
 
-    /// Looks after the output of a container that was there before this agent; what an earlier one left half done is finished. Blocks.
+    /// Resumes rotating the output of a recovered container, and completes any interrupted rotation. Blocks.
     pub(crate) fn watch_again(&self, container: &ContainerId, sandbox: &Path) {
-        let keeper = &self.0.keeper;
-        let Some(method) = keeper.method else { return };
+        let rotator = &self.0.rotator;
+        let Some(method) = rotator.method else { return };
         for name in OUTPUTS {
-            let opened = keeper.open(sandbox, name, None).and_then(|log| {
+            let opened = rotator.open(sandbox, name, None).and_then(|log| {
                 log.recover(method)?;
                 Ok(log.file().metadata()?.ino())
             });
             match opened {
-                Ok(inode) => keeper.take(container, sandbox, name, inode),
-                // A container that never got as far has none.
+                Ok(inode) => rotator.take(container, sandbox, name, inode),
+                // The launch failed before it created the output files.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => tracing::warn!(%container, name, %error, "output is not rotated"),
             }
         }
     }
 
-    /// The container has ended: nothing more is written.
+    /// Stops watching the output of an ended container.
     pub(crate) fn forget(&self, container: &ContainerId) {
-        let mut state = self.0.keeper.state();
+        let mut state = self.0.rotator.state();
         for key in state.of.remove(container).unwrap_or_default() {
             state.logs.remove(&key);
             state.due.remove(&key);
             if let Some(watch) = state.watches.remove(&key) {
                 state.armed.remove(&watch);
-                self.0.keeper.notices.remove(watch);
+                self.0.rotator.notices.remove(watch);
             }
         }
     }
@@ -163,7 +163,7 @@ impl Drop for Shared {
     }
 }
 
-impl Keeper {
+impl Rotator {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -186,7 +186,7 @@ impl Keeper {
         state.next += 1;
         state.logs.insert(key, Arc::new(watched));
         state.of.entry(container.clone()).or_default().push(key);
-        // It may be over its limit already: it is looked at, which arms its watch.
+        // The file may already exceed its limit. The check also arms the watch.
         state.due.insert(key);
         drop(state);
         self.due.notify_one();
@@ -200,18 +200,18 @@ impl Keeper {
                 events = self.notices.next(), if nothing_due => match events {
                     Ok(events) => self.note(&events),
                     Err(error) => {
-                        tracing::error!(%error, "the output of tasks is rotated no more");
+                        tracing::error!(%error, "could not read inotify events; task output is no longer rotated");
                         return;
                     }
                 },
                 // Cancel-safe: a permit that is not taken stays.
                 () = self.due.notified(), if nothing_due => {}
-                () = tokio::time::sleep(LOOK_AFTER), if !nothing_due => {
+                () = tokio::time::sleep(CHECK_DELAY), if !nothing_due => {
                     let events = self.notices.now().unwrap_or_default();
                     self.note(&events);
                     let this = Arc::clone(&self);
                     // Runs a few system calls for each file that was written to.
-                    let over = tokio::task::spawn_blocking(move || this.look());
+                    let over = tokio::task::spawn_blocking(move || this.check_due());
                     for (key, watched) in over.await.unwrap_or_default() {
                         tokio::spawn(Arc::clone(&self).rotate(key, watched));
                     }
@@ -235,8 +235,8 @@ impl Keeper {
         }
     }
 
-    /// Watches what is due again, and says what is over its limit.
-    fn look(&self) -> Vec<(u64, Arc<Watched>)> {
+    /// Re-arms the watches of due files, and returns the files that exceed the size limit.
+    fn check_due(&self) -> Vec<(u64, Arc<Watched>)> {
         let due = std::mem::take(&mut self.state().due);
         let mut over = Vec::new();
         for key in due {
@@ -244,12 +244,12 @@ impl Keeper {
             let log = match self.open(&watched.sandbox, watched.name, Some(watched.inode)) {
                 Ok(log) => log,
                 Err(error) => {
-                    // Its task took it away, or puts it back one day: an open file has no name to watch.
-                    watched.complain(&error, "output is not rotated");
+                    // The task removed or replaced the file, so there is no name left to watch.
+                    watched.warn_once(&error, "output is not rotated");
                     continue;
                 }
             };
-            // Watched before it is measured: what is written in between is noticed.
+            // Watch before measuring, so that no write is missed.
             let flags = AddWatchFlags::IN_MODIFY | AddWatchFlags::IN_ONESHOT;
             match self.notices.add(log.file(), flags) {
                 Ok(watch) => {
@@ -262,7 +262,7 @@ impl Keeper {
                     }
                 }
                 Err(error) => {
-                    watched.complain(
+                    watched.warn_once(
                         &error,
                         "no more files can be watched (fs.inotify.max_user_watches)",
                     );
@@ -277,7 +277,7 @@ impl Keeper {
     }
 
     async fn rotate(self: Arc<Self>, key: u64, watched: Arc<Watched>) {
-        // Closed never.
+        // The semaphore is never closed.
         let Ok(_turn) = Arc::clone(&self.turns).acquire_owned().await else { return };
         let (this, copied) = (Arc::clone(&self), Arc::clone(&watched));
         let rotated = tokio::task::spawn_blocking(move || {
@@ -291,9 +291,9 @@ impl Keeper {
                 times > 0
             }
             Err(error) => {
-                watched.complain(
+                watched.warn_once(
                     &error,
-                    "output could not be rotated; it is tried again after the next write",
+                    "output could not be rotated; will retry after the next write",
                 );
                 false
             }
@@ -312,8 +312,8 @@ impl Keeper {
 }
 
 impl Watched {
-    /// Once, until it works again.
-    fn complain(&self, error: &io::Error, what: &str) {
+    /// Logs a warning once, until a rotation succeeds again.
+    fn warn_once(&self, error: &io::Error, what: &str) {
         if !self.failed.swap(true, Ordering::AcqRel) {
             tracing::warn!(container = %self.container, %error, "{what}");
         }

@@ -1,4 +1,4 @@
-//! All sandboxes of an agent: made, rotated while their tasks run, removed when they have had their time.
+//! The life cycle of an agent's sandboxes: creation, log rotation and garbage collection.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -15,17 +15,17 @@ use super::log::{LogLimits, LogLocks};
 use super::rotation::Rotation;
 use super::{Owner, Sandbox, SandboxError, SandboxOf};
 
-/// How long and how much is kept.
+/// Retention and log rotation settings.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct SandboxOptions {
     pub retention: Retention,
-    /// Between looks at how full the disk is.
+    /// Interval between disk usage checks.
     pub disk_watch_interval: Duration,
     pub logs: LogLimits,
 }
 
 impl Default for SandboxOptions {
-    /// Mesos' week, headroom and minute; 100 MiB of output in the file and four such pieces beside it.
+    /// Mesos' defaults for garbage collection; output rotates at 100 MiB and keeps four rotated files.
     fn default() -> Self {
         SandboxOptions {
             retention: Retention { delay: Duration::from_secs(7 * 24 * 3600), headroom: 0.1 },
@@ -35,7 +35,7 @@ impl Default for SandboxOptions {
     }
 }
 
-/// Cheap to clone.
+/// Handle to all sandboxes of the agent. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Sandboxes {
     work_dir: PathBuf,
@@ -69,7 +69,7 @@ impl Sandboxes {
         })
     }
 
-    /// Makes the sandbox of a new run. It stays until the run has [`ended`](Self::ended), and its time after that.
+    /// Creates the sandbox of a new run. Its retention period starts when the run has [`ended`](Self::ended).
     pub(crate) fn create(
         &self,
         of: &SandboxOf,
@@ -84,7 +84,7 @@ impl Sandboxes {
         Ok(sandbox)
     }
 
-    /// Takes up a container that was there before this agent. `sandbox` is empty if it is not known. Blocks for a moment.
+    /// Adopts the sandbox of a recovered container. `sandbox` is empty if unknown. Blocks briefly.
     pub(crate) fn take_up(&self, container: &ContainerId, sandbox: &Path) {
         let of = SandboxOf::of_path(&self.work_dir, sandbox);
         if of.is_some() {
@@ -93,12 +93,13 @@ impl Sandboxes {
         self.collector.begin(container, of);
     }
 
-    /// Everything that lives was taken up: what else is there has ended, those of `recorded` with the machine. Blocks.
+    /// Schedules all other sandboxes for collection; call it after adopting the live containers. `recorded` lists the
+    /// containers that ended when the machine went down. Blocks.
     pub(crate) fn scan(&self, recorded: &BTreeSet<ContainerId>) {
         self.collector.scan(recorded);
     }
 
-    /// No process of the container is left.
+    /// Stops rotation and starts the retention period, once the container has no processes left.
     pub(crate) fn ended(&self, container: &ContainerId) {
         self.rotation.forget(container);
         self.collector.ended(container);
@@ -108,7 +109,7 @@ impl Sandboxes {
         self.collector.removals()
     }
 
-    /// How old a sandbox may get with the disk as it is now.
+    /// Returns the maximum sandbox age for the current disk usage.
     pub fn allowed_age(&self) -> Duration {
         self.collector.allowed_age()
     }
@@ -117,7 +118,7 @@ impl Sandboxes {
         self.locks.clone()
     }
 
-    /// Lets what is being removed be; the next agent goes on.
+    /// Aborts removals in progress; the next agent finishes them.
     pub(crate) fn stop(&self) {
         self.collecting.0.abort();
         self.collector.stop();

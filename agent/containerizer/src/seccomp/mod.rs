@@ -1,7 +1,7 @@
-//! Filters of system calls, by profiles in the form that Docker has and Mesos takes.
+//! Seccomp filters, built from profiles in Docker's format, which Mesos also uses.
 //!
-//! - [`Filter`]: what the kernel runs before each system call of a process and its descendants;
-//! - `profile`: the form, and what of it counts on this machine.
+//! - [`Filter`]: the program that the kernel runs before each system call of a process and its descendants;
+//! - `profile`: parses a profile and selects the rules that apply on this machine.
 
 mod profile;
 
@@ -15,14 +15,14 @@ use nix::sys::memfd::{MFdFlags, memfd_create};
 
 use profile::Profile;
 
-/// Of tasks, unless the operator or the task has another one.
+/// Default profile of tasks.
 const TASKS: &str = include_str!("tasks.json");
-/// For tasks that run as root and ask for no filter.
+/// Profile of root tasks that ask to run without a filter.
 const ROOT: &str = include_str!("root.json");
-/// Of the agent, and so of all that it starts.
+/// Profile of the agent, inherited by all its children.
 const AGENT: &str = include_str!("agent.json");
 
-/// Instructions of classic BPF, as they lie in memory. Cheap to clone.
+/// A compiled classic BPF program, in the kernel's memory layout. Cheap to clone.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Filter {
     program: Arc<[u8]>,
@@ -35,28 +35,28 @@ impl fmt::Debug for Filter {
     }
 }
 
-/// Why a text is no profile.
+/// Failure to compile a seccomp profile.
 #[derive(Debug, thiserror::Error)]
 pub enum ProfileError {
-    #[error("the profile of system calls is not as Docker has them")]
+    #[error("the seccomp profile is not in Docker's JSON format")]
     Json(#[from] serde_json::Error),
-    #[error("the profile's rule for {names} cannot be followed")]
+    #[error("invalid seccomp rule for {names}")]
     Rule {
         names: String,
         #[source]
         source: SeccompError,
     },
-    #[error("the profile cannot be followed")]
+    #[error("libseccomp rejected the profile")]
     Seccomp(#[from] SeccompError),
-    #[error("the filter of system calls could not be made")]
+    #[error("could not export the seccomp filter")]
     Io(#[from] io::Error),
 }
 
 impl Filter {
-    /// By a profile, for processes that can have these `capabilities` (bit N for number N).
+    /// Compiles a profile for processes that may have `capabilities` (bit N is capability N).
     ///
     /// # Errors
-    /// It is no profile, or asks for what libseccomp does not know. System calls that it does not know are passed over.
+    /// Fails if the profile is malformed or libseccomp rejects it. Unknown system calls are skipped.
     pub fn new(profile: &str, capabilities: u64) -> Result<Filter, ProfileError> {
         let filter = serde_json::from_str::<Profile>(profile)?.filter(capabilities)?;
         let memory = memfd_create(c"seccomp", MFdFlags::MFD_CLOEXEC).map_err(io::Error::from)?;
@@ -68,17 +68,17 @@ impl Filter {
         Ok(Filter { program: program.into(), is_usual: false })
     }
 
-    /// For tasks that can have these capabilities.
+    /// Compiles the default filter for tasks that may have these capabilities.
     pub fn of_tasks(capabilities: u64) -> Result<Filter, ProfileError> {
         Ok(Filter { is_usual: true, ..Filter::new(TASKS, capabilities)? })
     }
 
-    /// For tasks that run as root with these capabilities and ask for no filter.
+    /// Compiles the filter for root tasks that ask to run without a filter.
     pub fn of_root(capabilities: u64) -> Result<Filter, ProfileError> {
         Filter::new(ROOT, capabilities)
     }
 
-    /// For the agent and all that it starts.
+    /// Compiles the filter for the agent and its children.
     pub fn of_agent() -> Result<Filter, ProfileError> {
         Filter::new(AGENT, 0)
     }
@@ -87,7 +87,8 @@ impl Filter {
         &self.program
     }
 
-    /// It is tasks' usual one, which refuses nothing that the launcher does for a container. Of others that is not known.
+    /// Returns whether this is the default task filter, the only filter known to allow all of the launcher's setup
+    /// calls.
     pub fn is_usual(&self) -> bool {
         self.is_usual
     }

@@ -9,9 +9,9 @@ use serde::Deserialize;
 use super::ProfileError;
 use crate::isolators::capabilities;
 
-/// EPERM, where a profile does not say what a refused call returns.
+/// EPERM, the default errno of a denied call.
 const REFUSED: i32 = 1;
-/// libseccomp's name for a search tree instead of a list: system calls are found in a few steps.
+/// The libseccomp optimization level that builds a binary search tree instead of a list.
 const TREE: u32 = 2;
 
 #[derive(Debug, Deserialize)]
@@ -21,14 +21,14 @@ pub(super) struct Profile {
     default_errno_ret: Option<i32>,
     #[serde(default)]
     arch_map: Vec<Architecture>,
-    /// As it was said before `archMap`.
+    /// Legacy form of `archMap`.
     #[serde(default)]
     architectures: Vec<String>,
     #[serde(default)]
     syscalls: Vec<Rule>,
 }
 
-/// Processors whose programs run on another one.
+/// An architecture and the sub-architectures whose programs it can run.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Architecture {
@@ -41,17 +41,17 @@ struct Architecture {
 struct Rule {
     #[serde(default)]
     names: Vec<String>,
-    /// As it was said before `names`.
+    /// Legacy form of `names`.
     name: Option<String>,
     action: String,
     errno_ret: Option<i32>,
     args: Option<Vec<Argument>>,
-    /// The rule counts only where all of this is so.
+    /// The rule applies only if all these conditions hold.
     #[serde(default)]
-    includes: Circumstances,
-    /// It does not count where any of this is so.
+    includes: Conditions,
+    /// The rule does not apply if any of these conditions holds.
     #[serde(default)]
-    excludes: Circumstances,
+    excludes: Conditions,
 }
 
 #[derive(Debug, Deserialize)]
@@ -66,9 +66,9 @@ struct Argument {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-struct Circumstances {
+struct Conditions {
     caps: Option<Vec<String>>,
-    /// As Go calls them.
+    /// Architectures, by their Go names.
     arches: Option<Vec<String>>,
     min_kernel: Option<String>,
 }
@@ -88,8 +88,8 @@ impl Profile {
             filter.add_arch(architecture?)?;
         }
         let counts = |rule: &&Rule| {
-            rule.includes.facts(capabilities).all(|is_so| is_so)
-                && !rule.excludes.facts(capabilities).any(|is_so| is_so)
+            rule.includes.evaluate(capabilities).all(|is_so| is_so)
+                && !rule.excludes.evaluate(capabilities).any(|is_so| is_so)
         };
         for rule in self.syscalls.iter().filter(counts) {
             rule.add(default, &mut filter)
@@ -103,7 +103,7 @@ impl Rule {
     fn add(&self, default: ScmpAction, filter: &mut ScmpFilterContext) -> Result<(), SeccompError> {
         let action = action(&self.action, self.errno_ret)?;
         if action == default {
-            // libseccomp refuses what says nothing.
+            // libseccomp rejects rules that repeat the default action.
             return Ok(());
         }
         let arguments = self.args.as_deref().unwrap_or_default();
@@ -121,7 +121,7 @@ impl Rule {
         Ok(())
     }
 
-    /// Comparisons of one argument with several values are meant as "one of them", as runc has it.
+    /// Returns whether an argument is compared more than once. As in runc, the comparisons are then alternatives.
     fn is_alternatives(&self) -> bool {
         let arguments = self.args.as_deref().unwrap_or_default();
         let indices = arguments.iter().map(|argument| argument.index);
@@ -141,9 +141,9 @@ impl Argument {
     }
 }
 
-impl Circumstances {
-    /// Of each that is named, whether it is so here.
-    fn facts(&self, own: u64) -> impl Iterator<Item = bool> {
+impl Conditions {
+    /// Evaluates each condition for this machine and the capabilities `own`.
+    fn evaluate(&self, own: u64) -> impl Iterator<Item = bool> {
         let has = move |name: &String| capabilities(name).is_ok_and(|named| own & named != 0);
         let caps = self.caps.iter().flatten().map(has);
         let architecture = match std::env::consts::ARCH {
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn profiles_of_today_and_of_before_are_read() {
+    fn parses_current_and_legacy_profiles() {
         let rule = |rule: &str| {
             format!(
                 r#"{{"defaultAction": "SCMP_ACT_ERRNO", "architectures": ["SCMP_ARCH_X86"], "syscalls": [{rule}]}}"#
@@ -216,9 +216,9 @@ mod tests {
         Filter::new("{}", 0).expect_err("no default action");
     }
 
-    /// What the filters do is tried by tasks (`tests/e2e/escapes.rs`).
+    /// The effect of the filters is tested with real tasks in `tests/e2e/escapes.rs`.
     #[test]
-    fn the_own_profiles_are_valid() {
+    fn built_in_profiles_are_valid() {
         let few = Filter::of_tasks(0).expect("valid");
         let with_admin = Filter::of_tasks(u64::MAX).expect("valid");
         assert!(with_admin.program().len() < few.program().len());

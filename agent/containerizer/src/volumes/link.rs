@@ -1,7 +1,7 @@
 //! A task's volumes in its sandbox: symbolic links, as Mesos makes them without `filesystem/linux`.
 //!
-//! They are made before anything of the task's is in the sandbox, and without following anything that might be there all the
-//! same. The volume belongs to the task's user from then on; a shared one to the user of its first task.
+//! The links are created before the task's files are in the sandbox, and existing links are never followed. The task's
+//! user becomes the volume's owner; a shared volume keeps the user of its first task.
 
 use std::fs::File;
 use std::io;
@@ -18,7 +18,7 @@ use nix::unistd::symlinkat;
 use super::{VolumeError, place};
 use crate::sandbox::Owner;
 
-/// Why a task does not get a volume.
+/// Failure to link a volume into a sandbox.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LinkError {
     #[error(transparent)]
@@ -39,7 +39,7 @@ pub(crate) enum LinkError {
     },
 }
 
-/// Puts every persistent volume among `resources` where it says in the sandbox. Blocks for a moment.
+/// Links each persistent volume in `resources` at its container path in the sandbox. Blocks briefly.
 pub(crate) fn link(
     work_dir: &Path,
     sandbox: impl AsFd,
@@ -53,7 +53,7 @@ pub(crate) fn link(
             return Err(LinkError::Path { path: path.to_owned(), rule });
         }
         let target = place(work_dir, volume)?.path;
-        give(&target, volume.shared, owner)
+        set_owner(&target, volume.shared, owner)
             .map_err(|source| LinkError::Volume { path: target.clone(), source })?;
         put_link(sandbox.as_fd(), path, &target, owner)
             .map_err(|source| LinkError::Link { path: path.to_owned(), source })?;
@@ -61,10 +61,10 @@ pub(crate) fn link(
     Ok(())
 }
 
-fn give(volume: &Path, shared: bool, owner: Owner) -> io::Result<()> {
+fn set_owner(volume: &Path, shared: bool, owner: Owner) -> io::Result<()> {
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     let directory = File::from(open(volume, flags, Mode::empty())?);
-    // Root may use it anyway. Whoever uses a shared one now must not lose it.
+    // Root needs no ownership, and the current user of a shared volume must keep it.
     let taken = shared && directory.metadata()?.uid() != 0;
     if owner.uid == 0 || taken {
         return Ok(());
@@ -72,7 +72,7 @@ fn give(volume: &Path, shared: bool, owner: Owner) -> io::Result<()> {
     fchown(&directory, Some(owner.uid), Some(owner.gid))
 }
 
-/// A link at `path` of the sandbox, with the directories above it.
+/// Creates a symbolic link at `path` in the sandbox, with any missing parent directories.
 pub(crate) fn put_link(
     sandbox: impl AsFd,
     path: &str,
@@ -91,13 +91,13 @@ pub(crate) fn put_link(
     }
     let directory = directory.as_ref().map_or(sandbox.as_fd(), AsFd::as_fd);
     match symlinkat(target, directory, name) {
-        // Of an executor's container, which is given more while it runs.
+        // The link already exists if a running executor's resources are being updated.
         Err(Errno::EEXIST) if readlinkat(directory, name).is_ok_and(|old| old == *target) => Ok(()),
         made => Ok(made?),
     }
 }
 
-/// A directory in a directory, made if need be, never through a link.
+/// Opens or creates a subdirectory without following links.
 fn step(directory: impl AsFd, name: &str, owner: Owner) -> io::Result<OwnedFd> {
     let made = match mkdirat(&directory, name, Mode::from_bits_truncate(0o700)) {
         Ok(()) => true,
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_is_where_it_says_and_belongs_to_the_user() {
+    fn links_volume_at_container_path_and_sets_owner() {
         let rig = Rig::new();
         rig.link(&resources("v", "data", false), NOBODY).unwrap();
         let volume = rig.work.path().join("volumes/roles/web/v");
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_leads_elsewhere() {
+    fn rejects_paths_that_escape_sandbox() {
         let rig = Rig::new();
         symlink("/etc", rig.sandbox.join("out")).unwrap();
         fs::write(rig.sandbox.join("there"), "x").unwrap();

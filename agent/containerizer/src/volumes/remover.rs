@@ -1,4 +1,4 @@
-//! Deletes what was moved away, one after the other, beside everything else.
+//! Deletes destroyed volumes one at a time, on a background thread.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::sync::mpsc;
 
 use crate::sandbox::remove_tree;
 
-/// Ends with its owner; what is left then the next agent deletes.
+/// Handle to the deletion thread, which stops on drop. The next agent deletes the remainder.
 #[derive(Debug)]
 pub(super) struct Remover {
     /// Directories to be emptied.
@@ -20,7 +20,7 @@ impl Remover {
         let (orders, received) = mpsc::channel::<PathBuf>();
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
-        // One thread: the disk is the tasks'. Orders are few, each was one order of the master.
+        // A single thread leaves disk bandwidth to tasks. The queue stays short: one entry per destroyed volume.
         let work = move || {
             for directory in received {
                 if stopped.load(Ordering::Relaxed) {
@@ -35,9 +35,9 @@ impl Remover {
         Remover { orders, stop }
     }
 
-    /// Has everything in the directory deleted.
+    /// Schedules the deletion of the directory's contents.
     pub(super) fn remove(&self, directory: PathBuf) {
-        // Without a thread it stays for the next agent.
+        // If the thread did not start, the next agent deletes the data.
         let _ = self.orders.send(directory);
     }
 }
@@ -63,7 +63,7 @@ fn empty(directory: &Path, stop: &AtomicBool) {
             return;
         }
         if let Err(error) = done {
-            tracing::warn!(path = %path.display(), error, "the data of a destroyed volume stays");
+            tracing::warn!(path = %path.display(), error, "could not remove the data of a destroyed volume");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A volume for a container that runs already: executors get further tasks with volumes of their own.
+//! Mounts a volume into a running container, for an executor that receives a task with a new volume.
 
 use std::ffi::CString;
 use std::io;
@@ -17,7 +17,7 @@ use super::VolumeRoot;
 
 const READABLE: Mode = Mode::from_bits_truncate(0o755);
 
-/// Mounts the volume at `path` where the container's first process sees nothing of it so far. Blocks for a moment.
+/// Mounts the volume at `path` in the mount namespace of `process`, unless it is already visible. Blocks briefly.
 pub(crate) fn show(path: &Path, roots: &[VolumeRoot], process: &PidFd) -> io::Result<()> {
     let Some(root) = roots.iter().map(VolumeRoot::path).find(|root| path.starts_with(root)) else {
         // It was never hidden.
@@ -38,8 +38,8 @@ pub(crate) fn show(path: &Path, roots: &[VolumeRoot], process: &PidFd) -> io::Re
     })
 }
 
-/// Makes the directories below a hidden one. What covers that is read-only for the container, so this writes to a copy of the
-/// mount. The new directories may appear in other hidden ones as well, which have the same cover; they are empty there.
+/// Creates the mount point below a hidden directory. The mount that hides it is read-only, so this writes through a
+/// copy of that mount. Other hidden directories share the mount and may show the new directories too, empty.
 fn make_mount_point(root: &Path, path: &Path) -> io::Result<()> {
     let way = path.strip_prefix(root).map_err(io::Error::other)?;
     let cover = copy_mount(open_directory(root)?.as_fd())?;

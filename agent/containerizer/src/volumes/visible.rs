@@ -1,5 +1,5 @@
-//! Which volumes a confined container sees: its own. All others on the agent's disks are hidden from it, because users may be
-//! the same and permissions would not keep them apart.
+//! Hides all volumes except its own from a confined container. File permissions are not enough, because different tasks
+//! may run as the same user.
 
 use std::fs;
 use std::io;
@@ -18,12 +18,12 @@ pub struct VolumeRoot {
 }
 
 impl VolumeRoot {
-    /// The one on the agent's own disk.
+    /// Returns the root on the agent's own disk.
     pub(crate) fn own(work_dir: &Path) -> VolumeRoot {
         VolumeRoot { path: work_dir.join("volumes"), is_volume: false }
     }
 
-    /// Those on all disks among the agent's resources.
+    /// Returns the roots of all disks in the agent's resources.
     pub fn all(work_dir: &Path, resources: &Resources) -> Vec<VolumeRoot> {
         let mut all = vec![VolumeRoot::own(work_dir)];
         for resource in resources.iter() {
@@ -44,13 +44,13 @@ impl VolumeRoot {
         &self.path
     }
 
-    /// Makes the directory. A container would see one that is made while it runs.
+    /// Creates the directory in advance, because it could not be hidden from containers that are already running.
     pub(crate) fn make(&self) -> io::Result<()> {
         if self.is_volume { Ok(()) } else { fs::create_dir_all(&self.path) }
     }
 }
 
-/// Directories to hide from a container, and those at or below them that it sees.
+/// Directories to hide from a container, and the volumes in them that stay visible.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Visibility {
     pub(crate) hidden: Vec<PathBuf>,
