@@ -1,5 +1,5 @@
-//! Opens the books for a cgroup, enters its children with the ports `FIRST-LAST`, and prints what happens until it is
-//! ended: `hold ROOT PINS FIRST-LAST`. What it has set up stays when it is gone.
+//! `hold ROOT PINS FIRST-LAST`: opens accounting for the cgroup `ROOT`, grants its children the port range, and prints
+//! events until killed. The programs stay attached after it exits.
 
 use std::error::Error;
 use std::process::ExitCode;

@@ -1,4 +1,4 @@
-//! Which object the attached programs came from.
+//! Records which eBPF object the attached programs came from.
 
 use mezzo_agent_ebpf_common::{About, LAYOUT};
 use mezzo_agent_sys::BpfMap;
@@ -11,14 +11,14 @@ use crate::pins::Pins;
 
 const MAP: &str = "ABOUT";
 
-/// What the last agent has written; `None` if there was none, or it did not come that far.
+/// Reads the previous agent's record, if it wrote any.
 pub(crate) fn read(pins: &Pins) -> Option<About> {
     let map = BpfMap::open(&pins.map(MAP)).ok()?;
     let bytes = map.get(0u32.as_bytes()).ok()??;
     About::read_from_bytes(&bytes[..]).ok()
 }
 
-/// Says that the programs of `object` are attached at `root`; of no object, that they are being changed.
+/// Records that the programs of `object` are attached at `root`. `None` marks a replacement in progress.
 pub(crate) fn write(pins: &Pins, root: &Root, object: Option<&Object>) -> Result<(), OpenError> {
     let path = pins.map(MAP);
     let about = of(root, object);

@@ -1,4 +1,4 @@
-//! The books, opened.
+//! [`Accounting`]: attaches the programs, and adds, reads and removes tasks.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::os::fd::AsFd;
@@ -23,18 +23,18 @@ use crate::object::Object;
 use crate::pins::Pins;
 use crate::usage::{self, Usage};
 
-/// Tasks at a time, unless told otherwise. Those that are there take memory, some 9 KiB and 0.5 KiB per processor each; those that
-/// could be, 16 bytes in each of a few tables.
+/// Default maximum number of tasks. Each task takes about 9 KiB plus 0.5 KiB per CPU; each unused slot takes 16 bytes
+/// in each of a few tables.
 pub const CAPACITY: u32 = 16384;
 
-/// What the books are opened with.
+/// Options for [`Accounting::open`].
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The agent's cgroup in the v2 tree; tasks are its children.
     pub root: PathBuf,
-    /// A directory of this agent's own in a bpffs, such as `/sys/fs/bpf/mezzo/<agent id>`; made if it is not there.
+    /// This agent's directory in a bpffs, such as `/sys/fs/bpf/mezzo/<agent id>`; created if missing.
     pub pins: PathBuf,
-    /// Tasks at a time. Of no effect on maps that are taken over.
+    /// Maximum number of tasks. Maps adopted from an earlier agent keep their capacity.
     pub capacity: u32,
     /// Keep run-queue delays as histograms too.
     pub delays: bool,
@@ -42,7 +42,7 @@ pub struct Options {
     pub daemon_ports: Vec<u16>,
     /// The programs.
     pub object: Object,
-    /// The kernel's type information.
+    /// Path of the kernel's type information (BTF).
     pub kernel_types: PathBuf,
 }
 
@@ -60,27 +60,27 @@ impl Options {
     }
 }
 
-/// A task and what it may.
+/// A task and its grant.
 pub type Admission = (TaskId, Grant);
 
-/// What the kernel keeps and guards for this agent. It goes on doing so when this is dropped.
+/// Handle to this agent's eBPF maps. Accounting and enforcement continue after it is dropped.
 #[derive(Debug)]
 pub struct Accounting {
     pins: Pins,
     maps: Maps,
     state: State,
-    /// Entries of tasks in the map of devices, which cannot be asked for by task.
+    /// Each task's keys in the device map, which cannot be queried by task.
     devices: Mutex<HashMap<u64, Vec<DeviceKey>>>,
     /// Held while the set of daemons' ports is read and written back.
     daemon_ports: Mutex<()>,
 }
 
 impl Accounting {
-    /// Takes over what an earlier agent has left, or loads and attaches the programs, after entering the tasks that run already.
-    /// Tasks in the maps that are not among `running` stay there: see [`tasks`](Self::tasks).
+    /// Adopts an earlier agent's programs and maps, or loads and attaches new programs. The `running` tasks are added
+    /// before anything is attached. Other tasks in the maps stay there; see [`tasks`](Self::tasks).
     ///
     /// # Errors
-    /// When nothing works on this host. What does not work by itself is in [`state`](Self::state).
+    /// Fails if eBPF cannot be used at all. [`state`](Self::state) reports single features that do not work.
     pub fn open(options: &Options, running: &[Admission]) -> Result<Self, OpenError> {
         let missing = host::missing_capabilities().map_err(OpenError::Capabilities)?;
         if !missing.is_empty() {
@@ -99,7 +99,7 @@ impl Accounting {
         let elsewhere =
             before.is_some_and(|before| (before.root, before.level) != (root.id, root.level));
         if elsewhere {
-            // Its cgroup is gone, and all tasks with it.
+            // The earlier root cgroup is gone, and all its tasks with it.
             pins.clear()?;
         }
         let load = || {
@@ -130,7 +130,7 @@ impl Accounting {
         Ok(accounting)
     }
 
-    /// Opens the pinned maps, and enters what must be there before programs are.
+    /// Opens the pinned maps and adds the entries that must exist before the programs are attached.
     fn with_maps(options: &Options, pins: Pins, running: &[Admission]) -> Result<Self, OpenError> {
         let maps = Maps::open(&pins)?;
         let features = statuses(&BTreeMap::new());
@@ -151,8 +151,8 @@ impl Accounting {
         let (devices, daemon_ports) = (Mutex::new(devices), Mutex::default());
         let accounting = Accounting { pins, maps, state, devices, daemon_ports };
         if running.is_empty() {
-            // Ports that daemons no longer use. With tasks running they stay refused: a master that is away at the moment
-            // may still own one of them.
+            // Clear ports that daemons may no longer use. While tasks run, the ports stay denied, because a master that
+            // is currently down may still need its port.
             accounting.maps.set_daemon_ports(&PortSet::EMPTY).map_err(OpenError::Admit)?;
         }
         accounting.refuse_to_all(&options.daemon_ports).map_err(OpenError::Admit)?;
@@ -167,31 +167,31 @@ impl Accounting {
         Ok(accounting)
     }
 
-    /// What works on this host, and what was found here.
+    /// Returns the status of each feature, and how an earlier agent's state was adopted.
     pub fn state(&self) -> &State {
         &self.state
     }
 
-    /// Tasks that there is room for: maps that were taken over may have been made for another number than was asked for.
+    /// Returns the maximum number of tasks. Adopted maps may differ from the requested capacity.
     pub fn capacity(&self) -> u32 {
         self.maps.counters.map.max_entries()
     }
 
-    /// Enters a task, before any process is in its cgroup; or changes what a task may, whose counters go on.
+    /// Adds a task before any process enters its cgroup, or updates a task's grant and keeps its counters.
     ///
     /// # Errors
-    /// When a map is full, or the kernel refuses. A new task is not in any map then.
+    /// Fails if a map is full or cannot be updated. A new task is then removed from all maps.
     pub fn admit(&self, task: TaskId, grant: &Grant) -> Result<(), AdmitError> {
         let known = self.maps.counters.map.get(task.0.as_bytes()).ok().flatten().is_some();
         let outcome = self.enter(task, grant, 0);
         if outcome.is_err() && !known {
-            // It was never entered whole; the first error is the one to tell.
+            // Roll back the partial entry, and report the original error.
             let _ = self.remove(task);
         }
         outcome
     }
 
-    /// A new task has this first process; 0 if it is still to come.
+    /// Writes a task's entries. `first` is the first process of a new task, or 0 if it has not started yet.
     fn enter(&self, task: TaskId, grant: &Grant, first: u32) -> Result<(), AdmitError> {
         self.maps.count(task.0)?;
         let granted: &[_] = match &grant.devices {
@@ -203,7 +203,7 @@ impl Accounting {
         let stale = Vec::from_iter(
             all.get(&task.0).into_iter().flatten().filter(|key| !keys.contains(key)).copied(),
         );
-        // Known before they are there, so that a failure on the way leaves nothing behind.
+        // Record the keys before inserting them, so that a partial failure can be cleaned up.
         all.entry(task.0).or_default().extend(&keys);
         for (device, key) in granted.iter().zip(&keys) {
             self.maps.allow_device(key, device.access.bits())?;
@@ -222,12 +222,11 @@ impl Accounting {
         self.maps.guard_devices(task.0, matches!(grant.devices, Devices::Only(_)), first)
     }
 
-    /// Refuses these ports to all tasks, whatever their [`PortPolicy`](crate::PortPolicy) is, until an agent opens the
-    /// accounts while no task runs. For the ports of daemons: a task that binds one while the daemon restarts could answer
-    /// in its place.
+    /// Denies these ports to all tasks, regardless of their [`PortPolicy`](crate::PortPolicy), until accounting is
+    /// opened with no task running. This keeps a task from impersonating a daemon while the daemon restarts.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// Fails if the map cannot be read or updated.
     pub fn refuse_to_all(&self, ports: &[u16]) -> Result<(), AdmitError> {
         let _turn = self.daemon_ports.lock().unwrap_or_else(PoisonError::into_inner);
         let mut all = self.maps.daemon_ports()?;
@@ -238,10 +237,10 @@ impl Accounting {
         self.maps.set_daemon_ports(&all)
     }
 
-    /// Forgets a task, after its last process is gone; what it has used, `None` if it was not there.
+    /// Removes a task after its last process has exited. Returns its final usage, or `None` if the task is unknown.
     ///
     /// # Errors
-    /// When the kernel refuses; the task may be asked for again.
+    /// Fails if a map cannot be read or updated. The call can be retried.
     pub fn remove(&self, task: TaskId) -> Result<Option<Usage>, ReadError> {
         let usage = self.usage(task)?;
         let key = task.0.as_bytes();
@@ -256,10 +255,10 @@ impl Accounting {
         Ok(usage)
     }
 
-    /// What one task has used so far; `None` if it is not there.
+    /// Returns a task's usage so far, or `None` if the task is unknown.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// Fails if a map cannot be read.
     pub fn usage(&self, task: TaskId) -> Result<Option<Usage>, ReadError> {
         let (counters, delays) = (&self.maps.counters, &self.maps.delays);
         let read = counters.map.get(task.0.as_bytes());
@@ -275,30 +274,30 @@ impl Accounting {
         }))
     }
 
-    /// What all tasks have used so far, in a few system calls, in no order.
+    /// Returns the counters of all tasks, unordered. Takes only a few system calls.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// Fails if the map cannot be read.
     pub fn snapshot(&self) -> Result<Vec<(TaskId, Counters)>, ReadError> {
         entries(&self.maps.counters)
     }
 
-    /// The histograms of run-queue delays of all tasks, likewise.
+    /// Returns the run-queue delay histograms of all tasks, unordered.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// Fails if the map cannot be read.
     pub fn delays(&self) -> Result<Vec<(TaskId, Delays)>, ReadError> {
         entries(&self.maps.delays)
     }
 
-    /// All tasks in the maps. Those that an agent does not know after its start have ended while it was away, or belong to
-    /// launches that it never began: [`remove`](Self::remove) them.
+    /// Lists all tasks in the maps. A restarted agent should [`remove`](Self::remove) the tasks that it does not know:
+    /// they ended while it was down, or never launched.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// Fails if a map cannot be read.
     pub fn tasks(&self) -> Result<Vec<TaskId>, ReadError> {
         let mut all = BTreeSet::new();
-        // A task that was entered or removed in part is in some of them only.
+        // A partly added or removed task is in only some of the maps.
         for map in [&self.maps.counters, &self.maps.delays, &self.maps.ports, &self.maps.tasks] {
             let read = map.map.for_each(|key, _| {
                 all.extend(u64::read_from_bytes(key).ok().map(TaskId));
@@ -312,15 +311,15 @@ impl Accounting {
     /// The stream of events, for one reader.
     ///
     /// # Errors
-    /// When the buffers cannot be mapped.
+    /// Fails if the ring buffers cannot be mapped.
     pub fn events(&self) -> Result<Events, OpenError> {
         Events::open(&self.pins)
     }
 
-    /// How many events found no room.
+    /// Returns the number of events dropped because a ring buffer was full.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// Fails if the map cannot be read.
     pub fn lost(&self) -> Result<Lost, ReadError> {
         let map = &self.maps.lost;
         let read = |index: u32| {
@@ -331,29 +330,29 @@ impl Accounting {
         Ok(Lost { denials: read(0)?, endings: read(1)? })
     }
 
-    /// Switches the histograms of run-queue delays, for all tasks.
+    /// Enables or disables the run-queue delay histograms for all tasks.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// Fails if the map cannot be updated.
     pub fn keep_delays(&self, keep: bool) -> Result<(), AdmitError> {
         self.maps.configure(Settings { delays: u32::from(keep), reserved: 0 })
     }
 
-    /// Detaches everything and forgets it: for an agent that leaves the host for good.
+    /// Detaches all programs and deletes the maps, for an agent that leaves the host permanently.
     ///
     /// # Errors
-    /// When a pin cannot be removed.
+    /// Fails if a pin cannot be removed.
     pub fn discard(&self) -> Result<(), OpenError> {
         self.pins.remove()
     }
 
     fn devices(&self) -> MutexGuard<'_, HashMap<u64, Vec<DeviceKey>>> {
-        // Nothing panics while it is held; if something did, the map would still say what is to be removed.
+        // Nothing panics under this lock, and the keys would remain valid anyway.
         self.devices.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// All entries of a map with one record of counters per task and processor, added up.
+/// Reads all entries of a per-CPU counter map, summed over the CPUs.
 fn entries<T: FromBytes + IntoBytes + Default>(map: &Named) -> Result<Vec<(TaskId, T)>, ReadError> {
     let copies = map.map.copies();
     let mut all = Vec::new();
@@ -366,19 +365,19 @@ fn entries<T: FromBytes + IntoBytes + Default>(map: &Named) -> Result<Vec<(TaskI
     Ok(all)
 }
 
-/// Detaches and forgets everything that is pinned in the directory of one agent; nothing where there is none.
+/// Detaches and deletes everything pinned in one agent's directory. Does nothing if the directory is missing.
 ///
 /// # Errors
-/// When a pin cannot be removed.
+/// Fails if a pin cannot be removed.
 pub fn discard(pins: &Path) -> Result<(), OpenError> {
     if pins.is_dir() && host::is_bpffs(pins) { Pins::open(pins)?.remove() } else { Ok(()) }
 }
 
-/// Detaches what agents have left whose cgroups are gone, and with them all that they counted and guarded. `agents` is a directory of
-/// directories of pins, one per agent; `own` is left alone.
+/// Removes the programs and maps of agents whose root cgroup no longer exists. `agents` has one pin directory per
+/// agent; `own` is skipped.
 ///
 /// # Errors
-/// When a pin cannot be removed.
+/// Fails if a pin cannot be removed.
 pub fn discard_orphans(agents: &Path, own: &Path) -> Result<(), OpenError> {
     let Ok(entries) = std::fs::read_dir(agents) else { return Ok(()) };
     for path in entries.filter_map(|entry| Some(entry.ok()?.path())) {
@@ -389,7 +388,7 @@ pub fn discard_orphans(agents: &Path, own: &Path) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Whether a program's link is pinned and still holds.
+/// Returns whether a program's link is pinned and still attached.
 fn is_attached(place: Place, program: &str, pins: &Pins, root: &Root) -> bool {
     let Some((link, _)) = pins.link(program) else { return false };
     match (place, bpf_link_info(link.as_fd())) {
@@ -398,7 +397,7 @@ fn is_attached(place: Place, program: &str, pins: &Pins, root: &Root) -> bool {
     }
 }
 
-/// What works when these programs do not.
+/// Derives the status of each feature from the programs that failed.
 fn statuses(failures: &BTreeMap<&'static str, String>) -> BTreeMap<Feature, Status> {
     let status = |feature: Feature| {
         let reason = feature.programs().iter().find_map(|program| failures.get(program));

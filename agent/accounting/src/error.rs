@@ -1,10 +1,10 @@
-//! What can go wrong, each with what to do about it.
+//! Errors of eBPF accounting.
 
 use std::io;
 use std::path::PathBuf;
 
-/// Why there is no accounting by the kernel on this host. The agent goes on without: control groups' own files take the place
-/// of counters, and neither ports nor devices are guarded.
+/// The reason that eBPF accounting is unavailable. The agent continues with cgroup statistics only, and without eBPF
+/// enforcement of ports and devices.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     #[error("eBPF needs {}, which the agent lacks; run it as root, or give it these capabilities", missing.join(", "))]
@@ -27,7 +27,7 @@ pub enum OpenError {
     PartOfTree { mount: PathBuf },
     #[error("{path} is the root of the cgroup tree; give the agent a cgroup of its own in it")]
     WholeTree { path: PathBuf },
-    #[error("could not read what this process may do")]
+    #[error("could not read this process's capabilities")]
     Capabilities(#[source] io::Error),
     #[error("could not {action} {path}")]
     Pin {
@@ -36,20 +36,21 @@ pub enum OpenError {
         #[source]
         source: io::Error,
     },
-    #[error("the kernel refuses the maps of the eBPF object")]
+    #[error("could not load the maps of the eBPF object")]
     Object(#[source] aya::EbpfError),
-    #[error("could not enter running tasks")]
+    #[error("could not add running tasks to the eBPF maps")]
     Admit(#[source] AdmitError),
 }
 
-/// Why a task was not admitted. Nothing of it is left in the maps.
+/// Failure to add or update a task. A new task leaves no entries behind.
 #[derive(Debug, thiserror::Error)]
 pub enum AdmitError {
     #[error(
-        "the map '{map}' is full; it was made for {capacity} entries: give the agent a larger --ebpf-capacity, which it takes up after a restart of the machine, or when its pins were removed"
+        "the map '{map}' is full ({capacity} entries); raise --ebpf-capacity, which takes effect after a \
+         reboot or after the agent's pinned maps are removed"
     )]
     Full { map: &'static str, capacity: u32 },
-    #[error("could not enter the task into the map '{map}'")]
+    #[error("could not add the task to the map '{map}'")]
     Map {
         map: &'static str,
         #[source]

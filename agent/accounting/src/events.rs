@@ -1,4 +1,4 @@
-//! What happens once, as it happens.
+//! Events that the eBPF programs report through ring buffers.
 
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::grant::{Access, Device, DeviceKind};
 use crate::host::TaskId;
 use crate::pins::Pins;
 
-/// By which protocol a refused socket speaks.
+/// Transport protocol of a denied socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transport {
     Tcp,
@@ -24,11 +24,11 @@ pub enum Transport {
     Other(u64),
 }
 
-/// How a port was to be used.
+/// The way in which a task tried to use a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Denial {
     Bind,
-    /// `bind` without a port; the kernel had chosen this one.
+    /// `bind` to port 0. The event has the port that the kernel chose.
     BindEphemeral,
     /// `listen` without `bind`; the kernel had not chosen a port yet. The call succeeds, but nothing arrives.
     Listen,
@@ -42,14 +42,14 @@ pub enum Happening {
         ipv6: bool,
         /// 0 for [`Denial::Listen`].
         port: u16,
-        /// Whether it was prevented, not only seen.
+        /// True if the attempt was blocked, false if it was only observed.
         enforced: bool,
     },
-    /// The access that was asked for.
+    /// A denied device, with the requested access.
     DeviceDenied(Device),
-    /// Sizes in pages.
+    /// An out-of-memory kill, with the victim's memory in pages.
     OomKill { anonymous: u64, file: u64, shared: u64, total: u64 },
-    /// The first process of a container ended with this status, as `wait` would tell it.
+    /// The container's first process exited with this wait status.
     FirstExit { status: i32 },
 }
 
@@ -58,14 +58,14 @@ pub struct Event {
     pub task: TaskId,
     /// `CLOCK_MONOTONIC`, in nanoseconds.
     pub time_ns: u64,
-    /// Which process did it or suffered it, as the host numbers it.
+    /// Id of the affected process, in the host's PID namespace.
     pub process: u32,
-    /// The name of its program, at most 15 bytes.
+    /// Command name of the process, at most 15 bytes.
     pub command: String,
     pub what: Happening,
 }
 
-/// Events that found no room, since the maps were made.
+/// Number of events dropped because a ring buffer was full, since the maps were created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lost {
     pub denials: u64,
@@ -73,8 +73,8 @@ pub struct Lost {
     pub endings: u64,
 }
 
-/// Events in the order in which they happened, but ends before refusals. What happened while no agent looked comes first.
-/// There is one reader at a time.
+/// The event stream, for one reader at a time. Exits and kills come before denials; each group is in order. Includes
+/// the events buffered while no agent ran.
 pub struct Events {
     endings: RingBuf<MapData>,
     denials: RingBuf<MapData>,
@@ -90,19 +90,19 @@ impl Events {
         Ok(Events { endings: open("ENDINGS")?, denials: open("DENIALS")? })
     }
 
-    /// Readable when there may be events: one for ends, one for refusals.
+    /// Returns the descriptors to poll: for exits and kills, and for denials.
     pub fn descriptors(&self) -> [BorrowedFd<'_>; 2] {
         [self.endings.as_fd(), self.denials.as_fd()]
     }
 
-    /// The next event; `None` if there is none yet.
+    /// Returns the next pending event, without waiting.
     pub fn take(&mut self) -> Option<Event> {
         loop {
             let item = match self.endings.next() {
                 Some(item) => item,
                 None => self.denials.next()?,
             };
-            // A record that is none is not to be told, but those after it are.
+            // Skip malformed records.
             if let Ok((record, _)) = record::Event::read_from_prefix(&item)
                 && let Some(event) = read(&record)
             {
@@ -111,16 +111,16 @@ impl Events {
         }
     }
 
-    /// Waits until there may be events; whether there are.
+    /// Waits up to `timeout`, and returns whether events may be pending.
     ///
     /// # Errors
-    /// When the kernel refuses to wait.
+    /// Fails if `poll` fails.
     pub fn wait(&self, timeout: Duration) -> Result<bool, ReadError> {
         let mut polled = self.descriptors().map(|fd| PollFd::new(fd, PollFlags::POLLIN));
         let timeout = PollTimeout::try_from(timeout).unwrap_or(PollTimeout::MAX);
         match poll(&mut polled, timeout) {
             Ok(ready) => Ok(ready > 0),
-            // A signal: the caller looks and comes again.
+            // Interrupted by a signal; the caller will retry.
             Err(Errno::EINTR) => Ok(false),
             Err(errno) => Err(ReadError { map: "DENIALS", source: errno.into() }),
         }

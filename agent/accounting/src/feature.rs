@@ -1,15 +1,15 @@
-//! What the programs bring, and which programs bring it.
+//! The eBPF features and the programs that implement them.
 
 use std::collections::BTreeMap;
 use std::ffi::CStr;
 use std::fmt;
 
-/// Something that works or does not work on a host, by itself.
+/// A feature that is available or not on a host, independently of other features.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Feature {
     /// Bytes and packets, by family and protocol; round-trip times.
     Network,
-    /// TCP segments sent again.
+    /// TCP retransmissions.
     Retransmits,
     /// Time on a processor, run-queue delays, context switches.
     Scheduler,
@@ -19,9 +19,9 @@ pub enum Feature {
     Processes,
     /// Out-of-memory kills with victim and sizes.
     OomKills,
-    /// Refusal of ports.
+    /// Port access control.
     Ports,
-    /// Refusal of devices.
+    /// Device access control.
     Devices,
 }
 
@@ -37,7 +37,7 @@ impl Feature {
         Feature::Devices,
     ];
 
-    /// As metrics and messages name it.
+    /// Returns the name used in metrics and messages.
     pub fn name(self) -> &'static str {
         match self {
             Feature::Network => "network",
@@ -51,23 +51,23 @@ impl Feature {
         }
     }
 
-    /// What takes its place on a host where it does not work.
+    /// Describes the agent's behaviour without this feature.
     pub fn fallback(self) -> &'static str {
         match self {
             Feature::Network => "traffic is not counted",
             Feature::Retransmits => "retransmits are not counted",
             Feature::Scheduler => {
-                "processor time comes from the controller, delays are not measured"
+                "CPU time comes from the cgroup controller, delays are not measured"
             }
             Feature::Block => "block I/O is not counted",
             Feature::Processes => {
-                "processes are counted by the pids controller, ends come from mezzo-init"
+                "processes are counted by the pids controller, exit statuses come from mezzo-init"
             }
             Feature::OomKills => {
                 "out-of-memory kills come from the memory controller and the kernel's log"
             }
             Feature::Ports => "ports are not guarded",
-            Feature::Devices => "devices are guarded by cgroup v1's controller, where there is one",
+            Feature::Devices => "devices are guarded by the cgroup v1 controller, if available",
         }
     }
 
@@ -94,28 +94,29 @@ impl fmt::Display for Feature {
     }
 }
 
-/// Whether a feature works.
+/// Availability of a feature.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Status {
     On,
-    /// Why not, as one sentence without its end.
+    /// Unavailable. The reason is a clause without final punctuation.
     Off(String),
 }
 
-/// What was found at the start.
+/// The way in which an earlier agent's programs and maps were adopted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TakeOver {
-    /// Nothing was there.
+    /// Nothing was pinned.
     Fresh,
-    /// The same programs were there and still are; counters go on.
+    /// The same programs were attached and were kept. Counters continue.
     Reused,
-    /// Programs of another object were there, or not all of them; they were replaced in their places, and counters go on.
+    /// The attached programs were incomplete or from another object, and were replaced. Counters continue.
     Replaced,
-    /// What was there had other maps or another cgroup. New programs came first, then the old ones went; counters begin anew.
+    /// The old state had another map layout or root cgroup. It was replaced without a gap for running tasks. Counters
+    /// restart at zero.
     Renewed,
 }
 
-/// What works on this host.
+/// The status of eBPF accounting on this host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct State {
     pub take_over: TakeOver,
@@ -132,7 +133,7 @@ impl State {
         let off = self.features.iter().filter_map(|(feature, status)| match status {
             Status::On => None,
             Status::Off(reason) => Some(format!(
-                "eBPF feature '{feature}' is off, for {reason}: {}",
+                "eBPF feature '{feature}' is off because {reason}: {}",
                 feature.fallback()
             )),
         });
@@ -140,27 +141,27 @@ impl State {
     }
 }
 
-/// Where a program is attached.
+/// A program's attach point.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Place {
     /// The agent's cgroup; the number is `BPF_CGROUP_…`.
     Cgroup(u32),
-    /// A tracepoint, whose arguments the kernel knows by type.
+    /// A BTF-typed tracepoint.
     Typed(&'static str),
-    /// A tracepoint: which argument the program reads, and what it takes it for.
+    /// A raw tracepoint, with the index and struct type of the argument that the program reads.
     Raw(&'static CStr, Option<(usize, &'static str)>),
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Program {
-    /// Its function in `agent-ebpf`.
+    /// The program's function name in `agent-ebpf`.
     pub name: &'static str,
     pub place: Place,
-    /// The global variables that it cannot do without.
+    /// The offset variables that the program requires.
     pub needs: &'static [&'static str],
 }
 
-/// Controls first: a task must not run before it is guarded.
+/// All programs in attach order. Access controls come first, so that tasks are restricted as early as possible.
 pub(crate) const PROGRAMS: [Program; 15] = [
     Program { name: "device", place: Place::Cgroup(6), needs: &[] },
     Program { name: "bind4", place: Place::Cgroup(8), needs: &[] },
@@ -227,7 +228,7 @@ pub(crate) const PROGRAMS: [Program; 15] = [
     },
 ];
 
-/// What a program needs to tell whose a socket is.
+/// The offsets needed to find a socket's task.
 const SOCKET: &[&str] =
     &["SOCK_CGROUP", "SOCK_NUMBER", "CGROUP_LEVEL", "CGROUP_ANCESTORS", "CGROUP_NODE", "NODE_ID"];
 

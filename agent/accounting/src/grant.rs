@@ -1,16 +1,16 @@
-//! What a task may.
+//! The ports and devices that a task may use.
 
 use mezzo_agent_ebpf_common::{ANY_MINOR, DeviceKey, Ports, access, device_kind, policy};
 
-/// What happens when a task binds a port that is not its own.
+/// The reaction when a task binds a port that it was not granted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PortPolicy {
-    /// Nothing, nor is it counted.
+    /// Allow the bind without counting it.
     #[default]
     Off,
-    /// It is counted and reported.
+    /// Allow the bind, but count and report it.
     Observe,
-    /// It is refused with EPERM as well; nothing arrives at listeners that never called `bind`.
+    /// Also fail the bind with EPERM, and drop packets to listeners that never called `bind`.
     Enforce,
 }
 
@@ -18,9 +18,9 @@ pub enum PortPolicy {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PortRule {
     pub policy: PortPolicy,
-    /// Whether `bind` without a port, and `listen` without `bind`, may get a port that the kernel chooses.
+    /// Allows ephemeral ports: `bind` to port 0, and `listen` without `bind`.
     pub ephemeral: bool,
-    /// First and last of each range.
+    /// Inclusive port ranges.
     pub ranges: Vec<(u16, u16)>,
 }
 
@@ -50,12 +50,12 @@ pub enum DeviceKind {
     Character,
 }
 
-/// What may be done with a device.
+/// Permissions on a device.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Access {
     pub read: bool,
     pub write: bool,
-    /// Make nodes of it.
+    /// Create device nodes.
     pub mknod: bool,
 }
 
@@ -72,12 +72,12 @@ impl Access {
     }
 }
 
-/// A device, by its numbers: what its node is called means nothing.
+/// A device, identified by its numbers rather than by a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Device {
     pub kind: DeviceKind,
     pub major: u32,
-    /// `None` for all of them.
+    /// `None` matches all minor numbers.
     pub minor: Option<u32>,
     pub access: Access,
 }
@@ -97,8 +97,8 @@ impl Device {
     }
 }
 
-/// What every program may need and none can do harm with: null, zero, full, random, urandom, tty, ptmx and pseudo terminals.
-/// Their numbers are the kernel's own (Linux, `Documentation/admin-guide/devices.txt`).
+/// Harmless devices that every task may use: null, zero, full, random, urandom, tty, ptmx and pseudo-terminals. The
+/// numbers are fixed (Linux, `Documentation/admin-guide/devices.txt`).
 pub const SAFE_DEVICES: [Device; 8] = [
     Device::character(1, 3, Access::ALL),
     Device::character(1, 5, Access::ALL),
@@ -113,14 +113,14 @@ pub const SAFE_DEVICES: [Device; 8] = [
 /// The devices that a task may use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Devices {
-    /// As the rest of the system lets it.
+    /// No restriction by eBPF.
     #[default]
     Unguarded,
     /// [`SAFE_DEVICES`] and these, nothing else.
     Only(Vec<Device>),
 }
 
-/// All that a task may. The default restrains nothing: the task is counted only.
+/// A task's port and device permissions. The default restricts nothing, so the task is only counted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Grant {
     pub ports: PortRule,
@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rule_becomes_bits() {
+    fn encodes_port_rule_as_bitmap() {
         let rule = PortRule {
             policy: PortPolicy::Enforce,
             ephemeral: false,

@@ -1,4 +1,4 @@
-//! What the host must offer: a v2 tree, a bpffs, capabilities.
+//! Host requirements: a cgroup v2 tree, a bpffs, and capabilities.
 
 use std::fs::{self, File};
 use std::os::fd::AsFd;
@@ -10,15 +10,15 @@ use nix::sys::statfs::{BPF_FS_MAGIC, CGROUP2_SUPER_MAGIC, fstatfs, statfs};
 
 use crate::error::OpenError;
 
-/// Names a task to the kernel: the id of its cgroup in the v2 tree. Never given twice while the machine is up.
+/// Identifies a task in the kernel: the id of its v2 cgroup. Never reused until reboot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TaskId(pub u64);
 
 impl TaskId {
-    /// Of the cgroup's directory in the v2 tree, directly under the agent's.
+    /// Returns the id of a v2 cgroup directory, which must be a direct child of the agent's cgroup.
     ///
     /// # Errors
-    /// When the directory is not there.
+    /// Fails if the directory does not exist.
     pub fn of(directory: &Path) -> std::io::Result<Self> {
         // kernfs gives a directory the id of its node as inode number.
         Ok(TaskId(fs::metadata(directory)?.ino()))
@@ -35,10 +35,10 @@ pub struct Root {
 }
 
 impl Root {
-    /// Looks at a directory of the v2 tree.
+    /// Opens a v2 cgroup and determines its depth.
     ///
     /// # Errors
-    /// When it is not in a v2 tree, or its depth cannot be told.
+    /// Fails if the path is not below the root of a v2 tree, or its depth cannot be determined.
     pub fn open(path: &Path) -> Result<Self, OpenError> {
         let failed = |source| OpenError::Root { path: path.to_owned(), source };
         let path = path.canonicalize().map_err(failed)?;
@@ -67,10 +67,10 @@ impl Root {
     }
 }
 
-/// Mounts a bpffs; makes the directory if it is not there.
+/// Mounts a bpffs, and creates the mount point if necessary.
 ///
 /// # Errors
-/// When the kernel refuses either.
+/// Fails if either step fails.
 pub fn mount_bpffs(directory: &Path) -> std::io::Result<()> {
     fs::create_dir_all(directory)?;
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
@@ -78,7 +78,7 @@ pub fn mount_bpffs(directory: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Whether directories made at `path`, which need not be there yet, are in a bpffs.
+/// Returns whether `path`, or its nearest existing ancestor, is in a bpffs.
 pub fn is_bpffs(path: &Path) -> bool {
     let existing: Option<PathBuf> =
         path.ancestors().find(|ancestor| ancestor.exists()).map(Path::to_owned);
@@ -88,13 +88,13 @@ pub fn is_bpffs(path: &Path) -> bool {
 
 /// Name and number of each capability that loading needs.
 const NEEDED: [(&str, u32); 3] = [("CAP_NET_ADMIN", 12), ("CAP_PERFMON", 38), ("CAP_BPF", 39)];
-/// Before Linux 5.8, and still, it stands for the latter two.
+/// CAP_SYS_ADMIN implies CAP_PERFMON and CAP_BPF, which were added in Linux 5.8.
 const SYS_ADMIN: u32 = 21;
 
 /// Names of the needed capabilities that this thread lacks.
 ///
 /// # Errors
-/// When `/proc` cannot be read.
+/// Fails if `/proc` cannot be read.
 pub fn missing_capabilities() -> std::io::Result<Vec<&'static str>> {
     let status = fs::read_to_string("/proc/thread-self/status")?;
     Ok(missing_in(&status))
@@ -113,7 +113,7 @@ mod tests {
     use super::missing_in;
 
     #[test]
-    fn what_is_missing_is_named() {
+    fn lists_missing_capabilities() {
         assert!(missing_in("CapEff:\t000001ffffffffff\n").is_empty());
         assert!(missing_in("CapEff:\t000000c000001000\n").is_empty());
         // SYS_ADMIN and NET_ADMIN.

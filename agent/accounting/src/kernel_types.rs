@@ -1,11 +1,11 @@
-//! The kernel's type information (BTF): where the fields of its structures lie.
+//! Reads struct field offsets from the kernel's type information (BTF).
 //!
 //! Format: Linux, `Documentation/bpf/btf.rst`. Only what is asked for is read; nothing is trusted to be in range.
 
 use std::collections::HashMap;
 
 const MAGIC: u16 = 0xeb9f;
-/// Structures within structures, at most: types could refer to themselves.
+/// Maximum nesting depth, which guards against cyclic types.
 const MAX_DEPTH: usize = 16;
 
 mod kind {
@@ -26,7 +26,7 @@ mod kind {
 pub struct KernelTypes {
     data: Vec<u8>,
     strings: usize,
-    /// Where each type begins; number 0 is `void`.
+    /// Offset of each type in `data`; type 0 is `void`.
     types: Vec<usize>,
     structs: HashMap<String, u32>,
     tracepoints: HashMap<String, u32>,
@@ -44,7 +44,7 @@ struct Type {
 }
 
 impl KernelTypes {
-    /// Reads the content of `/sys/kernel/btf/vmlinux`; `None` if that is no type information for this machine.
+    /// Parses the content of `/sys/kernel/btf/vmlinux`. Returns `None` unless it is valid BTF in native byte order.
     pub fn parse(data: Vec<u8>) -> Option<Self> {
         if half(&data, 0)? != MAGIC {
             return None;
@@ -82,7 +82,8 @@ impl KernelTypes {
         Some(all)
     }
 
-    /// Offset in bytes of a field, such as `task_struct.sched_info.run_delay`. Of an array, that of its first element.
+    /// Returns the byte offset of a field, such as `task_struct.sched_info.run_delay`. For arrays, uses the first
+    /// element.
     pub fn offset(&self, path: &str) -> Option<u32> {
         let (mut number, fields) = self.start(path)?;
         let mut offset = 0;
@@ -108,7 +109,7 @@ impl KernelTypes {
         matches!(element.kind, kind::STRUCT | kind::UNION).then_some(element.rest)
     }
 
-    /// Whether argument `index` of a tracepoint is a pointer to this structure.
+    /// Returns whether argument `index` of a tracepoint is a pointer to this structure.
     pub fn traces(&self, tracepoint: &str, index: usize, structure: &str) -> bool {
         self.argument(tracepoint, index).is_some_and(|name| name == structure)
     }
@@ -133,7 +134,7 @@ impl KernelTypes {
         Some((*self.structs.get(structure)?, fields))
     }
 
-    /// Offset and type of a field, looked for in unnamed structures within as well.
+    /// Returns the offset and type of a field. Also searches anonymous members.
     fn field(&self, number: u32, name: &str, depth: usize) -> Option<(u32, u32)> {
         let mut within = self.bare(number)?;
         if within.kind == kind::ARRAY {
@@ -159,7 +160,7 @@ impl KernelTypes {
         None
     }
 
-    /// What is behind names and qualifiers.
+    /// Resolves typedefs and qualifiers to the underlying type.
     fn bare(&self, mut number: u32) -> Option<Type> {
         for _ in 0..MAX_DEPTH {
             let here = self.get(number)?;
@@ -185,7 +186,7 @@ impl KernelTypes {
         })
     }
 
-    /// The name whose place in the table of strings stands at `at`.
+    /// Returns the name whose string table offset is stored at `at`.
     fn name(&self, at: usize) -> Option<&str> {
         let start = self.strings.checked_add(word(&self.data, at)? as usize)?;
         let rest = self.data.get(start..)?;
@@ -268,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_is_cut_off_is_not_read() {
+    fn tolerates_truncated_input() {
         let whole = sample();
         for length in 0..whole.len() {
             if let Some(types) = KernelTypes::parse(whole[..length].to_vec()) {

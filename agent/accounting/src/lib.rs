@@ -1,17 +1,16 @@
-//! The kernel keeps the books of tasks, and guards ports and devices.
+//! Task accounting and access control for ports and devices, with eBPF.
 //!
-//! A fixed set of eBPF programs (`agent-ebpf`) is attached once, at the agent's cgroup in the v2 tree and at a few
-//! tracepoints of the kernel. A task costs entries in maps: [`Accounting::admit`] before its first instruction,
-//! [`Accounting::remove`] after its last. Programs and maps are pinned in a bpffs, so that counting and refusing go on
-//! while the agent is away; the next one takes them over.
+//! A fixed set of programs (`agent-ebpf`) is attached once, to the agent's v2 cgroup and to a few tracepoints. A task
+//! needs only map entries: call [`Accounting::admit`] before it starts and [`Accounting::remove`] after it ends.
+//! Programs and maps are pinned in a bpffs, so counting and enforcement continue while the agent is down. The next
+//! agent adopts them.
 //!
-//! - [`Options`], [`Accounting::open`], [`State`]: begin, or go on where another agent left off;
-//! - [`TaskId`], [`Grant`]: what a task may;
-//! - [`Accounting::snapshot`], [`Accounting::usage`], [`Usage`]: what it has used;
-//! - [`Events`]: refusals, out-of-memory kills, and ends of first processes, as they happen.
+//! - [`Options`], [`Accounting::open`], [`State`]: load the programs, or adopt those of an earlier agent;
+//! - [`TaskId`], [`Grant`]: a task and its permissions;
+//! - [`Accounting::snapshot`], [`Accounting::usage`], [`Usage`]: resource usage;
+//! - [`Events`]: denials, out-of-memory kills, and exits of first processes.
 //!
-//! What does not work on a host is left out, each [`Feature`] by itself, with a sentence that says why and what takes
-//! its place.
+//! Each [`Feature`] that a host does not support is disabled individually, with a reason and a fallback.
 
 mod about;
 mod accounting;

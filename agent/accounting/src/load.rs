@@ -1,4 +1,4 @@
-//! From an object to attached programs.
+//! Loads an eBPF object and attaches its programs.
 
 use std::collections::BTreeMap;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -20,10 +20,10 @@ use crate::pins::Pins;
 /// Maps of which each task has one entry.
 const PER_TASK: [&str; 4] = ["TASKS", "COUNTERS", "DELAYS", "PORTS"];
 
-/// Devices that a task may have on an average.
+/// Average number of devices per task, which sizes the device map.
 const DEVICES_EACH: u32 = 16;
 
-/// An object whose maps are there and pinned, and whose programs are still to be checked by the kernel.
+/// An object whose maps are pinned, but whose programs have not passed the verifier yet.
 pub(crate) struct Loaded {
     ebpf: Ebpf,
     types: Option<KernelTypes>,
@@ -32,7 +32,7 @@ pub(crate) struct Loaded {
 }
 
 impl Loaded {
-    /// Makes the maps, or takes those that are pinned.
+    /// Creates the maps, or reuses pinned maps.
     pub fn load(
         object: &Object,
         root: &Root,
@@ -59,13 +59,12 @@ impl Loaded {
         Ok(Loaded { ebpf, types, btf, offsets })
     }
 
-    /// Attaches every program that works here, in the place of what was pinned before, and pins it.
-    /// Returns why the others do not.
+    /// Attaches and pins every supported program, replacing earlier versions. Returns the reason for each failure.
     pub fn attach(&mut self, root: &Root, pins: &Pins) -> BTreeMap<&'static str, String> {
         let mut failures = BTreeMap::new();
         for program in &PROGRAMS {
             if let Err(reason) = self.attach_one(program, root, pins) {
-                // One of an earlier object may work where this one does not, but nobody would know what it does.
+                // Detach the earlier version too: it may still work, but its behaviour is unknown.
                 let _ = pins.drop_link(program.name);
                 failures.insert(program.name, reason);
             }
@@ -74,13 +73,13 @@ impl Loaded {
     }
 
     fn attach_one(&mut self, program: &Program, root: &Root, pins: &Pins) -> Result<(), String> {
-        // First, as where the tracepoint is another the fields may be too, and the one is the reason.
+        // Check this first: a different tracepoint signature is the root cause if fields are missing too.
         if let (Place::Raw(name, Some((index, structure))), Some(types)) =
             (program.place, &self.types)
             && let Ok(name) = name.to_str()
             && !types.traces(name, index, structure)
         {
-            return Err(format!("this kernel's tracepoint {name} names no {structure}"));
+            return Err(format!("this kernel's tracepoint {name} has no {structure} argument"));
         }
         if let Some(field) = self.offsets.missing(program.needs) {
             return Err(match self.types {
@@ -104,7 +103,7 @@ impl Loaded {
                 bpf_link_cgroup(fd, root.directory.as_fd(), attach_type)
             }
             Place::Typed(_) | Place::Raw(..) => {
-                // Links of tracepoints cannot be updated. Two at once would count twice; a moment without is missed.
+                // Tracepoint links cannot be updated. Accept a short gap, because two links would count twice.
                 pins.drop_link(program.name).map_err(failed)?;
                 if program.name == "sched_switch" {
                     maps::forget_running(pins).map_err(failed)?;
@@ -119,7 +118,7 @@ impl Loaded {
         pins.keep_link(program.name, &link).map_err(failed)
     }
 
-    /// Has the kernel check a program.
+    /// Loads a program, which runs the kernel's verifier.
     fn load_program(&mut self, program: &Program) -> Result<BorrowedFd<'_>, String> {
         use aya::programs::Program as Kind;
         let missing = || format!("the object has no program '{}'", program.name);
@@ -138,7 +137,7 @@ impl Loaded {
     }
 }
 
-/// One sentence, of what may be thousands of lines.
+/// Summarizes a load error in one sentence; the verifier log can have thousands of lines.
 fn refusal(program: &str, error: &ProgramError) -> String {
     match error {
         ProgramError::LoadError { io_error, verifier_log } => {

@@ -10,9 +10,9 @@ use zerocopy::{FromBytes, IntoBytes};
 use crate::error::{AdmitError, OpenError, ReadError};
 use crate::pins::Pins;
 
-/// Entries come out of a small stock that the kernel refills behind our backs, out of other memory that it extends in its own time: a
-/// burst finds it empty for some milliseconds, on a machine with plenty of memory. Half a second for an entry, then there is none.
-const MEMORY_PAUSES: [Duration; 9] = [
+/// Retry delays after ENOMEM, half a second in total. The kernel allocates entries from a small pool that it refills
+/// asynchronously, so a burst can empty the pool even if the machine has plenty of memory.
+const ENOMEM_RETRY_DELAYS: [Duration; 9] = [
     Duration::from_millis(1),
     Duration::from_millis(2),
     Duration::from_millis(4),
@@ -66,7 +66,7 @@ impl Maps {
         })
     }
 
-    /// Enters a task, unless it is there: its counters begin at zero.
+    /// Adds zeroed counters for a task, unless they exist.
     pub fn count(&self, task: u64) -> Result<(), AdmitError> {
         let key = task.as_bytes();
         self.counters.add(key, Counters::default().as_bytes())?;
@@ -93,7 +93,8 @@ impl Maps {
         self.devices.set(key.as_bytes(), access.as_bytes())
     }
 
-    /// What the kernel has written of a task stays; of a new one, this is the first process.
+    /// Enables or disables device control, and keeps the rest of the task's state. `first` is the first process of a
+    /// new task.
     pub fn guard_devices(&self, task: u64, guard: bool, first: u32) -> Result<(), AdmitError> {
         let key = task.as_bytes();
         let old = self.tasks.map.get(key).map_err(|source| self.tasks.failed(source))?;
@@ -108,20 +109,20 @@ impl Maps {
     }
 }
 
-/// Makes every processor begin anew, after a pause of the program that watches them.
+/// Resets the per-CPU record of the running task, which is stale after `sched_switch` was detached.
 pub(crate) fn forget_running(pins: &Pins) -> std::io::Result<()> {
     let map = BpfMap::open(&pins.map("RUNNING"))?;
     map.set(0u32.as_bytes(), &vec![0; map.value_length() * map.copies()])
 }
 
 impl Named {
-    /// Makes or replaces an entry. Maps with values per processor: the same value for all of them.
+    /// Inserts or replaces an entry. In a per-CPU map, every CPU gets the same value.
     fn set(&self, key: &[u8], value: &[u8]) -> Result<(), AdmitError> {
         let mut values = Vec::with_capacity(self.map.value_length() * self.map.copies());
         for _ in 0..self.map.copies() {
             values.extend_from_slice(value);
         }
-        let mut pauses = MEMORY_PAUSES.into_iter();
+        let mut pauses = ENOMEM_RETRY_DELAYS.into_iter();
         loop {
             match (self.map.set(key, &values), pauses.next()) {
                 (Err(error), Some(pause)) if error.raw_os_error() == Some(libc::ENOMEM) => {
@@ -149,7 +150,7 @@ impl Named {
         ReadError { map: self.name, source }
     }
 
-    /// Removes an entry; whether there was one.
+    /// Removes an entry and returns whether it existed.
     pub fn remove(&self, key: &[u8]) -> Result<bool, ReadError> {
         self.map.remove(key).map_err(|source| self.unreadable(source))
     }

@@ -1,4 +1,4 @@
-//! The programs, as they were built.
+//! The compiled eBPF programs.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -13,14 +13,14 @@ pub struct Object {
 }
 
 impl Object {
-    /// The committed object, that every build of the agent holds (`cargo xtask build-ebpf`).
+    /// Returns the committed object (`cargo xtask build-ebpf`), which is embedded in the agent.
     pub fn embedded() -> Self {
         let bytes: &[u8] =
             aya::include_bytes_aligned!("../../../agent-ebpf/object/mezzo-agent-ebpf.o");
         Self::of(Cow::Borrowed(bytes))
     }
 
-    /// Another object with the same maps.
+    /// Wraps another object, which must have the same maps.
     pub fn new(bytes: Vec<u8>) -> Self {
         Self::of(Cow::Owned(bytes))
     }

@@ -1,4 +1,4 @@
-//! What the programs must know of the kernel's structures, under the names of their global variables.
+//! Offsets in kernel structures, which the programs receive as global variables.
 
 use crate::kernel_types::KernelTypes;
 
@@ -29,8 +29,8 @@ const FIELDS: &[(&str, &str)] = &[
     ("MM_COUNTS", "mm_struct.rss_stat.count"),
 ];
 
-/// Global variable, and the array whose elements' size it holds: the first of these that is one. Before Linux 6.2 a
-/// process' counters of pages were an array of numbers in a structure, since then they are one of structures with a number.
+/// Global variables that hold an array's element size, with candidate paths; the first array wins. The RSS counters
+/// were a struct with an array before Linux 6.2, and are an array of structs since.
 const STRIDES: &[(&str, [&str; 2])] =
     &[("MM_COUNT_STRIDE", ["mm_struct.rss_stat", "mm_struct.rss_stat.count"])];
 
@@ -48,12 +48,12 @@ impl Offsets {
         Offsets(fields.chain(strides).collect())
     }
 
-    /// All, with 0 for what is unknown.
+    /// Returns all variables, with 0 for unknown offsets.
     pub fn all(&self) -> impl Iterator<Item = (&'static str, u32)> {
         self.0.iter().map(|(name, value)| (*name, value.unwrap_or(0)))
     }
 
-    /// The field behind the first of these variables that this kernel lacks.
+    /// Returns the path of the first field among `names` that this kernel lacks.
     pub fn missing(&self, names: &[&str]) -> Option<&'static str> {
         let missing =
             |name: &str| self.0.iter().any(|(other, value)| *other == name && value.is_none());

@@ -1,4 +1,4 @@
-//! What is pinned: `<pins>/v<layout>/`, with one file per map (its name) and per link (`link_` and the program's name).
+//! The pin directory `<pins>/v<layout>/`, with one file per map (the map's name) and per link (`link_<program>`).
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -15,7 +15,7 @@ use crate::host;
 
 #[derive(Debug)]
 pub(crate) struct Pins {
-    /// Of this agent, all layouts.
+    /// This agent's directory, with one subdirectory per layout.
     parent: PathBuf,
     directory: PathBuf,
 }
@@ -31,7 +31,7 @@ impl Pins {
         Ok(pins)
     }
 
-    /// Where the maps of this layout are.
+    /// Returns the directory of the current layout.
     pub fn directory(&self) -> &Path {
         &self.directory
     }
@@ -40,20 +40,20 @@ impl Pins {
         self.directory.join(name)
     }
 
-    /// The pinned link of a program; `None` if there is none that is open to us.
+    /// Opens a program's pinned link. Returns `None` if it is missing or cannot be opened.
     pub fn link(&self, program: &str) -> Option<(OwnedFd, BpfLink)> {
         let link = bpf_open(&self.link_path(program)).ok()?;
         let info = bpf_link_info(link.as_fd()).ok()?;
         Some((link, info))
     }
 
-    /// Pins a link in the place of another, which ends with it.
+    /// Pins a link, which replaces and detaches any earlier link of the program.
     pub fn keep_link(&self, program: &str, link: &OwnedFd) -> io::Result<()> {
         self.drop_link(program)?;
         bpf_pin(link.as_fd(), &self.link_path(program))
     }
 
-    /// Ends a link, if there is one.
+    /// Unpins a program's link, if any, which detaches the program.
     pub fn drop_link(&self, program: &str) -> io::Result<()> {
         match fs::remove_file(self.link_path(program)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -67,13 +67,13 @@ impl Pins {
         self.make()
     }
 
-    /// For nobody else to look into.
+    /// Creates the directory, accessible only to its owner.
     fn make(&self) -> Result<(), OpenError> {
         let made = DirBuilder::new().recursive(true).mode(0o700).create(&self.directory);
         made.map_err(failed("make", &self.directory))
     }
 
-    /// Removes what agents of other layouts have left; whether there was anything.
+    /// Removes the pins of other layouts, and returns whether there were any.
     pub fn clear_other_layouts(&self) -> Result<bool, OpenError> {
         let mut any = false;
         for path in list(&self.parent)? {
@@ -92,8 +92,8 @@ impl Pins {
         fs::remove_dir(&self.parent).map_err(failed("remove", &self.parent))
     }
 
-    /// Removes the pins of another agent if they tell that its cgroup is gone: links into it say so. Where no such link is pinned, or an
-    /// agent of another version pinned them elsewhere, nothing is known and nothing removed.
+    /// Removes another agent's pins if all its cgroup links report a deleted cgroup. Removes nothing if the current
+    /// layout has no such links.
     pub fn remove_orphan(parent: &Path) -> Result<(), OpenError> {
         let directory = parent.join(format!("v{LAYOUT}"));
         let pins = Pins { parent: parent.to_owned(), directory };
@@ -111,7 +111,7 @@ impl Pins {
     }
 }
 
-/// A directory of pins, which has no directories in it.
+/// Removes a directory of pins, which has no subdirectories.
 fn remove_directory(directory: &Path) -> Result<(), OpenError> {
     for path in list(directory)? {
         fs::remove_file(&path).map_err(failed("remove", &path))?;

@@ -1,4 +1,4 @@
-//! What a task has used.
+//! The eBPF counters of a task.
 
 use std::ops::AddAssign;
 
@@ -14,8 +14,8 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// The delay that a share of all waits (`0.99`, say) did not exceed, in nanoseconds, rounded up to the bound of its bucket;
-    /// `None` if there was none.
+    /// Returns a quantile (such as `0.99`) of the run-queue delay in nanoseconds, rounded up to its bucket's bound.
+    /// `None` if there are no samples.
     pub fn delay_quantile_ns(&self, share: f64) -> Option<u64> {
         let total: u64 = self.delays.buckets.iter().sum();
         if total == 0 {
@@ -31,13 +31,13 @@ impl Usage {
         Some(delay_bound_ns(bucket))
     }
 
-    /// Mean smoothed round-trip time of the task's TCP connections in microseconds, weighted by received packets; `None` before
-    /// the first was measured.
+    /// Mean smoothed round-trip time of the task's TCP connections in microseconds, weighted by received packets;
+    /// `None` before the first was measured.
     pub fn tcp_rtt_us(&self) -> Option<u64> {
         self.counters.tcp_rtt_sum_us.checked_div(self.counters.tcp_rtt_samples)
     }
 
-    /// The larger one of each counter.
+    /// Returns the maximum of each counter.
     #[must_use]
     pub fn max(&self, other: &Usage) -> Usage {
         let mut larger = *self;
@@ -54,7 +54,7 @@ impl AddAssign<&Usage> for Usage {
     }
 }
 
-/// Records of 64-bit counters, word by word.
+/// Combines two records of 64-bit counters, field by field.
 fn merge<T: FromBytes + IntoBytes + Immutable>(to: &mut T, other: &T, how: fn(u64, u64) -> u64) {
     let words = <[u64]>::mut_from_bytes(to.as_mut_bytes());
     if let (Ok(words), Ok(other)) = (words, <[u64]>::ref_from_bytes(other.as_bytes())) {
@@ -64,12 +64,13 @@ fn merge<T: FromBytes + IntoBytes + Immutable>(to: &mut T, other: &T, how: fn(u6
     }
 }
 
-/// Upper bound of a bucket of [`Delays`] in nanoseconds, exclusive: 2ⁿ × 1024. The last bucket has none, but for this one.
+/// Returns the exclusive upper bound of a [`Delays`] bucket in nanoseconds: 2ⁿ × 1024. The last bucket is unbounded, so
+/// its value is nominal.
 pub fn delay_bound_ns(bucket: usize) -> u64 {
     1024 << bucket.min(DELAY_BUCKETS - 1)
 }
 
-/// Adds up the copies of a record of 64-bit counters, one copy per processor; `None` if they are not copies of that record.
+/// Sums the per-CPU copies of a record of 64-bit counters. Returns `None` if the length does not match.
 pub(crate) fn sum<T: FromBytes + IntoBytes + Default>(values: &[u8], copies: usize) -> Option<T> {
     let mut total = T::default();
     let words = <[u64]>::mut_from_bytes(total.as_mut_bytes()).ok()?;

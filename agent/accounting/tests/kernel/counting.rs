@@ -1,4 +1,4 @@
-//! Processors, block devices, and that nothing is left behind.
+//! Tests of CPU and block I/O accounting, and of cleanup.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -7,8 +7,8 @@ use mezzo_agent_accounting::{Access, Device, Devices, Flow, Grant, PortPolicy, U
 
 use crate::rig::{Rig, eventually, ports, python, succeeded, time_scale};
 
-/// Within 1 %. A host that takes processors away from a virtual machine at the wrong moment spoils a measurement (docs/ebpf.md), so
-/// there are some; figures that are wrong in themselves never agree.
+/// The values must agree within 1 %. Steal time in a virtual machine can spoil a measurement (docs/ebpf.md), so the
+/// test retries; a systematic error fails every attempt.
 #[test]
 fn processor_time_agrees_with_the_controller() {
     const ATTEMPTS: usize = 40;
@@ -19,7 +19,7 @@ fn processor_time_agrees_with_the_controller() {
         let task = rig.counted(&accounting, &format!("task{attempt}"));
         let stolen = stolen_ns();
         task.python("import time\nwhile time.process_time() < 0.3: pass\n");
-        // The last slice of a process counts when it has left the processor, after its parent was told.
+        // A process's last time slice is counted when it leaves the CPU, which is after its parent was notified.
         let ratio = eventually("the last slice to count", || {
             let witness = |_| task.usage(&accounting).counters.on_cpu_ns;
             let before = witness(());
@@ -27,7 +27,7 @@ fn processor_time_agrees_with_the_controller() {
             let stat = std::fs::read_to_string(task.cgroup.join("cpu.stat")).expect("reads");
             let usage = stat.lines().find_map(|line| line.strip_prefix("usage_usec "));
             let controller_ns = usage.expect("usage").parse::<f64>().expect("a number") * 1e3;
-            // The host of a virtual machine takes processors away: the witness does not notice, the controller does.
+            // eBPF includes steal time, but the cgroup controller does not.
             let taken = (stolen_ns() - stolen).min(before as f64 - controller_ns).max(0.0);
             (before > 0 && before == witness(())).then(|| (before as f64 - taken) / controller_ns)
         });
@@ -39,7 +39,7 @@ fn processor_time_agrees_with_the_controller() {
     panic!("the witness never agrees with the controller: {ratios:?}");
 }
 
-/// What a host has taken of all processors since the start, in steps of 10 ms.
+/// Returns the steal time of all CPUs since boot, with a resolution of 10 ms.
 fn stolen_ns() -> f64 {
     let stat = std::fs::read_to_string("/proc/stat").expect("reads");
     let ticks = stat.lines().next().and_then(|all| all.split_whitespace().nth(8));
@@ -51,7 +51,7 @@ fn waits_for_a_processor_are_measured_one_by_one() {
     let rig = Rig::new("delay");
     let accounting = rig.open();
     let task = rig.counted(&accounting, "task");
-    // Two that want the same processor: one of them always waits.
+    // Two processes share one CPU, so one of them always waits.
     let busy = "import os, time\nos.sched_setaffinity(0, {min(os.sched_getaffinity(0))})\n\
         os.fork()\nb = time.process_time()\nwhile time.process_time() - b < 0.2: pass\n\
         try: os.wait()\nexcept ChildProcessError: pass\n";
@@ -62,7 +62,7 @@ fn waits_for_a_processor_are_measured_one_by_one() {
         (usage.delays.buckets.iter().sum::<u64>() == switches).then_some(usage)
     });
     assert!(usage.counters.involuntary_switches > 0);
-    // Each of the two waits while the other one has its 0.2 s, but for what is before the fork.
+    // Each process waits for about the 0.2 s that the other process runs.
     assert!(usage.counters.run_delay_ns > 100_000_000, "{usage:?}");
     assert!(usage.delay_quantile_ns(1.0) >= usage.delay_quantile_ns(0.5));
 
@@ -88,8 +88,8 @@ fn direct_io_is_counted_to_the_byte() {
     let written = writer.usage(&accounting).counters;
     assert_eq!((written.written_bytes, written.write_operations), (BYTES, 32));
 
-    // What the kernel has to read of the program itself and of where the file lies is the reader's as well, if other work has pushed
-    // it out of memory: the next reader finds it there.
+    // If the program or the file's metadata was evicted from the cache, reading them counts too. The next attempt finds
+    // them cached.
     let mut seen = Vec::new();
     let exact = (0..ATTEMPTS).any(|attempt| {
         let reader = rig.counted(&accounting, &format!("reader{attempt}"));
@@ -104,17 +104,17 @@ fn direct_io_is_counted_to_the_byte() {
     assert!(exact, "{seen:?}");
 }
 
-/// Ten thousand of them, a few hundred at a time; each sends one datagram, and what they did adds up to the whole.
+/// Runs 10,000 tasks in batches. Each sends one datagram, and the totals must add up.
 #[test]
 fn nothing_is_left_of_many_short_tasks() {
     const TASKS: u64 = 500;
     const DATAGRAM: u64 = 20 + 8 + 10;
-    // A slow machine has one round: all of them take many minutes on a translated processor.
+    // Slow machines run one round, because all rounds take many minutes on an emulated CPU.
     let rounds: u64 = if time_scale() == 1 { 20 } else { 1 };
     let rig = Rig::new("many");
     let accounting = rig.open();
     let grant = ports(PortPolicy::Enforce, false, &[(31000, 31010)]);
-    // Nobody is there to answer, which the sender need not know.
+    // No process listens on the port, which does not matter to the sender.
     let live = "import os, socket, sys\n\
         for group in sys.stdin.read().split():\n\
         \x20   pid = os.fork()\n\
@@ -159,10 +159,10 @@ fn nothing_is_left_of_many_short_tasks() {
     assert!(accounting.delays().expect("reads").is_empty());
 }
 
-/// As fast as they can be made. The kernel gets the memory for cgroups and for entries from the same place, which it refills in its
-/// own time.
+/// Admits tasks as fast as possible. Cgroups and map entries draw on the same kernel memory, which is refilled
+/// asynchronously.
 #[test]
-fn a_burst_of_tasks_is_taken_whole() {
+fn admits_every_task_of_a_burst() {
     const THREADS: usize = 8;
     const TASKS: usize = 2000;
     let rig = Rig::new("burst");
@@ -210,7 +210,7 @@ fn nothing_is_left_of_tasks_that_were_granted_everything() {
     assert!(accounting.snapshot().expect("reads").is_empty());
     assert!(accounting.delays().expect("reads").is_empty());
 
-    // Nor is anything found by whoever comes next.
+    // The next agent finds no leftovers either.
     drop(accounting);
     let accounting = rig.open();
     assert_eq!(accounting.tasks().expect("reads"), []);

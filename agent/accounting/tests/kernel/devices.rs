@@ -1,4 +1,4 @@
-//! Which devices a task may use.
+//! Tests of device access control.
 
 use std::path::Path;
 
@@ -19,7 +19,7 @@ fn node(directory: &Path, name: &str, kind: SFlag, major: u64, minor: u64) {
 }
 
 #[test]
-fn only_what_was_granted_opens_whatever_it_is_called() {
+fn allows_only_granted_devices_under_any_name() {
     let rig = Rig::new("devices");
     let accounting = rig.open();
     let mut events = accounting.events().expect("a stream");
@@ -41,7 +41,7 @@ fn only_what_was_granted_opens_whatever_it_is_called() {
          except PermissionError: print('refused')\n"
     );
     let path = directory.display().to_string();
-    // In a child cgroup of its own, two levels deep, a task may no more.
+    // The restrictions also apply in a child cgroup two levels deep.
     let attempt = |task: &crate::rig::Task, name: &str| {
         let mut command = task.command("x/y", &[python(), "-c", &program, &path, name]);
         crate::rig::succeeded(command.output().expect("runs"))
@@ -65,7 +65,7 @@ fn only_what_was_granted_opens_whatever_it_is_called() {
     });
     assert_eq!((disk.major, disk.minor), (7, Some(0)));
 
-    // What is taken away is gone for the next that opens it.
+    // A revocation applies from the next open.
     accounting.admit(some.id, &grant(&[])).expect("changes");
     assert_eq!(attempt(&some, "later"), "ok EPERM EPERM EPERM\nrefused");
 }

@@ -1,4 +1,4 @@
-//! Hosts where it cannot work, or not all of it: one sentence each.
+//! Tests of hosts with missing or partial eBPF support.
 
 use std::process::Command;
 
@@ -12,7 +12,7 @@ fn refused(options: &mezzo_agent_accounting::Options) -> String {
 }
 
 #[test]
-fn what_is_missing_is_said() {
+fn reports_missing_requirements() {
     let rig = Rig::new("missing");
     let mut options = rig.options();
     options.pins = rig.directory.path().join("plain/agent");
@@ -55,7 +55,7 @@ fn without_type_information_ports_and_devices_are_guarded_all_the_same() {
         except PermissionError: print('refused')\n";
     assert_eq!(task.python(bind), "refused");
 
-    // Where it is there again, the next agent has everything.
+    // With BTF available again, the next agent enables all features.
     drop(accounting);
     rig.open();
 }

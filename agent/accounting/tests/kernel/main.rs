@@ -1,5 +1,5 @@
-//! Against the real kernel, as root: what is counted and what is refused, on cgroups, network namespaces and a bpffs of
-//! the tests' own.
+//! Tests of accounting and enforcement on the real kernel. They need root, and use private cgroups, network namespaces
+//! and bpffs mounts.
 
 mod counting;
 mod devices;

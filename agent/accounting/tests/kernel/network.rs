@@ -1,4 +1,4 @@
-//! Traffic, to the byte and the packet.
+//! Tests that traffic is counted exactly.
 
 use std::process::{Child, Command, Stdio};
 
@@ -101,7 +101,7 @@ fn a_stream_over_a_veth_pair_is_counted_to_the_byte() {
     here.ip("link set v0 up");
     there.ip("addr add 10.99.0.2/24 dev v1");
     there.ip("link set v1 up");
-    // Acknowledgements of what came out of order would be longer than the others.
+    // Disable SACK, whose options would make the header size vary.
     for side in [&here, &there] {
         side.run(["sh", "-c", "echo 0 > /proc/sys/net/ipv4/tcp_sack"]);
     }
@@ -152,7 +152,7 @@ fn a_lossy_link_shows_in_retransmits() {
     let accounting = rig.open();
     let client = rig.counted(&accounting, "client");
     let alone = Namespace::new();
-    // An address that nobody answers for: what is sent to it is sent again.
+    // No host has the destination address, so packets are retransmitted.
     alone.ip("link add v0 type veth peer name v1");
     alone.ip("addr add 10.98.0.1/24 dev v0");
     alone.ip("link set v1 up");

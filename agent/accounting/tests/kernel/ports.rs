@@ -1,10 +1,10 @@
-//! Which ports a task may bind.
+//! Tests of port access control.
 
 use mezzo_agent_accounting::{Accounting, Denial, Happening, PortPolicy, Transport};
 
 use crate::rig::{Rig, eventually, ports, python};
 
-/// Prints what `bind` says for each (family, type, port).
+/// Prints the result of `bind` for each (family, type, port).
 const BIND: &str = "import errno, socket, sys\n\
     def attempt(family, kind, port):\n\
     \x20   s = socket.socket(family, kind)\n\
@@ -24,7 +24,7 @@ const ALL_FINE: &str = "ok ok ok ok";
 const ALL_REFUSED: &str = "EPERM EPERM EPERM EPERM";
 
 #[test]
-fn of_two_tasks_only_the_owner_binds_a_port() {
+fn only_owner_can_bind_port() {
     let rig = Rig::new("owner");
     let accounting = rig.open();
     let mut events = accounting.events().expect("a stream");
@@ -73,17 +73,18 @@ fn ports_that_the_kernel_chooses_are_guarded_unless_granted() {
     assert_eq!(bind(&off, &["0", "31832"]), [ALL_FINE, ALL_FINE]);
     let denials = |task: &crate::rig::Task| task.usage(&accounting).counters.port_denials;
     assert_eq!([&strict, &lenient, &seen, &off].map(denials), [4, 4, 8, 0]);
-    let told = std::iter::from_fn(|| events.take())
+    let reported = std::iter::from_fn(|| events.take())
         .filter(|event| matches!(event.what, Happening::PortDenied { .. }));
-    let told = Vec::from_iter(told);
+    let reported = Vec::from_iter(reported);
     let of = |how, task| {
         let is = |event: &&mezzo_agent_accounting::Event| matches!(event.what, Happening::PortDenied { how: found, .. } if found == how);
-        told.iter().filter(|event| event.task == task).filter(is).count()
+        reported.iter().filter(|event| event.task == task).filter(is).count()
     };
     assert_eq!(of(Denial::BindEphemeral, strict.id), 4);
     assert_eq!(of(Denial::Bind, lenient.id), 4);
     assert!(
-        told.iter()
+        reported
+            .iter()
             .filter(|event| event.task == seen.id)
             .all(|event| { matches!(event.what, Happening::PortDenied { enforced: false, .. }) })
     );
@@ -99,7 +100,7 @@ fn daemon_ports_are_refused_under_every_policy() {
         ("unlisted", mezzo_agent_accounting::Grant::default()),
         ("off", ports(PortPolicy::Off, false, &[])),
         ("observe", ports(PortPolicy::Observe, true, &[])),
-        // Also where the port is among the task's resources.
+        // Denied even if the port is among the task's resources.
         ("enforce", ports(PortPolicy::Enforce, true, &[(31890, 31892)])),
     ];
     for (name, grant) in &grants {
@@ -107,7 +108,7 @@ fn daemon_ports_are_refused_under_every_policy() {
         let said = bind(&task, &["31890", "31891", "31892"]);
         assert_eq!(said, [ALL_REFUSED, ALL_REFUSED, ALL_FINE], "{name}");
     }
-    // They stay refused while tasks run, and the next agent may add others.
+    // The ports stay denied while tasks run, and the next agent can add more.
     let running = rig.task("running");
     let mut options = rig.options();
     options.daemon_ports = vec![31892];
@@ -116,7 +117,7 @@ fn daemon_ports_are_refused_under_every_policy() {
     let accounting =
         Accounting::open(&options, &[(running.id, observed.clone())]).expect("opens again");
     assert_eq!(bind(&running, &["31890", "31892"]), [ALL_REFUSED, ALL_REFUSED]);
-    // Without tasks the set begins anew: a port that no daemon uses any more is free.
+    // Without tasks the set is reset, which frees the ports that daemons no longer use.
     drop(accounting);
     options.daemon_ports = vec![31891];
     let accounting = Accounting::open(&options, &[]).expect("opens once more");
@@ -182,7 +183,7 @@ fn nothing_arrives_at_a_listener_that_never_called_bind() {
     });
     let Happening::PortDenied { how, port, .. } = event.what else { panic!("{event:?}") };
     assert_eq!((event.task, how, port), (strict.id, Denial::Listen, 0));
-    // Nor does it help to bind with the option that leaves the choice to `connect` or `listen`.
+    // IP_BIND_ADDRESS_NO_PORT does not bypass the check either.
     let late = "import socket\ns = socket.socket()\n\
         s.setsockopt(socket.IPPROTO_IP, 24, 1); s.bind(('127.0.0.1', 0)); s.listen(); print('listens')\n";
     assert_eq!(strict.python(late), "listens");
@@ -208,7 +209,7 @@ fn datagrams_to_sockets_that_the_kernel_bound_are_counted() {
 }
 
 #[test]
-fn a_listener_that_was_handed_over_stays_its_makers() {
+fn passed_listener_stays_attributed_to_its_creator() {
     let rig = Rig::new("handed");
     let accounting = rig.open();
     let maker =
@@ -234,7 +235,7 @@ fn a_listener_that_was_handed_over_stays_its_makers() {
     let read = "import socket\ns = socket.create_connection(('127.0.0.1', 31860)); s.settimeout(60)\n\
         n = 0\nwhile n < 1000: n += len(s.recv(4096))\nprint(n)\n";
     assert_eq!(client.python(read), "1000");
-    // It is the maker's port, and the maker's traffic.
+    // Port and traffic belong to the task that created the socket.
     assert!(maker.usage(&accounting).counters.ipv4.tcp_out.bytes > 1000);
     assert_eq!(taker.usage(&accounting).counters.ipv4.tcp_out.bytes, 0);
     assert_eq!(taker.usage(&accounting).counters.port_denials, 0);

@@ -1,4 +1,4 @@
-//! Processes, their ends, and what the kernel kills for lack of memory.
+//! Tests of process counters, exit events and out-of-memory kills.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,12 +18,12 @@ fn next(events: &mut Events) -> Event {
 }
 
 #[test]
-fn forks_execs_and_exits_are_counted_and_the_first_end_is_told() {
+fn counts_forks_execs_and_exits_and_reports_first_process_exit() {
     let rig = Rig::new("processes");
     let accounting = rig.open();
     let mut events = accounting.events().expect("a stream");
     let task = rig.counted(&accounting, "task");
-    // Two processes with programs of their own, one without, and a thread, which is none.
+    // Two children that exec, one that does not, and a thread, which must not count as a process.
     let program = "import os, subprocess, threading\n\
         subprocess.run(['true']); subprocess.run(['true'])\n\
         pid = os.fork()\n\
@@ -41,7 +41,7 @@ fn forks_execs_and_exits_are_counted_and_the_first_end_is_told() {
     let event = next(&mut events);
     assert_eq!((event.task, event.process, &event.command), (task.id, process, &command()));
     assert_eq!(event.what, Happening::FirstExit { status: 7 << 8 });
-    assert_eq!(events.take(), None, "the others were not the first");
+    assert_eq!(events.take(), None, "only the first process is reported");
 
     let task = rig.counted(&accounting, "killed");
     let mut sleeping = task.serve("import time; print('up'); time.sleep(600)");
@@ -51,7 +51,7 @@ fn forks_execs_and_exits_are_counted_and_the_first_end_is_told() {
     assert_eq!(accounting.lost().expect("reads"), Default::default());
 }
 
-/// Limits a task's memory, on whichever version has the controller.
+/// Limits a task's memory with the v1 or v2 controller.
 struct Limited {
     v1: Option<PathBuf>,
 }
@@ -66,7 +66,7 @@ impl Limited {
             fs::write(path.join("memory.limit_in_bytes"), bytes.to_string()).expect("a limit");
             return Limited { v1: Some(path) };
         }
-        // Down from the top of the tree, wherever the tests' cgroup is in it.
+        // Enable the controller from the root down to the test's cgroup.
         let above = rig.root.ancestors().take_while(|path| path.join("cgroup.procs").exists());
         let mut above = Vec::from_iter(above);
         above.reverse();
@@ -77,7 +77,7 @@ impl Limited {
         Limited { v1: None }
     }
 
-    /// Kills for lack of memory, as the controller counts them.
+    /// Returns the controller's count of out-of-memory kills.
     fn kills(&self, task: &Task) -> u64 {
         let file = match &self.v1 {
             Some(path) => path.join("memory.oom_control"),

@@ -1,4 +1,4 @@
-//! A cgroup, a bpffs and tasks of a test's own, removed with it.
+//! Test fixture: a private cgroup, bpffs and tasks, removed on drop.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use mezzo_agent_accounting::{
 };
 use nix::mount::{MntFlags, umount2};
 
-/// The interpreter itself: what is on the path may be a script that finds it, and start processes of its own.
+/// Returns the real Python executable. `python3` on the PATH may be a wrapper that starts extra processes.
 pub fn python() -> &'static str {
     static PYTHON: OnceLock<String> = OnceLock::new();
     PYTHON.get_or_init(|| {
@@ -21,13 +21,13 @@ pub fn python() -> &'static str {
     })
 }
 
-/// How much slower than others this machine is, by `MEZZO_TEST_TIME_SCALE`.
+/// Returns the slowdown factor from `MEZZO_TEST_TIME_SCALE`.
 pub fn time_scale() -> u32 {
     let scale = std::env::var("MEZZO_TEST_TIME_SCALE").ok();
     scale.map_or(1, |scale| scale.parse().expect("MEZZO_TEST_TIME_SCALE is a number"))
 }
 
-/// Nothing here takes longer, however loaded the machine is.
+/// Returns a timeout that suffices even on a heavily loaded machine.
 fn patience() -> Duration {
     Duration::from_secs(60) * time_scale()
 }
@@ -82,7 +82,7 @@ impl Rig {
         task
     }
 
-    /// A task's cgroup; nobody knows of it yet.
+    /// Creates a task's cgroup without admitting the task.
     pub fn task(&self, name: &str) -> Task {
         let cgroup = self.root.join(name);
         fs::create_dir(&cgroup).expect("a cgroup");
@@ -111,7 +111,7 @@ fn remove(cgroup: &Path) -> std::io::Result<()> {
     fs::remove_dir(cgroup)
 }
 
-/// Where the v2 tree is mounted.
+/// Returns the mount point of the v2 tree.
 fn unified() -> PathBuf {
     let mounts = fs::read_to_string("/proc/self/mountinfo").expect("mounts");
     let mut lines = mounts.lines().filter(|line| line.contains(" - cgroup2 "));
@@ -137,12 +137,12 @@ impl Task {
         shell
     }
 
-    /// Runs a command to its end; what it wrote.
+    /// Runs a command to completion and returns its output.
     pub fn run(&self, command: &[&str]) -> String {
         succeeded(self.command("", command).output().expect("runs"))
     }
 
-    /// Runs a Python program to its end; what it wrote.
+    /// Runs a Python program to completion and returns its output.
     pub fn python(&self, program: &str) -> String {
         self.run(&[python(), "-c", program])
     }
@@ -186,14 +186,14 @@ pub fn succeeded(output: Output) -> String {
     String::from_utf8(output.stdout).expect("text").trim().to_owned()
 }
 
-/// Waits until something is so.
+/// Polls `look` until it returns a value.
 pub fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let begin = Instant::now();
     loop {
         if let Some(found) = look() {
             return found;
         }
-        assert!(begin.elapsed() < patience(), "waited in vain for {what}");
+        assert!(begin.elapsed() < patience(), "timed out waiting for {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }

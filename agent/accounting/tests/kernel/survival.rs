@@ -1,4 +1,4 @@
-//! What the kernel guards stays guarded while nobody looks, and while others take over.
+//! Tests that enforcement continues while no agent runs and during takeovers.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use nix::unistd::Pid;
 
 use crate::rig::{Rig, Served, Task, eventually, ports};
 
-/// Binds a forbidden port as fast as it can; ends when that succeeds once, for whatever reason.
+/// Tries to bind a forbidden port in a tight loop, and exits if that ever succeeds.
 const PROBER: &str = "import socket\nprint('up')\n\
     while True:\n\
     \x20   s = socket.socket()\n\
@@ -63,7 +63,7 @@ impl Owner {
         let mut output = std::io::BufReader::new(child.stdout.take().expect("a pipe"));
         let mut first = String::new();
         std::io::BufRead::read_line(&mut output, &mut first).expect("reads");
-        // Nobody reads what else it says: it must not wait for that.
+        // Drain the remaining output, so that the process never blocks.
         std::thread::spawn(move || std::io::copy(&mut output, &mut std::io::sink()));
         (Owner(child), first.trim().to_owned())
     }
@@ -87,13 +87,13 @@ impl Drop for Owner {
 }
 
 #[test]
-fn a_stopped_a_killed_and_a_new_owner_leave_no_gap() {
+fn enforces_while_owner_is_stopped_killed_and_replaced() {
     let rig = Rig::new("survival");
     let task = rig.task("task");
     let (owner, said) = Owner::start(&rig);
     assert_eq!(said, "Fresh []");
     let mut prober = Prober::new(&task);
-    // A second look at the same maps, which are the only way to see that the prober goes on.
+    // Read the pinned map directly; only the counters show the prober's progress.
     let maps = |task: &Task| {
         let path = rig.options().pins;
         let layout = fs::read_dir(path).expect("lists").flatten().next().expect("a layout").path();
@@ -128,7 +128,7 @@ fn programs_are_replaced_without_a_gap_and_counters_go_on() {
     let mut prober = Prober::new(&task);
     prober.goes_on(denials(&first));
     for round in 1..=5usize {
-        // What follows the last section is of no meaning to a loader, but makes another object.
+        // Trailing bytes change the object's digest, but the loader ignores them.
         let mut options = rig.options();
         let mut bytes = options.object.bytes().to_vec();
         bytes.extend(vec![0; round * 8]);
@@ -160,7 +160,7 @@ fn another_layout_of_maps_is_replaced_without_a_gap() {
 }
 
 #[test]
-fn what_was_attached_to_a_cgroup_that_is_gone_is_renewed() {
+fn renews_programs_after_root_cgroup_is_recreated() {
     let rig = Rig::new("gone");
     drop(rig.open());
     fs::remove_dir(&rig.root).expect("an empty cgroup");

@@ -1,4 +1,4 @@
-//! libbpf, which was written by others, looks at what the kernel has and compares.
+//! Cross-checks the kernel's state with libbpf, an independent implementation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::AsFd;
@@ -11,7 +11,7 @@ use mezzo_agent_sys::{bpf_open, bpf_run_time_statistics};
 use crate::network::{DATAGRAMS, RECEIVER, send};
 use crate::rig::{Rig, eventually};
 
-/// Links of the agent's cgroup: what is attached how, and the program's number.
+/// Returns the program id for each attach type of the agent's cgroup.
 fn attached(root: u64) -> BTreeMap<String, u32> {
     let of_root = |link: LinkInfo| match link.info {
         LinkTypeInfo::Cgroup(cgroup) if cgroup.cgroup_id == root => {
@@ -29,7 +29,7 @@ fn names() -> BTreeMap<u32, String> {
     ProgInfoIter::default().map(name).collect()
 }
 
-/// How often the kernel has run each of these programs.
+/// Returns the run count of each program.
 fn runs(programs: &BTreeMap<String, u32>) -> BTreeMap<String, u64> {
     let counts: BTreeMap<u32, u64> =
         ProgInfoIter::default().map(|program| (program.id, program.run_cnt)).collect();
@@ -37,7 +37,7 @@ fn runs(programs: &BTreeMap<String, u32>) -> BTreeMap<String, u64> {
 }
 
 #[test]
-fn what_is_loaded_attached_and_pinned_is_what_the_agent_says() {
+fn libbpf_sees_expected_programs_links_and_pins() {
     let rig = Rig::new("witness");
     let accounting = rig.open();
     let root =
@@ -59,7 +59,7 @@ fn what_is_loaded_attached_and_pinned_is_what_the_agent_says() {
         expected.iter().map(|(how, name)| (how.as_str(), *name)).collect();
     assert_eq!(by_type, expected);
 
-    // Each pinned link leads to the program of its name, wherever it is attached.
+    // Each pinned link refers to the program that it is named after.
     let layout = std::fs::read_dir(rig.options().pins).expect("lists").flatten().next();
     let layout = layout.expect("a layout").path();
     let mut pinned = BTreeSet::new();
@@ -82,7 +82,7 @@ fn what_is_loaded_attached_and_pinned_is_what_the_agent_says() {
 }
 
 #[test]
-fn what_the_kernel_ran_and_what_is_in_the_maps_is_what_the_agent_reads() {
+fn libbpf_run_counts_and_map_values_match_usage() {
     let rig = Rig::new("runs");
     let accounting = rig.open();
     let _statistics = bpf_run_time_statistics().expect("statistics");
@@ -99,7 +99,7 @@ fn what_the_kernel_ran_and_what_is_in_the_maps_is_what_the_agent_reads() {
         let how = format!("{how:?}");
         after[&how] - before[&how]
     };
-    // One run per packet of a task, for the programs see no others.
+    // One run per packet, because the programs see only the traffic of tasks.
     assert_eq!(ran(ProgramAttachType::CgroupInetEgress), DATAGRAMS);
     assert_eq!(ran(ProgramAttachType::CgroupInetIngress), DATAGRAMS);
     assert_eq!(ran(ProgramAttachType::CgroupInet6Bind), 1, "the receiver's");
