@@ -1,4 +1,4 @@
-//! A process in the namespaces of another.
+//! Starts a process in the namespaces of another process.
 
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
@@ -7,7 +7,7 @@ use nix::sched::CloneFlags;
 
 use crate::fork::{Keep, Parent, check_threads, copy_process};
 
-/// All namespaces of a container. Those that it shares with us are entered like the others: nothing changes by that.
+/// All namespaces of a container. Entering a namespace that is already shared has no effect.
 const NAMESPACES: libc::c_int = libc::CLONE_NEWNS
     | libc::CLONE_NEWPID
     | libc::CLONE_NEWIPC
@@ -15,15 +15,15 @@ const NAMESPACES: libc::c_int = libc::CLONE_NEWNS
     | libc::CLONE_NEWNET
     | libc::CLONE_NEWCGROUP;
 
-/// Takes this process into the namespaces of the process open at `pidfd`, and makes a sibling there, in which `child`
-/// runs; its exit code is what that returns. Meant for a forked child, which is to end after that: its pid namespace is
-/// still the old one, and its working directory is the root of the new mount namespace.
+/// Enters the namespaces of the process `pidfd` and forks a sibling there, which runs `child` and exits with its
+/// result. Call it from a forked child that exits afterwards: the caller keeps its old PID namespace, and its working
+/// directory becomes the root of the new mount namespace.
 ///
-/// The new process is a child of our parent, in whose pid namespace the pid is given.
+/// The new process is a child of the caller's parent. The returned pid is valid in that parent's PID namespace.
 pub fn fork_beside(pidfd: BorrowedFd<'_>, child: impl FnOnce() -> i32) -> io::Result<i32> {
-    // Before /proc may be another one.
+    // Check before `setns` changes what /proc shows.
     check_threads()?;
-    // SAFETY: takes numbers. This process has one thread (checked), as mount namespaces demand.
+    // SAFETY: takes no pointers. This process has one thread (checked), as mount namespaces demand.
     if unsafe { libc::setns(pidfd.as_raw_fd(), NAMESPACES) } != 0 {
         return Err(io::Error::last_os_error());
     }

@@ -1,4 +1,4 @@
-//! bpf(2): what aya lacks. Maps as bytes with batch look-ups, links of cgroups, pins.
+//! The parts of bpf(2) that aya lacks: untyped maps with batch lookups, cgroup links, and pins.
 
 use std::ffi::{CStr, CString};
 use std::io;
@@ -19,13 +19,13 @@ const LINK_CREATE: libc::c_long = 28;
 const LINK_UPDATE: libc::c_long = 29;
 const ENABLE_STATS: libc::c_long = 32;
 
-/// Map types whose look-ups bring one value per possible processor.
+/// Map types with one value per possible CPU.
 const PER_CPU: [u32; 4] = [5, 6, 10, 21];
 
-/// Entries that the first batch has room for.
+/// Initial batch size, in entries.
 const BATCH: usize = 256;
 
-/// A map of the kernel. Keys and values are bytes; lengths are checked against what the kernel says of the map.
+/// An eBPF map. Keys and values are bytes; their lengths are checked against the sizes that the kernel reports.
 #[derive(Debug)]
 pub struct BpfMap {
     fd: OwnedFd,
@@ -114,7 +114,7 @@ struct Update {
     old_program: u32,
 }
 
-/// What the kernel says of a link.
+/// The kernel's information about a link.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BpfLink {
@@ -132,7 +132,7 @@ pub struct BpfLink {
 }
 
 impl BpfMap {
-    /// Takes a map that is open.
+    /// Wraps the descriptor of a map.
     pub fn new(fd: OwnedFd) -> io::Result<Self> {
         let info: MapInfo = info(fd.as_fd())?;
         let per_cpu = PER_CPU.contains(&info.kind);
@@ -146,7 +146,7 @@ impl BpfMap {
         })
     }
 
-    /// Opens a pinned map. Fails with EINVAL, ENOENT or EACCES as the path is, and where it is no map.
+    /// Opens a pinned map. Fails with EINVAL, ENOENT or EACCES if the path is not an accessible map.
     pub fn open(path: &Path) -> io::Result<Self> {
         BpfMap::new(bpf_open(path)?)
     }
@@ -156,27 +156,27 @@ impl BpfMap {
         self.key_length
     }
 
-    /// Length of one value in bytes; of maps with values per processor, of each of them.
+    /// Length of one value in bytes; for a per-CPU map, of one CPU's value.
     pub fn value_length(&self) -> usize {
         self.value_length
     }
 
-    /// Number of values that a look-up brings: 1, or the number of possible processors.
+    /// Number of values per entry: 1, or the number of possible CPUs.
     pub fn copies(&self) -> usize {
         self.copies
     }
 
-    /// Entries that it has room for.
+    /// Maximum number of entries.
     pub fn max_entries(&self) -> u32 {
         self.max_entries
     }
 
-    /// All values of an entry, one after the other; `None` where there is no such entry.
+    /// Returns the concatenated values of an entry, if the key exists.
     pub fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
         self.check(key, None)?;
         let mut value = vec![0u8; self.value_length * self.copies];
         let mut attributes = self.element(key, value.as_mut_ptr() as u64);
-        // SAFETY: the kernel reads a key and writes the values; both buffers have the lengths that it says they need.
+        // SAFETY: the kernel reads the key and writes the values; both buffers have the sizes that the map requires.
         match unsafe { bpf(MAP_LOOKUP, &mut attributes) } {
             Ok(_) => Ok(Some(value)),
             Err(error) if error.raw_os_error() == Some(libc::ENOENT) => Ok(None),
@@ -184,19 +184,20 @@ impl BpfMap {
         }
     }
 
-    /// Makes or replaces an entry; `values` are as [`get`](Self::get) returns them. Fails with E2BIG when the map is full.
+    /// Makes or replaces an entry; `values` are as [`get`](Self::get) returns them. Fails with E2BIG when the map is
+    /// full.
     pub fn set(&self, key: &[u8], values: &[u8]) -> io::Result<()> {
         self.check(key, Some(values))?;
         let mut attributes = self.element(key, values.as_ptr() as u64);
-        // SAFETY: the kernel only reads, and both buffers have the lengths that it says they need.
+        // SAFETY: the kernel only reads; both buffers have the sizes that the map requires.
         unsafe { bpf(MAP_UPDATE, &mut attributes) }.map(drop)
     }
 
-    /// Removes an entry; whether there was one.
+    /// Removes an entry and returns whether it existed.
     pub fn remove(&self, key: &[u8]) -> io::Result<bool> {
         self.check(key, None)?;
         let mut attributes = self.element(key, 0);
-        // SAFETY: the kernel reads a key of the length that it says it needs.
+        // SAFETY: the kernel reads the key, which has the size that the map requires.
         match unsafe { bpf(MAP_DELETE, &mut attributes) } {
             Ok(_) => Ok(true),
             Err(error) if error.raw_os_error() == Some(libc::ENOENT) => Ok(false),
@@ -204,14 +205,15 @@ impl BpfMap {
         }
     }
 
-    /// Calls `each` with every entry of a hash map: key, and values as [`get`](Self::get) returns them. Takes a system call per
-    /// few hundred entries. An entry that is made or removed meanwhile may be missed; no other is, nor told twice.
+    /// Calls `each` with the key and values (as from [`get`](Self::get)) of every entry of a hash map. Takes one system
+    /// call per few hundred entries. Entries added or removed meanwhile may be missed; every other entry is visited
+    /// exactly once.
     pub fn for_each(&self, mut each: impl FnMut(&[u8], &[u8])) -> io::Result<()> {
         let stride = self.value_length * self.copies;
         let mut room = BATCH;
         let mut keys = vec![0u8; room * self.key_length];
         let mut values = vec![0u8; room * stride];
-        // Where the next batch begins, in the kernel's words: 4 bytes for a hash map, a key for others.
+        // The kernel's opaque cursor: 4 bytes for a hash map, a key for other map types.
         let (mut here, mut next) = ([0u64; 8], [0u64; 8]);
         if self.key_length > size_of_val(&here) {
             return Err(io::Error::from_raw_os_error(libc::EINVAL));
@@ -227,13 +229,14 @@ impl BpfMap {
                 map: self.fd.as_raw_fd() as u32,
                 ..Batch::default()
             };
-            // SAFETY: the kernel writes at most `count` keys and values, for which there is room, and a position of at most 64 bytes.
+            // SAFETY: the kernel writes at most `count` keys and values, for which there is room, and a position of at
+            // most 64 bytes.
             let outcome = unsafe { bpf(MAP_LOOKUP_BATCH, &mut attributes) };
             let ended = match outcome {
                 Ok(_) => false,
                 Err(error) if error.raw_os_error() == Some(libc::ENOENT) => true,
                 Err(error) if error.raw_os_error() == Some(libc::ENOSPC) => {
-                    // One bucket alone holds more than there is room for.
+                    // A single hash bucket is larger than the batch.
                     room *= 2;
                     keys.resize(room * self.key_length, 0);
                     values.resize(room * stride, 0);
@@ -272,26 +275,27 @@ impl AsFd for BpfMap {
     }
 }
 
-/// Opens what is pinned at a path of a bpffs.
+/// Opens the object that is pinned at a bpffs path.
 pub fn bpf_open(path: &Path) -> io::Result<OwnedFd> {
     let path = c_path(path)?;
     let mut attributes = Object { path: path.as_ptr() as u64, ..Object::default() };
-    // SAFETY: the kernel reads a path that ends with a zero.
+    // SAFETY: the kernel reads a NUL-terminated path.
     let fd = unsafe { bpf(OBJ_GET, &mut attributes) }?;
     // SAFETY: a descriptor that the kernel has just made for us.
     Ok(unsafe { OwnedFd::from_raw_fd(fd as i32) })
 }
 
-/// Keeps a map, program or link alive at a new path of a bpffs.
+/// Pins a map, program or link at a new bpffs path, which keeps it alive.
 pub fn bpf_pin(fd: BorrowedFd<'_>, path: &Path) -> io::Result<()> {
     let path = c_path(path)?;
     let fd = fd.as_raw_fd() as u32;
     let mut attributes = Object { path: path.as_ptr() as u64, fd, ..Object::default() };
-    // SAFETY: the kernel reads a path that ends with a zero.
+    // SAFETY: the kernel reads a NUL-terminated path.
     unsafe { bpf(OBJ_PIN, &mut attributes) }.map(drop)
 }
 
-/// Attaches a program to a cgroup, beside others that may be there. It stays for as long as the link is open or pinned.
+/// Attaches a program to a cgroup, in addition to existing programs. It stays attached while the link is open or
+/// pinned.
 pub fn bpf_link_cgroup(
     program: BorrowedFd<'_>,
     cgroup: BorrowedFd<'_>,
@@ -303,7 +307,7 @@ pub fn bpf_link_cgroup(
         attach_type,
         flags: 0,
     };
-    // SAFETY: numbers only.
+    // SAFETY: the attributes contain no pointers.
     let fd = unsafe { bpf(LINK_CREATE, &mut attributes) }?;
     // SAFETY: a descriptor that the kernel has just made for us.
     Ok(unsafe { OwnedFd::from_raw_fd(fd as i32) })
@@ -316,34 +320,34 @@ pub fn bpf_link_tracepoint(program: BorrowedFd<'_>, name: Option<&CStr>) -> io::
         program: program.as_raw_fd() as u32,
         ..Tracepoint::default()
     };
-    // SAFETY: the kernel reads a name that ends with a zero, if there is one.
+    // SAFETY: the name is null or NUL-terminated, and the kernel only reads it.
     let fd = unsafe { bpf(RAW_TRACEPOINT_OPEN, &mut attributes) }?;
     // SAFETY: a descriptor that the kernel has just made for us.
     Ok(unsafe { OwnedFd::from_raw_fd(fd as i32) })
 }
 
-/// Puts another program in the place of a link's, in one step.
+/// Replaces a link's program atomically.
 pub fn bpf_link_update(link: BorrowedFd<'_>, program: BorrowedFd<'_>) -> io::Result<()> {
     let mut attributes = Update {
         link: link.as_raw_fd() as u32,
         program: program.as_raw_fd() as u32,
         ..Update::default()
     };
-    // SAFETY: numbers only.
+    // SAFETY: the attributes contain no pointers.
     unsafe { bpf(LINK_UPDATE, &mut attributes) }.map(drop)
 }
 
 /// Makes the kernel count and time the runs of all programs, for as long as the descriptor is open.
 pub fn bpf_run_time_statistics() -> io::Result<OwnedFd> {
-    // The first of its kinds, run time.
+    // BPF_STATS_RUN_TIME
     let mut kind = 0u32;
-    // SAFETY: a number only.
+    // SAFETY: the attributes contain no pointers.
     let fd = unsafe { bpf(ENABLE_STATS, &mut kind) }?;
     // SAFETY: a descriptor that the kernel has just made for us.
     Ok(unsafe { OwnedFd::from_raw_fd(fd as i32) })
 }
 
-/// What the kernel says of a link.
+/// Returns the kernel's information about a link.
 pub fn bpf_link_info(link: BorrowedFd<'_>) -> io::Result<BpfLink> {
     info(link)
 }
@@ -355,7 +359,7 @@ fn info<T: Default>(fd: BorrowedFd<'_>) -> io::Result<T> {
         length: size_of::<T>() as u32,
         info: (&raw mut info) as u64,
     };
-    // SAFETY: T is one of the structures of numbers above; the kernel writes at most its length.
+    // SAFETY: `T` is one of the integer-only structs above; the kernel writes at most its size.
     unsafe { bpf(OBJ_INFO, &mut attributes) }?;
     Ok(info)
 }
@@ -365,23 +369,23 @@ fn c_path(path: &Path) -> io::Result<CString> {
 }
 
 /// # Safety
-/// Addresses in `attributes` are what `command` takes them for.
+/// Every address in `attributes` must be valid for the access that `command` makes.
 unsafe fn bpf<T>(command: libc::c_long, attributes: &mut T) -> io::Result<libc::c_long> {
-    // SAFETY: as the caller says; the length is that of the structure.
+    // SAFETY: the caller guarantees the addresses; the length is the size of the struct.
     let result =
         unsafe { libc::syscall(libc::SYS_bpf, command, attributes as *mut T, size_of::<T>()) };
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(result) }
 }
 
-/// One more than the highest number that a processor of this machine may ever have.
+/// Returns the highest possible CPU number plus one.
 fn possible_processors() -> io::Result<usize> {
     let text = std::fs::read_to_string("/sys/devices/system/cpu/possible")?;
     last_number(&text)
         .map(|last| last + 1)
-        .ok_or_else(|| io::Error::other("odd list of processors"))
+        .ok_or_else(|| io::Error::other("malformed list of CPUs"))
 }
 
-/// Of a list such as `0-3,8-11`.
+/// Returns the last number of a list such as `0-3,8-11`.
 fn last_number(list: &str) -> Option<usize> {
     list.trim().rsplit([',', '-']).next()?.parse().ok()
 }

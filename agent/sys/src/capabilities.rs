@@ -1,8 +1,8 @@
-//! What a process and its descendants can ever do.
+//! Drops Linux capabilities.
 
 use std::io;
 
-/// Beyond the last that any kernel has.
+/// Upper bound of capability numbers.
 const NUMBERS: u32 = 64;
 
 /// The kernel's `_LINUX_CAPABILITY_VERSION_3`: sets of 64 bits, in halves.
@@ -24,15 +24,15 @@ struct Half {
     inheritable: u32,
 }
 
-/// Gives up all capabilities but those whose bits are set in `kept`, for whatever is executed from now on.
+/// Reduces the bounding set to the bits in `kept`. This limits all programs executed from now on.
 pub fn bound_capabilities(kept: u64) -> io::Result<()> {
     for number in (0..NUMBERS).filter(|number| kept >> number & 1 == 0) {
-        // SAFETY: takes numbers.
+        // SAFETY: takes no pointers.
         let dropped =
             unsafe { libc::prctl(libc::PR_CAPBSET_DROP, libc::c_ulong::from(number), 0, 0, 0) };
         if dropped == -1 {
             return match io::Error::last_os_error() {
-                // This kernel has no more.
+                // The number is past this kernel's last capability.
                 error if error.raw_os_error() == Some(libc::EINVAL) => Ok(()),
                 error => Err(error),
             };
@@ -41,8 +41,8 @@ pub fn bound_capabilities(kept: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Gives up the others for this thread, and for those that it starts. What it executes as root has again all that it is not
-/// [bounded](bound_capabilities) to be without.
+/// Drops all capabilities except `kept` from this thread and the threads that it starts. A program executed as root
+/// regains the whole [bounding set](bound_capabilities).
 pub fn limit_capabilities(kept: u64) -> io::Result<()> {
     let mut header = Header { version: VERSION, pid: 0 };
     let mut halves = [Half::default(); 2];

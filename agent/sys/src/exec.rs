@@ -1,4 +1,4 @@
-//! exec of an open file, with descriptors laid out.
+//! Executes an open file with an exact set of descriptors.
 
 use std::ffi::CString;
 use std::io;
@@ -9,9 +9,9 @@ use nix::unistd::execveat;
 
 /// Replaces this process by the program open at `program`.
 ///
-/// Descriptor `n` of the new program is `descriptors[n]`; it has no others. When a step fails, `failed`
-/// is called with `report` (still open, whatever its number) and the error, and the process exits
-/// with code 255. Meant for a forked child: descriptors of this process are overwritten on the way.
+/// Descriptor `n` of the new program is `descriptors[n]`; all other descriptors are closed. If a step fails, calls
+/// `failed` with `report` (possibly renumbered) and the error, then exits with code 255. Call it only in a forked
+/// child, because it overwrites this process's descriptors.
 pub fn execute(
     program: BorrowedFd<'_>,
     arguments: &[CString],
@@ -23,7 +23,7 @@ pub fn execute(
     let first_free = RawFd::try_from(descriptors.len()).unwrap_or(RawFd::MAX);
     let mut report_at = None;
     let error = (|| {
-        // Nothing that is still needed may lie where something else goes.
+        // First move all needed descriptors out of the target range.
         let report = above(report, first_free)?;
         let program = above(program, first_free)?;
         report_at = Some(report);
@@ -43,14 +43,14 @@ pub fn execute(
     })();
     let Err(error) = error;
     failed(report_at.as_ref().map_or(report, |copy| copy.as_fd()), error);
-    // SAFETY: ends the process; it is a fork whose parent does the tidying up.
+    // SAFETY: ends this forked child; its parent does the cleanup.
     unsafe { libc::_exit(255) }
 }
 
 /// A close-on-exec copy numbered `lowest` or higher.
 fn above(descriptor: BorrowedFd<'_>, lowest: RawFd) -> io::Result<OwnedFd> {
     let number = fcntl(descriptor, FcntlArg::F_DUPFD_CLOEXEC(lowest))?;
-    // SAFETY: fcntl has just made this descriptor, nobody else knows it.
+    // SAFETY: fcntl has just created this descriptor, so it has no other owner.
     Ok(unsafe { std::os::fd::FromRawFd::from_raw_fd(number) })
 }
 
@@ -64,9 +64,9 @@ fn place(source: BorrowedFd<'_>, number: RawFd) -> io::Result<()> {
     }
 }
 
-/// Marks every descriptor from `first` on to be closed by exec: nothing is closed under an owner.
+/// Sets close-on-exec on all descriptors from `first` on. Closing them now would invalidate their owners.
 fn close_on_exec_from(first: RawFd) -> io::Result<()> {
-    // SAFETY: takes numbers, and changes flags only.
+    // SAFETY: takes no pointers, and changes flags only.
     let result = unsafe {
         libc::syscall(libc::SYS_close_range, first, libc::c_uint::MAX, libc::CLOSE_RANGE_CLOEXEC)
     };

@@ -1,4 +1,4 @@
-//! Opening files with a user's permissions from a daemon that has more of them.
+//! Lets a privileged daemon open files with a user's permissions.
 
 use std::io;
 use std::thread;
@@ -21,9 +21,9 @@ pub struct FileAccess<'a> {
 
 /// Runs `work` on a new thread that has exactly this user's access to files, and returns its result.
 ///
-/// The thread has no capabilities; for root it keeps those that open every file. Credentials belong to a thread, so the rest
-/// of the process is not affected, and the thread ends after `work`, so that no other code runs with them. Its real user
-/// stays the caller's: the user's own processes cannot send signals to it.
+/// The thread has no capabilities; for root it keeps those that open every file. Credentials belong to a thread, so the
+/// rest of the process is not affected, and the thread ends after `work`, so that no other code runs with them. Its
+/// real user stays the caller's: the user's own processes cannot send signals to it.
 ///
 /// The caller must be root, or this fails with `EPERM`.
 pub fn with_file_access<T: Send>(
@@ -40,7 +40,7 @@ pub fn with_file_access<T: Send>(
     })
 }
 
-/// Gives this thread the user's access to files, for good.
+/// Permanently switches this thread to the user's file permissions.
 fn take_on(user: FileAccess<'_>) -> io::Result<()> {
     let FileAccess { uid, gid, groups } = user;
     // JUSTIFICATION: libc's setgroups() changes all threads.
@@ -51,7 +51,7 @@ fn take_on(user: FileAccess<'_>) -> io::Result<()> {
     let (uid, gid) = (Uid::from_raw(uid), Gid::from_raw(gid));
     setfsgid(gid);
     setfsuid(uid);
-    // Both calls return the id before them and report no errors: a second call tells whether the first one worked.
+    // Both calls return the previous id and report no errors, so verify with a second call.
     if setfsgid(gid) != gid || setfsuid(uid) != uid {
         return Err(io::Error::from_raw_os_error(libc::EPERM));
     }

@@ -14,7 +14,7 @@ const NAMESPACE_FLAGS: CloneFlags = CloneFlags::CLONE_NEWPID
     .union(CloneFlags::CLONE_NEWIPC)
     .union(CloneFlags::CLONE_NEWUTS);
 
-/// Which descriptors a child has.
+/// The descriptors that a child keeps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Keep {
     /// The ranges of numbers to close, both ends included.
@@ -26,8 +26,8 @@ impl Keep {
         Keep { closed: Vec::new() }
     }
 
-    /// The standard streams and these. The others are closed before anything else happens: a child that is
-    /// held up must not keep its parent's locks and sockets alive when the parent is gone.
+    /// Keeps only the standard streams and `kept`. The rest is closed first thing, so that a stalled child cannot keep
+    /// the locks and sockets of a dead parent alive.
     pub fn only(kept: &[BorrowedFd<'_>]) -> Keep {
         let numbers = kept.iter().filter_map(|fd| libc::c_uint::try_from(fd.as_raw_fd()).ok());
         let mut numbers: Vec<libc::c_uint> = (0..3).chain(numbers).collect();
@@ -38,7 +38,7 @@ impl Keep {
     }
 }
 
-/// Whose child a new process is: who hears of its end, and reaps it.
+/// The parent of the new process, which gets SIGCHLD and reaps it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Parent {
     This,
@@ -46,16 +46,15 @@ pub enum Parent {
     Ours,
 }
 
-/// Forks; `child` runs in the child, whose exit code is what it returns (255 where it panics).
+/// Forks and runs `child` in the new process. Its result is the exit code (255 on panic).
 ///
 /// The caller gets the child's pid, in its own pid namespace. The child has a copy of everything;
 /// it joins cgroups by writing to `cgroup.procs`, which works on every hierarchy and kernel,
 /// where CLONE_INTO_CGROUP needs v2 and fails with some kernels when the cgroup was killed before.
 ///
-/// The child owns nothing but what it is to keep: `child` must not use other descriptors.
+/// `child` must use only the descriptors in `keep`.
 ///
-/// Fails when this process has more than one thread: the child of such a process may find locks
-/// held for ever, the allocator's for one.
+/// Fails if this process has more than one thread, because the child could inherit held locks, such as the allocator's.
 pub fn fork(
     parent: Parent,
     namespaces: CloneFlags,
@@ -98,8 +97,8 @@ pub(crate) fn copy_process(
         -1 => Err(io::Error::last_os_error()),
         0 => {
             for (first, last) in keep.closed {
-                // SAFETY: takes numbers. What owns these descriptors is a copy in this process, which ends
-                // without running its destructors; the originals are the parent's.
+                // SAFETY: takes no pointers. The owners of these descriptors are copies in this child, which exits
+                // without running destructors. The parent's descriptors are unaffected.
                 unsafe { libc::syscall(libc::SYS_close_range, first, last, 0) };
             }
             let code = catch_unwind(AssertUnwindSafe(child)).unwrap_or(255);
@@ -123,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_kept_is_closed() {
+    fn computes_descriptor_ranges_to_close() {
         // SAFETY: the numbers are compared, never used.
         let fd = |number| unsafe { BorrowedFd::borrow_raw(number) };
         assert_eq!(Keep::all().closed, []);

@@ -1,4 +1,4 @@
-//! Descriptors that the program before the exec left open for this one.
+//! Descriptors inherited across exec.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,11 +11,11 @@ const FIRST: RawFd = 3;
 
 static TAKEN: AtomicBool = AtomicBool::new(false);
 
-/// Takes every descriptor beside the standard streams that came through exec, by number, and marks each
-/// as close-on-exec. Once per process: a second call is refused.
+/// Takes ownership of all inherited descriptors except the standard streams, keyed by number, and sets close-on-exec on
+/// them. A second call fails.
 ///
-/// Whatever this process has opened by itself before is told apart by its close-on-exec flag, which
-/// Rust's library and this project's own calls always set.
+/// Descriptors that this process opened are recognized by their close-on-exec flag, which the standard library and this
+/// project always set.
 pub fn inherited_descriptors() -> io::Result<BTreeMap<RawFd, OwnedFd>> {
     if TAKEN.swap(true, Ordering::AcqRel) {
         return Err(io::Error::other("the inherited descriptors have been taken already"));
@@ -26,13 +26,12 @@ pub fn inherited_descriptors() -> io::Result<BTreeMap<RawFd, OwnedFd>> {
         let Some(number) = name.to_str().and_then(|name| name.parse::<RawFd>().ok()) else {
             continue;
         };
-        // SAFETY: reads a flag of a number.
+        // SAFETY: only reads a descriptor's flags.
         let flags = unsafe { libc::fcntl(number, libc::F_GETFD) };
         if number < FIRST || flags == -1 || flags & libc::FD_CLOEXEC != 0 {
             continue;
         }
-        // SAFETY: it was open before this program began, so nothing in it owns it; and it is taken
-        // once only, see above.
+        // SAFETY: the descriptor predates this program, so it has no owner; `TAKEN` ensures that it is taken only once.
         let descriptor = unsafe { OwnedFd::from_raw_fd(number) };
         // SAFETY: changes a flag of a descriptor that is ours.
         if unsafe { libc::fcntl(number, libc::F_SETFD, libc::FD_CLOEXEC) } == -1 {
@@ -51,9 +50,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_survives_exec_is_taken_and_only_once() {
+    fn takes_only_inherited_descriptors_once() {
         let own = File::open("/dev/null").expect("file");
-        // Nobody owns this one, as after an exec.
+        // An unowned descriptor, as after an exec.
         // SAFETY: makes a new descriptor.
         let left = unsafe { libc::dup(own.as_raw_fd()) };
         assert!(left >= FIRST);

@@ -3,7 +3,7 @@
 //! - [`fork`], [`Parent`], [`Keep`]: fork of a single-threaded process into new namespaces;
 //! - [`fork_beside`], [`tcp_socket_beside`]: a process, a socket in the namespaces of another process;
 //! - [`execute`]: exec of an open file with an exact set of descriptors, all others closed;
-//! - [`inherited_descriptors`]: what the program before the exec left open;
+//! - [`inherited_descriptors`]: descriptors inherited across exec;
 //! - [`default_signals`], [`ignore_signal`]: signal dispositions;
 //! - [`reap`]: ended children with their raw wait status;
 //! - [`PidFd`], [`start_time`], [`boot_id`]: naming a process so that a reused pid is not mistaken for it;
@@ -12,15 +12,15 @@
 //! - [`limit_open_files`]: a limit for a program that is about to be started;
 //! - [`send_packet`], [`receive_packet`]: packets with descriptors over a unix socket;
 //! - [`BpfMap`], [`bpf_link_cgroup`], [`bpf_pin`]: maps, links and pins of eBPF programs;
-//! - [`copy_mount`], [`attach_mount`], [`forbid`], [`allow_writing`]: mounts by descriptor, and what nothing may do below them;
-//! - [`in_mount_namespace`]: work among the mounts of another process;
-//! - [`bound_capabilities`], [`limit_capabilities`], [`filter_system_calls`]: what a process and its descendants can ever do;
+//! - [`copy_mount`], [`attach_mount`], [`forbid`], [`allow_writing`]: descriptor-based mounts and mount attributes;
+//! - [`in_mount_namespace`]: running code in the mount namespace of another process;
+//! - [`bound_capabilities`], [`limit_capabilities`], [`filter_system_calls`]: capabilities and seccomp filters;
 //! - [`with_file_access`]: files opened with the permissions of another user;
 //! - [`free_memory_last`]: a process's sockets are closed before its memory is freed;
 //! - [`get_xattr`], [`set_xattr`], [`clear_protection`]: attributes of files.
 //!
-//! Everything returns `std::io::Error` with the errno of the call; callers know the step they were at.
-//! Linux 5.12 or later (mount_setattr) is required.
+//! Errors are `std::io::Error` with the call's errno; callers add the context. Linux 5.12 or later (mount_setattr) is
+//! required.
 
 mod beside;
 mod bpf;

@@ -12,7 +12,8 @@ use nix::sys::stat::{Mode, fchmod};
 
 /// A read-only program in memory, to be run by [`execute`](crate::execute). Not even root can change it.
 ///
-/// Other users can execute it but not read it. So the kernel forbids them to trace a process that runs it, from the exec on.
+/// Other users can execute it but not read it. So the kernel forbids them to trace a process that runs it, from the
+/// exec on.
 pub fn executable_memfd(name: &CStr, program: &[u8]) -> io::Result<OwnedFd> {
     let flags = MFdFlags::MFD_CLOEXEC | MFdFlags::MFD_ALLOW_SEALING;
     // Since Linux 6.3 a memfd may be non-executable by default (vm.memfd_noexec); before, the flag

@@ -1,35 +1,35 @@
-//! When a process gives up its memory.
+//! Makes a dying process close its sockets before its memory is freed.
 
 use std::io;
 use std::mem::MaybeUninit;
 use std::ptr;
 
-/// Of the keeper, in units of 16 bytes: a few frames of system calls.
+/// Stack size of the keeper process, in units of 16 bytes. It needs only a few frames.
 const STACK: usize = 1024;
 
-/// Has the kernel free this process's memory after everything else of it, so that whoever is connected hears of its death at
-/// once.
+/// Delays freeing this process's memory at exit, so that connected peers notice its death immediately.
 ///
-/// Who is killed gives up its memory first and its sockets last, which takes 10 ms per GB in large pages and 150 in small
-/// ones. Here a second process, the keeper, has the same memory and nothing else, and stays until this one's files are
-/// closed. It is seen as a child called `mezzo-memory`. To be called once, by a process that is about to grow.
+/// The kernel frees a killed process's memory before it closes the sockets. That takes 10 ms per GB with huge pages and
+/// 150 ms with small pages. This function starts a keeper, a child named `mezzo-memory`, which shares only the memory
+/// and holds it until this process's files are closed. Call it once, before the process grows.
 pub fn free_memory_last() -> io::Result<()> {
     let mut ends = [0; 2];
     // SAFETY: the kernel writes two ints.
     if unsafe { libc::pipe2(ends.as_mut_ptr(), libc::O_CLOEXEC) } == -1 {
         return Err(io::Error::last_os_error());
     }
-    // Nobody writes: its closing at the end of this process is the message.
+    // The pipe is never written; end of file signals this process's exit.
     let [read, _write] = ends;
-    // For as long as there is memory at all.
+    // Leaked, because the keeper uses it as long as the address space exists.
     let stack = Box::leak(vec![0_u128; STACK].into_boxed_slice());
     let top = stack.as_mut_ptr_range().end.cast();
     let mut signals = MaybeUninit::uninit();
     let mut before = MaybeUninit::uninit();
-    // JUSTIFICATION: no library makes a process that shares memory and no files.
-    // SAFETY: the sets are written before they are read. `keep` runs on a stack of its own, is handed a number, and does
-    // nothing but system calls that do not fail: even `errno` is this thread's. No signal reaches it, for a handler would
-    // run twice on the same memory.
+    // JUSTIFICATION: no library creates a process that shares memory but not files.
+    //
+    // SAFETY: the signal sets are written before they are read. `keep` runs on its own stack, receives an integer, and
+    // makes only system calls that do not fail, which matters because it shares this thread's `errno`. All its signals
+    // are blocked, because a handler would run twice on the same memory.
     unsafe {
         libc::sigfillset(signals.as_mut_ptr());
         libc::pthread_sigmask(libc::SIG_SETMASK, signals.as_ptr(), before.as_mut_ptr());
@@ -42,11 +42,11 @@ pub fn free_memory_last() -> io::Result<()> {
     }
 }
 
-/// The keeper: lets go of everything but the pipe, and waits for its end.
+/// The keeper: closes everything but the pipe, and waits for end of file.
 extern "C" fn keep(read: *mut libc::c_void) -> libc::c_int {
     let mut byte = 0_u8;
-    // SAFETY: numbers, a text, and a byte on this stack. What the descriptors belong to is the other process's, which has its
-    // own table of them.
+    // SAFETY: passes integers, a static C string, and a byte on this stack. The descriptors' owners live in the parent,
+    // which has its own descriptor table.
     unsafe {
         libc::syscall(libc::SYS_prctl, libc::PR_SET_NAME, c"mezzo-memory".as_ptr());
         if libc::syscall(libc::SYS_dup3, read.addr(), 0, 0) != 0
@@ -81,7 +81,7 @@ mod tests {
                 is_keeper(&stat).is_some()
             })
         };
-        // It says its name first, and closes what it has then.
+        // The keeper sets its name before it closes its descriptors.
         let files = |keeper: &std::path::Path| {
             fs::read_dir(keeper.join("fd")).map_or(usize::MAX, |files| files.count())
         };
@@ -96,7 +96,7 @@ mod tests {
             status.split(' ').next().map(str::to_owned)
         };
         let keeper = keeper.display().to_string();
-        // Other tests change it meanwhile.
+        // Retry, because concurrent tests change the size.
         while size(&keeper) != size("/proc/self") {}
     }
 }

@@ -4,10 +4,10 @@ use std::io;
 use std::mem::size_of;
 use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
 
-/// Most descriptors that one packet carries.
+/// Maximum number of descriptors per packet.
 pub const MAX_DESCRIPTORS: usize = 32;
 
-/// Room for [`MAX_DESCRIPTORS`] as control message, in words so that it is aligned as its header.
+/// Size of the control buffer for [`MAX_DESCRIPTORS`], in words so that it is aligned for `cmsghdr`.
 const CONTROL_WORDS: usize = 32;
 const _: () = assert!(
     // SAFETY: arithmetic on a size.
@@ -15,10 +15,10 @@ const _: () = assert!(
         <= CONTROL_WORDS * size_of::<u64>()
 );
 
-/// What one receive brought.
+/// A received packet.
 #[derive(Debug)]
 pub struct Packet {
-    /// Bytes in the buffer. 0 without descriptors: the peer has closed.
+    /// Number of bytes received. Zero without descriptors means that the peer has closed.
     pub length: usize,
     /// The descriptors that came along, close-on-exec.
     pub descriptors: Vec<OwnedFd>,
@@ -26,8 +26,8 @@ pub struct Packet {
     pub truncated: bool,
 }
 
-/// Sends one packet. `WouldBlock` where `wait` is false and the peer is behind; a peer that is gone
-/// is an error (`BrokenPipe`), never a signal.
+/// Sends one packet. Returns `WouldBlock` if `wait` is false and the buffer is full. A closed peer causes `BrokenPipe`,
+/// never SIGPIPE.
 pub fn send_packet(
     socket: BorrowedFd<'_>,
     bytes: &[u8],
@@ -77,7 +77,7 @@ pub fn send_packet(
     }
 }
 
-/// Receives one packet into `buffer`. `WouldBlock` where `wait` is false and none is there.
+/// Receives one packet into `buffer`. Returns `WouldBlock` if `wait` is false and no packet is pending.
 pub fn receive_packet(socket: BorrowedFd<'_>, buffer: &mut [u8], wait: bool) -> io::Result<Packet> {
     let mut control = [0u64; CONTROL_WORDS];
     let mut part = libc::iovec { iov_base: buffer.as_mut_ptr().cast(), iov_len: buffer.len() };
@@ -100,9 +100,8 @@ pub fn receive_packet(socket: BorrowedFd<'_>, buffer: &mut [u8], wait: bool) -> 
         }
     };
     let mut descriptors = Vec::new();
-    // SAFETY: the kernel has filled control up to msg_controllen; the macros walk within it, also
-    // where it was truncated. Each number is a descriptor made for this process just now, which
-    // nobody else owns; all are taken so that none leaks.
+    // SAFETY: the kernel has filled `control` up to `msg_controllen`, and the macros stay within that, even after
+    // truncation. Each number is a new descriptor without another owner. All are taken, to avoid leaks.
     unsafe {
         let mut message = libc::CMSG_FIRSTHDR(&raw const header);
         while !message.is_null() {
@@ -119,7 +118,7 @@ pub fn receive_packet(socket: BorrowedFd<'_>, buffer: &mut [u8], wait: bool) -> 
         }
     }
     let cut = header.msg_flags & (libc::MSG_TRUNC | libc::MSG_CTRUNC) != 0;
-    // The buffer has room for some more, since it is whole words and one message.
+    // The control buffer has room for more than `MAX_DESCRIPTORS`.
     let truncated = cut || descriptors.len() > MAX_DESCRIPTORS;
     Ok(Packet { length, descriptors, truncated })
 }
@@ -170,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_packet_longer_than_the_buffer_says_so() {
+    fn reports_truncated_packet() {
         let (left, right) = pair();
         send_packet(left.as_fd(), &[7; 100], &[left.as_fd()], true).expect("send");
         let packet = receive_packet(right.as_fd(), &mut [0; 10], true).expect("receive");

@@ -1,4 +1,4 @@
-//! A process that cannot be mistaken for another.
+//! Process handles that are safe against pid reuse.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
@@ -12,27 +12,25 @@ use crate::process::start_time;
 pub struct PidFd(OwnedFd);
 
 impl PidFd {
-    /// The process that has this pid now. `ESRCH`: none.
+    /// Opens the process that currently has this pid. Fails with `ESRCH` if it does not exist.
     pub fn open(pid: i32) -> io::Result<PidFd> {
-        // SAFETY: takes numbers.
+        // SAFETY: takes no pointers.
         let number = unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) };
         let number = RawFd::try_from(number).map_err(io::Error::other)?;
         if number < 0 {
             return Err(io::Error::last_os_error());
         }
-        // SAFETY: pidfd_open has just made this descriptor (close-on-exec), nobody else knows it.
+        // SAFETY: pidfd_open has just created this descriptor (close-on-exec), so it has no other owner.
         Ok(PidFd(unsafe { OwnedFd::from_raw_fd(number) }))
     }
 
-    /// The process that had this pid and start time; `None` if it is gone and the pid free or reused.
-    /// A zombie still counts as there.
+    /// Opens the process with this pid and start time. Returns `None` if it is gone; a zombie still exists.
     pub fn open_started(pid: i32, start_time_ticks: u64) -> io::Result<Option<PidFd>> {
         let pidfd = match PidFd::open(pid) {
             Err(error) if error.raw_os_error() == Some(libc::ESRCH) => return Ok(None),
             other => other?,
         };
-        // The descriptor pins the pid's owner; the time read afterwards is the owner's, or of a
-        // successor whose time differs.
+        // Read the start time after opening: if the pid was reused at any point, the time differs.
         match start_time(pid) {
             Ok(ticks) if ticks == start_time_ticks => Ok(Some(pidfd)),
             Ok(_) => Ok(None),
@@ -43,7 +41,7 @@ impl PidFd {
 
     /// Sends a signal; `ESRCH` when the process has ended and been reaped.
     pub fn signal(&self, signal: i32) -> io::Result<()> {
-        // SAFETY: takes numbers; no siginfo is given.
+        // SAFETY: the only pointer, siginfo, is null.
         let result = unsafe {
             libc::syscall(
                 libc::SYS_pidfd_send_signal,
@@ -56,7 +54,7 @@ impl PidFd {
         if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
     }
 
-    /// Waits until the process has ended, at most `timeout` (`None`: for ever); whether it has.
+    /// Waits up to `timeout` (`None`: forever) for the process to exit, and returns whether it has.
     pub fn wait(&self, timeout: Option<std::time::Duration>) -> io::Result<bool> {
         let deadline = timeout.map(|timeout| std::time::Instant::now() + timeout);
         loop {
@@ -103,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_is_watched_and_signalled_and_not_confused() {
+    fn waits_signals_and_checks_start_time() {
         let mut child = Command::new("sleep").arg("1000").spawn().expect("sleep");
         let pid = i32::try_from(child.id()).expect("pid");
         let ticks = start_time(pid).expect("start time");

@@ -4,20 +4,20 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 
-/// Threads of this process.
+/// Returns the number of threads of this process.
 pub fn threads() -> io::Result<u64> {
-    // The directory's link count is two and one per thread: one call, no listing.
+    // The directory's link count is two plus the number of threads, which avoids listing it.
     Ok(fs::metadata("/proc/self/task")?.nlink().saturating_sub(2))
 }
 
-/// When a process started: clock ticks after boot, field 22 of `/proc/<pid>/stat`. With the boot id
-/// and the pid it names the process for ever. `NotFound`: there is none.
+/// Returns a process's start time in clock ticks since boot (field 22 of `/proc/<pid>/stat`). Boot id, pid and start
+/// time identify a process uniquely. Fails with `NotFound` if the process does not exist.
 pub fn start_time(pid: i32) -> io::Result<u64> {
-    // The kernel gives the whole line at once, and it has no size to ask for. The field is in its first half.
+    // A single read returns the line, and the field is well within the buffer.
     let mut line = [0; 1024];
     let read = File::open(format!("/proc/{pid}/stat")).and_then(|mut file| file.read(&mut line));
     let length = match read {
-        // What a process that ends between open and read gives.
+        // The process exited between open and read.
         Err(error) if error.raw_os_error() == Some(libc::ESRCH) => {
             return Err(io::ErrorKind::NotFound.into());
         }
@@ -45,7 +45,7 @@ pub fn boot_id() -> io::Result<String> {
     Ok(fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_owned())
 }
 
-/// Takes one ended child, if any: its pid and the raw status of wait(2).
+/// Reaps one exited child, if any, and returns its pid and raw wait status.
 pub fn reap() -> io::Result<Option<(i32, i32)>> {
     let mut status = 0;
     loop {
@@ -67,8 +67,8 @@ pub fn reap() -> io::Result<Option<(i32, i32)>> {
 
 /// Ends this process at once with `code`: no exit handlers, no destructors of statics.
 ///
-/// For a process whose other threads may still be inside a C++ library: the handlers would take the
-/// library's statics from under them. What was written to files is written; nothing else is flushed.
+/// Use it if other threads may still be inside a C++ library, whose statics the exit handlers would destroy. User-space
+/// buffers are not flushed.
 pub fn exit_at_once(code: u8) -> ! {
     // SAFETY: `_exit` takes no pointers, does not return, and runs no code of this process.
     unsafe { libc::_exit(i32::from(code)) }
@@ -77,7 +77,7 @@ pub fn exit_at_once(code: u8) -> ! {
 /// `CLOCK_MONOTONIC`, the clock of eBPF's `bpf_ktime_get_ns`.
 pub fn monotonic() -> std::time::Duration {
     let mut now = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: `now` is valid for the call, which every kernel knows for this clock.
+    // SAFETY: `now` is valid for the call, and every kernel supports this clock.
     unsafe { libc::clock_gettime(libc::CLOCK_MONOTONIC, &raw mut now) };
     let seconds = u64::try_from(now.tv_sec).unwrap_or_default();
     std::time::Duration::new(seconds, u32::try_from(now.tv_nsec).unwrap_or_default())
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn own_facts() {
+    fn reads_threads_start_time_and_boot_id() {
         assert!(threads().expect("threads") >= 2, "the harness runs tests on a second thread");
         let pid = i32::try_from(std::process::id()).expect("pid");
         assert!(start_time(pid).expect("start time") > 0);

@@ -3,12 +3,12 @@
 use std::io;
 use std::os::fd::{AsFd, AsRawFd};
 
-/// Makes a file or directory mutable again that `chattr +i` or `+a` protects. Whether it was protected.
+/// Clears the `chattr +i` and `+a` flags of a file or directory. Returns whether either was set.
 pub fn clear_protection(file: impl AsFd) -> io::Result<bool> {
     let fd = file.as_fd().as_raw_fd();
     let mut flags: libc::c_int = 0;
-    // SAFETY: the descriptor is open, and the kernel writes one int (whatever the request's number
-    // says: the flags are 32 bits on every file system).
+    // SAFETY: the descriptor is open, and the kernel writes one int. The flags have 32 bits on every file system,
+    // despite the size encoded in the request number.
     if unsafe { libc::ioctl(fd, libc::FS_IOC_GETFLAGS, &raw mut flags) } != 0 {
         return Err(io::Error::last_os_error());
     }

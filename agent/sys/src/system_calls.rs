@@ -1,12 +1,12 @@
-//! Which system calls a process and its descendants can make.
+//! Installs seccomp filters.
 
 use std::io;
 
 /// Bytes of one instruction.
 const INSTRUCTION: usize = size_of::<libc::sock_filter>();
 
-/// Has the kernel run `program`, instructions of classic BPF as they lie in memory, before each system call of this thread and of
-/// all that it starts, for ever. Needs `CAP_SYS_ADMIN`.
+/// Permanently installs `program`, classic BPF in the kernel's memory layout, as a seccomp filter for this thread and
+/// its descendants. Needs `CAP_SYS_ADMIN`.
 pub fn filter_system_calls(program: &[u8]) -> io::Result<()> {
     let instruction = |bytes: &[u8]| {
         let [code0, code1, jt, jf, k0, k1, k2, k3] = *<&[u8; INSTRUCTION]>::try_from(bytes).ok()?;
@@ -30,9 +30,9 @@ pub fn filter_system_calls(program: &[u8]) -> io::Result<()> {
     }
 }
 
-/// Whether there is such a program already, whoever set it.
+/// Returns whether this thread already has any seccomp filter.
 pub fn filters_system_calls() -> bool {
-    // SAFETY: takes numbers.
+    // SAFETY: takes no pointers.
     unsafe { libc::prctl(libc::PR_GET_SECCOMP, 0, 0, 0, 0) > 0 }
 }
 
@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_no_program_is_refused() {
+    fn rejects_invalid_programs() {
         for program in [&[][..], &[6, 0, 0], &[0xff; 8], &[0; (1 << 16) * INSTRUCTION]] {
             filter_system_calls(program).expect_err("no program");
         }

@@ -4,10 +4,10 @@ use std::ffi::CStr;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd};
 
-/// Values longer than this are not ours.
+/// Maximum size of a value; Mezzo writes nothing longer.
 const VALUE_MAX: usize = 256;
 
-/// Gives an open file an attribute, or replaces it. Names in `trusted.` are root's alone.
+/// Sets an extended attribute of an open file. Names in `trusted.` require root.
 pub fn set_xattr(file: impl AsFd, name: &CStr, value: &[u8]) -> io::Result<()> {
     // SAFETY: both pointers are valid for the call, the second for `value.len()` bytes; the kernel
     // keeps neither.
@@ -23,7 +23,7 @@ pub fn set_xattr(file: impl AsFd, name: &CStr, value: &[u8]) -> io::Result<()> {
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// An attribute of an open file; `None` if it has none of that name. Fails with ERANGE beyond 256 bytes.
+/// Reads an extended attribute of an open file; `None` if it is unset. Fails with ERANGE beyond 256 bytes.
 pub fn get_xattr(file: impl AsFd, name: &CStr) -> io::Result<Option<Vec<u8>>> {
     let mut value = vec![0u8; VALUE_MAX];
     // SAFETY: both pointers are valid for the call, the second for `value.len()` bytes that it may
