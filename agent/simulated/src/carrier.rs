@@ -1,6 +1,5 @@
-//! One connection and the agents on it: dials their streams, hands messages to and fro, keeps their
-//! time. One task does all of this for all of them; the work for one message does not depend on how
-//! many there are.
+//! Drives all agents on one connection from a single task: opens their streams, forwards messages and runs their
+//! timers. The work per message does not depend on the number of agents.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::pin::Pin;
@@ -22,55 +21,54 @@ use crate::machine::{Machine, Want};
 use crate::outgoing::{Ended, Sender, outgoing};
 use crate::route::{GOOD_LINK, Route};
 
-/// Streams that are opened at a time: enough to keep the connection busy, few enough that a master
-/// which comes back is not asked for everything at once.
+/// Maximum number of streams being opened concurrently. Keeps the connection busy without flooding a restarted master.
 const DIALS_MAX: usize = 32;
-/// Messages that are taken before time is looked at again.
+/// Maximum number of messages handled before timers are checked again.
 const MESSAGES_PER_ROUND: usize = 256;
-/// Waits between attempts, as a real agent has them.
+/// Bounds of the reconnect backoff.
 const RETRY_FIRST: Duration = Duration::from_millis(50);
 const RETRY_LONGEST: Duration = Duration::from_secs(2);
 
 /// Position of an agent among those of its connection.
 type Index = u32;
 
-/// See the module.
+/// One connection and the agents that share it.
 pub(crate) struct Carrier {
     clock: Clock,
     tally: Arc<Tally>,
     route: Route,
-    agents: Vec<Carried>,
+    agents: Vec<Agent>,
     incoming: SelectAll<Incoming>,
     dialling: FuturesUnordered<Dial>,
     /// Agents whose stream is to be opened.
     to_dial: VecDeque<Index>,
     timers: BTreeSet<(u64, Index, Alarm)>,
-    /// Draws waits.
-    chance: IdSource,
-    /// Kept for its room.
+    /// Random source for backoff jitter.
+    jitter: IdSource,
+    /// Reused buffer.
     wants: Vec<Want>,
 }
 
 /// One agent and its stream.
-struct Carried {
+struct Agent {
     machine: Machine,
     link: Option<(LinkId, Sender)>,
     links: u64,
-    /// Before the next attempt.
+    /// Current reconnect backoff.
     wait: Duration,
-    /// When it is to be looked at, if its core wants that. May be too early, never too late.
+    /// Deadline of the core's timer, if set. May be early, but never late.
     alarm: Option<u64>,
-    /// Since when the master has it.
+    /// Time of registration; `None` while unregistered.
     registered: Option<u64>,
     left: bool,
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Alarm {
-    /// The core has something to do.
+    /// The core's timeout is due.
     Core,
     Dial,
-    /// A command has run for its time.
+    /// A command's planned run time is over.
     End(ContainerId),
 }
 
@@ -78,7 +76,7 @@ type Dial = Pin<Box<dyn Future<Output = Dialled> + Send>>;
 
 struct Dialled {
     agent: Index,
-    /// Of the connection.
+    /// Generation number of the connection.
     route: u64,
     link: LinkId,
     sender: Sender,
@@ -86,7 +84,7 @@ struct Dialled {
     stream: Result<Streaming<MasterToAgent>, tonic::Status>,
 }
 
-/// What the master sends to one agent, until either side ends it.
+/// The stream of messages from the master to one agent.
 struct Incoming {
     agent: Index,
     link: LinkId,
@@ -96,7 +94,7 @@ struct Incoming {
 }
 
 impl Stream for Incoming {
-    /// Without a message: the end.
+    /// An item without a message marks the end of the stream.
     type Item = (Index, LinkId, Option<MasterToAgent>);
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -124,9 +122,9 @@ impl Carrier {
         tally: Arc<Tally>,
         route: Route,
         machines: Vec<Machine>,
-        chance: IdSource,
+        jitter: IdSource,
     ) -> Carrier {
-        let agents = machines.into_iter().map(|machine| Carried {
+        let agents = machines.into_iter().map(|machine| Agent {
             machine,
             link: None,
             links: 0,
@@ -146,12 +144,12 @@ impl Carrier {
             dialling: FuturesUnordered::new(),
             to_dial,
             timers: BTreeSet::new(),
-            chance,
+            jitter,
             wants: Vec::new(),
         }
     }
 
-    /// Until `stop` says so.
+    /// Runs until `stop` is set or its sender is dropped.
     pub(crate) async fn run(mut self, mut stop: watch::Receiver<bool>) {
         let mut sleep = std::pin::pin!(tokio::time::sleep(Duration::ZERO));
         let mut set = None;
@@ -165,11 +163,11 @@ impl Carrier {
             // All arms are cancel-safe: streams, timers and the watch lose nothing.
             tokio::select! {
                 Some((agent, link, message)) = self.incoming.next(), if !self.incoming.is_empty() => {
-                    self.heard(agent, link, message);
+                    self.receive(agent, link, message);
                     for _ in 1..MESSAGES_PER_ROUND {
                         let Some(Some((agent, link, message))) = self.incoming.next().now_or_never()
                         else { break };
-                        self.heard(agent, link, message);
+                        self.receive(agent, link, message);
                     }
                 }
                 () = self.route.found() => {}
@@ -178,7 +176,7 @@ impl Carrier {
                 }
                 () = sleep.as_mut(), if due.is_some() => {
                     set = None;
-                    self.ring();
+                    self.fire_timers();
                 }
                 changed = stop.changed() => {
                     if changed.is_err() || *stop.borrow() {
@@ -232,14 +230,14 @@ impl Carrier {
         if carried.left {
             return;
         }
-        // Half of the wait is drawn, so that the agents do not come back in one moment.
+        // Randomize half of the delay, so that the agents do not all reconnect at once.
         let half = u64::try_from(carried.wait.as_nanos() / 2).unwrap_or(u64::MAX).max(1);
-        let pause = Duration::from_nanos(half + self.chance.next_u64() % half);
+        let pause = Duration::from_nanos(half + self.jitter.next_u64() % half);
         carried.wait = (carried.wait * 2).min(RETRY_LONGEST);
         self.timers.insert((now.plus(pause), agent, Alarm::Dial));
     }
 
-    fn heard(&mut self, agent: Index, link: LinkId, message: Option<MasterToAgent>) {
+    fn receive(&mut self, agent: Index, link: LinkId, message: Option<MasterToAgent>) {
         let now = self.clock.now();
         let Some(carried) = self.agents.get_mut(agent as usize) else { return };
         match message {
@@ -248,7 +246,7 @@ impl Carrier {
                 carried.link.take_if(|(own, _)| *own == link);
                 let good = carried.registered.map(|since| now.mono_ns.saturating_sub(since));
                 carried.machine.link_down(now, link, &mut self.wants);
-                // A master that did well and is lost has a successor that waits for nobody else.
+                // After a stable link, reconnect without backoff: a new leader is probably ready.
                 match good.is_some_and(|lasted| u128::from(lasted) >= GOOD_LINK.as_nanos()) {
                     true => self.to_dial.push_back(agent),
                     false => self.dial_later(now, agent),
@@ -258,8 +256,8 @@ impl Carrier {
         self.carry_out(now, agent);
     }
 
-    /// Everything that is due.
-    fn ring(&mut self) {
+    /// Fires all timers that are due.
+    fn fire_timers(&mut self) {
         let now = self.clock.now();
         while let Some((due, _, _)) = self.timers.first()
             && now.reached(*due)
@@ -295,7 +293,7 @@ impl Carrier {
                         carried.link = None;
                     }
                 }
-                // The end of the stream is heard of next, and leads to another attempt.
+                // The stream then reports its end, which triggers a reconnect.
                 Want::Close(link) => drop(carried.link.take_if(|(own, _)| *own == link)),
                 Want::EndAt(due, container) => {
                     self.timers.insert((due, agent, Alarm::End(container)));
@@ -316,7 +314,7 @@ impl Carrier {
                 }
             }
         }
-        // An alarm that is too early costs one look; moving it with every message would cost more.
+        // Only move the timer earlier: a spurious wakeup is cheaper than rescheduling for every message.
         if let Some(due) = carried.machine.timeout()
             && carried.alarm.is_none_or(|alarm| due < alarm)
         {

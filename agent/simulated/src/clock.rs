@@ -4,13 +4,13 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use mezzo_types::Now;
 
-/// Both clocks, the monotonic one counted from the start of the fleet.
+/// Wall clock and monotonic clock. Monotonic time counts from the start of the fleet.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
     start: Instant,
 }
 
-/// A timer further away than this is as good as none.
+/// Upper bound for deadlines, measured from the start of the fleet.
 const FOREVER: Duration = Duration::from_secs(365 * 24 * 3600);
 
 impl Clock {
@@ -26,7 +26,7 @@ impl Clock {
         }
     }
 
-    /// When the monotonic reading will be `mono_ns`.
+    /// Converts a monotonic reading to an instant for timers.
     pub(crate) fn instant(&self, mono_ns: u64) -> tokio::time::Instant {
         let delay = Duration::from_nanos(mono_ns).min(FOREVER);
         tokio::time::Instant::from_std(self.start + delay)

@@ -1,4 +1,4 @@
-//! All simulated agents, from their start to the user's word.
+//! Starts and stops all simulated agents.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::Arc;
@@ -21,31 +21,33 @@ use crate::flags::Flags;
 use crate::machine::Machine;
 use crate::route::Route;
 
-/// Where simulated agents say that they serve; nobody does.
+/// The address that simulated agents advertise. They do not listen on it.
 const PORT: i32 = 5051;
 const IP: &str = "127.0.0.1";
 
-/// Why there is no fleet.
+/// Failure to start the fleet.
 #[derive(Debug, thiserror::Error)]
 pub enum FleetError {
-    #[error("--master is not HOST:PORT[,HOST:PORT...] or file:///PATH of a file with that")]
+    #[error(
+        "invalid --master: use HOST:PORT[,HOST:PORT...], or file:///PATH of a file with that list"
+    )]
     Master(#[source] LocatorError),
     #[error(transparent)]
     Identity(IdentityError),
-    #[error("--resources cannot be read; {RESOURCES_SYNTAX_HINT}")]
+    #[error("invalid --resources; {RESOURCES_SYNTAX_HINT}")]
     Resources(#[source] ParseResourcesError),
-    #[error("--attributes cannot be read")]
+    #[error("invalid --attributes")]
     Attributes(#[source] ParseAttributesError),
-    #[error("an agent could not be made")]
+    #[error("could not create an agent")]
     Agent(#[source] RecoverError),
 }
 
-/// What the agents have come to, all together.
+/// Counters shared by all agents.
 #[derive(Debug)]
 pub(crate) struct Tally {
     registered: watch::Sender<u32>,
     left: AtomicU32,
-    /// An attempt failed, and that was said.
+    /// A connection failure has already been logged.
     complained: AtomicBool,
 }
 
@@ -63,10 +65,10 @@ impl Tally {
         tracing::warn!(left, reason, "an agent left the cluster");
     }
 
-    /// Said once: that a master is away is not news for each agent.
+    /// Logs a connection failure once for the whole fleet.
     pub(crate) fn unreachable(&self, reason: &str) {
         if !self.complained.swap(true, Ordering::Relaxed) {
-            tracing::warn!(reason, "no master that leads was found yet; trying again until one is");
+            tracing::warn!(reason, "could not find the leading master yet; retrying");
         }
     }
 }
@@ -81,10 +83,10 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// Starts them on the runtime of the caller.
+    /// Starts the agents on the caller's runtime.
     ///
     /// # Errors
-    /// Flags that make no agent. Whether the master can be reached is another matter.
+    /// Fails if the flags are invalid. An unreachable master is not an error.
     pub fn start(flags: &Flags) -> Result<Fleet, FleetError> {
         let masters = Detector::parse(&flags.master).map_err(FleetError::Master)?;
         let identity = Identity::read(&flags.identity).map_err(FleetError::Identity)?;
@@ -129,7 +131,7 @@ impl Fleet {
         Ok(Fleet { registered: seen, agents: flags.agents, _stop: stop, carriers })
     }
 
-    /// Resolves when all are registered at a time. Cancel-safe.
+    /// Resolves when all agents are registered at the same time. Cancel-safe.
     pub async fn all_registered(&mut self) {
         let agents = self.agents;
         // The sender lives as long as the carriers; without them nothing is ever registered.
@@ -138,12 +140,12 @@ impl Fleet {
         }
     }
 
-    /// How many are registered now.
+    /// Returns the number of registered agents.
     pub fn registered(&self) -> u32 {
         *self.registered.borrow()
     }
 
-    /// Ends all links: to the master, machines that are cut off.
+    /// Closes all links. The master sees the agents as disconnected.
     pub async fn end(mut self) {
         self.carriers.shutdown().await;
     }

@@ -1,22 +1,21 @@
-//! Agents by the thousand, to see what a master bears.
+//! Simulates thousands of agents, to load-test a master.
 //!
-//! Each is the real thing as far as a master can tell: the state machine of `mezzo-agent-core`, on a
-//! stream of its own of the real protocol. What is simulated is the machine below it: nothing is
-//! executed, a command "runs" from the moment of its launch for as long as its own words say
-//! ([`Plan`]), and records are written nowhere, since a simulated machine never crashes.
+//! To the master each agent looks real: it runs the state machine of `mezzo-agent-core` and speaks the real protocol on
+//! its own stream. Only the machine is simulated. Nothing is executed; a command's text determines how long it "runs"
+//! ([`Plan`]). Records are not stored, since a simulated machine never crashes.
 //!
-//! Many agents share one connection, and one task drives all that share it, so that an agent costs its
-//! state and its stream, and no thread, no task and no descriptor of its own.
+//! Many agents share one connection and one async task. An agent costs only its state and its stream, not a thread or a
+//! descriptor.
 //!
-//! | module | what lives there |
+//! | module | contents |
 //! |---|---|
-//! | `flags` | what the user says |
+//! | `flags` | command-line flags |
 //! | `plan` | how long a command runs and how it ends, read from the command |
-//! | `machine` | one agent: its core, and its commands as times |
+//! | `machine` | one agent: its core, with timers in place of processes |
 //! | `outgoing` | messages of one agent that wait for its stream |
 //! | `route` | the connection to the master that leads |
 //! | `carrier` | one connection and the agents on it |
-//! | `fleet` | all of them, from their start to the user's word |
+//! | `fleet` | starting and stopping all agents |
 
 mod carrier;
 mod clock;

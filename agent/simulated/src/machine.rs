@@ -1,7 +1,6 @@
-//! One agent: its core, and its commands as times.
+//! One simulated agent: the real core, with timers in place of processes.
 //!
-//! Nothing is written down: a simulated machine never crashes, so that every record is durable at once
-//! and no effect waits for one.
+//! Nothing is persisted. A simulated machine never crashes, so every record counts as durable immediately.
 
 use std::collections::BTreeMap;
 
@@ -14,29 +13,29 @@ use mezzo_types::{ContainerId, Now};
 
 use crate::plan::Plan;
 
-/// Of an ending by SIGKILL, as `wait(2)` gives it.
+/// Wait status of a process killed by SIGKILL.
 const KILLED: i32 = 9;
 
-/// See the module.
+/// One simulated agent.
 #[derive(Debug)]
 pub(crate) struct Machine {
     core: Core,
-    /// Of commands that run.
+    /// Plans of the running commands.
     running: BTreeMap<ContainerId, Plan>,
-    /// Numbers processes.
+    /// The next fake process id.
     next_pid: i32,
 }
 
-/// What the machine wants of whoever carries its messages.
+/// A request or notification from a machine to its carrier.
 #[derive(Debug)]
 pub(crate) enum Want {
     Send(LinkId, Box<AgentToMaster>),
     Close(LinkId),
     /// Call `ends` with the container at this time.
     EndAt(u64, ContainerId),
-    /// Whether a master has taken it in.
+    /// The agent became registered or unregistered.
     Registered(bool),
-    /// It left the cluster for good: no more links.
+    /// The agent left the cluster permanently and must not reconnect.
     Left(Option<String>),
 }
 
@@ -64,7 +63,7 @@ impl Machine {
         self.input(now, Input::Master { link, message: Box::new(message) }, wants);
     }
 
-    /// A command has run for its time.
+    /// Ends a command whose planned run time is over.
     pub(crate) fn ends(&mut self, now: Now, container: &ContainerId, wants: &mut Vec<Want>) {
         // It may have been killed before.
         let Some(plan) = self.running.get(container) else { return };
@@ -72,7 +71,7 @@ impl Machine {
         self.settle(now, wants);
     }
 
-    /// When `handle_timeout` has something to do, in monotonic nanoseconds.
+    /// Returns the deadline for `handle_timeout`, in monotonic nanoseconds.
     pub(crate) fn timeout(&self) -> Option<u64> {
         self.core.poll_timeout()
     }
@@ -87,8 +86,7 @@ impl Machine {
         self.settle(now, wants);
     }
 
-    /// Carries out what the core ordered. What happens to containers happens at once, so that it may lead
-    /// to more.
+    /// Carries out the core's effects. Container operations complete immediately and may cause more effects.
     fn settle(&mut self, now: Now, wants: &mut Vec<Want>) {
         while let Some(effect) = self.core.poll_effect() {
             match effect {
@@ -105,7 +103,7 @@ impl Machine {
                     self.core
                         .handle(now, Input::Container(ContainerEvent::Destroyed { container }));
                 }
-                // Its tasks are always well.
+                // Checks always pass.
                 Effect::Check { container, check } => {
                     let kind = check.kind;
                     let outcome = match check.probe {
@@ -203,7 +201,7 @@ mod tests {
     }
 
     impl World {
-        /// Admitted by a master of term 7.
+        /// Creates an agent that is registered with a master in term 7.
         fn new() -> World {
             let now = Now { mono_ns: 1, unix_ns: 1_700_000_000_000_000_000 };
             let info = v1::AgentInfo { hostname: "simulated-0".into(), ..Default::default() };
@@ -255,7 +253,7 @@ mod tests {
             })))
         }
 
-        /// Acknowledges the update in `wants`; what follows.
+        /// Acknowledges the update in `wants` and returns the resulting requests.
         fn acknowledge(&mut self, wants: &[Want]) -> Vec<Want> {
             let (status, _) = update(wants).expect("an update");
             self.hear(master_to_agent::Message::Acknowledge(Acknowledge {
@@ -305,7 +303,7 @@ mod tests {
         assert!(failed.message().contains('3'), "{failed:?}");
         world.acknowledge(&wants);
         assert!(world.machine.running.is_empty());
-        // Late, and nobody's: the timer is not taken back when a command is killed.
+        // A late timer is ignored; timers are not cancelled when a command is killed.
         world.machine.ends(world.now, &container, &mut Vec::new());
     }
 
@@ -329,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_without_a_command_fails_with_a_sentence() {
+    fn does_not_run_task_without_command() {
         let mut world = World::new();
         let spec = ContainerSpec {
             container_id: ContainerId::from("c"),

@@ -1,4 +1,4 @@
-//! `mezzo-agent-simulated`: agents by the thousand for a master that is to be tried out.
+//! `mezzo-agent-simulated`: simulates thousands of agents to load-test a master.
 
 use std::process::ExitCode;
 
@@ -10,24 +10,24 @@ use tokio::signal::unix::{SignalKind, signal};
 #[command(
     name = "mezzo-agent-simulated",
     version,
-    about = "Simulated agents by the thousand, to see what a master and its frameworks bear",
+    about = "Simulate thousands of agents to load-test a master and its frameworks",
     after_help = "\
-Nothing is executed: a command runs for as long as it says. `sleep 30` runs for 30 s, `sleep 2; exit 3` fails after 2 s, \
+Nothing is executed: a command's text determines its run time. `sleep 30` runs for 30 s, `sleep 2; exit 3` fails after 2 s, \
 `true` and `false` end at once, and everything else runs until it is killed.
 
 When all agents are registered, one line is printed on stdout: `ready AGENTS`. The log goes to stderr. Ctrl-C or SIGTERM \
-ends them; to the master they are machines that are cut off."
+stops the agents; the master sees them as disconnected."
 )]
 struct Arguments {
     #[command(flatten)]
     flags: Flags,
 
-    /// What to log: error, warn, info, debug or trace, or directives [default: RUST_LOG, or info]
+    /// Log level: error, warn, info, debug or trace, or filter directives [default: RUST_LOG, or info]
     #[arg(long, alias = "log_level", value_name = "LEVEL")]
     log_level: Option<String>,
 }
 
-/// As real daemons.
+/// The same allocator as in the real daemons.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

@@ -1,5 +1,5 @@
-//! Messages of one agent that wait for its stream. Takes memory while something waits, and hardly any
-//! otherwise: a channel of the runtime would hold room for dozens of messages for each agent.
+//! One agent's queue of outgoing messages. It takes almost no memory when empty, whereas a tokio channel would reserve
+//! dozens of slots per agent.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -25,7 +25,7 @@ pub(crate) struct Messages {
     shared: Arc<Mutex<Shared>>,
 }
 
-/// Tells that the agent has dropped its end.
+/// Signals that the agent has dropped its sender.
 #[derive(Debug)]
 pub(crate) struct Ended {
     shared: Arc<Mutex<Shared>>,
@@ -39,7 +39,7 @@ struct Shared {
     receiving: Option<Waker>,
 }
 
-/// The master takes nothing.
+/// The queue is full because the master is not reading.
 #[derive(Debug)]
 pub(crate) struct Congested;
 
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_sent_comes_in_order_and_then_the_end() {
+    async fn delivers_messages_in_order_then_ends() {
         let (sender, messages, ended) = outgoing();
         let reading = tokio::spawn(messages.collect::<Vec<_>>());
         let waiting = tokio::spawn(std::future::poll_fn(move |context| ended.poll(context)));
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_bounded() {
+    fn rejects_messages_when_full() {
         let (sender, _messages, _ended) = outgoing();
         for _ in 0..WAITING_MAX {
             sender.send(AgentToMaster::default()).unwrap();

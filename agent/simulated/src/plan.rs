@@ -1,21 +1,21 @@
-//! How long a command runs and how it ends, read from the command.
+//! Derives a command's run time and exit code from its text.
 
 use std::time::Duration;
 
 use mezzo_proto::v1::CommandInfo;
 
-/// What becomes of a command that nobody kills.
+/// The simulated behaviour of a command, unless it is killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// `None`: it runs until it is killed.
+    /// Run time; `None` if the command runs until it is killed.
     pub runs: Option<Duration>,
-    /// As it exits; 0 is success.
+    /// Exit code; 0 is success.
     pub exit_code: u8,
 }
 
 impl Plan {
-    /// Reads `sleep SECONDS`, `true`, `false` and `exit CODE`, several of them with `;` or `&&` between.
-    /// Whatever else a command may be, it runs until it is killed, and so does `sleep infinity`.
+    /// Parses `sleep SECONDS`, `true`, `false` and `exit CODE`, joined by `;` or `&&`. Any other command, and
+    /// `sleep infinity`, runs until it is killed.
     ///
     /// ```
     /// # use mezzo_agent_simulated::Plan;
@@ -46,7 +46,7 @@ impl Plan {
         plan
     }
 
-    /// Whether the next one is reached.
+    /// Applies one simple command, and returns whether the next command is reached.
     fn step(&mut self, program: &str, argument: Option<&str>) -> bool {
         match (program, argument) {
             ("sleep", Some(seconds)) => {
@@ -75,7 +75,7 @@ impl Plan {
         }
     }
 
-    /// As `wait(2)` gives it.
+    /// Returns the exit code as a `wait(2)` status.
     pub(crate) fn wait_status(self) -> i32 {
         i32::from(self.exit_code) << 8
     }
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_say_how_long_they_run() {
+    fn derives_run_time_and_exit_code_from_shell_command() {
         assert_eq!(shell("sleep 30"), (Some(30_000), 0));
         assert_eq!(shell("sleep 0.25 && sleep 0.25; false"), (Some(500), 1));
         assert_eq!(shell("exit 7; sleep 9"), (Some(0), 7));
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_without_a_shell_is_its_arguments() {
+    fn uses_arguments_of_command_without_shell() {
         let plan = |value: &str, arguments: &[&str]| {
             Plan::of(&CommandInfo {
                 shell: Some(false),

@@ -1,4 +1,4 @@
-//! The connection that many agents share: to the master that leads, and to the next one when it does no more.
+//! The connection to the leading master that many agents share. Follows leader changes.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -13,9 +13,9 @@ use tonic::{Code, Status};
 
 use crate::fleet::Tally;
 
-/// As real agents have them.
+/// The same backoff as in real agents.
 const PAUSES: Pauses = Pauses { first: Duration::from_millis(5), longest: Duration::from_secs(2) };
-/// A master that led this long was a good one: after it the others are tried at once.
+/// After a link that lasted this long, agents reconnect without backoff.
 pub(crate) const GOOD_LINK: Duration = Duration::from_millis(500);
 const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -24,11 +24,11 @@ const KEEPALIVE: Duration = Duration::from_secs(10);
 type Client = AgentLinkClient<Introduced>;
 type Finding = Pin<Box<dyn Future<Output = (Hunt, Client)> + Send>>;
 
-/// See the module.
+/// A shared connection to the leader.
 pub(crate) struct Route {
     identity: Identity,
     tally: Arc<Tally>,
-    /// Counts connections: what is said of an earlier one is no news.
+    /// Generation number of the connection, used to ignore reports about earlier connections.
     number: u64,
     state: State,
 }
@@ -38,10 +38,10 @@ enum State {
     Found {
         hunt: Hunt,
         client: Client,
-        /// Since a stream stands: that one leads.
+        /// Time of the first accepted stream, which proves that this master leads.
         leads: Option<Instant>,
     },
-    /// While one becomes the other.
+    /// Placeholder during a state transition.
     Between,
 }
 
@@ -52,7 +52,7 @@ impl Route {
         Route { identity, tally, number: 0, state: State::Finding(finding) }
     }
 
-    /// What streams are opened with, and its number.
+    /// Returns the current connection's generation number and client.
     pub(crate) fn client(&self) -> Option<(u64, Client)> {
         match &self.state {
             State::Found { client, .. } => Some((self.number, client.clone())),
@@ -60,7 +60,7 @@ impl Route {
         }
     }
 
-    /// Resolves when there is a connection again; never while there is one. Cancel-safe.
+    /// Resolves when a new connection is established; stays pending while connected. Cancel-safe.
     pub(crate) async fn found(&mut self) {
         let State::Finding(finding) = &mut self.state else { return std::future::pending().await };
         let (hunt, client) = finding.await;
@@ -68,7 +68,7 @@ impl Route {
         self.state = State::Found { hunt, client, leads: None };
     }
 
-    /// A stream stands on this connection.
+    /// Records that a stream was opened on connection `number`.
     pub(crate) fn opened(&mut self, number: u64) {
         if number == self.number
             && let State::Found { hunt, leads, .. } = &mut self.state
@@ -79,8 +79,8 @@ impl Route {
         }
     }
 
-    /// No stream could be opened on this connection. Whether that is the master's lack and not the agent's: then another
-    /// one is looked for, and the agent may try again as soon as it is found.
+    /// Records that opening a stream failed. Returns true if the master is at fault rather than the agent. The route
+    /// then looks for another master, and the agent may retry without backoff.
     pub(crate) fn failed(&mut self, number: u64, status: &Status) -> bool {
         self.tally.unreachable(status.message());
         if number != self.number {
