@@ -1,4 +1,4 @@
-//! Generates how each message of a gRPC method is decoded.
+//! Generates `FromWire` for the request and response of every gRPC method.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;

@@ -4,11 +4,12 @@ use std::fmt::Write;
 
 use crate::schema::{Cardinality, Field, Kind, Message, Schema};
 
-/// Fields with greater numbers are Mezzo's own. They are in protobuf, where clients of Mesos pass over them, and not in JSON: strict
-/// clients refuse a message with a field that they do not know.
+/// Fields with higher numbers are Mezzo extensions. They are written in protobuf, where Mesos
+/// clients skip them, but not in JSON, where strict clients reject unknown fields.
 const MESOS_FIELDS_MAX: i32 = 10_000;
 
-/// Messages whose lists are written even if they are empty. Mesos' agent writes them by hand, and everything else without.
+/// Messages whose lists are written even if they are empty. The Mesos agent serializes these by
+/// hand; it omits empty lists everywhere else.
 const WITH_EMPTY_LISTS: [&str; 3] = [
     "mezzo.v1.agent.Response.GetTasks",
     "mezzo.v1.agent.Response.GetExecutors",

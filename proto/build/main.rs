@@ -1,5 +1,5 @@
-//! Compiles the `.proto` files with protox, so that no `protoc` need be installed, and generates
-//! from the same descriptors what prost does not: the JSON mapping and the tables of required fields.
+//! Compiles the `.proto` files with protox, so that `protoc` is not needed. Also generates the JSON
+//! mapping and the tables of required fields, which prost does not provide.
 
 mod from_wire;
 mod json;
@@ -10,8 +10,9 @@ use std::path::{Path, PathBuf};
 
 use prost::Message;
 
-/// Fields whose messages lie in boxes, as `Message.field` or `Message.oneof.field`: those that are large and seldom
-/// there. Every message that moves would carry their room along, and half a dozen moves are on each one's way.
+/// Fields to box, as `Message.field` or `Message.oneof.field`. They are large and rarely set.
+/// Inline, they would make every move of the parent message expensive, and a message is moved about
+/// six times.
 const BOXED: &[&str] = &[
     "mezzo.v1.Resource.disk",
     "mezzo.v1.Offer.Operation.launch_group",
@@ -33,7 +34,8 @@ const BOXED: &[&str] = &[
 ];
 
 fn main() -> anyhow::Result<()> {
-    // Asked for when it runs: a script that was built elsewhere would compile the files of that place.
+    // Read at run time: with `env!`, a script built in another checkout would compile that
+    // checkout's files.
     let root = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?);
     let root = root.as_path();
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
@@ -57,7 +59,7 @@ fn main() -> anyhow::Result<()> {
         .codec_path("crate::grpc::CheckedCodec")
         .build_transport(false)
         .bytes(".")
-        // Ordered maps make equal messages equal bytes.
+        // With ordered maps, equal messages encode to equal bytes.
         .btree_map(".")
         .client_mod_attribute(".", "#[cfg(feature = \"grpc\")]")
         .server_mod_attribute(".", "#[cfg(feature = \"grpc\")]")

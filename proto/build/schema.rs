@@ -1,4 +1,4 @@
-//! The descriptors as the generators want them: flat, with the Rust names that prost will choose.
+//! A flattened view of the descriptors for the generators, with the Rust names that prost chooses.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ pub struct Enum {
 
 pub struct Field {
     pub name: String,
-    /// The Rust field, or of a oneof the variant.
+    /// Name of the Rust field, or of the variant for a oneof.
     pub ident: String,
     pub number: i32,
     pub kind: Kind,
@@ -35,7 +35,7 @@ pub struct Field {
     pub has_default: bool,
     pub deprecated: bool,
     pub oneof: Option<Oneof>,
-    /// The message lies in a box.
+    /// True if the Rust field is a `Box`.
     pub boxed: bool,
 }
 
@@ -55,7 +55,7 @@ pub enum Kind {
 pub enum Cardinality {
     Required,
     Optional,
-    /// proto3 without `optional`: unset and default are one.
+    /// A proto3 field without `optional`: unset is the same as the default value.
     Implicit,
     Repeated,
     /// A map; `kind` is that of its values.
@@ -69,7 +69,7 @@ pub struct Oneof {
 }
 
 impl Schema {
-    /// `boxed`: fields whose messages lie in boxes.
+    /// Builds the schema. `boxed` lists the paths of boxed fields.
     pub fn new(set: &FileDescriptorSet, boxed: &[&str]) -> Self {
         let mut schema = Self { messages: BTreeMap::new(), enums: BTreeMap::new() };
         for file in set.file.iter().filter(|f| f.package().starts_with("mezzo.")) {
@@ -97,7 +97,7 @@ impl Schema {
         };
         let fields = self.messages.get_mut(message).map(|message| &mut message.fields);
         let field = fields.and_then(|fields| fields.iter_mut().find(|field| field.name == name));
-        field.unwrap_or_else(|| panic!("to be boxed, but not there: {path}")).boxed = true;
+        field.unwrap_or_else(|| panic!("BOXED lists an unknown field: {path}")).boxed = true;
     }
 
     fn add_message(&mut self, proto: &DescriptorProto, scope: &str, module: &str, proto3: bool) {
@@ -172,7 +172,7 @@ fn kind(field: &FieldDescriptorProto) -> Kind {
     }
 }
 
-/// Names as prost chooses them; a keyword of Rust is written raw.
+/// Converts a name to snake case like prost. Rust keywords become raw identifiers.
 fn snake(name: &str) -> String {
     const KEYWORDS: &[&str] = &[
         "abstract", "as", "async", "await", "become", "box", "break", "const", "continue", "do",

@@ -15,7 +15,7 @@ pub fn generate(schema: &Schema) -> String {
         );
         let _ = writeln!(out, "static {}: Shape = Shape {{ fields: &[", constant(message));
         let mut fields: Vec<&Field> = message.fields.iter().collect();
-        // The walk looks fields up by bisection.
+        // The decoder finds fields by binary search.
         fields.sort_by_key(|field| field.number);
         for field in fields {
             let required = field.label == Cardinality::Required;
@@ -31,14 +31,14 @@ pub fn generate(schema: &Schema) -> String {
                 Kind::Scalar | Kind::Enum(_) if field.label == Cardinality::Repeated => {
                     "Inner::Numbers".to_owned()
                 }
-                // A value that this release cannot name counts as none, as in Mesos.
+                // An unknown enum value counts as a missing field, as in Mesos.
                 Kind::Enum(name) if required => {
                     format!("Inner::Enum({}::is_valid)", schema.enums[name].rust)
                 }
                 _ => "Inner::Opaque".to_owned(),
             };
             let element = element(schema, message, field);
-            // Everything else needs no look at all.
+            // Other fields need no check.
             if required || element != "0" || inner != "Inner::Opaque" {
                 let _ = writeln!(
                     out,
@@ -52,21 +52,21 @@ pub fn generate(schema: &Schema) -> String {
     out
 }
 
-/// Bytes of memory that one value takes besides its own bytes and outside of the message that holds it.
+/// Returns an expression for the heap bytes that one value needs in addition to its payload.
 fn element(schema: &Schema, message: &Message, field: &Field) -> String {
     let size = |name: &String| match schema.messages.get(name) {
         Some(message) => format!("std::mem::size_of::<{}>()", message.rust),
-        // Google's: a few numbers.
+        // Google's well-known types hold only a few numbers.
         None => "64".to_owned(),
     };
     match (field.label, &field.kind) {
         (Cardinality::Repeated, Kind::Message(name)) => size(name),
-        // A node of a tree, half full.
+        // Assume half-full B-tree nodes.
         (Cardinality::Map, Kind::Message(name)) => format!("2 * {} + 64", size(name)),
         (Cardinality::Map, _) => "128".to_owned(),
         (Cardinality::Repeated, Kind::Text) => "std::mem::size_of::<bytes::Bytes>()".to_owned(),
         (Cardinality::Repeated, Kind::Scalar | Kind::Enum(_)) => "8".to_owned(),
-        // A message within itself lies in a box.
+        // prost boxes recursive messages.
         (_, Kind::Message(name)) if field.boxed || *name == message.name => size(name),
         _ => "0".to_owned(),
     }

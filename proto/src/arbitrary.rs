@@ -1,4 +1,4 @@
-//! Arbitrary messages for the tests: valid bytes of any message, made along the descriptors.
+//! Generates valid encodings of arbitrary messages from the descriptors, for tests.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ pub struct Descriptors {
 /// Greater numbers are fields that Mezzo added to Mesos' messages.
 const MESOS_FIELDS_MAX: i32 = 10_000;
 
-/// How a message is made.
+/// Options for generating a message.
 #[derive(Clone, Copy)]
 pub struct Options {
     /// Sets every field that has a default of its own, so that JSON, which writes those defaults
@@ -23,12 +23,12 @@ pub struct Options {
     pub set_defaulted: bool,
     /// Sets fields that Mezzo added to Mesos' messages. They are not in JSON.
     pub own_fields: bool,
-    /// Leaves out the so-manyth required field met on the way.
+    /// Omits the nth required field, counted from 0.
     pub drop_required: Option<usize>,
 }
 
-/// Decisions, one byte each. When they run out every further one is 0, which means "as small as it
-/// goes"; so proptest shrinks a message by cutting the tape.
+/// A source of random decisions, one byte each. An exhausted tape yields 0, the smallest choice, so
+/// proptest shrinks a message by shortening the tape.
 pub struct Tape<'a>(&'a [u8]);
 
 impl<'a> Tape<'a> {
@@ -82,8 +82,8 @@ impl Descriptors {
         fields.filter(|field| field.number() > MESOS_FIELDS_MAX).map(FieldDescriptorProto::name)
     }
 
-    /// Bytes of a message called `name`, e.g. `.mezzo.v1.TaskInfo`, and the path of the required field
-    /// that was left out, if one was.
+    /// Generates an encoded message of type `name`, such as `.mezzo.v1.TaskInfo`. Also returns the
+    /// path of the omitted required field, if any.
     pub fn bytes(&self, name: &str, options: Options, tape: &[u8]) -> (Vec<u8>, Option<String>) {
         let mut maker = Maker { all: self, options, tape: Tape::new(tape), dropped: None };
         let mut out = Vec::new();
@@ -156,7 +156,7 @@ impl Maker<'_> {
         }
     }
 
-    /// Whether an optional field may be set so far down.
+    /// Returns whether an optional field may be set at this depth.
     fn wanted(&self, field: &FieldDescriptorProto, depth: usize) -> bool {
         depth < 8 || field.r#type() != Type::Message
     }

@@ -1,4 +1,4 @@
-//! How messages travel over gRPC: requests are checked as those over HTTP are.
+//! The gRPC codec. It validates requests in the same way as the HTTP API.
 
 use std::marker::PhantomData;
 
@@ -9,27 +9,26 @@ use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder
 
 use crate::{DecodeError, decode_checked};
 
-/// What tonic allocates for each call and each direction before the first message, and by which it grows: its own
-/// 8 KiB twice, for each of 50,000 agents, would be 800 MB. Most messages of a stream are smaller than this; for a larger
-/// one the buffer grows once.
+/// Initial size and growth step of tonic's buffers, per call and direction. The default of 8 KiB
+/// would cost 800 MB for 50,000 agents. Most messages fit; a larger message grows the buffer once.
 const BUFFER_BYTES: usize = 512;
-/// Messages that are ready are put together up to here before they leave. tonic's own value.
-const TOGETHER_BYTES: usize = 32 * 1024;
+/// Ready messages are batched up to this size before they are sent. This is tonic's default.
+const BATCH_BYTES: usize = 32 * 1024;
 
 fn buffers() -> BufferSettings {
-    BufferSettings::new(BUFFER_BYTES, TOGETHER_BYTES)
+    BufferSettings::new(BUFFER_BYTES, BATCH_BYTES)
 }
 
-/// A message that a method takes or gives. The build script implements it: what servers take is
-/// checked for required fields and size, what clients get back is not, since it comes from a server
-/// that they chose and that may be newer.
+/// A gRPC request or response; the build script generates the implementations. Requests are checked
+/// for required fields and size. Responses are not, because the client chose the server, and the
+/// server may be newer.
 pub trait FromWire: Sized {
     /// # Errors
-    /// Bytes that are no such message.
+    /// The bytes are not a valid message of this type.
     fn from_wire(bytes: &[u8]) -> Result<Self, DecodeError>;
 }
 
-/// Not decoded: for whoever needs the bytes themselves.
+/// Passes the raw bytes through without decoding.
 impl FromWire for Bytes {
     fn from_wire(bytes: &[u8]) -> Result<Self, DecodeError> {
         Ok(Bytes::copy_from_slice(bytes))
@@ -92,7 +91,7 @@ impl<T, U: FromWire> Decoder for CheckedCodec<T, U> {
     }
 }
 
-/// What a caller hears whose bytes are no message.
+/// Returns the gRPC status for a request that cannot be decoded.
 pub fn refusal(error: &DecodeError) -> Status {
     Status::invalid_argument(format!("Failed to parse the message: {error}"))
 }

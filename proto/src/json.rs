@@ -1,17 +1,20 @@
-//! Mesos' JSON mapping of the v1 messages, which is not the canonical one of protobuf.
+//! Mesos' JSON mapping of the v1 messages, which differs from protobuf's canonical mapping. The
+//! build script generates the code for each message.
 //!
-//! Written: fields by their proto names, in the order of the `.proto` file; 64-bit integers and
-//! doubles as numbers, infinities as `"Infinity"` and `"-Infinity"`; bytes as padded base64; enums by
-//! name; maps as objects; set fields, and unset optional fields that have a default of their own
-//! unless deprecated; no empty list. The text holds no newline.
+//! # Writing
+//! - Fields have their proto names, in the order of the `.proto` file. The output is one line.
+//! - 64-bit integers and doubles are numbers. Infinities are `"Infinity"` and `"-Infinity"`.
+//! - Bytes are padded base64, enums are names, and maps are objects.
+//! - Unset optional fields with an explicit default are written, unless they are deprecated.
+//! - Empty lists are omitted.
 //!
-//! Read: proto names only, unknown names ignored; `null` is unset, in lists too; a number, a bool
-//! may come as a string; one value may stand for a list of one; an unknown enum name is
-//! dropped, or an error where the field is required; of a name given twice the last one counts;
-//! missing required fields are all listed. Integers must be whole and in range: Mesos
-//! truncates and wraps them silently, which no client can want.
-//!
-//! The code per message is generated from the descriptors when the crate is built.
+//! # Reading
+//! - Only proto names are recognized. Unknown fields are ignored. The last duplicate wins.
+//! - `null` means unset, and is skipped in lists.
+//! - Numbers and bools may be strings. A single value may replace a list.
+//! - An unknown enum name is dropped, or is an error if the field is required.
+//! - Missing required fields are reported together.
+//! - Integers must be whole and in range. Mesos silently truncates and wraps them instead.
 
 mod duration;
 mod error;
@@ -46,11 +49,11 @@ pub fn to_string<M: JsonMessage>(message: &M) -> String {
     String::from_utf8_lossy(&to_vec(message)).into_owned()
 }
 
-/// The message in a JSON text.
+/// Parses a message from JSON.
 ///
 /// # Errors
-/// Text that is no JSON, a field of the wrong type, a missing required field, or messages nested
-/// deeper than [`MAX_DEPTH`].
+/// Invalid JSON, a field of the wrong type, a missing required field, or nesting deeper than
+/// [`MAX_DEPTH`].
 pub fn from_slice<M: JsonMessage>(text: &[u8]) -> Result<M, JsonError> {
     let tree = tree::parse(text)?;
     let mut context = read::Context::default();

@@ -1,17 +1,18 @@
-//! Every message that leaves a Mezzo process, and the two encodings it may leave in.
+//! All messages that Mezzo sends or stores, and their protobuf and JSON encodings.
 //!
-//! * [`v1`] is Mesos' v1 API: names, numbers and types are those of Mesos, so a client written for
-//!   Mesos talks to Mezzo unchanged. Each endpoint has a module of its own ([`v1::scheduler`],
-//!   [`v1::master`], [`v1::agent`], …); what they share lies in [`v1`] itself.
-//! * [`plugin`] is what they ask of programs of the operator's.
-//! * [`internal`] is what Mezzo's processes say to one another, [`storage`] what they write down.
-//!   Neither is an interface for others.
-//! * [`json`] is Mesos' JSON mapping, [`decode_checked`] the protobuf one with the check for required
-//!   fields that prost leaves out, [`raw`] finds what must be passed on byte for byte, and
-//!   [`recordio`] frames messages on a stream.
+//! * [`v1`] is Mesos' v1 API with the same names, numbers and types, so Mesos clients work
+//!   unchanged. It holds the shared types and one module per API ([`v1::scheduler`],
+//!   [`v1::master`], [`v1::agent`], …).
+//! * [`plugin`] defines the services that operators' plugins implement.
+//! * [`internal`] has the protocols between Mezzo's processes, and [`storage`] has the persisted
+//!   records. Neither is a public interface.
+//! * [`json`] is Mesos' JSON mapping.
+//! * [`decode_checked`] decodes protobuf and checks required fields, which prost does not.
+//! * [`raw`] extracts parts of a message that must be forwarded byte for byte.
+//! * [`recordio`] frames messages on a stream.
 //!
-//! The feature `grpc` adds the generated clients and servers. Without it the crate does no I/O
-//! and needs no runtime, which is why the sans-IO cores may depend on it.
+//! The feature `grpc` adds the generated clients and servers. Without it the crate does no I/O and
+//! needs no runtime, so the sans-IO cores may depend on it.
 
 #[cfg(feature = "grpc")]
 pub mod grpc;
@@ -30,8 +31,8 @@ pub use required::{
     DecodeError, MAX_DECODED_BYTES, Required, decode_checked, decoded_size, memory_of,
 };
 
-/// How deeply messages may nest in what is read, JSON or protobuf. The v1 API itself needs about a
-/// dozen levels; nested container ids need one each.
+/// Maximum nesting depth of a JSON or protobuf message. The v1 API needs about a dozen levels, plus
+/// one for each nested container id.
 pub const MAX_DEPTH: usize = 64;
 
 /// Descriptors of every message and service, an encoded `google.protobuf.FileDescriptorSet`, for
@@ -50,11 +51,11 @@ pub mod v1 {
     pub mod agent {
         include!(concat!(env!("OUT_DIR"), "/mezzo.v1.agent.rs"));
     }
-    /// How frameworks answered inverse offers.
+    /// Responses of frameworks to inverse offers.
     pub mod allocator {
         include!(concat!(env!("OUT_DIR"), "/mezzo.v1.allocator.rs"));
     }
-    /// What an executor and its agent say to each other.
+    /// Calls and events between an executor and its agent.
     pub mod executor {
         include!(concat!(env!("OUT_DIR"), "/mezzo.v1.executor.rs"));
     }
@@ -70,17 +71,17 @@ pub mod v1 {
     pub mod quota {
         include!(concat!(env!("OUT_DIR"), "/mezzo.v1.quota.rs"));
     }
-    /// What a resource provider and its agent say to each other.
+    /// Calls and events between a resource provider and its agent.
     pub mod resource_provider {
         include!(concat!(env!("OUT_DIR"), "/mezzo.v1.resource_provider.rs"));
     }
-    /// What a framework and the master say to each other.
+    /// Calls and events between a framework and the master.
     pub mod scheduler {
         include!(concat!(env!("OUT_DIR"), "/mezzo.v1.scheduler.rs"));
     }
 }
 
-/// What masters and agents ask of programs that operators put beside them.
+/// Services that plugins implement for masters and agents.
 #[allow(
     clippy::allow_attributes_without_reason,
     reason = "generated code silences lints without saying why"
@@ -104,7 +105,7 @@ pub mod internal {
     }
 }
 
-/// Records in the replicated log and in the stores; their field numbers are for ever.
+/// Records in the replicated log and in the stores. Their field numbers must never change.
 #[allow(
     clippy::allow_attributes_without_reason,
     reason = "generated code silences lints without saying why"

@@ -1,8 +1,8 @@
-//! Parts of a received message, byte for byte.
+//! Extracts parts of an encoded message without decoding them.
 //!
-//! prost drops the fields it does not know. What a framework says about a task must reach the
-//! executor whole, also where it is newer than this release; so a TaskInfo travels as the bytes that
-//! came in, and only those who decide something decode it.
+//! prost drops unknown fields, but an executor must receive the complete TaskInfo, including fields
+//! that are newer than this release. A TaskInfo is therefore forwarded as its original bytes, and
+//! decoded only to inspect it.
 
 use bytes::Bytes;
 
@@ -20,16 +20,15 @@ const LAUNCH_TASK_INFOS: u32 = 1;
 const OPERATION_LAUNCH_GROUP: u32 = 7;
 const LAUNCH_GROUP_TASK_GROUP: u32 = 2;
 const TASK_GROUP_TASKS: u32 = 1;
-// Those of `scheduler::ConnectRequest`.
+// Field numbers of `scheduler::ConnectRequest`.
 const CONNECT_REQUEST_SEQ: u32 = 1;
 const CONNECT_REQUEST_CALL: u32 = 2;
 
-/// The encoded TaskInfos of an encoded `scheduler::Call`, without copying: in the order of the
-/// operations, and within one operation first those of `launch`, then those of `launch_group`. That
-/// is the order in which a walk over the decoded call finds them. A call that launches nothing has none.
+/// Returns the encoded TaskInfos of an encoded `scheduler::Call`, without copying. Their order
+/// matches the decoded call: by operation, and within an operation `launch` before `launch_group`.
 ///
 /// # Errors
-/// Bytes that are no protobuf message.
+/// The bytes are not valid protobuf.
 pub fn task_infos(call: &Bytes) -> Result<Vec<Bytes>, DecodeError> {
     let mut found = Vec::new();
     for accept in each(call, CALL_ACCEPT)? {
@@ -47,11 +46,11 @@ pub fn task_infos(call: &Bytes) -> Result<Vec<Bytes>, DecodeError> {
     Ok(found.into_iter().map(|part| call.slice_ref(part)).collect())
 }
 
-/// The encoded `scheduler::Call` in an encoded `scheduler::ConnectRequest`, and the request's `seq`.
-/// A call in parts is put together; without one it is empty.
+/// Returns the `seq` and the encoded `scheduler::Call` of an encoded `scheduler::ConnectRequest`.
+/// Repeated occurrences of the call are concatenated. A missing call gives empty bytes.
 ///
 /// # Errors
-/// Bytes that are no protobuf message.
+/// The bytes are not valid protobuf.
 pub fn connect_request(request: &Bytes) -> Result<(u64, Bytes), DecodeError> {
     let mut seq = 0;
     let mut call: Option<Bytes> = None;

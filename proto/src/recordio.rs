@@ -7,11 +7,11 @@ use bytes::{BufMut, Bytes, BytesMut};
 #[cfg(test)]
 mod tests;
 
-/// The digits of the largest `u64`; a longer length is no length.
+/// Number of digits in `u64::MAX`. A longer length prefix is invalid.
 const MAX_DIGITS: usize = 20;
 
-/// The record with its length before it, in one piece: clients of Mesos expect that a chunk of an
-/// HTTP response holds exactly one record.
+/// Returns the length prefix and the record in one buffer. Mesos clients expect each HTTP chunk to
+/// hold exactly one record.
 pub fn encode(record: &[u8]) -> Bytes {
     let length = record.len().to_string();
     let mut out = BytesMut::with_capacity(length.len() + 1 + record.len());
@@ -21,11 +21,11 @@ pub fn encode(record: &[u8]) -> Bytes {
     out.freeze()
 }
 
-/// Why a stream is not RecordIO. The stream is of no use after any of these.
+/// A framing error. The stream cannot be read any further.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecordError {
-    /// `got` is cut to what fits a sentence.
+    /// The length prefix is invalid. `got` holds its first bytes.
     #[error("expected the decimal length of a record and a newline, got {got:?}")]
     BadLength { got: String },
     #[error("record of {length} bytes is longer than the limit of {limit}")]
@@ -34,12 +34,12 @@ pub enum RecordError {
     Truncated { missing: Missing },
 }
 
-/// What a stream that ended early still lacks.
+/// The missing part of a truncated stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Missing {
-    /// The end of a length.
+    /// The rest of the length prefix.
     Length,
-    /// So many bytes of a record.
+    /// The number of missing record bytes.
     Bytes(usize),
 }
 
@@ -52,9 +52,9 @@ impl std::fmt::Display for Missing {
     }
 }
 
-/// Takes a stream apart into records, whatever the pieces in which it arrives.
+/// Splits a stream into records, regardless of chunk boundaries.
 ///
-/// Memory is bounded by what was pushed: a length that is only announced reserves nothing.
+/// Memory grows only with the pushed data: a length prefix does not cause an allocation.
 #[derive(Debug)]
 pub struct Decoder {
     limit: usize,
@@ -70,8 +70,8 @@ impl Decoder {
         Self { limit, buffer: BytesMut::new(), length: None, failed: None }
     }
 
-    /// Adds what arrived next. Take the records out with [`next_record`](Self::next_record)
-    /// before pushing more.
+    /// Appends received bytes. Drain the records with [`next_record`](Self::next_record) before
+    /// pushing more.
     pub fn push(&mut self, bytes: &[u8]) {
         if self.failed.is_none() {
             self.buffer.extend_from_slice(bytes);
@@ -125,7 +125,7 @@ impl Decoder {
         let end = head.iter().position(|byte| *byte == b'\n');
         let digits = &head[..end.unwrap_or(head.len())];
         let bad = || RecordError::BadLength { got: String::from_utf8_lossy(head).into_owned() };
-        // Garbage is told at its first byte, not when a newline happens to come.
+        // Reject an invalid length at its first bad byte, without waiting for a newline.
         if !digits.iter().all(u8::is_ascii_digit) || (end.is_none() && head.len() > MAX_DIGITS) {
             return Err(bad());
         }

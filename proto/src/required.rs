@@ -1,11 +1,11 @@
-//! Decoding that notices missing required fields, and takes no more memory than is bearable.
+//! Protobuf decoding that checks required fields and limits memory use.
 //!
-//! prost gives a required field that is not there its default, so that a TaskStatus without a state
-//! reads as TASK_STARTING. Mesos refuses such a message, and so does [`decode_checked`]: it walks the
-//! encoded bytes along tables that the build script derives from the descriptors.
+//! prost fills a missing required field with its default, so a TaskStatus without a state would
+//! read as TASK_STARTING. [`decode_checked`] rejects such a message, as Mesos does. It scans the
+//! encoded bytes with tables that the build script derives from the descriptors.
 //!
-//! The walk comes before the decoding, because it also adds up what the message will take: two bytes
-//! on the wire can be an empty element of a list, and a thousand bytes in memory.
+//! The scan runs before decoding, because it also estimates the decoded size. An empty list element
+//! takes two bytes on the wire, but can take a thousand bytes in memory.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -18,18 +18,17 @@ use crate::wire::{Fields, Wire};
 #[cfg(test)]
 mod tests;
 
-/// Most memory that one decoded message may take, in bytes. What clients send takes some ten times its
-/// encoded length: room for the largest requests that are accepted (64 MiB) of the usual kind, and an
-/// end to those that are made of empty list elements.
+/// Maximum memory of one decoded message, in bytes. Requests (at most 64 MiB) can grow about
+/// tenfold when decoded. The limit mainly stops requests that consist of empty list elements.
 pub const MAX_DECODED_BYTES: usize = 256 * 1024 * 1024;
 
-/// Fields of most messages: to count those takes no memory from the heap.
+/// Messages with up to this many checked fields are scanned with counters on the stack.
 const FEW_FIELDS: usize = 24;
 
-/// More missing fields than this are not listed.
+/// Maximum number of missing fields to report.
 const MAX_MISSING: usize = 32;
 
-/// Why bytes are not the message asked for.
+/// An error from decoding a protobuf message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DecodeError {
@@ -56,22 +55,21 @@ pub trait Required: Message + Default {
     const SHAPE: &'static Shape;
 }
 
-/// Decodes `bytes`.
+/// Validates and decodes `bytes`.
 ///
 /// # Errors
-/// Bytes that are no such message, a required field that is missing (or an enum there whose number
-/// this release cannot name), nesting deeper than [`MAX_DEPTH`], or a message that would take more
-/// memory than [`MAX_DECODED_BYTES`].
+/// Malformed bytes, a required field that is missing or has an unknown enum value, nesting deeper
+/// than [`MAX_DEPTH`], or a decoded size above [`MAX_DECODED_BYTES`].
 pub fn decode_checked<T: Required>(bytes: &[u8]) -> Result<T, DecodeError> {
     decoded_size::<T>(bytes)?;
     Ok(T::decode(bytes)?)
 }
 
-/// Memory that the message in `bytes` would take when decoded, in bytes: its own size, that of every
-/// list element in it, and its texts. The spare room of growing lists is not counted.
+/// Estimates the decoded size of a message in bytes: the struct, its list elements and its strings.
+/// Spare capacity is not counted.
 ///
 /// # Errors
-/// As for [`decode_checked`], but bytes that pass may still be no such message.
+/// See [`decode_checked`]. Bytes that pass this check may still fail to decode.
 pub fn decoded_size<T: Required>(bytes: &[u8]) -> Result<usize, DecodeError> {
     let mut walk = Walk { missing: Vec::new(), memory: size_of::<T>() + bytes.len() };
     walk.message(bytes, T::SHAPE, 0, &Path::Top)?;
@@ -96,7 +94,7 @@ pub(crate) struct FieldShape {
     name: &'static str,
     required: bool,
     inner: Inner,
-    /// Memory that one value takes besides its own bytes and outside of the message that holds it.
+    /// Heap bytes that one value needs in addition to its payload.
     element: usize,
 }
 
@@ -148,12 +146,12 @@ impl Walk {
                 return Err(DecodeError::TooLarge { limit: MAX_DECODED_BYTES });
             }
             match (inner, wire) {
-                // Of several values the last one counts.
+                // The last value wins.
                 (Inner::Enum(known), Wire::Varint(value)) => {
                     counts[i] = usize::from(known(value as i32));
                     continue;
                 }
-                // A message in parts is the sum of the parts.
+                // Protobuf merges repeated occurrences of a singular message.
                 (Inner::One(_), Wire::Bytes(part)) => {
                     match single.iter_mut().find(|(j, _)| *j == i) {
                         Some((_, whole)) => whole.to_mut().extend_from_slice(part),
@@ -165,7 +163,7 @@ impl Walk {
                 }
                 (Inner::MapOf(shape), Wire::Bytes(entry)) => {
                     let (key, value) = map_entry(entry)?;
-                    // prost leaves out a value that equals its default: no value is no mistake.
+                    // prost omits a value that equals its default, so a missing value is valid.
                     if let Some(value) = value {
                         self.message(value, shape, depth + 1, &Path::Entry(path, name, &key))?;
                     }
@@ -203,7 +201,7 @@ fn map_entry(entry: &[u8]) -> Result<(String, Option<&[u8]>), DecodeError> {
     Ok((key, value))
 }
 
-/// Where the walk stands; rendered only when something is missing there.
+/// The path of the current field. Formatted only if a field is missing.
 enum Path<'a> {
     Top,
     Field(&'a Path<'a>, &'a str),

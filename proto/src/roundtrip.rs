@@ -1,4 +1,4 @@
-//! Every message of the v1 API through both encodings and back.
+//! Round-trip tests of the v1 messages in both encodings.
 
 use proptest::prelude::*;
 use prost::Message;
@@ -17,7 +17,7 @@ fn check<T: Required + JsonMessage + PartialEq + std::fmt::Debug>(
     name: &str,
     tape: &[u8],
 ) {
-    // Fields with defaults set: nothing is added on the way.
+    // With all defaulted fields set, the round trip is exact.
     let (bytes, _) = all.bytes(name, FULL, tape);
     let message: T = decode_checked(&bytes).expect("valid bytes");
     let again: T = decode_checked(&message.encode_to_vec()).expect("own bytes");
@@ -28,7 +28,7 @@ fn check<T: Required + JsonMessage + PartialEq + std::fmt::Debug>(
     assert_eq!(message, again, "{name}: {}", String::from_utf8_lossy(&text));
     assert_eq!(message.encode_to_vec(), again.encode_to_vec());
 
-    // Fields unset: JSON may write defaults, but then stands still.
+    // With fields unset, JSON adds defaults once; a second round trip changes nothing.
     let (bytes, _) = all.bytes(name, SPARSE, tape);
     let message: T = decode_checked(&bytes).expect("valid bytes");
     let text = json::to_vec(&message);
@@ -41,7 +41,7 @@ fn check<T: Required + JsonMessage + PartialEq + std::fmt::Debug>(
     }
 }
 
-/// Leaves out one required field; both encodings must name it.
+/// Omits one required field and checks that the error names it.
 fn check_missing<T: Required + JsonMessage>(
     all: &Descriptors,
     name: &str,
@@ -90,7 +90,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn messages_survive_both_encodings(tape in tape()) {
+    fn messages_round_trip_in_both_encodings(tape in tape()) {
         for_each_api!(check(&tape));
     }
 
@@ -99,9 +99,8 @@ proptest! {
         for_each_api!(check_missing(which, &tape));
     }
 
-    /// The raw TaskInfos are those that a walk over the decoded call finds, one for one.
     #[test]
-    fn raw_tasks_line_up_with_decoded_ones(tape in tape()) {
+    fn raw_tasks_match_decoded_tasks_in_order(tape in tape()) {
         let (accept, _) = DESCRIPTORS.bytes(".mezzo.v1.scheduler.Call.Accept", SPARSE, &tape);
         let accept = scheduler::call::Accept::decode(accept.as_slice()).unwrap();
         let call = scheduler::Call { accept: Some(accept), ..Default::default() };
@@ -119,7 +118,7 @@ proptest! {
     }
 
     #[test]
-    fn garbage_is_refused_quietly(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+    fn random_bytes_do_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
         let _ = decode_checked::<scheduler::Call>(&bytes);
         let _ = json::from_slice::<scheduler::Call>(&bytes);
         let _ = task_infos(&bytes.clone().into());
@@ -128,9 +127,9 @@ proptest! {
         while let Ok(Some(_)) = decoder.next_record() {}
     }
 
-    /// Valid texts and bytes with a few bytes changed, cut or doubled get further than noise does.
+    /// Mutated valid messages reach deeper into the parsers than random bytes do.
     #[test]
-    fn damaged_messages_are_refused_quietly(
+    fn mutated_messages_do_not_panic(
         tape in tape(),
         damage in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>(), 0u8..3), 1..6),
     ) {

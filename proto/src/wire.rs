@@ -1,8 +1,8 @@
-//! A look at protobuf bytes field by field, where a decoded message no longer shows what was there.
+//! Iterates over the fields of encoded protobuf, to see details that decoding loses.
 
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
-/// What a field holds on the wire.
+/// A field's value on the wire.
 pub enum Wire<'a> {
     Varint(u64),
     /// A string, bytes, a message or a packed list.

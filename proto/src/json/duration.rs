@@ -1,4 +1,4 @@
-//! `google.protobuf.Duration`, which Mesos writes as the plain message it is.
+//! `google.protobuf.Duration`, which Mesos writes as an ordinary message instead of a string.
 
 use prost_types::Duration;
 

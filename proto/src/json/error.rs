@@ -1,10 +1,10 @@
-//! What may be wrong with a JSON text.
+//! JSON parse errors.
 
 use std::fmt::Write;
 
 use super::tree::Json;
 
-/// Why a JSON text is not the message asked for. `path` names the field from the top, e.g.
+/// An error from parsing a JSON message. `path` is the full path of the field, such as
 /// `accept.operations[0].launch`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -38,7 +38,7 @@ impl JsonError {
         Self::TooLarge { limit: crate::MAX_DECODED_BYTES }
     }
 
-    /// The same error, seen from the message or list that holds the value.
+    /// Prefixes the error's path with `segment`.
     pub(super) fn within(mut self, segment: &str) -> Self {
         match &mut self {
             Self::Mismatch { path, .. }
@@ -62,7 +62,7 @@ pub(super) fn prefix(path: &mut String, segment: &str) {
     path.insert_str(0, segment);
 }
 
-/// `text` in quotes, cut to what fits a sentence.
+/// Quotes `text` and truncates it for use in an error message.
 pub(super) fn quoted(text: &str) -> String {
     const LIMIT: usize = 60;
     let mut out = String::new();

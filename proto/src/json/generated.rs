@@ -1,4 +1,4 @@
-//! What the build script implements for every message and enum of the v1 API.
+//! Traits that the build script implements for every message and enum of the v1 API.
 
 use super::JsonError;
 use super::read::{self, Context};
@@ -14,7 +14,7 @@ pub trait JsonMessage: Default + Sized {
     #[doc(hidden)]
     fn write_fields(&self, out: &mut Fields<'_>);
 
-    /// Takes the field called `name`; ignores a name it does not know.
+    /// Reads the field called `name`. Ignores unknown names.
     #[doc(hidden)]
     fn read_field(
         &mut self,

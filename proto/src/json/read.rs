@@ -12,17 +12,16 @@ use super::tree::{self, Json};
 use super::{JsonError, MAX_DEPTH};
 use crate::MAX_DECODED_BYTES;
 
-/// More missing fields than this are not listed: a text of a million broken objects must not become
-/// an error message of a million lines.
+/// Maximum number of missing fields to report, which bounds the size of the error message.
 const MAX_MISSING: usize = 32;
 
-/// What reading has found besides the message.
+/// The parser's state: missing fields, depth and memory use.
 #[derive(Default)]
 pub struct Context {
     /// Paths of missing fields, relative to the message being read.
     missing: Vec<String>,
     depth: usize,
-    /// What the message takes so far, as in `decoded_size`.
+    /// Bytes of memory that the message uses so far, counted as in `decoded_size`.
     memory: usize,
 }
 
@@ -37,7 +36,7 @@ impl Context {
         if self.memory > MAX_DECODED_BYTES { Err(JsonError::too_large()) } else { Ok(()) }
     }
 
-    /// Runs `read` on a value found at `segment` and names the segment in what went wrong there.
+    /// Runs `read` and prefixes the paths of its errors and missing fields with `segment`.
     fn within<T>(
         &mut self,
         segment: &dyn Fn() -> String,
@@ -65,7 +64,7 @@ pub(super) fn message<M: JsonMessage>(value: &Json<'_>, at: &mut Context) -> Res
     at.depth += 1;
     let mut message = M::default();
     for (i, (name, value)) in members.iter().enumerate() {
-        // The last one of a name counts. Objects are small, so looking ahead is cheaper than a set.
+        // The last duplicate wins. Objects are small, so looking ahead is cheaper than a set.
         let again = members.len() <= 64 && members[i + 1..].iter().any(|(later, _)| later == name);
         if *value == Json::Null || again {
             continue;
@@ -128,7 +127,7 @@ pub(super) fn repeated<T: ReadValue>(
 ) -> Result<(), JsonError> {
     slot.clear();
     let Json::Array(values) = value else {
-        // One value may stand for a list of one.
+        // A single value counts as a one-element list.
         slot.push(T::read(value, at)?);
         return Ok(());
     };
@@ -162,7 +161,7 @@ pub(super) fn map<T: ReadValue>(
     Ok(())
 }
 
-/// `None`: a name this release does not know.
+/// Returns the enum's number, or `None` for an unknown name.
 fn enum_number<E: JsonEnum>(value: &Json<'_>) -> Result<Option<i32>, JsonError> {
     match value {
         Json::String(name) => Ok(E::number(name)),
@@ -249,7 +248,7 @@ impl ReadValue for bool {
     }
 }
 
-/// A number as such or in a string.
+/// Reads a JSON number or a numeric string.
 fn number<'a>(value: &'a Json<'_>) -> Option<Json<'a>> {
     let is_number =
         |value: &Json<'_>| matches!(value, Json::Unsigned(_) | Json::Signed(_) | Json::Float(_));
@@ -277,7 +276,7 @@ impl ReadValue for f64 {
     }
 }
 
-/// A whole number; `5.0` is one.
+/// Reads an integer. Accepts floats without a fraction, such as `5.0`.
 fn whole(value: &Json<'_>) -> Option<i128> {
     match number(value)? {
         Json::Unsigned(value) => Some(i128::from(value)),

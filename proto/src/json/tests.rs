@@ -18,7 +18,7 @@ fn refused<M: JsonMessage>(text: &str, message: &str) {
     }
 }
 
-/// A FrameworkInfo with `field` besides what is required.
+/// Parses a FrameworkInfo that has the required fields and `field`.
 #[track_caller]
 fn framework(field: &str) -> FrameworkInfo {
     read(&format!(r#"{{"user":"u","name":"n",{field}}}"#))
@@ -113,7 +113,7 @@ mod vectors {
     }
 
     #[test]
-    fn a_duration_is_the_plain_message() {
+    fn duration_is_an_ordinary_message() {
         let text = concat!(
             r#"{"type":"DRAIN_AGENT","drain_agent":{"agent_id":{"value":"A"},"#,
             r#""max_grace_period":{"seconds":600,"nanos":0},"mark_gone":false}}"#
@@ -129,7 +129,7 @@ mod vectors {
     }
 
     #[test]
-    fn a_oneof_stands_beside_the_other_fields() {
+    fn oneof_fields_are_inlined() {
         let text = concat!(
             r#"{"type":"SUBSCRIBE","subscribe":{"framework_info":{"user":"u","name":"n","#,
             r#""failover_timeout":0.0,"checkpoint":false},"offer_constraints":{"role_constraints":{"#,
@@ -141,16 +141,16 @@ mod vectors {
     }
 }
 
-/// What is read, rule by rule.
+/// Tests of the rules for reading.
 mod reading {
     use super::*;
 
     #[test]
-    fn names_are_those_of_the_proto_only() {
+    fn accepts_only_proto_field_names() {
         assert_eq!(framework(r#""failoverTimeout":1"#).failover_timeout, None);
         assert_eq!(framework(r#""failover_timeout":1"#).failover_timeout, Some(1.0));
         assert_eq!(framework(r#""no_such":{"user":3}"#).user, "u");
-        // Escapes in a name mean what they stand for.
+        // Escapes in field names are decoded.
         assert_eq!(framework(r#""host\u006eame":"h""#).hostname(), "h");
     }
 
@@ -180,7 +180,7 @@ mod reading {
     }
 
     #[test]
-    fn a_number_is_told_what_it_lacks() {
+    fn invalid_number_error_names_expected_type() {
         framework_refused(
             r#""failover_timeout":"NaN""#,
             r#"field 'failover_timeout': expected a number, got the string "NaN""#,
@@ -300,7 +300,7 @@ mod reading {
     }
 
     #[test]
-    fn the_last_one_of_a_name_counts() {
+    fn last_duplicate_field_wins() {
         assert_eq!(framework(r#""hostname":1,"hostname":"h""#).hostname(), "h");
         assert_eq!(framework(r#""roles":["a"],"roles":["b"]"#).roles, ["b"]);
         assert_eq!(framework(r#""id":{},"id":{"value":"F"}"#).id.unwrap().value, "F");
@@ -308,7 +308,7 @@ mod reading {
     }
 
     #[test]
-    fn paths_lead_to_the_fault() {
+    fn error_includes_field_path() {
         refused::<Call>(
             r#"{"accept":{"operations":[{},{"launch":{"task_infos":[{"task_id":{"value":7}}]}}]}}"#,
             concat!(
@@ -319,7 +319,7 @@ mod reading {
     }
 
     #[test]
-    fn text_that_is_no_message_is_refused() {
+    fn rejects_malformed_json() {
         refused::<Call>("[]", "expecting a JSON object, got a list");
         refused::<Call>("", "invalid JSON: EOF while parsing a value at line 1 column 0");
         refused::<Call>("{} x", "invalid JSON: trailing characters at line 1 column 4");
@@ -353,7 +353,7 @@ mod reading {
     }
 }
 
-/// What is written, rule by rule.
+/// Tests of the rules for writing.
 mod writing {
     use super::*;
 
@@ -364,7 +364,7 @@ mod writing {
             to_string(&info),
             r#"{"user":"u","name":"n","failover_timeout":0.0,"checkpoint":false}"#
         );
-        // `type` is required and stands for its first value.
+        // `type` is required and defaults to its first value.
         assert_eq!(to_string(&v1::Image::default()), r#"{"type":"APPC","cached":true}"#);
         assert_eq!(to_string(&environment::Variable::default()), r#"{"name":"","type":"VALUE"}"#);
     }
@@ -377,7 +377,7 @@ mod writing {
     }
 
     #[test]
-    fn numbers_are_numbers() {
+    fn writes_only_non_finite_numbers_as_strings() {
         let range = v1::value::Range { begin: u64::MAX, end: 0 };
         assert_eq!(to_string(&range), r#"{"begin":18446744073709551615,"end":0}"#);
         let scalar = |value: f64| to_string(&v1::value::Scalar { value });
@@ -389,7 +389,7 @@ mod writing {
     }
 
     #[test]
-    fn a_number_without_a_name_is_left_out() {
+    fn omits_unknown_enum_values() {
         let call = Call { r#type: Some(4711), ..Default::default() };
         assert_eq!(to_string(&call), "{}");
         let linux = v1::CapabilityInfo { capabilities: vec![4711, 1000] };
@@ -410,9 +410,9 @@ mod writing {
 }
 
 #[test]
-fn memory_is_bounded_before_it_is_taken() {
+fn rejects_message_above_memory_limit() {
     let limit = crate::MAX_DECODED_BYTES;
-    // Three characters of text each, and in memory as large as any operation.
+    // An empty operation is three characters of text, but full-sized in memory.
     let operations = limit / size_of::<crate::v1::offer::Operation>() + 1;
     let text = format!(
         r#"{{"type":"ACCEPT","accept":{{"operations":[{}{{}}]}}}}"#,
@@ -420,12 +420,12 @@ fn memory_is_bounded_before_it_is_taken() {
     );
     let error = from_slice::<crate::v1::scheduler::Call>(text.as_bytes()).unwrap_err();
     assert_eq!(error, JsonError::TooLarge { limit });
-    // What is not even looked at takes memory, too.
+    // Ignored fields count too.
     let ignored =
         format!(r#"{{"x":[{}0]}}"#, "0,".repeat(limit / size_of::<super::tree::Json<'_>>()));
     let error = from_slice::<crate::v1::scheduler::Call>(ignored.as_bytes()).unwrap_err();
     assert_eq!(error, JsonError::TooLarge { limit });
-    // A text within a text is no way around it.
+    // JSON nested in a string does not bypass the limit.
     let error = from_slice::<crate::v1::scheduler::Call>(
         format!(
             r#"{{"accept":{{"filters":{{"refuse_seconds":"[{}0]"}}}}}}"#,

@@ -1,8 +1,8 @@
-//! A JSON text as a tree that borrows from the text where it can.
+//! A JSON tree that borrows from the input where possible.
 //!
-//! serde_json does the parsing, and bounds how deeply objects and lists may nest. The tree keeps
-//! names in order and repeated ones apart, which `serde_json::Value` does not, and it is bounded: two
-//! characters of text can be an element of a list.
+//! serde_json does the parsing and limits the nesting depth. Unlike `serde_json::Value`, the tree
+//! preserves the order and duplicates of keys. Its memory is also bounded, because two characters
+//! of input can create a list element.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -53,14 +53,14 @@ impl Json<'_> {
     }
 }
 
-/// Builds trees of no more than so many bytes.
+/// Builds a tree within a memory budget.
 #[derive(Clone, Copy)]
 struct Tree<'c> {
     left: &'c Cell<usize>,
 }
 
 impl Tree<'_> {
-    /// Takes `size` bytes of what is left.
+    /// Charges `size` bytes to the budget.
     fn take<E: serde::de::Error>(self, size: usize) -> Result<(), E> {
         let left = self.left.get().checked_sub(size);
         self.left.set(left.unwrap_or(0));
@@ -130,7 +130,7 @@ impl<'de> Visitor<'de> for Tree<'_> {
     }
 }
 
-/// The name of a member, borrowed where it holds no escape.
+/// An object key, borrowed unless it contains escapes.
 struct Name<'a>(Cow<'a, str>);
 
 impl<'de> Deserialize<'de> for Name<'de> {

@@ -19,7 +19,7 @@ pub(super) fn message<M: JsonMessage>(message: &M, out: &mut Vec<u8>) {
     out.push(b'}');
 }
 
-/// The inside of an object that is being written.
+/// A writer for the fields of one object.
 pub struct Fields<'a> {
     out: &'a mut Vec<u8>,
     first: bool,
@@ -42,7 +42,8 @@ impl Fields<'_> {
         value.write(self.name(name));
     }
 
-    /// For a default given by the schema: `&str` or a number or a bool by value.
+    /// Writes the result of a getter that applies the schema's default: a `&str`, a number or a
+    /// bool.
     pub fn text_or_number<T: WriteValue>(&mut self, name: &str, value: T) {
         value.write(self.name(name));
     }
@@ -53,7 +54,7 @@ impl Fields<'_> {
         }
     }
 
-    /// A proto3 scalar: its default is no value.
+    /// Writes a proto3 scalar unless it has its default value.
     pub fn implicit<T: WriteValue + Default + PartialEq>(&mut self, name: &str, value: &T) {
         if *value != T::default() {
             self.value(name, value);
@@ -89,7 +90,7 @@ impl Fields<'_> {
         out.push(b'}');
     }
 
-    /// A number that this release has no name for is left out, as Mesos drops it on arrival.
+    /// Writes an enum by name. Omits unknown values, which Mesos drops when it receives them.
     pub fn number_of<E: JsonEnum>(&mut self, name: &str, number: i32) {
         if let Some(value) = E::name(number) {
             self.value(name, value);
@@ -148,7 +149,7 @@ impl WriteValue for f64 {
         if self.is_finite() {
             scalar(self, out);
         } else if self.is_nan() {
-            // Mesos has no rule and ends itself. No valid message holds one.
+            // Mesos aborts on NaN. No valid message contains it.
             scalar("NaN", out);
         } else {
             scalar(if *self > 0.0 { "Infinity" } else { "-Infinity" }, out);
@@ -170,5 +171,5 @@ plain!(bool, i32, i64, u32, u64);
 
 fn scalar<T: serde::Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) {
     let written = serde_json::to_writer(out, value);
-    debug_assert!(written.is_ok(), "a Vec takes every scalar");
+    debug_assert!(written.is_ok(), "writing a scalar to a Vec cannot fail");
 }

@@ -18,10 +18,10 @@ fn task(name: &str, unknown: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn tasks_come_out_byte_for_byte_without_a_copy() {
+fn extracts_task_bytes_without_copying() {
     let (a, b, c, d) = (task("a", b"new"), task("b", b""), task("c", b"!"), task("d", b"?"));
     let launch = field(2, &[field(1, &a), field(1, &b)].concat());
-    // The group stands before the launch of the same operation; the launch still counts first.
+    // The group is encoded before the launch, but the launch's tasks must still come first.
     let group = field(7, &field(2, &field(1, &d)));
     let both = [group, field(2, &field(1, &c))].concat();
     let accept = field(4, &[field(2, &launch), field(2, &both)].concat());
@@ -38,14 +38,14 @@ fn tasks_come_out_byte_for_byte_without_a_copy() {
 }
 
 #[test]
-fn a_call_that_launches_nothing_has_none() {
+fn call_without_launch_has_no_tasks() {
     assert!(task_infos(&Bytes::new()).unwrap().is_empty());
     let decline = Bytes::from([vec![0x10, 4], field(5, &field(1, &field(1, b"O")))].concat());
     assert!(task_infos(&decline).unwrap().is_empty());
 }
 
 #[test]
-fn groups_and_fixed_fields_on_the_way_are_passed_over() {
+fn skips_groups_and_fixed_size_fields() {
     let mut call = BytesMut::new();
     encode_key(90, WireType::StartGroup, &mut call);
     encode_key(90, WireType::EndGroup, &mut call);
@@ -56,7 +56,7 @@ fn groups_and_fixed_fields_on_the_way_are_passed_over() {
 }
 
 #[test]
-fn the_call_of_a_request_comes_out_byte_for_byte() {
+fn extracts_call_bytes_from_request() {
     let call = field(99, b"new");
     let request = Bytes::from([vec![0x08, 7], field(2, &call)].concat());
     let (seq, found) = connect_request(&request).unwrap();

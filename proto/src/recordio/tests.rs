@@ -16,7 +16,7 @@ fn fails(stream: &[u8], error: RecordError) {
     let mut decoder = Decoder::new(1000);
     decoder.push(stream);
     assert_eq!(drain(&mut decoder), Err(error.clone()));
-    // There is no way back into the stream.
+    // The error is permanent.
     decoder.push(b"1\nx");
     assert_eq!(decoder.next_record(), Err(error.clone()));
     assert_eq!(decoder.finish(), Err(error));
@@ -60,7 +60,7 @@ fn a_length_is_digits_and_a_newline() {
 }
 
 #[test]
-fn a_record_within_the_limit_passes_and_a_longer_one_fails_at_its_length() {
+fn rejects_oversized_record_from_its_header() {
     let mut decoder = Decoder::new(1000);
     decoder.push(&encode(&[7; 1000]));
     assert_eq!(drain(&mut decoder).unwrap()[0].len(), 1000);
@@ -69,7 +69,7 @@ fn a_record_within_the_limit_passes_and_a_longer_one_fails_at_its_length() {
 }
 
 #[test]
-fn an_early_end_is_told() {
+fn reports_truncated_stream() {
     let end = |stream: &[u8]| {
         let mut decoder = Decoder::new(1000);
         decoder.push(stream);

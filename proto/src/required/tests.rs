@@ -95,7 +95,7 @@ mod vectors {
 }
 
 #[test]
-fn an_empty_message_misses_all_its_own() {
+fn empty_message_lacks_all_required_fields() {
     missing::<TaskStatus>(b"", &["task_id", "state"]);
     missing::<TaskInfo>(b"", &["name", "task_id", "agent_id"]);
     assert!(decode_checked::<Call>(b"").is_ok());
@@ -110,7 +110,7 @@ fn a_required_enum_without_a_known_name_is_missing() {
 }
 
 #[test]
-fn paths_name_items_and_keys() {
+fn paths_include_indexes_and_map_keys() {
     // accept { offer_ids {} offer_ids { value } offer_ids {} }
     missing::<Call>(
         &unhex("2209 0a00 0a03 0a0161 0a00"),
@@ -131,7 +131,7 @@ fn an_entry_of_a_map_may_leave_out_a_default_value() {
 }
 
 #[test]
-fn a_message_in_two_parts_is_the_sum_of_both() {
+fn merges_split_message_before_checking() {
     // kill { task_id { value: "t" } } is split into kill {} and kill { task_id {…} }
     assert!(decode_checked::<Call>(&unhex("3200 3205 0a03 0a0174")).is_ok());
     missing::<Call>(&unhex("3200 3200"), &["kill.task_id"]);
@@ -154,16 +154,16 @@ fn nesting_is_bounded() {
 }
 
 #[test]
-fn of_several_values_of_a_required_enum_the_last_one_counts() {
-    // name = "p"; type = SCALAR, and a type that nobody knows.
+fn last_value_of_required_enum_wins() {
+    // name = "p", with type = SCALAR or an unknown type.
     let (known, unknown) = ("0a0170 1000", "0a0170 1063");
     assert!(decode_checked::<crate::v1::Resource>(&unhex(&format!("{unknown} {known}"))).is_ok());
     missing::<crate::v1::Resource>(&unhex(&format!("{known} {unknown}")), &["type"]);
 }
 
 #[test]
-fn memory_is_bounded_before_it_is_taken() {
-    // Empty operations: two bytes each on the wire, and in memory as large as any.
+fn rejects_message_above_memory_limit() {
+    // An empty operation is two bytes on the wire, but full-sized in memory.
     let operation = size_of::<crate::v1::offer::Operation>();
     let call = |operations: usize| {
         let mut call = vec![0x22];
