@@ -75,7 +75,7 @@ async fn refuse_half_a_gpu(probe: &mut Probe) {
     probe.calls.launch(&offer, vec![half]).await.expect("is sent");
     let status = probe.ending("half").await;
     assert_eq!(status.state(), TaskState::TaskError);
-    assert!(status.message().contains("GPUs are given out whole"), "{}", status.message());
+    assert!(status.message().contains("GPUs must be whole numbers"), "{}", status.message());
 }
 
 async fn check(ebpf: &str) {

@@ -1,12 +1,12 @@
-//! How many attributes an agent may have, and how long they may be. Frameworks choose agents by their attributes, also with
-//! regular expressions, and the master tries all of these on each agent.
+//! Limits on the number and size of an agent's attributes. They bound the master's work when it
+//! matches offer constraints, including regular expressions, against each agent.
 
 use mezzo_proto::v1;
 
-/// Attributes of one agent.
+/// Maximum number of attributes per agent.
 const ATTRIBUTES_MAX: usize = 256;
 
-/// Name of an attribute, and its text.
+/// Maximum length of an attribute's name, and of its text value.
 const ATTRIBUTE_BYTES_MAX: usize = 1024;
 
 /// Attributes that are too many or too long.

@@ -1,4 +1,4 @@
-//! Attributes: what an operator says about an agent, for frameworks to choose by.
+//! Agent attributes: key-value pairs that operators set and frameworks use to select agents.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,14 +15,14 @@ use crate::{Ranges, Scalar};
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Attributes(Vec<Attribute>);
 
-/// One name and what it is.
+/// A named value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attribute {
     pub name: Arc<str>,
     pub value: AttributeValue,
 }
 
-/// Attributes are numbers, ranges or texts; unlike resources they are not sets.
+/// An attribute's value. Unlike a resource, an attribute cannot be a set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AttributeValue {
     Scalar(Scalar),
@@ -40,7 +40,7 @@ pub struct AttributeError {
     pub fault: AttributeFault,
 }
 
-/// The rule it breaks.
+/// The reason why an attribute is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AttributeFault {
     #[error("it has no name")]
@@ -53,7 +53,7 @@ pub enum AttributeFault {
     Value(String),
 }
 
-/// Why a text is not a list of attributes.
+/// An error from parsing attributes.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ParseAttributesError {
     #[error("{0}")]
@@ -68,9 +68,8 @@ pub enum ParseAttributesError {
 }
 
 impl Attributes {
-    /// Reads `rack:r1;zone:eu-1;slots:[1-4]` (new lines separate as well as `;`) or a JSON array
-    /// of `Attribute` messages. Of a text value the white space around it is dropped, that within
-    /// it is kept.
+    /// Parses `rack:r1;zone:eu-1;slots:[1-4]` or a JSON array of `Attribute` messages. Newlines may
+    /// replace `;`. Text values are trimmed, but keep their inner whitespace.
     pub fn parse(text: &str) -> Result<Attributes, ParseAttributesError> {
         if text.trim_start().starts_with('[') {
             return parse_json(text);
@@ -108,7 +107,7 @@ impl Attributes {
         self.0.is_empty()
     }
 
-    /// The first of that name.
+    /// Returns the value of the first attribute called `name`.
     pub fn get(&self, name: &str) -> Option<&AttributeValue> {
         self.0.iter().find(|attribute| &*attribute.name == name).map(|attribute| &attribute.value)
     }
@@ -147,7 +146,7 @@ fn parse_entry(entry: Span<'_>) -> Result<Attribute, SyntaxError> {
     Ok(Attribute { name: name.text().into(), value })
 }
 
-/// Numbers that no amount can be (negative, too small) are texts here.
+/// Parses a value. A number that is not a valid amount (negative or out of range) becomes text.
 fn literal_or_text(value: Span<'_>) -> Result<Literal<'_>, SyntaxError> {
     match literal(value) {
         Err(_) if !value.text().starts_with(['[', '{']) => Ok(Literal::Text(value)),
@@ -271,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn says_what_is_wrong_and_where() {
+    fn parse_errors_give_position_and_reason() {
         let say = |text: &str| Attributes::parse(text).unwrap_err().to_string();
         assert_eq!(say("rack"), "column 5: expected `:` and a value after `rack`, found nothing");
         assert_eq!(

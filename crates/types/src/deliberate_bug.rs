@@ -1,57 +1,60 @@
-//! Mistakes that the simulation's tests switch on, one at a time, to see that they are found.
+//! Bugs that the simulation's tests enable one at a time, to verify that the simulation detects
+//! them.
 //!
-//! Only with the feature `deliberate-bugs`, which no product crate asks for; without it [`is_on`] is
-//! `false` at compile time and nothing is left of the mistakes. With it a mistake still needs to be
-//! switched on, for one thread, from within the process.
+//! They need the feature `deliberate-bugs`, which no product crate enables. Without the feature,
+//! [`is_on`] is constant `false` and the bugs are compiled out. With it, the process must still
+//! enable a bug explicitly, per thread.
 
-/// A mistake, named after what it breaks.
+/// A bug that tests can inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
-    /// Allocator: what runs on an agent that registers is not counted.
+    /// Allocator: ignores the resources already in use on a registering agent.
     AllocatorForgetsUse,
-    /// Allocator: refusals never end.
+    /// Allocator: decline filters never expire.
     AllocatorKeepsFilters,
-    /// Allocator: what is reserved for a role is offered to every role.
+    /// Allocator: offers reserved resources to every role.
     AllocatorIgnoresReservations,
-    /// Master: a launch leaves before its placement is committed.
+    /// Master: sends a launch before its placement is committed.
     MasterLaunchesEarly,
-    /// Master: an agent may forget an ending that the ledger still places.
+    /// Master: acknowledges a terminal update to the agent while the ledger still has the
+    /// placement.
     MasterAcknowledgesEarly,
-    /// Master: an update is acknowledged to the agent when it is forwarded, not when it was read.
+    /// Master: acknowledges an update to the agent on forwarding it, without waiting for the
+    /// framework.
     MasterAcknowledgesUnread,
-    /// Master: a launch that never reached its agent is not missed.
+    /// Master: does not detect a launch that never reached its agent.
     MasterMissesNoLaunch,
     /// Master: an agent that has seen a later leader is admitted.
     MasterAdmitsLaterTerms,
-    /// Master: the kills that were ordered while an agent was away are forgotten.
+    /// Master: forgets kills that were requested while the agent was disconnected.
     MasterForgetsKills,
-    /// Master: the tasks of a framework that is removed are not ended.
+    /// Master: does not kill the tasks of a removed framework.
     MasterLeavesOrphans,
-    /// Master: a framework is subscribed before the log knows it.
+    /// Master: confirms a subscription before the log has committed it.
     MasterSubscribesEarly,
-    /// Agent: updates that wait are not taken up again after a restart.
+    /// Agent: does not recover pending updates after a restart.
     AgentForgetsUpdates,
-    /// Agent: containers that run are taken for strangers after a restart.
+    /// Agent: treats running containers as orphans after a restart.
     AgentDestroysStrangers,
-    /// Agent: a launch is not written down before it is carried out.
+    /// Agent: launches a task before checkpointing it.
     AgentLaunchesUnwritten,
-    /// Agent: a volume's data goes before it is written down that the volume was destroyed.
+    /// Agent: deletes a volume's data before checkpointing its destruction.
     AgentRemovesEarly,
-    /// Agent: records of an earlier boot are believed.
+    /// Agent: trusts checkpoints from before a reboot.
     AgentIgnoresReboots,
     /// Updates: the newest is sent first.
     UpdatesOutOfOrder,
-    /// Updates: what was in flight is not sent again after a reconnection.
+    /// Updates: does not resend in-flight updates after a reconnection.
     UpdatesNotResent,
-    /// Log: a vote leaves before it is on the disk.
+    /// Log: sends a vote before it is on disk.
     LogForgetsVotes,
     /// Log: entries are confirmed to the leader, or counted by it, before they are on the disk.
     LogConfirmsUnsynced,
-    /// Log: a node votes for everybody who asks, so that two may lead in one term.
+    /// Log: a node votes for every candidate, so one term can have two leaders.
     LogVotesTwice,
-    /// Log: the hard state that belongs to a state of another node is written before that state.
+    /// Log: writes the hard state of a received snapshot before the snapshot itself.
     LogInstallsInTwo,
-    /// Log: a node does not write down who is in its group from now on.
+    /// Log: a node does not persist membership changes.
     LogForgetsMembers,
     /// Log: a leader answers reads without asking a majority whether it still leads.
     LogReadsAlone,
@@ -67,12 +70,12 @@ mod switch {
         static ON: Cell<Option<Bug>> = const { Cell::new(None) };
     }
 
-    /// Whether the mistake is made on this thread.
+    /// Returns whether `bug` is enabled on this thread.
     pub fn is_on(bug: Bug) -> bool {
         ON.get() == Some(bug)
     }
 
-    /// Makes this mistake, and no other, on this thread from now on.
+    /// Enables `bug` on this thread and disables any other bug.
     pub fn switch(bug: Option<Bug>) {
         ON.set(bug);
     }
@@ -81,7 +84,7 @@ mod switch {
 #[cfg(feature = "deliberate-bugs")]
 pub use switch::{is_on, switch};
 
-/// Whether the mistake is made: never.
+/// Always returns false, because the feature is disabled.
 #[cfg(not(feature = "deliberate-bugs"))]
 #[inline(always)]
 pub const fn is_on(_bug: Bug) -> bool {

@@ -14,10 +14,10 @@ const UNITS: [(&str, u128); 8] = [
     ("weeks", 604_800 * 1_000_000_000),
 ];
 
-/// More decimals than these are cut off: no unit has use for them.
+/// Maximum number of decimals. Further digits are below a nanosecond in every unit and are ignored.
 const DECIMALS_MAX: usize = 18;
 
-/// Why a text is not a duration.
+/// An error from parsing a duration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DurationError {
     #[error("`{0}` does not begin with a number; write e.g. 5secs or 1.5mins")]
@@ -30,13 +30,13 @@ pub enum DurationError {
         "`{text}` has the unknown unit `{unit}`; units are ns, us, ms, secs, mins, hrs, days and weeks"
     )]
     UnknownUnit { text: String, unit: String },
-    #[error("`{0}` is negative; durations are not")]
+    #[error("`{0}` is negative; a duration must be at least 0")]
     Negative(String),
     #[error("`{0}` is too long; the longest duration is about 584 years")]
     TooLong(String),
 }
 
-/// Reads `5secs`, `1.5mins`, `1weeks`: exactly, in whole nanoseconds.
+/// Parses `5secs`, `1.5mins` or `1weeks` with integer arithmetic, to whole nanoseconds.
 pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     let trimmed = text.trim();
     let owned = || trimmed.to_owned();
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn says_what_is_wrong() {
+    fn parse_errors_give_reason() {
         let say = |text: &str| parse_duration(text).unwrap_err().to_string();
         assert_eq!(
             say("5"),
@@ -129,7 +129,7 @@ mod tests {
             say("1.2.3secs"),
             "`1.2.3secs` does not begin with a number; write e.g. 5secs or 1.5mins"
         );
-        assert_eq!(say("-1secs"), "`-1secs` is negative; durations are not");
+        assert_eq!(say("-1secs"), "`-1secs` is negative; a duration must be at least 0");
         assert_eq!(
             say("40000weeks"),
             "`40000weeks` is too long; the longest duration is about 584 years"
@@ -149,7 +149,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_reads_back(nanos: u64, coarse in 0u64..4) {
+        fn format_and_parse_round_trip(nanos: u64, coarse in 0u64..4) {
             let step = [1, 1_000_000, 1_000_000_000, 60_000_000_000][coarse as usize];
             let duration = Duration::from_nanos(nanos / step * step);
             prop_assert_eq!(parse_duration(&format_duration(duration)), Ok(duration));

@@ -1,11 +1,11 @@
-//! Where a machine stands, as `--domain` of master and agent says it.
+//! Fault domains: the region and zone of a master or agent, as set by `--domain`.
 
 use mezzo_proto::json;
 use mezzo_proto::v1::DomainInfo;
 use mezzo_proto::v1::domain_info::FaultDomain;
 use mezzo_proto::v1::domain_info::fault_domain::{RegionInfo, ZoneInfo};
 
-/// Why a text does not say where a machine stands.
+/// An error from parsing a fault domain.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "`{0}` is not REGION/ZONE, such as eu-1/eu-1a, nor a domain in Mesos' JSON, \
@@ -13,10 +13,10 @@ use mezzo_proto::v1::domain_info::fault_domain::{RegionInfo, ZoneInfo};
 )]
 pub struct DomainError(String);
 
-/// Reads `REGION/ZONE`, or the JSON that Mesos' flag of this name takes.
+/// Parses `REGION/ZONE`, or the JSON format of Mesos' `--domain`.
 ///
 /// # Errors
-/// It is neither, or a name is empty.
+/// The text is in neither format, or a name is empty or contains a slash.
 pub fn parse_domain(text: &str) -> Result<DomainInfo, DomainError> {
     let text = text.trim();
     let fault_domain = match text.starts_with('{') {
@@ -35,7 +35,7 @@ pub fn parse_domain(text: &str) -> Result<DomainInfo, DomainError> {
     }
 }
 
-/// `REGION/ZONE`; nothing if the domain names none.
+/// Returns `REGION/ZONE`, or an empty string if `fault_domain` is not set.
 pub fn format_domain(domain: &DomainInfo) -> String {
     let at = domain.fault_domain.as_ref();
     at.map(|at| format!("{}/{}", at.region.name, at.zone.name)).unwrap_or_default()
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_ways_to_write_a_domain_say_the_same() {
+    fn text_and_json_forms_are_equivalent() {
         let domain = parse_domain("eu-1/eu-1a").unwrap();
         assert_eq!(format_domain(&domain), "eu-1/eu-1a");
         let json = r#"{"fault_domain":{"region":{"name":"eu-1"},"zone":{"name":"eu-1a"}}}"#;

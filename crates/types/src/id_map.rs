@@ -1,6 +1,9 @@
-//! Tables by id.
+//! A deterministic hash map for ids.
 
-/// A table whose order is that of insertion until something is removed, and the same in every run that does the same: cores
-/// are simulated. Ids share long prefixes and lie elsewhere in memory, so that finding one of 50,000 in a tree takes sixteen
-/// comparisons that each wait for memory. The hash is not keyed: for ids of our own making, not for those that clients choose.
+/// A hash map with a deterministic iteration order, which the simulation needs. The order is the
+/// insertion order until an entry is removed.
+///
+/// A tree is slower: ids are on the heap and share long prefixes, so a lookup among 50,000 ids
+/// costs sixteen comparisons with a cache miss each. The hash has a fixed seed, so use this map
+/// only for ids that Mezzo generates, never for ids that clients choose.
 pub type IdMap<K, V> = indexmap::IndexMap<K, V, foldhash::fast::FixedState>;

@@ -57,21 +57,21 @@ impl From<Uuid16> for Vec<u8> {
     }
 }
 
-/// A deterministic generator (xoroshiro128++). It has no entropy of its own: whoever needs ids
-/// that are unique in the world seeds it from the operating system, once, in the shell.
+/// A deterministic random generator (xoroshiro128++). For globally unique ids, the shell must seed
+/// it once from the operating system.
 #[derive(Clone, Debug)]
 pub struct IdSource {
     state: [u64; 2],
 }
 
 impl IdSource {
-    /// Any seed will do, zero included: it is stirred first.
+    /// Creates a generator. Any seed works, including zero, because SplitMix64 mixes it first.
     pub fn new(seed: [u64; 2]) -> Self {
         let mut stir = seed[0];
         let first = split_mix(&mut stir);
         let mut stir = seed[1] ^ first;
         let second = split_mix(&mut stir);
-        // The one state the generator cannot leave.
+        // Avoid the all-zero state, which the generator can never leave.
         let state = if (first, second) == (0, 0) { [1, 0] } else { [first, second] };
         IdSource { state }
     }
@@ -84,7 +84,7 @@ impl IdSource {
         result
     }
 
-    /// 122 bits of the sequence and the marks of a version 4 UUID.
+    /// Returns a version 4 UUID with 122 pseudo-random bits.
     pub fn next_uuid(&mut self) -> Uuid16 {
         let mut bytes = [0; 16];
         bytes[..8].copy_from_slice(&self.next_u64().to_be_bytes());

@@ -1,4 +1,4 @@
-//! Names of things, one type each, cheap to clone.
+//! Typed ids that are cheap to clone.
 
 use std::fmt;
 use std::sync::Arc;
@@ -106,38 +106,38 @@ macro_rules! flat_id_message {
 }
 
 string_id! {
-    /// A framework, for its whole life: it survives fail-overs of its scheduler.
+    /// A framework's id. It survives scheduler failovers.
     FrameworkId
 }
 flat_id_message!(FrameworkId);
 
 string_id! {
-    /// An agent's incarnation: kept across restarts, lost with the agent's data directory.
+    /// An agent's id. It survives restarts, but not the loss of the agent's data directory.
     AgentId
 }
 flat_id_message!(AgentId);
 
 string_id! {
-    /// One offer; never reused.
+    /// An offer's id. Never reused.
     OfferId
 }
 flat_id_message!(OfferId);
 
 string_id! {
-    /// A task, unique within its framework while it is known.
+    /// A task's id, unique among the known tasks of its framework.
     TaskId
 }
 flat_id_message!(TaskId);
 
 string_id! {
-    /// An executor, unique within its framework and agent.
+    /// An executor's id, unique per framework and agent.
     ExecutorId
 }
 flat_id_message!(ExecutorId);
 
 string_id! {
-    /// One run of a container. A nested container is written after its parent, with a dot:
-    /// `outer.inner`; no part contains a dot.
+    /// The id of one run of a container. A nested container's id is `outer.inner`; the components
+    /// contain no dots.
     ContainerId
 }
 
@@ -188,7 +188,7 @@ impl From<ContainerId> for v1::ContainerId {
     }
 }
 
-/// Why a text cannot be the id of a task, an executor or a framework. Ids become file names.
+/// The reason why a task, executor or framework id is invalid. Ids must be usable as file names.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IdError {
     #[error("must not be empty")]
@@ -206,7 +206,7 @@ pub enum IdError {
 /// Longest id accepted: the longest file name Linux allows.
 pub const ID_MAX_BYTES: usize = 255;
 
-/// Checks an id that a user chose. The error completes a sentence that begins with the field.
+/// Validates a user-supplied id. Prefix the error message with the name of the field.
 pub fn validate_id(id: &str) -> Result<(), IdError> {
     if id.is_empty() {
         return Err(IdError::Empty);
@@ -231,7 +231,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_pass_through_their_messages() {
+    fn ids_round_trip_through_protobuf() {
         let id = TaskId::from("t-1");
         assert_eq!(TaskId::from(id.to_proto()), id);
         assert_eq!(id, "t-1");

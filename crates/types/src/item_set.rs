@@ -7,7 +7,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ItemSet(Vec<Arc<str>>);
 
-/// The same name twice.
+/// The error for a duplicate item.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the item `{0}` appears twice")]
 pub struct RepeatedItem(pub String);
@@ -17,7 +17,7 @@ impl ItemSet {
         ItemSet(Vec::new())
     }
 
-    /// Names in any order; each may appear once.
+    /// Builds a set from items in any order. Fails on a duplicate.
     pub fn from_items<T: Into<Arc<str>>>(
         items: impl IntoIterator<Item = T>,
     ) -> Result<ItemSet, RepeatedItem> {
@@ -29,7 +29,7 @@ impl ItemSet {
         }
     }
 
-    /// One name.
+    /// Creates a set with one item.
     pub fn single(item: &str) -> ItemSet {
         ItemSet(vec![item.into()])
     }

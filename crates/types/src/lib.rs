@@ -1,12 +1,10 @@
-//! Values that every part of Mezzo speaks in, and that do no I/O: ids ([`FrameworkId`] and its
-//! kin, [`IdSource`]), time as an argument ([`Now`]), what messages wait for ([`Position`]), roles
-//! ([`validate_role`]) and, above all, resources.
+//! Shared value types without I/O: ids ([`FrameworkId`], [`IdSource`]), time ([`Now`]), durability
+//! positions ([`Position`]), roles ([`validate_role`]) and resources.
 //!
-//! A [`Resources`] is a canonical list of [`Resource`]s: an amount ([`Value`]: [`Scalar`],
-//! [`Ranges`] or [`ItemSet`]) of something, with the properties that keep it apart from other
-//! amounts of the same (reservations, disk, role it is allocated to…). It is read from messages
-//! and from command lines with every rule checked, so that code which holds one need not check
-//! again.
+//! [`Resources`] is a canonical list of [`Resource`]s. Each has a name, a [`Value`] ([`Scalar`],
+//! [`Ranges`] or [`ItemSet`]), and properties such as reservations, disk info and an allocation
+//! role. Resources are validated when they are read from messages or flags, so other code need not
+//! validate them again.
 
 mod attribute_sizes;
 mod attributes;

@@ -1,8 +1,8 @@
-//! Resources as messages: reading with every rule checked, writing in either format.
+//! Validation of resource messages, and conversion from and to them.
 //!
-//! Two formats for reservations are in use. The newer one has the stack in `reservations`; the
-//! older one has one level, as `role` and `reservation`. Both are read; frameworks without the
-//! capability RESERVATION_REFINEMENT are sent the older.
+//! Reservations have two formats. The newer format has a stack in `reservations`. The older format
+//! has one level, in `role` and `reservation`. Both are accepted. Frameworks without the capability
+//! RESERVATION_REFINEMENT receive the older format.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ pub struct ResourceError {
     pub fault: ResourceFault,
 }
 
-/// The rule it breaks.
+/// The reason why a resource is invalid.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ResourceFault {
     #[error("it has no name")]
@@ -49,7 +49,7 @@ pub enum ResourceFault {
     Negative(f64),
     #[error("its amount {0} rounds to 0; the smallest amount is 0.001")]
     RoundsToZero(f64),
-    #[error("its amount is {0}; GPUs are given out whole")]
+    #[error("its amount is {0}; GPUs must be whole numbers")]
     FractionOfGpu(Scalar),
     #[error("{0}")]
     Range(RangeError),
@@ -79,21 +79,21 @@ pub enum ResourceFault {
     DiskInfo,
     #[error("its `disk.source` has no type; use PATH, MOUNT, BLOCK or RAW")]
     DiskSourceType,
-    #[error("its `disk.source.{0}` does not go with the type of the source")]
+    #[error("its `disk.source.{0}` does not match the type of the source")]
     DiskSourceField(&'static str),
     #[error("its `disk.persistence.id` {0}")]
     PersistenceId(crate::IdError),
     #[error("a persistent volume must be reserved; reserve the disk first")]
     UnreservedVolume,
-    #[error("it is revocable and {0}; revocable resources cannot be")]
+    #[error("a revocable resource cannot be {0}")]
     Revocable(&'static str),
-    #[error("it is shared; only persistent volumes can be")]
+    #[error("only persistent volumes can be shared")]
     Shared,
 }
 
 impl Resources {
-    /// Reads a list of messages, either reservation format each. The first resource that breaks a
-    /// rule is the error; empty resources are dropped.
+    /// Converts messages in either reservation format and drops empty resources. Fails on the first
+    /// invalid resource.
     pub fn from_proto(messages: &[v1::Resource]) -> Result<Resources, ResourceError> {
         let mut all = Resources::new();
         for (index, message) in messages.iter().enumerate() {
@@ -106,16 +106,16 @@ impl Resources {
         Ok(all)
     }
 
-    /// The messages, with `reservations`; one for each use of a shared volume, so that reading
-    /// them gives the same list.
+    /// Converts to messages in the newer reservation format. Emits one message per copy of a shared
+    /// volume, so that the list round-trips.
     pub fn to_proto(&self) -> Vec<v1::Resource> {
         self.entries()
             .flat_map(|(resource, copies)| vec![resource.to_proto(); copies as usize])
             .collect()
     }
 
-    /// The messages in the older format; `None` if a reservation is refined, which that format
-    /// cannot say.
+    /// Converts to messages in the older format. Returns `None` if a reservation is refined, which
+    /// that format cannot express.
     pub fn to_proto_unrefined(&self) -> Option<Vec<v1::Resource>> {
         let mut messages = Vec::new();
         for (resource, copies) in self.entries() {
@@ -177,7 +177,7 @@ impl Resource {
         Ok(resource)
     }
 
-    /// Rules about which properties go together.
+    /// Rejects invalid combinations of properties.
     fn check_combination(&self) -> Result<(), ResourceFault> {
         if self.disk.is_some() && self.name != ResourceName::DISK {
             return Err(ResourceFault::DiskInfo);
@@ -200,7 +200,7 @@ impl Resource {
         Ok(())
     }
 
-    /// The message, with `reservations`.
+    /// Converts to a message in the newer reservation format.
     pub fn to_proto(&self) -> v1::Resource {
         let mut message = v1::Resource {
             name: self.name.as_str().to_owned(),
@@ -237,7 +237,7 @@ impl Resource {
     }
 
     /// The message in the older format; `None` if the reservation is refined.
-    #[expect(deprecated, reason = "the older format is what its readers understand")]
+    #[expect(deprecated, reason = "older frameworks understand only this format")]
     pub fn to_proto_unrefined(&self) -> Option<v1::Resource> {
         let mut message = self.to_proto();
         message.reservations.clear();
@@ -337,7 +337,7 @@ fn read_reservations(message: &v1::Resource) -> Result<Reservations, ResourceFau
         stack.push(read_level(at + 1, info, stack.last())?);
     }
     let stack = Reservations::from(stack);
-    // Some senders fill in both formats. Fine, as long as they say the same.
+    // Some clients set both formats. Accept that if they agree.
     let says_old =
         message.role.is_some() && old_role != UNRESERVED_ROLE || message.reservation.is_some();
     if says_old {
@@ -425,7 +425,7 @@ fn read_labels(labels: Option<&v1::Labels>) -> Labels {
     Labels::new(labels.iter().map(|label| (label.key.clone(), label.value.clone())))
 }
 
-/// Nothing for no labels: an empty list and an absent one mean the same.
+/// Returns `None` for an empty list, which is equivalent to an absent field.
 fn write_labels(labels: &Labels) -> Option<v1::Labels> {
     let write = |(key, value): (&str, Option<&str>)| v1::Label {
         key: key.to_owned(),

@@ -1,11 +1,11 @@
-//! The time as a core sees it: an argument.
+//! The current time, passed to cores as an argument.
 
 use std::time::Duration;
 
-/// A reading of both clocks, made once by a shell and passed into a core.
+/// A reading of both clocks, which a shell takes and passes to a core.
 ///
-/// `mono_ns` orders and measures (deadlines, timeouts); its zero is arbitrary and its values mean
-/// nothing outside the process. `unix_ns` is for people and for messages; it can jump.
+/// Use `mono_ns` for deadlines and durations. Its origin is arbitrary, so it is meaningless outside
+/// the process. Use `unix_ns` for display and in messages; it can jump.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
     /// Monotonic clock, nanoseconds.
@@ -15,18 +15,18 @@ pub struct Now {
 }
 
 impl Now {
-    /// The monotonic instant `delay` from now: what a deadline is stored as. Saturates, so that an
-    /// absurd delay means "never" and not "at once".
+    /// Returns the monotonic deadline `delay` from now. Saturates, so that a huge delay means
+    /// "never" instead of wrapping around.
     pub fn plus(self, delay: Duration) -> u64 {
         self.mono_ns.saturating_add(nanos(delay))
     }
 
-    /// How long ago `mono_ns` was; zero if it lies ahead.
+    /// Returns the time elapsed since `mono_ns`, or zero if that is in the future.
     pub fn since(self, mono_ns: u64) -> Duration {
         Duration::from_nanos(self.mono_ns.saturating_sub(mono_ns))
     }
 
-    /// Whether the monotonic deadline has come.
+    /// Returns whether the monotonic deadline has been reached.
     pub fn reached(self, deadline_mono_ns: u64) -> bool {
         self.mono_ns >= deadline_mono_ns
     }

@@ -1,17 +1,17 @@
-//! Operations on resources: what each turns into what.
+//! Operations that convert resources.
 //!
-//! | operation | what goes | what comes |
+//! | Operation | Consumes | Produces |
 //! |---|---|---|
 //! | RESERVE | the resources without their topmost reservation, or `source` | the resources |
-//! | UNRESERVE | the resources | the same without their topmost reservation |
+//! | UNRESERVE | the resources | the resources without their topmost reservation |
 //! | CREATE | disk | a persistent volume of that size |
-//! | DESTROY | a persistent volume | the disk that it was |
-//! | GROW_VOLUME | a volume and some disk | one larger volume |
-//! | SHRINK_VOLUME | a volume | a smaller one and some disk |
+//! | DESTROY | a persistent volume | the underlying disk |
+//! | GROW_VOLUME | a volume and disk | a larger volume |
+//! | SHRINK_VOLUME | a volume | a smaller volume and disk |
 //!
-//! The rules are Mesos' (`src/master/validation.cpp`, `src/common/resources_utils.cpp`). Here are those
-//! that the operation alone decides; who may carry it out on which agent is the master's business.
-//! Quantities are conserved by every one of them.
+//! Every operation conserves quantities. The rules come from Mesos (`src/master/validation.cpp`,
+//! `src/common/resources_utils.cpp`). This module checks the rules that need no context; the master
+//! checks those that depend on the caller or the agent.
 
 mod fault;
 mod read;
@@ -29,10 +29,11 @@ use crate::resources::Resources;
 use crate::scalar::Scalar;
 use crate::value::Value;
 
-/// An operation on resources that obeys every rule which needs no context.
+/// A resource operation that has passed all context-free validation.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ResourceOperation {
-    /// `source` is what the resources are made of: by default they are reserved by one level less.
+    /// Converts `source` into `resources`. By default, `source` is `resources` without the topmost
+    /// reservation.
     Reserve {
         source: Resources,
         resources: Resources,
@@ -56,12 +57,13 @@ pub enum ResourceOperation {
     },
 }
 
-/// One step of an operation: `consumed` goes, `converted` comes.
+/// One step of an operation: replaces `consumed` with `converted`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Conversion {
     pub consumed: Resources,
     pub converted: Resources,
-    /// No further copy of what is consumed may be left: a shared volume is destroyed as a whole.
+    /// Requires that no other copy of `consumed` remains. A shared volume cannot be destroyed while
+    /// in use.
     pub last_copy: bool,
 }
 
@@ -70,12 +72,12 @@ impl Conversion {
         Conversion { consumed, converted, last_copy: false }
     }
 
-    /// The way back.
+    /// Returns the inverse conversion.
     pub fn reversed(&self) -> Conversion {
         Conversion::new(self.converted.clone(), self.consumed.clone())
     }
 
-    /// The same of resources that are allocated to nobody.
+    /// Returns the conversion without allocation roles.
     pub fn unallocated(&self) -> Conversion {
         Conversion {
             consumed: self.consumed.unallocated(),
@@ -86,10 +88,10 @@ impl Conversion {
 }
 
 impl ResourceOperation {
-    /// Reads an operation and checks it. Resources may be in either reservation format.
+    /// Converts and validates an operation. Resources may be in either reservation format.
     ///
     /// # Errors
-    /// The first rule that is broken; that it is no operation on resources at all.
+    /// The first violated rule. Launches are rejected, because they do not convert resources.
     pub fn from_proto(operation: &v1::offer::Operation) -> Result<Self, OperationFault> {
         read::read(operation)
     }
@@ -128,17 +130,17 @@ impl ResourceOperation {
         }
     }
 
-    /// Everything that goes.
+    /// Returns all resources that the operation consumes.
     pub fn consumed(&self) -> Resources {
         self.conversions().into_iter().map(|step| step.consumed).sum()
     }
 
-    /// Everything that comes.
+    /// Returns all resources that the operation produces.
     pub fn converted(&self) -> Resources {
         self.conversions().into_iter().map(|step| step.converted).sum()
     }
 
-    /// What the operation names: what it makes, or what it works on.
+    /// Returns the resources or volumes that the operation creates or acts on.
     pub fn subject(&self) -> Resources {
         match self {
             Self::Reserve { resources, .. } | Self::Unreserve { resources } => resources.clone(),
@@ -147,7 +149,7 @@ impl ResourceOperation {
         }
     }
 
-    /// Each resource changed: to allocate them, or to take the allocation away.
+    /// Applies `change` to each resource, for example to set or clear the allocation role.
     pub fn map(&self, change: impl FnMut(&mut Resource) + Clone) -> ResourceOperation {
         let all = |resources: &Resources| resources.map(change.clone());
         let one = |resource: &Resource| {
@@ -175,7 +177,7 @@ impl ResourceOperation {
         self.map(|resource| resource.allocation_role = None)
     }
 
-    /// The message, with `reservations`. `id` is the caller's to set.
+    /// Converts to a message in the newer reservation format. Leaves `id` unset.
     pub fn to_proto(&self) -> v1::offer::Operation {
         let mut message =
             v1::offer::Operation { r#type: Some(self.kind() as i32), ..Default::default() };
@@ -225,16 +227,16 @@ impl ResourceOperation {
 }
 
 impl Resources {
-    /// Carries the steps out one after the other.
+    /// Applies the steps in order and returns the result.
     ///
     /// # Errors
-    /// The first step whose `consumed` is not there; nothing is changed then.
+    /// A step consumes resources that are missing, or a shared volume that is still in use.
     pub fn convert(&self, steps: &[Conversion]) -> Result<Resources, ConversionError> {
         let mut left = self.clone();
         for step in steps {
             let Some(rest) = left.checked_sub(&step.consumed) else {
                 let wanted = step.consumed.clone();
-                // The reservations of others are not for the caller to see.
+                // Do not reveal other roles' reservations in the error.
                 let left = left.filter(|left| wanted.iter().any(|wanted| wanted.is_alike(left)));
                 return Err(ConversionError::Missing { wanted, left });
             };
@@ -249,15 +251,15 @@ impl Resources {
 }
 
 impl Resource {
-    /// Whether no configuration can say it: a dynamic reservation or a persistent volume. (Mesos'
-    /// `needCheckpointing`.)
+    /// Returns whether this is a dynamic reservation or a persistent volume, which the agent's
+    /// configuration cannot express. Mesos calls this `needCheckpointing`.
     pub fn is_made_by_operation(&self) -> bool {
         let dynamic = self.reservations.iter().any(|level| level.kind == ReservationKind::Dynamic);
         dynamic || self.persistence_id().is_some()
     }
 
-    /// The operations that made it, as one step from what an agent is configured with: without dynamic
-    /// reservations and without a volume.
+    /// Returns the conversion that produces this resource from its configured form, which has no
+    /// dynamic reservations and no volume.
     pub fn made_of_configured(&self) -> Conversion {
         let mut configured = without_volume(self);
         let fixed = self.reservations.iter().take(1);
@@ -276,7 +278,7 @@ fn each(resources: &Resources, change: impl Fn(&Resources) -> Resources) -> Vec<
     resources.iter().map(step).collect()
 }
 
-/// The disk that a volume lies on.
+/// Returns the disk resource underlying a volume.
 pub(crate) fn without_volume(volume: &Resource) -> Resource {
     let mut disk = volume.clone();
     let source = volume.disk.as_ref().and_then(|disk| disk.source.clone());

@@ -1,4 +1,4 @@
-//! What a message waits for before it may leave.
+//! Durability positions, which hold a message back until the state it depends on is persisted.
 
 use std::fmt;
 

@@ -1,4 +1,5 @@
-//! Scalars by name: resources without identity, for shares, quotas and totals.
+//! Scalar amounts by name, without reservations or other properties. Used for shares, quotas and
+//! totals.
 
 use std::fmt;
 
@@ -42,7 +43,7 @@ impl Quantities {
         }
     }
 
-    /// What is left; an amount that would go below zero becomes zero.
+    /// Subtracts `amount`, saturating at zero.
     pub fn subtract(&mut self, name: &ResourceName, amount: Scalar) {
         let Ok(at) = self.position(name) else { return };
         self.0[at].1 = self.0[at].1.saturating_sub(amount);

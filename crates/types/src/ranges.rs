@@ -29,7 +29,7 @@ impl Ranges {
         Ok(Ranges(coalesce(pairs)))
     }
 
-    /// One number.
+    /// Creates a set with one number.
     pub fn single(value: u64) -> Ranges {
         Ranges(vec![(value, value)])
     }
@@ -48,7 +48,7 @@ impl Ranges {
         self.0.is_empty()
     }
 
-    /// How many numbers; saturates for the one set that has 2^64.
+    /// Returns the number of values. Saturates for the full range, which has 2^64.
     pub fn count(&self) -> u64 {
         self.0
             .iter()
@@ -93,7 +93,7 @@ impl Ranges {
         self.0 = coalesce(pairs);
     }
 
-    /// Difference: numbers of `other` that are not held do not matter.
+    /// Removes the numbers in `other`. Ignores those that are not in this set.
     pub fn subtract(&mut self, other: &Ranges) {
         let mut taken = other.0.iter().copied().peekable();
         let mut left = Vec::with_capacity(self.0.len() + other.0.len());
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_number_there_is_can_be_taken_and_given_back() {
+    fn adds_and_subtracts_u64_max() {
         let mut all = ranges(&[(0, u64::MAX)]);
         let last = Ranges::single(u64::MAX);
         all.subtract(&last);

@@ -1,4 +1,4 @@
-//! One resource: an amount of something, and what makes it unlike other amounts of the same.
+//! A single resource: its name, amount and properties.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -9,7 +9,7 @@ use mezzo_proto::v1;
 use crate::role::UNRESERVED_ROLE;
 use crate::value::Value;
 
-/// What a resource is of. The names every agent has are kept without allocation.
+/// The name of a resource. The standard names need no heap allocation.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ResourceName(Name);
 
@@ -29,17 +29,18 @@ impl ResourceName {
     pub const CPUS: ResourceName = ResourceName(Name::Cpus);
     /// Disk space, MB (2^20 bytes).
     pub const DISK: ResourceName = ResourceName(Name::Disk);
-    /// GPUs, whole.
+    /// GPUs; whole numbers only.
     pub const GPUS: ResourceName = ResourceName(Name::Gpus);
     /// Memory, MB (2^20 bytes).
     pub const MEM: ResourceName = ResourceName(Name::Mem);
     /// Port numbers.
     pub const PORTS: ResourceName = ResourceName(Name::Ports);
 
-    /// How many scalars have an [ordinal](Self::ordinal).
+    /// Number of names that have an [ordinal](Self::ordinal).
     pub const ORDINALS: usize = 4;
 
-    /// The place in a table of those scalars that any agent may have; `None` for all others.
+    /// Returns an array index for a standard scalar (cpus, disk, gpus, mem), or `None` for any
+    /// other name.
     pub const fn ordinal(&self) -> Option<usize> {
         match self.0 {
             Name::Cpus => Some(0),
@@ -142,12 +143,12 @@ impl Labels {
     }
 }
 
-/// How a reservation came to be.
+/// The origin of a reservation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ReservationKind {
-    /// By the agent's configuration.
+    /// Set in the agent's configuration.
     Static,
-    /// By a framework or an operator.
+    /// Created by a framework or an operator.
     Dynamic,
 }
 
@@ -168,7 +169,7 @@ impl Reservations {
     /// Unreserved.
     pub const NONE: Reservations = Reservations(None);
 
-    /// A static reservation for `role`; none for `*`.
+    /// Returns a static reservation for `role`, or an empty stack for `*`.
     pub fn fixed(role: &str) -> Reservations {
         if role == UNRESERVED_ROLE {
             return Reservations::NONE;
@@ -181,14 +182,14 @@ impl Reservations {
         }])
     }
 
-    /// One more level on top.
+    /// Returns the stack with `reservation` added on top.
     pub fn pushed(&self, reservation: Reservation) -> Reservations {
         let mut stack = self.to_vec();
         stack.push(reservation);
         Reservations::from(stack)
     }
 
-    /// Without the top level.
+    /// Returns the stack without its top level.
     pub fn popped(&self) -> Reservations {
         match self.split_last() {
             Some((_, rest)) => Reservations::from(rest.to_vec()),
@@ -217,31 +218,31 @@ impl fmt::Debug for Reservations {
     }
 }
 
-/// What makes disk space a particular disk or volume.
+/// The properties that identify a disk or a volume.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DiskInfo {
     pub persistence: Option<Persistence>,
-    /// How a task sees it. Says nothing about the resource itself, so comparisons ignore it.
+    /// Mount settings for tasks. They do not identify the resource, so comparisons ignore them.
     pub volume: Option<v1::Volume>,
-    /// Where the space comes from; `None`: the file system of the agent's data directory.
+    /// The underlying disk. `None` means the file system of the agent's data directory.
     pub source: Option<DiskSource>,
 }
 
-/// A persistent volume's name. The principal that made it does not tell volumes apart.
+/// A persistent volume's id and creator. Resource comparisons ignore the principal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Persistence {
     pub id: Arc<str>,
     pub principal: Option<Arc<str>>,
 }
 
-/// What kind of disk.
+/// The type of a disk source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum DiskKind {
     /// A directory whose space can be split.
     Path,
-    /// A mounted file system, given out whole.
+    /// A mounted file system that cannot be split.
     Mount,
-    /// A block device, given out whole.
+    /// A block device that cannot be split.
     Block,
     /// Storage that a resource provider can turn into a mount or a block device.
     Raw,
@@ -263,7 +264,8 @@ impl DiskInfo {
         self.persistence.as_ref().map(|persistence| &*persistence.id)
     }
 
-    /// Whether it is given out whole: a persistent volume, or a disk that cannot be split.
+    /// Returns whether the resource is indivisible: a persistent volume, or a disk that cannot be
+    /// split.
     fn is_whole(&self) -> bool {
         self.persistence.is_some()
             || self.source.as_ref().is_some_and(|source| match source.kind {
@@ -274,14 +276,14 @@ impl DiskInfo {
     }
 }
 
-/// An amount of one thing. Two resources are fungible, and can be added, if all but the value is
-/// the same and neither is whole or shared.
+/// An amount of one resource. Two resources are fungible, and can be merged, if they differ only in
+/// value and neither is indivisible or shared.
 #[derive(Clone, Debug)]
 pub struct Resource {
     pub name: ResourceName,
     pub value: Value,
     pub reservations: Reservations,
-    /// The role it is offered to or used by; `None` while nobody has it.
+    /// The role that the resource is offered to or used by; `None` if unallocated.
     pub allocation_role: Option<Arc<str>>,
     pub disk: Option<Arc<DiskInfo>>,
     /// May be taken back at any time.
@@ -293,7 +295,7 @@ pub struct Resource {
 }
 
 impl Resource {
-    /// Unreserved, unallocated, the agent's own.
+    /// Creates an unreserved, unallocated resource without a provider.
     pub fn new(name: impl Into<ResourceName>, value: Value) -> Resource {
         Resource {
             name: name.into(),
@@ -307,28 +309,30 @@ impl Resource {
         }
     }
 
-    /// The role it is reserved for, the most refined one; `None`: unreserved.
+    /// Returns the role of the topmost reservation, or `None` if unreserved.
     pub fn reservation_role(&self) -> Option<&str> {
         self.reservations.last().map(|top| &*top.role)
     }
 
-    /// The id of the persistent volume that it is.
+    /// Returns the id if this is a persistent volume.
     pub fn persistence_id(&self) -> Option<&str> {
         self.disk.as_ref().and_then(|disk| disk.persistence_id())
     }
 
-    /// Whether both are the same but for the amount; of volumes and whole disks, exactly the same.
+    /// Returns whether the resources differ at most in amount. Volumes and indivisible disks must
+    /// also have the same amount.
     pub fn is_alike(&self, other: &Resource) -> bool {
         self.order(other) == Ordering::Equal
     }
 
-    /// Whether copies of it are counted instead of their values added: shared volumes, persistent
-    /// volumes and whole disks.
+    /// Returns whether lists count copies of this resource instead of adding the values. True for
+    /// shared volumes, persistent volumes and indivisible disks.
     pub(crate) fn is_counted(&self) -> bool {
         self.shared || self.disk.as_ref().is_some_and(|disk| disk.is_whole())
     }
 
-    /// The order of resources in a list. Equal: fungible, or copies of the same counted resource.
+    /// Compares resources for sorting. `Equal` means fungible, or copies of the same counted
+    /// resource.
     pub(crate) fn order(&self, other: &Resource) -> Ordering {
         self.name
             .cmp(&other.name)

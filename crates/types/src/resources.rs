@@ -12,17 +12,19 @@ use crate::shortened::shortened;
 use crate::value::Value;
 use crate::{Ranges, Scalar};
 
-/// Resources that one request may name. Lists are made for a handful: each change of a long one moves all that follow.
+/// Maximum number of resources in a request. Lists are meant to be short: an insertion takes linear
+/// time.
 pub const RESOURCES_MAX: usize = 1000;
 
-/// Resources in canonical form: sorted, fungible ones merged, nothing empty. Equal lists hold the
-/// same, however they came about. A short sorted vector: an agent has a handful of entries, and
-/// walking them beats any map. Copies share it until one of them changes, since offers, ledgers and
-/// allocators hold the same lists many times over.
+/// Resources in canonical form: sorted, with fungible resources merged and no empty entries.
+/// Equality therefore does not depend on how a list was built.
+///
+/// The list is a sorted vector, which beats a map for an agent's few entries. It is copy-on-write,
+/// because offers, ledgers and the allocator hold many copies of the same lists.
 #[derive(Clone, Default)]
 pub struct Resources(Option<Arc<Vec<Entry>>>);
 
-/// A resource and how many copies of it there are: more than one only for those that do not merge.
+/// A resource and its number of copies, which exceeds 1 only for resources that do not merge.
 #[derive(Clone, PartialEq, Eq)]
 struct Entry {
     resource: Resource,
@@ -42,7 +44,7 @@ impl Resources {
         self.0.as_deref().map_or(&[], Vec::as_slice)
     }
 
-    /// Whether both are copies of one list, which makes them equal without a look.
+    /// Returns whether both lists share their storage; a fast path for equality.
     fn is_same_list(&self, other: &Resources) -> bool {
         match (&self.0, &other.0) {
             (Some(own), Some(other)) => Arc::ptr_eq(own, other),
@@ -51,13 +53,13 @@ impl Resources {
         }
     }
 
-    /// For a change, which no copy sees.
+    /// Returns the entries for modification, cloning them first if they are shared.
     fn list_mut(&mut self) -> &mut Vec<Entry> {
         Arc::make_mut(self.0.get_or_insert_default())
     }
 
-    /// Each resource. Copies of a whole disk are yielded one by one; a shared volume is yielded
-    /// once, because its copies are uses of the same space.
+    /// Iterates over the resources. Yields each copy of an indivisible disk. Yields a shared volume
+    /// once, because its copies use the same space.
     pub fn iter(&self) -> impl Iterator<Item = &Resource> {
         self.list().iter().flat_map(|entry| {
             let times = if entry.resource.shared { 1 } else { entry.copies };
@@ -70,7 +72,8 @@ impl Resources {
         self.list().iter().map(|entry| (&entry.resource, entry.copies))
     }
 
-    /// How many copies of exactly this resource there are: the users of a shared volume.
+    /// Returns the number of copies of exactly this resource, for example the uses of a shared
+    /// volume.
     pub fn copies(&self, resource: &Resource) -> u32 {
         match self.position(resource) {
             Ok(at) if self.list()[at].resource.value == resource.value => self.list()[at].copies,
@@ -101,14 +104,14 @@ impl Resources {
         self.list().binary_search_by(|entry| entry.resource.order(resource))
     }
 
-    /// Whether all of `other` is in here. Roles, reservations and all other properties must match:
-    /// unreserved CPUs do not stand in for reserved ones.
+    /// Returns whether this list contains all of `other`. All properties must match: unreserved
+    /// CPUs do not count as reserved CPUs.
     pub fn contains(&self, other: &Resources) -> bool {
         self.is_same_list(other)
             || other.list().iter().all(|asked| self.contains_entry(asked).is_some())
     }
 
-    /// Whether one (or one more) such resource is in here.
+    /// Returns whether this list contains at least `resource`.
     pub fn contains_resource(&self, resource: &Resource) -> bool {
         resource.value.is_empty()
             || self
@@ -124,7 +127,7 @@ impl Resources {
         enough.then_some(at)
     }
 
-    /// What is left without `other`; `None` unless all of `other` is in here.
+    /// Subtracts `other`. Returns `None` unless this list contains all of `other`.
     pub fn checked_sub(&self, other: &Resources) -> Option<Resources> {
         if self.is_same_list(other) {
             return Some(Resources::new());
@@ -147,7 +150,7 @@ impl Resources {
         Some(left)
     }
 
-    /// What is left without `other`, or without as much of it as is in here.
+    /// Subtracts `other`, ignoring any part that this list does not contain.
     pub fn without(&self, other: &Resources) -> Resources {
         let mut left = self.clone();
         for asked in other.list() {
@@ -167,7 +170,7 @@ impl Resources {
         left
     }
 
-    /// Those for which `keep` holds.
+    /// Returns the resources for which `keep` returns true.
     pub fn filter(&self, mut keep: impl FnMut(&Resource) -> bool) -> Resources {
         let mut kept = self.list().iter().filter(|entry| keep(&entry.resource)).peekable();
         match kept.peek() {
@@ -176,7 +179,7 @@ impl Resources {
         }
     }
 
-    /// Each changed by `change`; merges what becomes fungible.
+    /// Applies `change` to each resource and merges resources that become fungible.
     pub fn map(&self, mut change: impl FnMut(&mut Resource)) -> Resources {
         let mut changed = Resources(Some(Arc::new(Vec::with_capacity(self.list().len()))));
         for entry in self.list() {
@@ -187,13 +190,13 @@ impl Resources {
         changed
     }
 
-    /// The same, allocated to `role`.
+    /// Returns a copy that is allocated to `role`.
     pub fn allocate(&self, role: impl Into<Arc<str>>) -> Resources {
         let role = role.into();
         self.map(|resource| resource.allocation_role = Some(role.clone()))
     }
 
-    /// The same, allocated to nobody.
+    /// Returns a copy without allocation roles.
     pub fn unallocated(&self) -> Resources {
         if self.list().iter().all(|entry| entry.resource.allocation_role.is_none()) {
             return self.clone();
@@ -201,22 +204,22 @@ impl Resources {
         self.map(|resource| resource.allocation_role = None)
     }
 
-    /// The roles they are allocated to.
+    /// Returns the distinct allocation roles.
     pub fn allocation_roles(&self) -> BTreeSet<Arc<str>> {
         self.list().iter().filter_map(|entry| entry.resource.allocation_role.clone()).collect()
     }
 
-    /// Those reserved for nobody.
     pub fn unreserved(&self) -> Resources {
         self.filter(|resource| resource.reservations.is_empty())
     }
 
-    /// Those reserved for exactly this role.
+    /// Returns the resources reserved for exactly `role`.
     pub fn reserved(&self, role: &str) -> Resources {
         self.filter(|resource| resource.reservation_role() == Some(role))
     }
 
-    /// Those a framework in `role` may use: unreserved, or reserved for the role or one above it.
+    /// Returns the resources that `role` may use: unreserved, or reserved for the role or an
+    /// ancestor.
     pub fn eligible_for(&self, role: &str) -> Resources {
         self.filter(|resource| match resource.reservation_role() {
             None => true,
@@ -224,14 +227,14 @@ impl Resources {
         })
     }
 
-    /// The same with one more reservation on each.
+    /// Returns a copy with `reservation` added to each resource.
     pub fn push_reservation(&self, reservation: &Reservation) -> Resources {
         self.map(|resource| {
             resource.reservations = resource.reservations.pushed(reservation.clone())
         })
     }
 
-    /// The same without the topmost reservation of each.
+    /// Returns a copy with the topmost reservation removed from each resource.
     pub fn pop_reservation(&self) -> Resources {
         self.map(|resource| resource.reservations = resource.reservations.popped())
     }
@@ -256,13 +259,13 @@ impl Resources {
         self.filter(|resource| resource.persistence_id().is_some())
     }
 
-    /// The names there are, ascending.
+    /// Returns the distinct resource names.
     pub fn names(&self) -> BTreeSet<ResourceName> {
         self.list().iter().map(|entry| entry.resource.name.clone()).collect()
     }
 
-    /// The sum of the scalars of that name, over all reservations and roles; `None` if there is
-    /// none.
+    /// Sums the scalars called `name` over all reservations and roles. Returns `None` if no scalar
+    /// has that name.
     pub fn scalar(&self, name: impl AsRef<str>) -> Option<Scalar> {
         let name = name.as_ref();
         let mut sum = None;
@@ -308,7 +311,7 @@ impl Resources {
         self.ranges(ResourceName::PORTS)
     }
 
-    /// The scalars by name, whatever their other properties.
+    /// Sums the scalars by name, ignoring all other properties.
     pub fn quantities(&self) -> Quantities {
         let mut sums = Quantities::new();
         for resource in self.iter() {
@@ -403,7 +406,7 @@ impl<'a> std::iter::Sum<&'a Resources> for Resources {
     }
 }
 
-/// `cpus:1; mem:128; ports:[31000-31005]`; nothing at all prints as `{}`. The end of long text is left out.
+/// Formats as `cpus:1; mem:128; ports:[31000-31005]`, or `{}` if empty. Long output is truncated.
 impl fmt::Display for Resources {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.is_empty() {

@@ -1,4 +1,4 @@
-//! Resources as an operator writes them: `cpus:4;mem(web):2048;ports:[31000-32000]`, or JSON.
+//! The text syntax of resources: `cpus:4;mem(web):2048;ports:[31000-32000]`, or JSON.
 //!
 //! ```text
 //! resources = [ resource ] { ";" [ resource ] }
@@ -7,8 +7,8 @@
 //! range     = whole "-" whole
 //! ```
 //!
-//! White space around any part means nothing. A role makes a static reservation. What the text
-//! cannot say (disks, volumes) JSON can: an array of `Resource` messages.
+//! Whitespace around any part is ignored. A role creates a static reservation. Disks and volumes
+//! need the JSON form, an array of `Resource` messages.
 
 use mezzo_proto::json::{self, JsonError};
 use mezzo_proto::v1;
@@ -20,11 +20,11 @@ use crate::role::validate_role_syntax;
 use crate::syntax::{Literal, Span, SyntaxError, literal};
 use crate::value::Value;
 
-/// What to show a person whose resources could not be read.
+/// A hint to print after a parse error.
 pub const RESOURCES_SYNTAX_HINT: &str = "write e.g. `cpus:4;mem:2048;ports:[31000-32000]`, with `name(role):value` for a static \
      reservation, or a JSON array of Resource messages";
 
-/// Why a text is not a list of resources.
+/// An error from parsing resources.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ParseResourcesError {
     #[error("{0}")]
@@ -41,12 +41,11 @@ pub enum ParseResourcesError {
 }
 
 impl Resources {
-    /// Reads the text syntax or, if the text begins like JSON, a JSON array. Resources without a
-    /// role get `default_role`: `*`, or the role of a static reservation.
+    /// Parses the text syntax or, if the text starts like JSON, a JSON array. Resources without a
+    /// role are statically reserved for `default_role`, unless that is `*`.
     ///
     /// # Errors
-    /// The first thing that is wrong, where it is and what would be right; see
-    /// [`RESOURCES_SYNTAX_HINT`] for a line of help to print with it.
+    /// The first error and its position. Print [`RESOURCES_SYNTAX_HINT`] with it.
     pub fn parse(text: &str, default_role: &str) -> Result<Resources, ParseResourcesError> {
         if text.trim_start().starts_with(['[', '{']) {
             return Resources::parse_json(text, default_role);
@@ -131,7 +130,7 @@ fn parse_entry(entry: Span<'_>, default_role: &str) -> Result<Resource, SyntaxEr
     Ok(resource)
 }
 
-/// What follows the opening parenthesis.
+/// Parses the text after the opening parenthesis.
 fn parse_role(rest: Span<'_>) -> Result<&str, SyntaxError> {
     let (role, after) =
         rest.split_once(')').ok_or_else(|| rest.after().expected("`)` after the role"))?;
@@ -189,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_what_operators_write() {
+    fn parses_text_syntax() {
         assert_eq!(
             read("cpus:4;mem:2048;disk:10;ports:[31000-32000]"),
             "cpus:4; disk:10; mem:2048; ports:[31000-32000]"
@@ -207,9 +206,8 @@ mod tests {
         );
     }
 
-    /// Each sentence says where, what was expected and what was found.
     #[test]
-    fn says_what_is_wrong_and_where() {
+    fn parse_errors_give_column_expected_and_found() {
         let value = "a number, ranges such as [31000-32000] or a set such as {a,b} as the value of";
         let cases = [
             ("cpus:x", format!("column 6: expected {value} `cpus`, found `x`")),
@@ -264,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn says_what_is_wrong_with_json() {
+    fn json_errors_give_reason() {
         assert_eq!(refuse("[}"), "not JSON: expected value at line 1 column 2");
         assert_eq!(
             refuse("{}"),

@@ -1,12 +1,12 @@
 //! Roles: slash-separated names; `a` is an ancestor of `a/b`.
 
-/// The role of resources that are reserved for nobody.
+/// The role of unreserved resources.
 pub const UNRESERVED_ROLE: &str = "*";
 
-/// Why a text is not a role.
+/// The reason why a role is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RoleError {
-    #[error("role must not be empty; use `*` for resources that are reserved for nobody")]
+    #[error("role must not be empty; use `*` for unreserved resources")]
     Empty,
     #[error("role `{role}` begins with a slash")]
     LeadingSlash { role: String },
@@ -26,10 +26,11 @@ pub enum RoleError {
     TooLong { bytes: usize },
 }
 
-/// Longest new role, in bytes. Every resource of a task names its role, and so does each record of it.
+/// Maximum length of a new role, in bytes. The role is repeated in every resource of a task, and in
+/// every record of that task.
 pub const ROLE_BYTES_MAX: usize = 1024;
 
-/// Checks a role that somebody asks for; `*` alone is a role.
+/// Validates a role from a request. `*` alone is valid.
 pub fn validate_role(role: &str) -> Result<(), RoleError> {
     if role.len() > ROLE_BYTES_MAX {
         return Err(RoleError::TooLong { bytes: role.len() });
@@ -37,8 +38,8 @@ pub fn validate_role(role: &str) -> Result<(), RoleError> {
     validate_role_syntax(role)
 }
 
-/// Checks a role that may be in use already: earlier releases wrote down roles of any length, with the reservations and volumes
-/// that belong to them.
+/// Validates a role without the length limit. Earlier releases persisted reservations and volumes
+/// with roles of any length.
 pub(crate) fn validate_role_syntax(role: &str) -> Result<(), RoleError> {
     let owned = || role.to_owned();
     if role == UNRESERVED_ROLE {
@@ -76,12 +77,12 @@ pub(crate) fn validate_role_syntax(role: &str) -> Result<(), RoleError> {
     Ok(())
 }
 
-/// Whether `role` lies strictly below `ancestor`: `a/b` below `a`.
+/// Returns whether `role` is a descendant of `ancestor`, as `a/b` is of `a`.
 pub fn is_strict_subrole(role: &str, ancestor: &str) -> bool {
     role.strip_prefix(ancestor).is_some_and(|rest| rest.starts_with('/'))
 }
 
-/// Whether `role` is `ancestor` or lies below it.
+/// Returns whether `role` is `ancestor` or a descendant of it.
 pub fn is_same_or_subrole(role: &str, ancestor: &str) -> bool {
     role == ancestor || is_strict_subrole(role, ancestor)
 }
@@ -91,12 +92,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_rule_has_its_sentence() {
+    fn each_rule_has_its_error_message() {
         for role in ["*", "web", "eng/web", "a.b", "x-", "a/b/c/d"] {
             assert_eq!(validate_role(role), Ok(()), "{role}");
         }
         let refused = [
-            ("", "role must not be empty; use `*` for resources that are reserved for nobody"),
+            ("", "role must not be empty; use `*` for unreserved resources"),
             ("/a", "role `/a` begins with a slash"),
             ("a/", "role `a/` ends with a slash"),
             ("a//b", "role `a//b` has two slashes in a row"),

@@ -2,12 +2,12 @@
 
 use std::fmt;
 
-/// An amount in thousandths. Arithmetic is exact, so that no number of launches and terminations
-/// makes an agent gain or lose a sliver of CPU; on the wire an amount is a double.
+/// An amount in thousandths. Arithmetic is exact, so launches and terminations accumulate no
+/// rounding errors. On the wire an amount is a double.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Scalar(i64);
 
-/// Why a double or a text is not an amount.
+/// The reason why a number is not a valid amount.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ScalarError {
     #[error("is not a finite number")]
@@ -19,8 +19,8 @@ pub enum ScalarError {
 impl Scalar {
     pub const ZERO: Scalar = Scalar(0);
     pub const ONE: Scalar = Scalar(1000);
-    /// 10^12: an exabyte in MB. Thousandths of it are whole numbers in a double, so that every
-    /// amount crosses the wire unharmed, and thousands of them still add up without overflow.
+    /// The largest amount, 10^12 (an exabyte in MB). A double holds its thousandths exactly, so
+    /// every amount round-trips on the wire. Thousands of such amounts add up without overflow.
     pub const MAX: Scalar = Scalar(1_000_000_000_000_000);
 
     pub const fn from_thousandths(thousandths: i64) -> Scalar {
@@ -67,13 +67,13 @@ impl Scalar {
         Scalar(self.0.saturating_add(other.0))
     }
 
-    /// Never less than zero: for "what is left of this".
+    /// Subtracts `other`, saturating at zero.
     pub fn saturating_sub(self, other: Scalar) -> Scalar {
         Scalar(self.0.saturating_sub(other.0).max(0))
     }
 }
 
-/// As short as it can be: `2`, `0.5`, `1.125`.
+/// Formats without trailing zeros: `2`, `0.5`, `1.125`.
 impl fmt::Display for Scalar {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (whole, part) = (self.0.unsigned_abs() / 1000, self.0.unsigned_abs() % 1000);
@@ -123,7 +123,7 @@ mod tests {
         assert_eq!(print(0), "0");
     }
 
-    /// A double would be off after the first few of these.
+    /// A double would drift after a few iterations.
     #[test]
     fn a_million_operations_leave_no_drift() {
         let tenth = Scalar::from_f64(0.1).unwrap();
@@ -132,7 +132,7 @@ mod tests {
         for _ in 0..250_000 {
             sum = sum.checked_add(tenth).unwrap();
             sum = sum.checked_add(third).unwrap();
-            // Through the wire type each time, as offers and tasks go.
+            // Convert through the wire type each time, as offers and tasks do.
             sum = Scalar::from_f64(sum.to_f64()).unwrap();
             sum = sum.checked_sub(tenth).unwrap();
             sum = sum.checked_sub(third).unwrap();
@@ -142,7 +142,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_amount_survives_the_wire(thousandths in -Scalar::MAX.0..=Scalar::MAX.0) {
+        fn every_amount_round_trips_through_f64(thousandths in -Scalar::MAX.0..=Scalar::MAX.0) {
             let scalar = Scalar::from_thousandths(thousandths);
             prop_assert_eq!(Scalar::from_f64(scalar.to_f64()), Ok(scalar));
             let read: f64 = scalar.to_string().parse().unwrap();

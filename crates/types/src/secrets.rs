@@ -1,19 +1,20 @@
-//! Secrets that a framework sends by value: they reach the task, and nobody else. What is written down or shown has them
-//! *withheld*: a secret of type VALUE that has none, which no framework may send.
+//! Redaction of inline secrets. Only the task receives their values. In persisted or displayed
+//! messages a secret is *withheld*: it has type VALUE but no value. Frameworks may not send such a
+//! secret.
 
 use mezzo_proto::v1;
 
-/// What may hold secrets.
+/// A message that may contain secrets.
 pub trait HasSecrets: Clone {
-    /// Calls `visit` with each secret, whichever type it has.
+    /// Calls `visit` with each secret, of any type.
     fn each_secret(&mut self, visit: &mut dyn FnMut(&mut v1::Secret));
 
-    /// Takes the values out.
+    /// Removes the values of all secrets.
     fn withhold_secrets(&mut self) {
         self.each_secret(&mut |secret| secret.value = None);
     }
 
-    /// A copy without the values; `None`, and no copy, if there are none.
+    /// Returns a redacted copy, or `None` if there are no values to remove.
     fn without_secrets(&mut self) -> Option<Self> {
         let mut found = false;
         self.each_secret(&mut |secret| found |= secret.value.is_some());
@@ -24,7 +25,7 @@ pub trait HasSecrets: Clone {
         })
     }
 
-    /// Whether a value was withheld, and is needed.
+    /// Returns whether the value of any secret was withheld.
     fn lacks_secrets(&self) -> bool {
         let mut lacks = false;
         self.clone().each_secret(&mut |secret| lacks |= is_withheld(secret));
@@ -32,7 +33,7 @@ pub trait HasSecrets: Clone {
     }
 }
 
-/// Whether a volume is a secret, and nothing else.
+/// Returns whether the volume's source is a secret.
 pub fn is_secret_volume(volume: &v1::Volume) -> bool {
     let is_secret = |source: &v1::volume::Source| {
         source.r#type() == v1::volume::source::Type::Secret && source.secret.is_some()
@@ -40,7 +41,7 @@ pub fn is_secret_volume(volume: &v1::Volume) -> bool {
     volume.source.as_ref().is_some_and(is_secret)
 }
 
-/// Whether the value of a secret was taken out of what it came in.
+/// Returns whether the secret's value was removed.
 fn is_withheld(secret: &v1::Secret) -> bool {
     secret.r#type() == v1::secret::Type::Value && secret.value.is_none()
 }
@@ -116,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_withheld_wherever_they_are() {
+    fn withholds_values_in_all_nested_messages() {
         use prost::Message;
         let secret = command(b"hunter2");
         let source = v1::volume::Source {

@@ -1,8 +1,9 @@
-//! Text of limited length.
+//! Truncation of formatted text.
 
 use std::fmt::{self, Write};
 
-/// Maximum length of resources as text, in bytes. Labels of reservations can be megabytes long, and sentences name what there is.
+/// Maximum length of formatted resources, in bytes. Error messages quote resources, and reservation
+/// labels can be megabytes long.
 const BYTES_MAX: usize = 1000;
 
 /// Formats a value, and replaces the end of long text by an ellipsis.

@@ -4,14 +4,14 @@ use std::fmt;
 
 use crate::{ItemSet, Ranges, Scalar};
 
-/// Where a text departs from the syntax.
+/// A syntax error and its position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SyntaxError {
-    /// In characters, from 1.
+    /// Position in characters, starting at 1.
     pub column: usize,
     /// The text at that place; empty at the end.
     pub found: String,
-    /// What would have been right there.
+    /// Description of the expected input.
     pub expected: String,
 }
 
@@ -27,7 +27,7 @@ impl fmt::Display for SyntaxError {
 
 impl std::error::Error for SyntaxError {}
 
-/// A part of a text that knows where in it it lies.
+/// A substring and its position in the whole text.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Span<'a> {
     whole: &'a str,
@@ -52,7 +52,7 @@ impl<'a> Span<'a> {
         Span { whole: self.whole, start: self.start + from, end: self.start + to }
     }
 
-    /// Without white space at either end. What is all white space becomes its own end.
+    /// Trims whitespace. A blank span becomes an empty span at its end.
     pub(crate) fn trim(self) -> Span<'a> {
         let text = self.text();
         let from = text.len() - text.trim_start().len();
@@ -74,13 +74,13 @@ impl<'a> Span<'a> {
         parts
     }
 
-    /// What lies before and after the first such (ASCII) character.
+    /// Splits at the first `separator`.
     pub(crate) fn split_once(self, separator: char) -> Option<(Span<'a>, Span<'a>)> {
         let at = self.text().find(separator)?;
         Some((self.cut(0, at), self.cut(at + separator.len_utf8(), self.text().len())))
     }
 
-    /// What lies inside a pair of delimiters that the text begins with.
+    /// Returns the text between the delimiters. The span must start with `open`.
     fn inside(self, open: char, close: char, what: &str) -> Result<Span<'a>, SyntaxError> {
         let text = self.text();
         if let Some(at) = text.find(close)
@@ -97,12 +97,12 @@ impl<'a> Span<'a> {
         }
     }
 
-    /// The empty place behind it.
+    /// Returns the empty span at the end of this span.
     pub(crate) fn after(self) -> Span<'a> {
         Span { start: self.end, ..self }
     }
 
-    /// This is not what should be here.
+    /// Builds an error that points at this span.
     pub(crate) fn expected(self, expected: impl Into<String>) -> SyntaxError {
         SyntaxError {
             column: self.whole[..self.start].chars().count() + 1,
@@ -112,7 +112,7 @@ impl<'a> Span<'a> {
     }
 }
 
-/// A value that a text may hold.
+/// A parsed value.
 pub(crate) enum Literal<'a> {
     Scalar(Scalar),
     Ranges(Ranges),
@@ -121,7 +121,7 @@ pub(crate) enum Literal<'a> {
     Text(Span<'a>),
 }
 
-/// Reads a value: `[` begins ranges, `{` a set, what reads as a number is one.
+/// Parses a value: ranges after `[`, a set after `{`, otherwise a number or text.
 pub(crate) fn literal(span: Span<'_>) -> Result<Literal<'_>, SyntaxError> {
     let span = span.trim();
     match span.text().as_bytes().first() {
@@ -131,7 +131,7 @@ pub(crate) fn literal(span: Span<'_>) -> Result<Literal<'_>, SyntaxError> {
     }
 }
 
-/// A number as people write it; infinities and the like are not numbers.
+/// Parses a decimal number. Returns `None` for other text, including `inf` and `nan`.
 fn scalar(span: Span<'_>) -> Result<Option<Scalar>, SyntaxError> {
     let text = span.text();
     let looks_numeric =

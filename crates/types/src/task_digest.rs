@@ -6,13 +6,14 @@ use sha2::{Digest, Sha256};
 
 use crate::{FrameworkId, TaskId};
 
-/// Tasks, and what their frameworks say of themselves, in 32 bytes. Frameworks choose the ids of tasks, so that these must not
-/// be able to make two lists look the same: SHA-256, with the length before each part.
+/// A SHA-256 digest of an agent's task ids and `FrameworkInfo`s. Each part is length-prefixed, so
+/// that frameworks cannot cause a collision through their choice of task ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TaskDigest([u8; 32]);
 
 impl TaskDigest {
-    /// Of `tasks` and of all `frameworks` that have tasks or executors there, both in the order of their ids.
+    /// Hashes the `frameworks` that have tasks or executors on the agent, and its `tasks`. Both
+    /// must be sorted by id.
     pub fn new<'a>(
         frameworks: impl IntoIterator<Item = &'a FrameworkInfo>,
         tasks: impl IntoIterator<Item = (&'a FrameworkId, &'a TaskId)>,
@@ -25,7 +26,7 @@ impl TaskDigest {
         for info in frameworks {
             add(&info.encode_to_vec());
         }
-        // No framework is nothing at all.
+        // An empty part separates the lists: an encoded `FrameworkInfo` is never empty.
         add(b"");
         for (framework, task) in tasks {
             add(framework.as_str().as_bytes());
@@ -53,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_same_is_equal() {
+    fn different_inputs_give_different_digests() {
         let all = [
             digest(&[], &[]),
             digest(&["f"], &[]),

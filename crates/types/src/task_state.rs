@@ -1,9 +1,9 @@
-//! Which task states end a task.
+//! Terminal task states.
 
 use mezzo_proto::v1::TaskState;
 
-/// Whether a task in this state is over for good: no update can follow it and its resources are
-/// free. `TASK_UNREACHABLE` and `TASK_UNKNOWN` are not terminal: the task may still be running.
+/// Returns whether the state is terminal: no update can follow, and the task's resources are free.
+/// `TASK_UNREACHABLE` and `TASK_UNKNOWN` are not terminal, because the task may still be running.
 pub fn is_terminal(state: TaskState) -> bool {
     match state {
         TaskState::TaskFinished

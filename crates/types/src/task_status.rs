@@ -2,7 +2,7 @@
 
 use mezzo_proto::v1::TaskStatus;
 
-/// Returns the status without all that can be large: its message, data, labels and the like.
+/// Returns the status without the fields that can be large, such as message, data and labels.
 pub fn essential_status(status: &TaskStatus) -> TaskStatus {
     TaskStatus {
         task_id: status.task_id.clone(),

@@ -1,8 +1,9 @@
-//! As whom tasks run.
+//! The user that a task runs as.
 
 use mezzo_proto::v1;
 
-/// The user that the task names, or else its executor; `None`: that of the framework.
+/// Returns the user of the task's command, or else of its executor. `None` means the framework's
+/// user.
 pub fn user_of(info: &v1::TaskInfo) -> Option<&str> {
     let own = info.command.as_ref().and_then(|command| command.user.as_deref());
     let executor = info.executor.as_ref().and_then(|executor| executor.command.as_ref());

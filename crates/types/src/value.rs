@@ -1,4 +1,4 @@
-//! What a resource amounts to: a scalar, ranges or a set.
+//! The value of a resource: a scalar, ranges or a set.
 
 use std::fmt;
 
@@ -22,7 +22,7 @@ impl Value {
         }
     }
 
-    /// Whether there is nothing of it.
+    /// Returns whether the value is zero or has no elements.
     pub fn is_empty(&self) -> bool {
         match self {
             Value::Scalar(scalar) => scalar.is_zero(),
@@ -31,7 +31,7 @@ impl Value {
         }
     }
 
-    /// Whether `other` is of the same kind and all of it is in here.
+    /// Returns whether `other` is of the same kind and fully contained in this value.
     pub fn contains(&self, other: &Value) -> bool {
         match (self, other) {
             (Value::Scalar(held), Value::Scalar(asked)) => held >= asked,
@@ -41,7 +41,7 @@ impl Value {
         }
     }
 
-    /// Sum or union. The caller has made sure of the kinds; other kinds are left alone.
+    /// Adds `other`, which must be of the same kind.
     pub(crate) fn add(&mut self, other: &Value) {
         match (self, other) {
             (Value::Scalar(held), Value::Scalar(more)) => *held = held.saturating_add(*more),
@@ -51,7 +51,7 @@ impl Value {
         }
     }
 
-    /// Difference. The caller has made sure that `self` contains `other`.
+    /// Subtracts `other`, which `self` must contain.
     pub(crate) fn subtract(&mut self, other: &Value) {
         match (self, other) {
             (Value::Scalar(held), Value::Scalar(less)) => *held = held.saturating_sub(*less),

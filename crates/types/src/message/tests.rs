@@ -55,7 +55,7 @@ fn both_reservation_formats_mean_the_same() {
 
 #[test]
 #[expect(deprecated, reason = "the older format is what is tested")]
-fn the_older_format_cannot_say_a_refined_reservation() {
+fn older_format_cannot_express_refined_reservation() {
     let web = Resource::from_proto(&message(&scalar(
         "cpus",
         "1",
@@ -77,7 +77,7 @@ fn the_older_format_cannot_say_a_refined_reservation() {
 }
 
 #[test]
-fn everything_a_disk_can_be_comes_back_from_its_message() {
+fn all_disk_fields_round_trip() {
     let fields = r#","reservations":[{"type":"STATIC","role":"db"}],
         "allocation_info":{"role":"db"}, "provider_id":{"value":"p1"}, "shared":{},
         "disk":{"persistence":{"id":"v1","principal":"alice"},
@@ -94,7 +94,7 @@ fn everything_a_disk_can_be_comes_back_from_its_message() {
 }
 
 #[test]
-fn each_rule_has_its_sentence() {
+fn each_rule_has_its_error_message() {
     let dynamic = r#""reservations":[{"type":"DYNAMIC","role":"web"}]"#;
     let cases = [
         (scalar("", "1", ""), "it has no name"),
@@ -109,7 +109,7 @@ fn each_rule_has_its_sentence() {
         (scalar("cpus", "0.0004", ""), "its amount 0.0004 rounds to 0; the smallest amount is 0.001"),
         (scalar("cpus", "\"Infinity\"", ""), "its amount inf is not a finite number"),
         (scalar("mem", "1e13", ""), "its amount 10000000000000 is beyond 10^12, the largest amount"),
-        (scalar("gpus", "1.5", ""), "its amount is 1.5; GPUs are given out whole"),
+        (scalar("gpus", "1.5", ""), "its amount is 1.5; GPUs must be whole numbers"),
         (
             r#"{"name":"ports","type":"RANGES","ranges":{"range":[{"begin":2,"end":1}]}}"#.into(),
             "the range 2-1 ends before it begins",
@@ -154,7 +154,7 @@ fn each_rule_has_its_sentence() {
         ),
         (
             scalar("disk", "1", r#","disk":{"source":{"type":"RAW","mount":{"root":"/x"}}}"#),
-            "its `disk.source.mount` does not go with the type of the source",
+            "its `disk.source.mount` does not match the type of the source",
         ),
         (
             scalar("disk", "1", r#","disk":{"persistence":{"id":"v"}}"#),
@@ -166,13 +166,13 @@ fn each_rule_has_its_sentence() {
         ),
         (
             scalar("cpus", "1", &format!(r#","revocable":{{}},{dynamic}"#)),
-            "it is revocable and dynamically reserved; revocable resources cannot be",
+            "a revocable resource cannot be dynamically reserved",
         ),
         (
             scalar("disk", "1", r#","role":"a","revocable":{},"disk":{"persistence":{"id":"v"}}"#),
-            "it is revocable and a persistent volume; revocable resources cannot be",
+            "a revocable resource cannot be a persistent volume",
         ),
-        (scalar("disk", "1", r#","shared":{}"#), "it is shared; only persistent volumes can be"),
+        (scalar("disk", "1", r#","shared":{}"#), "only persistent volumes can be shared"),
     ];
     for (text, sentence) in cases {
         assert_eq!(refuse(&text), sentence, "for {text}");

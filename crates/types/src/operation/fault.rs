@@ -1,21 +1,21 @@
-//! What an operation can break.
+//! Errors of resource operations.
 
 use crate::message::ResourceError;
 use crate::resources::{RESOURCES_MAX, Resources};
 use crate::scalar::Scalar;
 
-/// The rule that an operation breaks. Each sentence names the field within the operation.
+/// The reason why an operation is invalid. Field names are relative to the operation.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum OperationFault {
-    #[error("the operation has no type, or one that is not known")]
+    #[error("the operation's type is missing or unknown")]
     NoType,
-    #[error("its type is {0}, which is no operation on resources")]
+    #[error("its type is {0}, which is not a resource operation")]
     NoResources(&'static str),
     #[error("its type is {kind} but it has no '{field}'")]
     NoBody { kind: &'static str, field: &'static str },
     #[error("'{field}' is invalid: {error}")]
     Resource { field: &'static str, error: ResourceError },
-    #[error("'{0}' is empty: name what the operation is about")]
+    #[error("'{0}' is empty: specify at least one resource")]
     Empty(&'static str),
     #[error(
         "'{field}' names {count} resources: it may name at most {RESOURCES_MAX}; use several operations"
@@ -28,13 +28,15 @@ pub enum OperationFault {
     )]
     NoProvider { field: &'static str, resource: String, provider: String },
     #[error(
-        "{kind} is for disks of a resource provider, and this version of Mezzo has none: make volumes of the agent's own disk with RESERVE and CREATE"
+        "{kind} needs a resource provider, which this version of Mezzo does not support: \
+         create volumes on the agent's own disk with RESERVE and CREATE"
     )]
     DiskOfProvider { kind: &'static str },
     #[error("'{field}' has {resource}, which is not dynamically reserved")]
     NotDynamic { field: &'static str, resource: String },
     #[error(
-        "'{field}' has resources with different reservations, {first} and {other}: with 'reserve.source' all must be reserved alike"
+        "'{field}' has resources with different reservations, {first} and {other}: with \
+         'reserve.source' all must have the same reservations"
     )]
     MixedReservations { field: &'static str, first: String, other: String },
     #[error(
@@ -46,23 +48,24 @@ pub enum OperationFault {
     )]
     UnreservesVolume(String),
     #[error(
-        "'reserve.resources' has the persistent volume {0}: its disk is reserved before the volume is made"
+        "'reserve.resources' has the persistent volume {0}: reserve the disk before creating \
+         the volume"
     )]
     ReservesVolume(String),
     #[error(
-        "'{field}' has {resource}, which is no persistent volume: it has no 'disk.persistence'"
+        "'{field}' has {resource}, which is not a persistent volume: it has no 'disk.persistence'"
     )]
     NoVolume { field: &'static str, resource: String },
     #[error(
-        "'{field}' has {resource} without 'disk.volume': it says where in the sandbox the volume is to be"
+        "'{field}' has {resource} without 'disk.volume': set it to give the volume's path in \
+         the sandbox"
     )]
     NoMount { field: &'static str, resource: String },
-    #[error(
-        "'{field}' has {resource} with 'disk.volume.mode' RO: a persistent volume is made to be written to"
-    )]
+    #[error("'{field}' has {resource} with 'disk.volume.mode' RO: the mode must be RW")]
     ReadOnly { field: &'static str, resource: String },
     #[error(
-        "'{field}' has {resource} with 'disk.volume.host_path': where a persistent volume lies is the agent's choice"
+        "'{field}' has {resource} with 'disk.volume.host_path': leave it unset; the agent \
+         chooses the path"
     )]
     HostPath { field: &'static str, resource: String },
     #[error(
@@ -70,7 +73,8 @@ pub enum OperationFault {
     )]
     ContainerPath { field: &'static str, resource: String, path: String, rule: &'static str },
     #[error(
-        "'{field}' has {resource} on a {kind} disk: volumes are made on the agent's own disk, PATH and MOUNT disks"
+        "'{field}' has {resource} on a {kind} disk: a volume needs the agent's default disk, a \
+         PATH disk or a MOUNT disk"
     )]
     DiskKind { field: &'static str, resource: String, kind: &'static str },
     #[error("'{field}' has {resource} whose 'disk' has neither 'persistence' nor 'source'")]
@@ -82,12 +86,12 @@ pub enum OperationFault {
     #[error("'{field}' is {amount}: it must be greater than 0")]
     NotPositive { field: &'static str, amount: f64 },
     #[error(
-        "'grow_volume.addition' is {addition}, which is no more of the disk {disk} that the volume lies on"
+        "'grow_volume.addition' is {addition}: it must match the volume's underlying disk, {disk}"
     )]
     OtherDisk { addition: String, disk: String },
-    #[error("'grow_volume.volume' is on a MOUNT disk, which is given out whole")]
+    #[error("'grow_volume.volume' is on a MOUNT disk, which cannot be resized")]
     GrowsMount,
-    #[error("'shrink_volume.volume' is on a MOUNT disk, which is given out whole")]
+    #[error("'shrink_volume.volume' is on a MOUNT disk, which cannot be resized")]
     ShrinksMount,
     #[error(
         "'shrink_volume.subtract' is {subtract}: it must be less than the volume's size, {size}"
@@ -95,12 +99,14 @@ pub enum OperationFault {
     ShrinksToNothing { subtract: Scalar, size: Scalar },
 }
 
-/// Why a step of an operation cannot be carried out on some resources.
+/// The reason why a conversion cannot be applied.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ConversionError {
-    /// `left` has resources of the kinds in `wanted` only.
-    #[error("it takes {wanted}, but there is {left}")]
+    /// Some resources are missing. `left` contains only the kinds of resources in `wanted`.
+    #[error("it needs {wanted}, but only {left} is available")]
     Missing { wanted: Resources, left: Resources },
-    #[error("{volume} is in use elsewhere: a shared volume is destroyed when nobody uses it")]
+    #[error(
+        "{volume} is in use elsewhere: a shared volume can be destroyed only when it is unused"
+    )]
     OtherCopies { volume: Resources },
 }

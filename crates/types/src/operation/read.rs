@@ -1,4 +1,4 @@
-//! Reading an operation with every rule checked that it alone decides.
+//! Context-free validation of operation messages.
 
 use std::collections::BTreeSet;
 
@@ -53,7 +53,7 @@ fn reserve(body: &v1::offer::operation::Reserve) -> Result<ResourceOperation, Fa
         if !is_dynamic(resource) {
             return Err(Fault::NotDynamic { field, resource: resource.to_string() });
         }
-        // Where its data lies depends on the role.
+        // The path of a volume's data depends on its role, so the role cannot change.
         if resource.persistence_id().is_some() {
             return Err(Fault::ReservesVolume(resource.to_string()));
         }
@@ -109,7 +109,7 @@ fn grow(body: &v1::offer::operation::GrowVolume) -> Result<ResourceOperation, Fa
     let Some(addition) = addition.iter().next().cloned() else {
         return Err(Fault::NotPositive { field, amount });
     };
-    // The disk of the volume and the addition must be one and the same: adding them gives one resource.
+    // The addition matches the volume's disk if the two merge into one resource.
     let mut both = Resources::from(without_volume(&volume));
     both.insert(addition.clone());
     if both.iter().count() != 1 {
@@ -183,8 +183,8 @@ fn volumes(field: &'static str, messages: &[v1::Resource]) -> Result<Resources, 
     Ok(volumes)
 }
 
-/// Where a volume may be in a sandbox: at a relative path that stays within. The rule that is broken
-/// follows "the path".
+/// Checks that a volume's path is relative and stays inside the sandbox. The error is a phrase that
+/// completes "the path …".
 pub fn validate_container_path(path: &str) -> Result<(), &'static str> {
     if path.is_empty() {
         return Err("is empty: name a path within the sandbox");
@@ -201,7 +201,7 @@ pub fn validate_container_path(path: &str) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// Resources of the agent itself, at least one.
+/// Converts a list that must be non-empty and must not come from a resource provider.
 fn list(field: &'static str, messages: &[v1::Resource]) -> Result<Resources, Fault> {
     if messages.len() > RESOURCES_MAX {
         return Err(Fault::TooMany { field, count: messages.len() });

@@ -21,7 +21,7 @@ fn reserved(text: &str, role: &str) -> Resources {
     parse(text).push_reservation(&dynamic(role, None))
 }
 
-/// A volume of so many MB for `role`.
+/// Returns a volume of `mb` megabytes for `role`.
 fn volume(id: &str, role: &str, mb: u32) -> Resource {
     let disk = reserved(&format!("disk:{mb}"), role);
     let mut volume = disk.iter().next().unwrap().clone();
@@ -52,7 +52,7 @@ fn refuse(text: &str) -> String {
 }
 
 #[test]
-fn a_volume_lives_and_dies_on_reserved_disk() {
+fn volume_lifecycle_restores_original_resources() {
     let agent = parse("cpus:2;disk:100");
     let reserve = ResourceOperation::Reserve {
         source: parse("disk:60"),
@@ -86,25 +86,25 @@ fn a_volume_lives_and_dies_on_reserved_disk() {
 }
 
 #[test]
-fn what_is_not_there_cannot_be_converted() {
+fn rejects_conversion_of_missing_resources() {
     let reserve = ResourceOperation::Reserve {
         source: parse("cpus:3"),
         resources: reserved("cpus:3", "web"),
     };
     let error = parse("cpus:2").convert(&reserve.conversions()).unwrap_err();
-    assert_eq!(error.to_string(), "it takes cpus:3, but there is cpus:2");
+    assert_eq!(error.to_string(), "it needs cpus:3, but only cpus:2 is available");
 }
 
 #[test]
-fn errors_do_not_show_reservations_of_others() {
+fn errors_hide_reservations_of_other_roles() {
     let agent = parse("cpus:2;disk:9") + reserved("disk:50", "payroll") + reserved("disk:1", "web");
     let unreserve = ResourceOperation::Unreserve { resources: reserved("disk:7", "web") };
     let error = agent.convert(&unreserve.conversions()).unwrap_err().to_string();
-    assert_eq!(error, "it takes disk(dynamic web):7, but there is disk(dynamic web):1");
+    assert_eq!(error, "it needs disk(dynamic web):7, but only disk(dynamic web):1 is available");
 }
 
 #[test]
-fn a_shared_volume_is_destroyed_with_its_last_use() {
+fn destroys_shared_volume_only_without_other_copies() {
     let mut shared = volume("v", "web", 10);
     shared.shared = true;
     let destroy = ResourceOperation::Destroy { volumes: shared.clone().into() }.conversions();
@@ -129,7 +129,7 @@ fn a_reservation_moves_to_another_role_in_one_step() {
 }
 
 #[test]
-fn both_reservation_formats_say_the_same() {
+fn both_reservation_formats_are_equivalent() {
     let older = read(
         r#"{"type": "RESERVE", "reserve": {"resources": [{"name": "cpus", "type": "SCALAR",
             "scalar": {"value": 1}, "role": "web", "reservation": {"principal": "p"}}]}}"#,
@@ -145,7 +145,7 @@ fn both_reservation_formats_say_the_same() {
 }
 
 #[test]
-fn each_rule_has_its_sentence() {
+fn each_rule_has_its_error_message() {
     let cpus = r#"{"name": "cpus", "type": "SCALAR", "scalar": {"value": 1}}"#;
     let disk = |more: &str| {
         format!(
@@ -174,10 +174,10 @@ fn each_rule_has_its_sentence() {
     };
     let shown = "disk(dynamic web)[volume v]:64";
     let cases = [
-        ("{}".to_owned(), "the operation has no type, or one that is not known".to_owned()),
+        ("{}".to_owned(), "the operation's type is missing or unknown".to_owned()),
         (
             r#"{"type": "LAUNCH", "launch": {}}"#.to_owned(),
-            "its type is LAUNCH, which is no operation on resources".to_owned(),
+            "its type is LAUNCH, which is not a resource operation".to_owned(),
         ),
         (
             r#"{"type": "RESERVE"}"#.to_owned(),
@@ -185,7 +185,7 @@ fn each_rule_has_its_sentence() {
         ),
         (
             r#"{"type": "RESERVE", "reserve": {}}"#.to_owned(),
-            "'reserve.resources' is empty: name what the operation is about".to_owned(),
+            "'reserve.resources' is empty: specify at least one resource".to_owned(),
         ),
         (
             format!(r#"{{"type": "RESERVE", "reserve": {{"resources": [{cpus}]}}}}"#),
@@ -207,8 +207,8 @@ fn each_rule_has_its_sentence() {
         ),
         (
             create(&disk("")),
-            "'create.volumes' has disk(dynamic web):64, which is no persistent volume: it has no \
-             'disk.persistence'"
+            "'create.volumes' has disk(dynamic web):64, which is not a persistent volume: it \
+             has no 'disk.persistence'"
                 .to_owned(),
         ),
         (
@@ -220,8 +220,8 @@ fn each_rule_has_its_sentence() {
         (
             create(&disk(r#", "disk": {"persistence": {"id": "v"}}"#)),
             format!(
-                "'create.volumes' has {shown} without 'disk.volume': it says where in the sandbox the \
-                 volume is to be"
+                "'create.volumes' has {shown} without 'disk.volume': set it to give the \
+                 volume's path in the sandbox"
             ),
         ),
         (
@@ -241,15 +241,14 @@ fn each_rule_has_its_sentence() {
         (
             create(&volume("d", r#", "host_path": "/etc""#)),
             format!(
-                "'create.volumes' has {shown} with 'disk.volume.host_path': where a persistent volume \
-                 lies is the agent's choice"
+                "'create.volumes' has {shown} with 'disk.volume.host_path': leave it unset; \
+                 the agent chooses the path"
             ),
         ),
         (
             create(&volume("d", "").replace("RW", "RO")),
             format!(
-                "'create.volumes' has {shown} with 'disk.volume.mode' RO: a persistent volume is made \
-                 to be written to"
+                "'create.volumes' has {shown} with 'disk.volume.mode' RO: the mode must be RW"
             ),
         ),
         (
@@ -259,8 +258,8 @@ fn each_rule_has_its_sentence() {
         ),
         (
             grow(&volume("d", ""), cpus),
-            "'grow_volume.addition' is cpus:1, which is no more of the disk disk(dynamic web):64 that \
-             the volume lies on"
+            "'grow_volume.addition' is cpus:1: it must match the volume's underlying disk, \
+             disk(dynamic web):64"
                 .to_owned(),
         ),
         (
@@ -280,8 +279,8 @@ fn each_rule_has_its_sentence() {
             format!(
                 r#"{{"type": "CREATE_DISK", "create_disk": {{"source": {cpus}, "target_type": "MOUNT"}}}}"#
             ),
-            "CREATE_DISK is for disks of a resource provider, and this version of Mezzo has none: make \
-             volumes of the agent's own disk with RESERVE and CREATE"
+            "CREATE_DISK needs a resource provider, which this version of Mezzo does not \
+             support: create volumes on the agent's own disk with RESERVE and CREATE"
                 .to_owned(),
         ),
         (
@@ -334,7 +333,7 @@ fn possible() -> impl Strategy<Value = (Resources, ResourceOperation)> {
 }
 
 proptest! {
-    /// Nothing is made or lost; the way back leads back; a message says the same.
+    /// Also checks that operations round-trip through protobuf and commute with allocation.
     #[test]
     fn quantities_are_conserved_and_every_operation_can_be_undone(
         (agent, operation) in possible()

@@ -43,7 +43,7 @@ fn disk_of(kind: DiskKind, root: &str, id: Option<&str>) -> Resource {
 }
 
 #[test]
-fn fungible_resources_merge_and_others_stay_apart() {
+fn merges_only_fungible_resources() {
     assert_eq!(parse("cpus:1;mem:2") + parse("cpus:0.5"), parse("cpus:1.5;mem:2"));
     assert_eq!((parse("cpus:1") + parse("cpus(web):1")).to_string(), "cpus:1; cpus(web):1");
     let allocated = parse("cpus:1").allocate("web");
@@ -101,7 +101,7 @@ fn reservations_stack_and_unstack() {
 }
 
 #[test]
-fn a_role_may_use_what_is_unreserved_or_reserved_for_it_or_above_it() {
+fn role_may_use_unreserved_own_and_ancestor_resources() {
     let all = parse("cpus:1;cpus(eng):2;cpus(eng/web):4;cpus(ops):8");
     assert_eq!(all.eligible_for("eng/web").cpus(), Scalar::from_units(7));
     assert_eq!(all.eligible_for("eng").cpus(), Scalar::from_units(3));
@@ -157,7 +157,7 @@ fn a_volume_is_the_same_however_it_is_mounted() {
 }
 
 #[test]
-fn users_of_a_shared_volume_are_counted_and_its_space_is_not() {
+fn shared_volume_counts_each_use_but_its_space_once() {
     let one = Resources::from(volume("a", true));
     let three: Resources = [&one, &one, &one].into_iter().sum();
     assert_eq!(three.copies(&volume("a", true)), 3);
@@ -174,7 +174,7 @@ fn users_of_a_shared_volume_are_counted_and_its_space_is_not() {
 }
 
 #[test]
-fn nothing_is_nothing() {
+fn empty_values_equal_empty_list() {
     let nothing = Resources::new();
     assert_eq!(parse("cpus:0;ports:[];s:{}"), nothing);
     assert!(nothing.contains(&nothing) && parse("cpus:1").contains(&nothing));
@@ -207,7 +207,7 @@ fn amounts_by_name() {
     );
 }
 
-/// Launches and ends of tasks, a million operations: what comes back is what was there.
+/// Simulates half a million task launches and terminations.
 #[test]
 fn a_million_operations_leave_no_drift() {
     let total = parse("cpus:64;mem:262144;ports:[31000-32000]");
@@ -220,9 +220,8 @@ fn a_million_operations_leave_no_drift() {
     assert_eq!(free, total);
 }
 
-/// Resources of every sort: four names, reserved or not, allocated or not, counted or not.
-/// `port` and `item` are the only ports and items, so that lists made with different ones are
-/// disjoint in them.
+/// Generates resources of every kind: reserved, allocated, counted or plain. Ports and set items
+/// come from `port`, so disjoint ranges give lists with disjoint ports and items.
 fn some_resources(port: std::ops::Range<u64>) -> impl Strategy<Value = Resources> {
     let one = (0..6usize, 1i64..5_000, port, 0..3usize, 0..3usize, any::<bool>()).prop_map(
         |(what, amount, port, reserved, allocated, revocable)| {
@@ -268,9 +267,9 @@ proptest! {
         check_canonical(&(&a + &b));
     }
 
-    /// For ranges and sets addition is union, so it can be undone where nothing was in both.
+    /// Adding ranges or sets is a union, so it is reversible only for disjoint values.
     #[test]
-    fn what_was_added_can_be_taken_away(a in some_resources(0..20), b in some_resources(20..40)) {
+    fn subtraction_undoes_addition(a in some_resources(0..20), b in some_resources(20..40)) {
         let sum = &a + &b;
         prop_assert!(sum.contains(&a) && sum.contains(&b));
         prop_assert_eq!(sum.checked_sub(&b), Some(a.clone()));
@@ -279,7 +278,7 @@ proptest! {
     }
 
     #[test]
-    fn subtraction_is_defined_exactly_for_what_is_contained(
+    fn subtraction_succeeds_exactly_for_subsets(
         a in some_resources(0..4), b in some_resources(0..4), c in some_resources(0..4),
     ) {
         prop_assert!(a.contains(&a));
@@ -300,9 +299,9 @@ proptest! {
     }
 
     #[test]
-    fn lists_survive_the_wire(a in some_resources(0..20)) {
+    fn lists_round_trip_through_protobuf(a in some_resources(0..20)) {
         prop_assert_eq!(Resources::from_proto(&a.to_proto()), Ok(a.clone()));
-        // Only one level of reservation here, so that the older format can say it, too.
+        // The lists have at most one reservation level, so the older format can express them too.
         prop_assert_eq!(Resources::from_proto(&a.to_proto_unrefined().unwrap()), Ok(a));
     }
 
