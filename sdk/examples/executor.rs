@@ -1,7 +1,9 @@
-//! An executor, and the framework that launches it: tasks that sleep, all in one process.
+//! A custom executor that runs sleeping tasks in one process, and its scheduler.
 //!
-//!     executor HOST:PORT SECONDS...    # the scheduler: one task for each time
-//!     executor                         # the executor, as the agent starts it
+//! ```text
+//! executor HOST:PORT SECONDS...    # runs the scheduler: one task for each duration
+//! executor                         # runs the executor; the agent starts this
+//! ```
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -18,7 +20,7 @@ type Failure = Box<dyn std::error::Error>;
 #[tokio::main]
 async fn main() -> Result<(), Failure> {
     let arguments = Vec::from_iter(std::env::args().skip(1));
-    // Executors of Mesos' agents are to speak HTTP.
+    // Mesos agents support only HTTP.
     let transport = match std::env::var("SLEEPERS_TRANSPORT").as_deref() {
         Ok("http") => Transport::Http,
         _ => Transport::Grpc,
@@ -29,13 +31,13 @@ async fn main() -> Result<(), Failure> {
     }
 }
 
-/// The executor: runs until it is told to end.
+/// Runs the executor until it receives `Shutdown`.
 async fn execute(transport: Transport) -> Result<(), Failure> {
     let (calls, mut events) = Executor::from_env()?.transport(transport).start().await?;
     let mut sleepers: JoinSet<v1::TaskId> = JoinSet::new();
     let mut running: HashMap<String, AbortHandle> = HashMap::new();
     let mut ending = false;
-    // What it has reported is safe once the agent has confirmed it; until then it stays.
+    // Keep running until the agent has acknowledged every update, or updates could be lost.
     while !ending || calls.unconfirmed() > 0 {
         tokio::select! {
             event = events.next() => match event? {
@@ -74,7 +76,7 @@ async fn execute(transport: Transport) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Ends a sleeper, unless it is over.
+/// Kills a task if it is still running.
 async fn kill(
     calls: &ExecutorCalls,
     running: &mut HashMap<String, AbortHandle>,
@@ -85,7 +87,7 @@ async fn kill(
     Ok(calls.update(task_status(task_id, TaskState::TaskKilled)).await?)
 }
 
-/// The scheduler: runs until each of its tasks is over.
+/// Runs the scheduler until all its tasks have ended.
 async fn schedule(master: &str, times: &[String], transport: Transport) -> Result<(), Failure> {
     let user = std::env::var("USER").unwrap_or_else(|_| "root".to_owned());
     let framework = Framework::new("sleepers", user);

@@ -1,9 +1,9 @@
-//! A framework in fifty lines: runs `echo` five times and reports how it went.
+//! A framework in fifty lines: runs `echo` five times and prints the status updates.
 //!
 //! Start a cluster with `mezzo dev`, then: `cargo run -p mezzo-sdk --example hello [HOST:PORT]`
 
 use mezzo_sdk::v1::TaskId;
-use mezzo_sdk::{Event, Framework, Room, Scheduler, Task, is_terminal, state_name};
+use mezzo_sdk::{Event, Framework, OfferCapacity, Scheduler, Task, is_terminal, state_name};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -21,14 +21,14 @@ pub async fn hello(master: &str, user: &str) -> Result<(), Box<dyn std::error::E
     let mut launched: Vec<TaskId> = Vec::new();
     while !(waiting.is_empty() && launched.is_empty()) {
         match events.next().await? {
-            // After a reconnection: what happened meanwhile?
+            // Catch up on updates that were missed while disconnected.
             Event::Subscribed { .. } => {
                 events.reconcile(launched.iter().map(|id| (id.clone(), None)));
             }
             Event::Offers(offers) => {
                 for offer in &offers {
-                    let mut room = Room::of(offer);
-                    let placed: Vec<_> = waiting.iter().map_while(|t| room.fit(t)).collect();
+                    let mut capacity = OfferCapacity::of(offer);
+                    let placed: Vec<_> = waiting.iter().map_while(|t| capacity.fit(t)).collect();
                     waiting.drain(..placed.len());
                     launched.extend(placed.iter().map(|task| task.task_id.clone()));
                     calls.launch(offer, placed).await?;

@@ -1,12 +1,12 @@
-//! A framework that talks to any master of Mesos' v1 HTTP API, Mezzo's or Mesos' own: runs one
-//! command and reports how it ended. It acknowledges updates by itself, after it has dealt with
-//! them, and reconciles after each subscription.
+//! A framework that uses the v1 HTTP API, so it works with both Mezzo and Mesos. It runs one
+//! command and prints the final state. It acknowledges each update manually after handling it, and
+//! reconciles after each subscription.
 //!
 //! `cargo run -p mezzo-sdk --example http_scheduler HOST:PORT COMMAND`
 
 use mezzo_sdk::{
-    Acknowledgement, Event, Framework, Room, Scheduler, Task, Transport, is_terminal, state_name,
-    v1,
+    Acknowledgement, Event, Framework, OfferCapacity, Scheduler, Task, Transport, is_terminal,
+    state_name, v1,
 };
 
 #[tokio::main]
@@ -21,7 +21,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// The state in which the command ended.
+/// Runs the command and returns the task's terminal state.
 pub async fn run(
     master: &str,
     user: &str,
@@ -45,7 +45,7 @@ pub async fn run(
             Event::Offers(offers) => {
                 for offer in &offers {
                     let waiting = launched_on.is_none();
-                    let placed = Room::of(offer).fit(&task).filter(|_| waiting);
+                    let placed = OfferCapacity::of(offer).fit(&task).filter(|_| waiting);
                     if placed.is_some() {
                         launched_on = Some(offer.agent_id.clone());
                     }

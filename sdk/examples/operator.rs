@@ -1,4 +1,4 @@
-//! A tool for operators: what the cluster holds and, with `watch`, what changes in it.
+//! An operator tool: prints the state of the cluster and, with `watch`, every later change.
 //!
 //! `cargo run -p mezzo-sdk --example operator HOST:PORT [watch]`
 
@@ -8,7 +8,7 @@ use mezzo_sdk::{ClusterEvent, Master, Transport, state_name};
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut arguments = std::env::args().skip(1);
     let master = arguments.next().unwrap_or_else(|| "127.0.0.1:5050".to_owned());
-    // Any master of Mesos answers, too.
+    // HTTP also works with Mesos masters.
     let master = Master::connect_over(Transport::Http, &master).await?;
     print!("{}", summary(&master).await?);
     if arguments.next().as_deref() == Some("watch") {
@@ -17,7 +17,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// A few lines about the cluster.
+/// Returns one line for the master and for each agent, framework and task.
 pub async fn summary(master: &Master) -> Result<String, Box<dyn std::error::Error>> {
     let version = master.version().await?;
     let agents = master.agents().await?;
@@ -38,7 +38,7 @@ pub async fn summary(master: &Master) -> Result<String, Box<dyn std::error::Erro
     Ok(text)
 }
 
-/// Tells of changes until the master closes the stream.
+/// Reports cluster events until the master closes the stream.
 pub async fn watch(
     master: &Master,
     mut tell: impl FnMut(String),
@@ -64,7 +64,7 @@ pub async fn watch(
                 tell(format!("framework {}", framework.framework_info.name));
             }
             ClusterEvent::FrameworkRemoved(framework) => {
-                tell(format!("framework {} is over", framework.name));
+                tell(format!("framework {} was removed", framework.name));
             }
             _ => {}
         }

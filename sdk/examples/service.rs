@@ -1,4 +1,4 @@
-//! Keeps one command running, also after this program has ended and was started again.
+//! Keeps one command running, even across restarts of this scheduler.
 //!
 //! `cargo run -p mezzo-sdk --example service HOST:PORT FILE COMMAND`
 
@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 use mezzo_sdk::v1::{AgentId, TaskId, TaskState};
-use mezzo_sdk::{Event, Framework, Room, Scheduler, Task, is_terminal, state_name};
+use mezzo_sdk::{Event, Framework, OfferCapacity, Scheduler, Task, is_terminal, state_name};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -37,16 +37,17 @@ async fn keep_running(
             Event::Subscribed { framework_id, .. } => {
                 record.framework = Some(framework_id.value);
                 record.write(file)?;
-                // What became of the task? Until that is answered, no other one is launched.
+                // Ask for the task's state. Launch no replacement until the answer arrives.
                 events.reconcile(record.task());
             }
             Event::Offers(offers) => {
                 for offer in &offers {
                     let id = format!("service.{}", UNIX_EPOCH.elapsed()?.as_millis());
                     let task = Task::command(id, "service").cpus(0.1).mem(32.0).shell(command);
-                    let placed = Room::of(offer).fit(&task).filter(|_| record.task.is_none());
+                    let placed =
+                        OfferCapacity::of(offer).fit(&task).filter(|_| record.task.is_none());
                     if placed.is_some() {
-                        // Written down before the launch, so that a launch that is lost is noticed.
+                        // Save the id first, so that reconciliation can detect a lost launch.
                         record.task = Some(task.id().to_owned());
                         record.write(file)?;
                     }
@@ -75,7 +76,7 @@ async fn keep_running(
 #[derive(Default)]
 struct Record {
     framework: Option<String>,
-    /// Launched, and not known to have ended.
+    /// Id of the task that was launched and is not known to have ended.
     task: Option<String>,
 }
 

@@ -1,8 +1,7 @@
-"""Builds the package: first the messages, from the .proto files of the repository.
+"""Builds the package, after generating the messages from the repository's .proto files.
 
-`mezzo/v1` is written by the pinned protoc of grpcio-tools, and its `__init__.py` by this script.
-Nobody edits what lies there, and git ignores it; `python setup.py generate` writes it without
-building anything.
+The pinned protoc of grpcio-tools generates `mezzo/v1`, and this script adds its `__init__.py`.
+Do not edit that directory; git ignores it. `python setup.py generate` runs only this step.
 """
 
 import shutil
@@ -23,11 +22,11 @@ INIT_HEAD = '"""Messages of the v1 API, written by setup.py from the .proto file
 
 
 def generate() -> None:
-    """Writes mezzo/v1 anew."""
+    """Regenerates mezzo/v1."""
     if not PROTO.is_dir():
         if (OUT / "__init__.py").is_file():
             return  # A source distribution, which brings what was generated.
-        raise SystemExit(f"{PROTO} is not there: build from the repository, or from an sdist")
+        raise SystemExit(f"{PROTO} does not exist: build from the repository or from an sdist")
     import grpc_tools
     from google.protobuf import descriptor_pb2
     from grpc_tools import protoc
@@ -61,13 +60,13 @@ def generate() -> None:
 
 
 def init(files) -> str:
-    """Common messages under their own names, those of an endpoint in a module of its own."""
+    """Returns `__init__.py`, which exports the common messages and one module per API."""
     lines = [INIT_HEAD]
     names = []
     for file in files:
         module = Path(file.name).stem + "_pb2"
         if file.package != PACKAGE:
-            # The file of an endpoint has the name of its package; others have their own.
+            # Export files of other packages, such as `scheduler`, as modules.
             name = Path(file.name).stem
             lines.append(f"from {PACKAGE} import {module} as {name}\n")
             names.append(name)
@@ -106,7 +105,7 @@ class BuildPy(build_py):
 
 
 class EggInfo(egg_info):
-    """The first step of a build, which lists what there is."""
+    """The first build step. It lists the package's files, so the messages must exist."""
 
     def run(self):
         if not (OUT / "__init__.py").is_file():

@@ -1,5 +1,5 @@
-//! Pauses between attempts: doubling, capped, and spread so that the frameworks of a failed
-//! master do not all return in the same moment.
+//! Exponential backoff with a cap. Jitter keeps the frameworks of a failed master from all
+//! reconnecting at once.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::time::Duration;
@@ -28,12 +28,12 @@ impl Backoff {
     }
 }
 
-/// Good enough to spread clients over masters.
+/// Returns a non-cryptographic seed, for spreading clients over masters.
 pub(crate) fn random_seed() -> [u64; 2] {
     [(); 2].map(|()| RandomState::new().build_hasher().finish())
 }
 
-/// In 0..1. Good enough to spread reconnections; the standard library seeds each `RandomState`
+/// Returns a random number in 0..1, for jitter. The standard library seeds each `RandomState`
 /// differently, which saves a dependency.
 fn random_fraction() -> f64 {
     let bits = RandomState::new().build_hasher().finish() >> 11;

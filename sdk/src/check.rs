@@ -1,16 +1,16 @@
-//! Health checks and checks of a task, done by the agent from inside the task's container.
+//! Health checks and general checks. The agent runs them from inside the task's container.
 
 use std::time::Duration;
 
 use crate::v1;
 use v1::network_info::Protocol;
 
-/// Where a task listens.
+/// The port that a check connects to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CheckPort {
-    /// This port.
+    /// A fixed port number.
     Number(u16),
-    /// The task's own, by its place among those that it is given: 0 is the one in `PORT0`.
+    /// An index into the ports allocated to the task: 0 selects `PORT0`.
     Own(usize),
 }
 
@@ -21,7 +21,7 @@ impl From<u16> for CheckPort {
 }
 
 #[derive(Debug, Clone, PartialEq)]
-enum Look {
+enum Probe {
     Command(v1::CommandInfo),
     Http { scheme: Option<&'static str>, port: CheckPort, path: String },
     Tcp { port: CheckPort },
@@ -34,10 +34,11 @@ struct Times {
     timeout: Option<Duration>,
 }
 
-/// A look at the task after whose repeated failure it is killed. Statuses tell of it in `healthy`.
+/// A periodic probe of a task. The agent kills the task if the probe fails repeatedly. Status
+/// updates report the result in `healthy`.
 ///
-/// Without other words: the first look 15 s after the start, one 10 s after each result, given up after 20 s; killed after 3
-/// failures in a row; failures in the first 10 s do not count before the first success.
+/// Defaults: a delay of 15 s, an interval of 10 s, a timeout of 20 s, a grace period of 10 s, and 3
+/// consecutive failures.
 ///
 /// ```
 /// use std::time::Duration;
@@ -48,33 +49,34 @@ struct Times {
 /// ```
 #[derive(Debug, Clone, PartialEq)]
 pub struct HealthCheck {
-    look: Look,
+    probe: Probe,
     times: Times,
     ipv6: bool,
     grace: Option<Duration>,
     consecutive_failures: Option<u32>,
 }
 
-/// A look at the task whose result is told, in `check_status` of its statuses, and leads to nothing else: whether it is ready, for one.
+/// A periodic probe that never kills the task, for example a readiness check. Status updates report
+/// the result in `check_status`.
 ///
-/// The first look is 15 s after the start, one 10 s after each result; it is given up after 20 s.
+/// Defaults: a delay of 15 s, an interval of 10 s and a timeout of 20 s.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Check {
-    look: Look,
+    probe: Probe,
     times: Times,
 }
 
-fn shell(line: impl Into<String>) -> Look {
-    Look::Command(v1::CommandInfo {
+fn shell(line: impl Into<String>) -> Probe {
+    Probe::Command(v1::CommandInfo {
         shell: Some(true),
         value: Some(line.into()),
         ..Default::default()
     })
 }
 
-fn program<A: Into<String>>(argv: impl IntoIterator<Item = A>) -> Look {
+fn program<A: Into<String>>(argv: impl IntoIterator<Item = A>) -> Probe {
     let arguments: Vec<String> = argv.into_iter().map(Into::into).collect();
-    Look::Command(v1::CommandInfo {
+    Probe::Command(v1::CommandInfo {
         shell: Some(false),
         value: arguments.first().cloned(),
         arguments,
@@ -83,73 +85,75 @@ fn program<A: Into<String>>(argv: impl IntoIterator<Item = A>) -> Look {
 }
 
 impl HealthCheck {
-    fn of(look: Look) -> Self {
+    fn of(probe: Probe) -> Self {
         let times = Times::default();
-        HealthCheck { look, times, ipv6: false, grace: None, consecutive_failures: None }
+        HealthCheck { probe, times, ipv6: false, grace: None, consecutive_failures: None }
     }
 
-    /// `sh -c line` beside the task's command, as its user and in its sandbox; 0 is success.
+    /// Runs `sh -c line` as the task's user, in its sandbox. Exit code 0 means success.
     pub fn shell(line: impl Into<String>) -> Self {
         Self::of(shell(line))
     }
 
-    /// As [`shell`](Self::shell), but a program without a shell.
+    /// Like [`shell`](Self::shell), but runs a program without a shell.
     pub fn argv<A: Into<String>>(argv: impl IntoIterator<Item = A>) -> Self {
         Self::of(program(argv))
     }
 
-    /// GET over the loopback interface; 200 to 399 is success. `path` begins with a slash.
+    /// Sends a GET request over loopback. Status 200 to 399 means success. `path` must start with a
+    /// slash.
     pub fn http(port: impl Into<CheckPort>, path: impl Into<String>) -> Self {
-        Self::of(Look::Http { scheme: None, port: port.into(), path: path.into() })
+        Self::of(Probe::Http { scheme: None, port: port.into(), path: path.into() })
     }
 
-    /// As [`http`](Self::http), with TLS. The certificate is not verified.
+    /// Like [`http`](Self::http), but with TLS. The certificate is not verified.
     pub fn https(port: impl Into<CheckPort>, path: impl Into<String>) -> Self {
-        Self::of(Look::Http { scheme: Some("https"), port: port.into(), path: path.into() })
+        Self::of(Probe::Http { scheme: Some("https"), port: port.into(), path: path.into() })
     }
 
-    /// A connection over the loopback interface is success.
+    /// Opens a TCP connection over loopback. An accepted connection means success.
     pub fn tcp(port: impl Into<CheckPort>) -> Self {
-        Self::of(Look::Tcp { port: port.into() })
+        Self::of(Probe::Tcp { port: port.into() })
     }
 
-    /// Looks at `::1` instead of `127.0.0.1`.
+    /// Connects to `::1` instead of `127.0.0.1`.
     pub fn ipv6(mut self) -> Self {
         self.ipv6 = true;
         self
     }
 
-    /// From the start of the command to the first look.
+    /// Sets the time from the start of the task's command to the first probe.
     pub fn delay(mut self, delay: Duration) -> Self {
         self.times.delay = Some(delay);
         self
     }
 
-    /// From a result to the next look.
+    /// Sets the time from the result of a probe to the next probe.
     pub fn interval(mut self, interval: Duration) -> Self {
         self.times.interval = Some(interval);
         self
     }
 
-    /// For one look. Zero: for ever.
+    /// Sets the timeout of each probe. Zero means no timeout.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.times.timeout = Some(timeout);
         self
     }
 
-    /// From the start of the command: failures before its end and before the first success do not count.
+    /// Sets the grace period, counted from the start of the task's command. Failures are ignored
+    /// until this period ends or a probe succeeds.
     pub fn grace(mut self, grace: Duration) -> Self {
         self.grace = Some(grace);
         self
     }
 
-    /// Failures in a row that end the task.
+    /// Sets the number of consecutive failures after which the task is killed.
     pub fn consecutive_failures(mut self, count: u32) -> Self {
         self.consecutive_failures = Some(count);
         self
     }
 
-    /// As a message, for a task that has these ports.
+    /// Builds the protobuf message for a task that has `ports`.
     pub(crate) fn message(&self, ports: &[u64]) -> v1::HealthCheck {
         use v1::health_check::{HttpCheckInfo, TcpCheckInfo, Type};
         let protocol = self.ipv6.then_some(Protocol::IPv6 as i32);
@@ -161,12 +165,12 @@ impl HealthCheck {
             consecutive_failures: self.consecutive_failures,
             ..Default::default()
         };
-        let kind = match &self.look {
-            Look::Command(command) => {
+        let kind = match &self.probe {
+            Probe::Command(command) => {
                 message.command = Some(command.clone());
                 Type::Command
             }
-            Look::Http { scheme, port, path } => {
+            Probe::Http { scheme, port, path } => {
                 message.http = Some(HttpCheckInfo {
                     protocol,
                     scheme: scheme.map(str::to_owned),
@@ -176,7 +180,7 @@ impl HealthCheck {
                 });
                 Type::Http
             }
-            Look::Tcp { port } => {
+            Probe::Tcp { port } => {
                 message.tcp = Some(TcpCheckInfo { protocol, port: number(*port, ports) });
                 Type::Tcp
             }
@@ -187,28 +191,28 @@ impl HealthCheck {
 }
 
 impl Check {
-    fn of(look: Look) -> Self {
-        Check { look, times: Times::default() }
+    fn of(probe: Probe) -> Self {
+        Check { probe, times: Times::default() }
     }
 
-    /// As [`HealthCheck::shell`]; the result is the exit code.
+    /// Like [`HealthCheck::shell`]; the result is the exit code.
     pub fn shell(line: impl Into<String>) -> Self {
         Self::of(shell(line))
     }
 
-    /// As [`HealthCheck::argv`]; the result is the exit code.
+    /// Like [`HealthCheck::argv`]; the result is the exit code.
     pub fn argv<A: Into<String>>(argv: impl IntoIterator<Item = A>) -> Self {
         Self::of(program(argv))
     }
 
-    /// As [`HealthCheck::http`]; the result is the status code.
+    /// Like [`HealthCheck::http`]; the result is the status code.
     pub fn http(port: impl Into<CheckPort>, path: impl Into<String>) -> Self {
-        Self::of(Look::Http { scheme: None, port: port.into(), path: path.into() })
+        Self::of(Probe::Http { scheme: None, port: port.into(), path: path.into() })
     }
 
-    /// As [`HealthCheck::tcp`]; the result is whether there was a connection.
+    /// Like [`HealthCheck::tcp`]; the result is whether the connection succeeded.
     pub fn tcp(port: impl Into<CheckPort>) -> Self {
-        Self::of(Look::Tcp { port: port.into() })
+        Self::of(Probe::Tcp { port: port.into() })
     }
 
     /// See [`HealthCheck::delay`].
@@ -237,17 +241,17 @@ impl Check {
             timeout_seconds: self.times.timeout.map(|timeout| timeout.as_secs_f64()),
             ..Default::default()
         };
-        let kind = match &self.look {
-            Look::Command(command) => {
+        let kind = match &self.probe {
+            Probe::Command(command) => {
                 message.command = Some(Command { command: command.clone() });
                 Type::Command
             }
-            Look::Http { port, path, .. } => {
+            Probe::Http { port, path, .. } => {
                 let path = Some(path.clone());
                 message.http = Some(Http { port: number(*port, ports), path });
                 Type::Http
             }
-            Look::Tcp { port } => {
+            Probe::Tcp { port } => {
                 message.tcp = Some(Tcp { port: number(*port, ports) });
                 Type::Tcp
             }
@@ -257,7 +261,7 @@ impl Check {
     }
 }
 
-/// Zero, which the master refuses with a sentence, for a port that the task does not have.
+/// Resolves `port` to a number. Returns 0, which the master rejects, if the task has no such port.
 fn number(port: CheckPort, ports: &[u64]) -> u32 {
     match port {
         CheckPort::Number(number) => number.into(),
@@ -267,7 +271,8 @@ fn number(port: CheckPort, ports: &[u64]) -> u32 {
     }
 }
 
-/// A task's ports in the order of `PORT0`, `PORT1`, …: ascending, and no more than are ever given variables.
+/// Returns a task's ports in ascending order, like `PORT0`, `PORT1`, …, up to the maximum number of
+/// those variables.
 pub(crate) fn ports_of(resources: &[v1::Resource]) -> Vec<u64> {
     const MAX: usize = 512;
     let ranges = resources
@@ -300,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn a_check_finds_the_tasks_own_port() {
+    fn resolves_port_index_to_allocated_port() {
         let check = HealthCheck::https(CheckPort::Own(1), "/h").ipv6().consecutive_failures(2);
         let task = Task::command("t", "t").health_check(check).check(Check::tcp(CheckPort::Own(0)));
         let info = bound(task);
@@ -317,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_seconds_and_left_out_where_nothing_was_said() {
+    fn converts_durations_to_seconds_and_omits_unset_fields() {
         let half = Duration::from_millis(500);
         let check = HealthCheck::shell("true").delay(half).grace(Duration::ZERO);
         let info = bound(Task::command("t", "t").health_check(check));

@@ -1,4 +1,4 @@
-//! Finding a server: the forms of `--master`, read for masters and for agents.
+//! Server detection: resolves master and agent addresses in the syntax of `--master`.
 
 use mezzo_access::Identity;
 use mezzo_replicated_log_election as election;
@@ -9,7 +9,7 @@ use mezzo_replicated_log_election::{
 use crate::endpoint::Target;
 use crate::error::{ConnectError, ServerKind};
 
-/// Where servers may be.
+/// Resolves an address to a list of candidate servers.
 #[derive(Debug, Clone)]
 pub(crate) struct Detector {
     server: ServerKind,
@@ -18,7 +18,8 @@ pub(crate) struct Detector {
 }
 
 impl Detector {
-    /// `host:port`, `host:port,host:port,…`, `file:///path`, `srv://name` or, of masters, `zk://…/path`.
+    /// Parses `host:port`, `host:port,host:port,…`, `file:///path`, `srv://name` or, for masters
+    /// only, `zk://…/path`.
     pub(crate) fn parse(server: ServerKind, text: &str) -> Result<Self, ConnectError> {
         let default_port = match server {
             ServerKind::Master => election::MASTER_PORT,
@@ -34,23 +35,24 @@ impl Detector {
         Ok(Detector { server, inner, identity: Identity::default() })
     }
 
-    /// Servers see this of who asks.
-    pub(crate) fn seen_as(self, identity: Identity) -> Self {
+    /// Sets the identity that the client presents to servers.
+    pub(crate) fn with_identity(self, identity: Identity) -> Self {
         Detector { identity, ..self }
     }
 
-    /// The servers to try, the likeliest first; at least one.
+    /// Returns at least one server to try, the most likely first.
     pub(crate) async fn candidates(&self) -> Result<Vec<Address>, ConnectError> {
         self.inner.candidates().await.map_err(|error| self.undetected(error))
     }
 
-    /// Waits until ZooKeeper names another leader than `known`; for ever where it is not asked. Cancel-safe.
-    pub(crate) async fn news(&self, known: Option<&Address>) {
+    /// Waits until ZooKeeper announces a leader other than `known`. Never completes without
+    /// ZooKeeper. Cancel-safe.
+    pub(crate) async fn leader_changed(&self, known: Option<&Address>) {
         self.inner.leader_other_than(known).await;
     }
 
-    /// Waits until ZooKeeper has named another leader than `known` for a while, and not `doubted`, which said that it
-    /// does not lead. Returns it. Cancel-safe.
+    /// Waits until ZooKeeper has announced a leader other than `known` for a while, and returns
+    /// that leader. Ignores `doubted`, a master that denied being the leader. Cancel-safe.
     pub(crate) async fn moved(
         &self,
         known: Option<&Address>,
@@ -59,7 +61,6 @@ impl Detector {
         self.inner.moved(known, doubted).await
     }
 
-    /// At what to knock.
     pub(crate) fn target(&self, address: &Address) -> Target {
         let identity = self.identity.clone();
         Target { server: self.server, address: address.to_string(), identity }
@@ -68,7 +69,7 @@ impl Detector {
     /// Connects to the first candidate that answers.
     ///
     /// # Errors
-    /// That of the last one.
+    /// Returns the error of the last candidate.
     pub(crate) async fn first<T, C: Future<Output = Result<T, ConnectError>>>(
         &self,
         connect: impl Fn(Target) -> C,
@@ -97,7 +98,7 @@ impl Detector {
     }
 }
 
-/// A list without an address in it, which nothing that was read is.
+/// Returns the error for an empty address list. Parsing never produces such a list.
 pub(crate) fn no_address(server: ServerKind) -> ConnectError {
     ConnectError::Address { server, address: String::new(), problem: "it is empty" }
 }
@@ -106,14 +107,14 @@ fn unreadable(server: ServerKind, error: LocatorError) -> ConnectError {
     let (address, problem) = match error {
         LocatorError::Address { text, source } => (text, source.0),
         LocatorError::TooMany => ("…,…".to_owned(), "there are more than 64 addresses"),
-        // Without the rest, in which there may be a password.
+        // Omit the rest of the URL, which may contain a password.
         LocatorError::ZooKeeper { source } => ("zk://…".to_owned(), source.0),
         LocatorError::RelativePath => (
             "file://…".to_owned(),
-            "the path after file:// is absolute, as in file:///etc/mezzo/master",
+            "the path after file:// must be absolute, as in file:///etc/mezzo/master",
         ),
         LocatorError::Srv { text } => {
-            (text, "a name follows srv://, as in srv://_mezzo._tcp.example.org")
+            (text, "expected a DNS name after srv://, as in srv://_mezzo._tcp.example.org")
         }
     };
     ConnectError::Address { server, address, problem }
@@ -129,7 +130,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_default_port_is_that_of_the_server() {
+    async fn default_port_depends_on_server_kind() {
         for (server, expected) in [(ServerKind::Master, "a:5050"), (ServerKind::Agent, "a:5051")] {
             let detector = Detector::parse(server, "a").expect("an address");
             let found = detector.candidates().await.expect("a list");
@@ -138,10 +139,10 @@ mod tests {
     }
 
     #[test]
-    fn refusals_say_why_without_a_password() {
+    fn parse_errors_give_reason_and_omit_password() {
         refused(ServerKind::Master, "a:1,,b", "it is empty");
         refused(ServerKind::Master, &vec!["a"; 65].join(","), "more than 64");
-        refused(ServerKind::Master, "file://relative", "is absolute");
+        refused(ServerKind::Master, "file://relative", "must be absolute");
         refused(ServerKind::Master, "zk://me:pw@a", "the path is missing");
         refused(ServerKind::Agent, "zk://me:hunter2@a/m", "agents are not");
         let error =
@@ -150,7 +151,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_file_that_is_gone_is_named() {
+    async fn reports_missing_or_invalid_address_file() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("master");
         let text = format!("file://{}", path.display());
@@ -164,7 +165,7 @@ mod tests {
 
     #[cfg(not(feature = "zookeeper"))]
     #[tokio::test]
-    async fn without_the_feature_zookeeper_is_not_asked() {
+    async fn zookeeper_address_fails_without_feature() {
         let detector = Detector::parse(ServerKind::Master, "zk://a/m").expect("a form");
         let error = detector.candidates().await.expect_err("not built");
         assert!(!error.is_temporary(), "{error}");

@@ -9,14 +9,14 @@ use crate::error::{ConnectError, ServerKind};
 /// Long enough for a busy server on another continent, short enough for a person who waits.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A silent peer is asked for a sign of life this often, and given up when none comes in time.
+/// Interval of HTTP/2 keep-alive pings. The connection is closed if a ping times out.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Largest message accepted: the answer to GET_TASKS of a cluster with 200 000 tasks fits.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 256 << 20;
 
-/// A server of a kind at an address that has been checked, and who asks it.
+/// A validated server address, with the client identity to present to that server.
 #[derive(Debug, Clone)]
 pub(crate) struct Target {
     pub(crate) server: ServerKind,
@@ -25,7 +25,7 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    /// For what is said before the address is known.
+    /// Returns a placeholder for building errors when the address is not known.
     pub(crate) fn nowhere(server: ServerKind) -> Self {
         Target { server, address: String::new(), identity: Identity::default() }
     }
@@ -38,7 +38,7 @@ impl Target {
             .map_err(|_| ConnectError::Address {
                 server: self.server,
                 address: self.address.clone(),
-                problem: "the host has characters that no host name has",
+                problem: "the host name contains invalid characters",
             })?
             .connect_timeout(CONNECT_TIMEOUT)
             .tcp_nodelay(true)
@@ -49,7 +49,7 @@ impl Target {
         Ok(self.identity.on(channel.map_err(|source| self.not_connected(source.into()))?))
     }
 
-    /// Why there is no connection.
+    /// Converts a connection failure into `Untrusted` or `Unreachable`.
     pub(crate) fn not_connected(
         &self,
         source: Box<dyn std::error::Error + Send + Sync>,

@@ -1,4 +1,4 @@
-//! What can go wrong, one type per set of operations.
+//! Error types, one for each group of operations.
 
 use std::path::PathBuf;
 
@@ -10,97 +10,98 @@ use crate::transport::Transport;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConnectError {
-    /// The address cannot be one.
-    #[error("address {address:?} of the {server} cannot be used: {problem}")]
+    /// The address is invalid.
+    #[error("invalid {server} address {address:?}: {problem}")]
     Address {
-        /// What it was to lead to.
+        /// The kind of server.
         server: ServerKind,
-        /// As it was given.
+        /// The address as given.
         address: String,
-        /// The rule that it breaks.
+        /// The rule that the address breaks.
         problem: &'static str,
     },
 
     /// The file with the address cannot be read.
-    #[error("{} cannot be read; it is to hold the address of the {server}", .path.display())]
+    #[error("could not read the {server} address from {}", .path.display())]
     File {
-        /// Whose address it is to hold.
+        /// The kind of server.
         server: ServerKind,
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         #[source]
         source: std::io::Error,
     },
 
-    /// What is to say where servers are, name servers or ZooKeeper, does not.
-    #[error("it cannot be told where the {server} is")]
+    /// The lookup of the server in DNS or ZooKeeper failed.
+    #[error("could not look up the address of the {server}")]
     Undetected {
-        /// Who is looked for.
+        /// The kind of server.
         server: ServerKind,
-        /// Whether asking again may help.
+        /// True if a retry may succeed.
         is_temporary: bool,
-        /// What was asked, and what it said.
+        /// The underlying DNS or ZooKeeper error.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
 
-    /// Nothing takes connections there.
+    /// No server accepts connections at the address.
     #[error("no {server} answers at {address}{}", next_step(*.server))]
     Unreachable {
-        /// What was expected there.
+        /// The kind of server.
         server: ServerKind,
-        /// `host:port`.
+        /// The server's address, `host:port`.
         address: String,
-        /// What the network said.
+        /// The underlying network error.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
 
-    /// The server is on this machine, where another program may have taken its port, and was shown no credential.
+    /// No credential was sent, because another program on this machine may have taken the server's
+    /// port.
     #[error("sent no credential to the {server} at {address}, which may be another program")]
     Untrusted {
-        /// What was expected there.
+        /// The kind of server.
         server: ServerKind,
-        /// `host:port`.
+        /// The server's address, `host:port`.
         address: String,
-        /// Who runs the program, and what to do.
+        /// An error that names the user who runs the program, and the next step.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
 
-    /// Something listens there, and it does not speak as a server of that kind does.
-    #[error("what answers at {address} does not behave as a Mezzo {server}: {problem}")]
+    /// The server does not follow the expected protocol.
+    #[error("the server at {address} does not behave as a Mezzo {server}: {problem}")]
     Protocol {
-        /// What was expected there.
+        /// The kind of server.
         server: ServerKind,
-        /// `host:port`.
+        /// The server's address, `host:port`.
         address: String,
-        /// What it did.
+        /// Description of the protocol violation.
         problem: String,
     },
 
-    /// The server understood the subscription and does not want it.
+    /// The server refused the subscription.
     #[error("the {server} at {address} refused the subscription with {code}: {message}")]
     Refused {
-        /// Who refused.
+        /// The kind of server.
         server: ServerKind,
-        /// `host:port`.
+        /// The server's address, `host:port`.
         address: String,
-        /// Status of the HTTP API, also over gRPC.
+        /// The HTTP status code, or its equivalent over gRPC.
         code: u32,
-        /// The server's sentence.
+        /// The server's error message.
         message: String,
     },
 
-    /// The server is there and cannot serve now; trying again may help.
-    #[error("the {server} at {address} cannot take the subscription now: {message}")]
+    /// The server is reachable but temporarily unavailable. A retry may succeed.
+    #[error("the {server} at {address} is not ready for the subscription: {message}")]
     NotReady {
-        /// Who cannot.
+        /// The kind of server.
         server: ServerKind,
-        /// `host:port`.
+        /// The server's address, `host:port`.
         address: String,
-        /// Why, in the server's words where it said something.
+        /// The reason: the server's error message, if it sent any.
         message: String,
     },
 }
@@ -113,7 +114,7 @@ fn next_step(server: ServerKind) -> &'static str {
 }
 
 impl ConnectError {
-    /// Whether the same attempt may succeed later without any change by its author.
+    /// Returns whether an unchanged retry may succeed later.
     pub fn is_temporary(&self) -> bool {
         match self {
             ConnectError::Unreachable { .. }
@@ -127,8 +128,8 @@ impl ConnectError {
         }
     }
 
-    /// The end that it means for a subscription, if no other attempt can help.
-    pub(crate) fn final_word(&self) -> Option<Ended> {
+    /// Returns the reason to end the subscription if this error is fatal.
+    pub(crate) fn fatal_reason(&self) -> Option<Ended> {
         match self {
             ConnectError::Refused { server, code, message, .. } => {
                 Some(Ended::Refused { server: *server, code: *code, message: message.clone() })
@@ -141,28 +142,28 @@ impl ConnectError {
     }
 }
 
-/// A call of a framework or an executor was not taken.
+/// A scheduler or executor call failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {
-    /// The server answered; `code` is the status that its HTTP API gives.
+    /// The server refused the call.
     #[error("the {server} refused {call} with {code}: {message}")]
     Refused {
-        /// Who refused.
+        /// The kind of server.
         server: ServerKind,
         /// The call's name in the API.
         call: &'static str,
-        /// Status of the HTTP API, also over gRPC.
+        /// The HTTP status code, or its equivalent over gRPC.
         code: u32,
-        /// The server's sentence.
+        /// The server's error message.
         message: String,
     },
 
-    /// There is no connection, or it broke before the answer came. In the second case the server
-    /// may have acted on the call: after the next `Subscribed`, reconcile.
+    /// The client is disconnected, or the connection broke before the response arrived. In the
+    /// second case the server may have acted on the call, so reconcile after the next `Subscribed`.
     #[error("the connection to the {server} was lost before {call} was answered")]
     Disconnected {
-        /// Who was to answer.
+        /// The kind of server.
         server: ServerKind,
         /// The call's name in the API.
         call: &'static str,
@@ -175,17 +176,17 @@ pub enum CallError {
         call: &'static str,
     },
 
-    /// The arguments cannot make a valid call, so it was not sent.
+    /// The call is invalid and was not sent.
     #[error("{call} needs {problem}")]
     Invalid {
         /// The call's name in the API.
         call: &'static str,
-        /// What is missing.
+        /// The requirement that the call does not meet.
         problem: &'static str,
     },
 }
 
-/// Why a subscription is over for good.
+/// The reason why a subscription ended permanently.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Ended {
@@ -193,81 +194,81 @@ pub enum Ended {
     #[error("the framework was torn down")]
     TornDown,
 
-    /// The server sent ERROR: a framework must not continue under this id, an executor not at all.
+    /// The server sent ERROR. A framework must stop using this id; an executor must exit.
     #[error("the {server} ended the subscription: {message}")]
     Error {
-        /// Who ended it.
+        /// The kind of server.
         server: ServerKind,
-        /// The server's sentence.
+        /// The server's error message.
         message: String,
     },
 
     /// A new subscription after a lost connection was refused.
     #[error("the {server} refused to renew the subscription with {code}: {message}")]
     Refused {
-        /// Who refused.
+        /// The kind of server.
         server: ServerKind,
-        /// Status of the HTTP API, also over gRPC.
+        /// The HTTP status code, or its equivalent over gRPC.
         code: u32,
-        /// The server's sentence.
+        /// The server's error message.
         message: String,
     },
 
-    /// What answers at the server's address stopped behaving as one.
-    #[error("the answers of the {server} make no sense: {problem}")]
+    /// The server violated the protocol.
+    #[error("protocol error on the connection to the {server}: {problem}")]
     Protocol {
-        /// Who was expected to answer.
+        /// The kind of server.
         server: ServerKind,
-        /// What it did.
+        /// Description of the protocol violation.
         problem: String,
     },
 
-    /// The agent told the executor to end, or stayed away for longer than an executor waits.
-    #[error("the executor is to end: {reason}")]
+    /// The agent requested a shutdown, or did not return within the recovery timeout.
+    #[error("the executor must shut down: {reason}")]
     Shutdown {
-        /// What it was told, or what it waited for.
+        /// The cause of the shutdown.
         reason: String,
     },
 }
 
-/// A question or an order to a master or an agent failed.
+/// An operator call to a master or an agent failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OperatorError {
-    /// The server answered that it will not.
+    /// The server refused the call.
     #[error("the {server} at {address} refused {call}: {message}{}", advice(*.server, *.code))]
     Refused {
-        /// Who refused.
+        /// The kind of server.
         server: ServerKind,
-        /// `host:port`.
+        /// The server's address, `host:port`.
         address: String,
         /// The call's name in the API.
         call: String,
-        /// Status of the HTTP API, also over gRPC.
+        /// The HTTP status code, or its equivalent over gRPC.
         code: u16,
-        /// The server's sentence.
+        /// The server's error message.
         message: String,
     },
 
     /// The connection failed during the exchange.
     #[error("the connection to the {server} at {address} was lost during {call}: {message}")]
     Lost {
-        /// Who was to answer.
+        /// The kind of server.
         server: ServerKind,
-        /// `host:port`.
+        /// The server's address, `host:port`.
         address: String,
         /// The call's name in the API.
         call: String,
-        /// What the network said.
+        /// Description of the network error.
         message: String,
     },
 
-    /// The answer lacks the part that was asked for.
+    /// The response lacks the expected field.
     #[error("the {server} at {address} answered {call} without a {missing} part")]
     Incomplete {
-        /// Who answered.
+        /// The kind of server.
         server: ServerKind,
-        /// `host:port`.
+        /// The server's address, `host:port`.
         address: String,
         /// The call's name in the API.
         call: String,
@@ -275,21 +276,21 @@ pub enum OperatorError {
         missing: &'static str,
     },
 
-    /// The answer is no message of the API.
-    #[error("the answer of the {server} at {address} to {call} cannot be read: {problem}")]
+    /// The response could not be decoded.
+    #[error("could not decode the response to {call} from the {server} at {address}: {problem}")]
     Unintelligible {
-        /// Who answered.
+        /// The kind of server.
         server: ServerKind,
-        /// `host:port`.
+        /// The server's address, `host:port`.
         address: String,
         /// The call's name in the API.
         call: String,
-        /// Where reading ended.
+        /// Description of the decoding error.
         problem: String,
     },
 
     /// Mesos' HTTP API has no such call.
-    #[error("{call} cannot be asked over {transport}; connect with Transport::Grpc")]
+    #[error("{call} is not available over {transport}; connect with Transport::Grpc")]
     NeedsGrpc {
         /// The call's name.
         call: &'static str,
@@ -302,12 +303,14 @@ pub enum OperatorError {
     Connect(#[from] ConnectError),
 }
 
-/// Agents do not see what the caller proves to the masters, so their own words do not help.
+/// Returns a hint for a 401 from an agent. The agent's own message does not help, because the agent
+/// never sees the credentials that the caller sends to the masters.
 fn advice(server: ServerKind, code: u16) -> &'static str {
     match (server, code) {
         (ServerKind::Agent, 401) => {
-            "; agents know callers by tokens of the masters: start the masters with --credentials, name your principal in \
-             the agent's --http-credentials, and upgrade the agent if it is older than the masters"
+            "; agents authenticate callers with tokens from the masters: start the masters \
+             with --credentials, name your principal in the agent's --http-credentials, and \
+             upgrade the agent if it is older than the masters"
         }
         _ => "",
     }
@@ -323,8 +326,7 @@ impl OperatorError {
         let address = address.to_owned();
         let call = call.to_owned();
         let message = status.message().to_owned();
-        // tonic makes a status with a source of every failure of the transport; a status that the
-        // server sent has none.
+        // tonic attaches a source to transport failures, but not to a status that the server sent.
         let of_transport = std::error::Error::source(&status).is_some();
         match status.code() {
             tonic::Code::Unavailable | tonic::Code::Cancelled => {
@@ -339,17 +341,17 @@ impl OperatorError {
         }
     }
 
-    /// Whether the server said that there is no such thing as was named.
+    /// Returns whether the requested object does not exist (404).
     pub fn is_not_found(&self) -> bool {
         matches!(self, OperatorError::Refused { code: 404, .. })
     }
 
-    /// Whether the server did not accept the caller's proof of who it is, or wanted one.
+    /// Returns whether the credentials were missing or rejected (401).
     pub fn is_unauthenticated(&self) -> bool {
         matches!(self, OperatorError::Refused { code: 401, .. })
     }
 
-    /// Whether the connection, not the request, is to blame.
+    /// Returns whether the connection failed, as opposed to the request.
     pub fn is_lost(&self) -> bool {
         match self {
             OperatorError::Lost { .. } => true,
@@ -359,7 +361,7 @@ impl OperatorError {
     }
 }
 
-/// The status that the HTTP API gives where gRPC gives this one.
+/// Maps a gRPC status code to the equivalent status of the HTTP API.
 fn http_code(code: tonic::Code) -> u16 {
     match code {
         tonic::Code::InvalidArgument | tonic::Code::OutOfRange => 400,
@@ -378,7 +380,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn temporary_errors_are_those_of_the_network_and_of_a_busy_master() {
+    fn not_ready_is_temporary_but_refusal_is_not() {
         let server = ServerKind::Master;
         let address = "h:1".to_owned();
         let message = "no".to_owned();
@@ -393,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_of_the_transport_is_a_lost_connection() {
+    fn transport_failure_counts_as_lost_connection() {
         let lost = OperatorError::from_status(
             ServerKind::Agent,
             "h:1",

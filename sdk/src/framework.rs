@@ -1,19 +1,21 @@
-//! Who subscribes: a builder for `FrameworkInfo` with the settings that new frameworks want.
+//! A builder for `FrameworkInfo`, with defaults suited to new frameworks.
 
 use std::time::Duration;
 
 use crate::v1::{self, framework_info::capability::Type as Capability};
 
-/// Describes a framework. Roles may be several, lost agents are told apart from lost tasks
-/// (`TASK_UNREACHABLE`, `TASK_GONE`, …), a kill in progress is reported (`TASK_KILLING`) and
-/// reservations come in the stacked form.
+/// Describes a framework. These capabilities are enabled by default:
+/// - `MULTI_ROLE`: the framework may have several roles.
+/// - `PARTITION_AWARE`: `TASK_UNREACHABLE`, `TASK_GONE` and similar states replace `TASK_LOST`.
+/// - `TASK_KILLING_STATE`: a kill in progress is reported as `TASK_KILLING`.
+/// - `RESERVATION_REFINEMENT`: resources carry a stack of reservations.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Framework {
     info: v1::FrameworkInfo,
 }
 
 impl Framework {
-    /// `user` is the operating-system user that tasks run as when they do not say otherwise.
+    /// Creates a framework. `user` is the default operating-system user of its tasks.
     pub fn new(name: impl Into<String>, user: impl Into<String>) -> Self {
         let capabilities = [
             Capability::MultiRole,
@@ -38,32 +40,33 @@ impl Framework {
         }
     }
 
-    /// Whose resources to ask for. The default is `*`.
+    /// Sets the roles to receive offers for. The default is `*`.
     pub fn roles<R: Into<String>>(mut self, roles: impl IntoIterator<Item = R>) -> Self {
         self.info.roles = roles.into_iter().map(Into::into).collect();
         self
     }
 
-    /// How long tasks go on without a connected scheduler; then the master ends them. The default
-    /// is zero: they end at once.
+    /// Sets how long tasks keep running without a connected scheduler before the master kills them.
+    /// The default is zero: tasks are killed immediately.
     pub fn failover_timeout(mut self, timeout: Duration) -> Self {
         self.info.failover_timeout = Some(timeout.as_secs_f64());
         self
     }
 
-    /// Whether tasks and executors outlive their agent's restarts. The default is that they do.
+    /// Sets whether tasks and executors survive restarts of a Mesos agent. The default is true. On
+    /// Mezzo they always survive.
     pub fn checkpoint(mut self, checkpoint: bool) -> Self {
         self.info.checkpoint = Some(checkpoint);
         self
     }
 
-    /// The id a former subscription was given: take its tasks over.
+    /// Sets the framework id from an earlier subscription, to take over that framework's tasks.
     pub fn id(mut self, id: impl Into<String>) -> Self {
         self.info.id = Some(v1::FrameworkId { value: id.into() });
         self
     }
 
-    /// Adds what the framework understands.
+    /// Adds a capability.
     pub fn capability(mut self, capability: Capability) -> Self {
         let number = Some(capability as i32);
         if self.info.capabilities.iter().all(|known| known.r#type != number) {
@@ -72,14 +75,14 @@ impl Framework {
         self
     }
 
-    /// Takes a capability back, also one of those that every framework made here begins with.
+    /// Removes a capability. This also works for the default capabilities.
     pub fn without_capability(mut self, capability: Capability) -> Self {
         let number = Some(capability as i32);
         self.info.capabilities.retain(|known| known.r#type != number);
         self
     }
 
-    /// A label, for people and tools to read. Replaces one with the same key.
+    /// Adds a label, replacing any label with the same key.
     pub fn label(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         let (key, value) = (key.into(), Some(value.into()));
         let labels = &mut self.info.labels.get_or_insert_default().labels;
@@ -88,14 +91,14 @@ impl Framework {
         self
     }
 
-    /// Says that no scheduler will come back for the tasks. While none is connected, the master acknowledges their updates, and it
-    /// removes the framework when the last task has ended. To be told with [`update_framework`](crate::Calls::update_framework) when
-    /// all tasks have been launched.
+    /// Declares that no scheduler will reconnect. While the framework is disconnected, the master
+    /// acknowledges its updates, and removes it when the last task has ended. Send this with
+    /// [`update_framework`](crate::Calls::update_framework) after launching all tasks.
     pub fn unattended(self) -> Self {
         self.label(mezzo_types::UNATTENDED, "true")
     }
 
-    /// The machine of the scheduler, for people to read.
+    /// Sets the scheduler's host name, for display.
     pub fn hostname(mut self, hostname: impl Into<String>) -> Self {
         self.info.hostname = Some(hostname.into());
         self

@@ -1,21 +1,20 @@
-//! Noticing that a server has fallen silent.
+//! Detects missing heartbeats from a server.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// So many heartbeats may fail to appear before a stream is taken for dead; Mesos advises its
-/// frameworks to wait as long.
+/// Number of missed heartbeats after which a stream counts as dead, as Mesos recommends.
 const MISSED_HEARTBEATS: u32 = 5;
 
-/// Longer intervals are no promise that anybody can wait for.
+/// Upper bound on the heartbeat interval that a server announces.
 const LONGEST_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
-/// Watches one stream. Until a heartbeat was announced or seen it expects none: some servers send
-/// none over gRPC, which has a sign of life of its own.
+/// Tracks the heartbeats of one stream. There is no deadline until a heartbeat is announced or
+/// received, because some servers rely on gRPC keep-alive instead.
 #[derive(Debug)]
 pub(crate) struct Watchdog {
-    /// Between heartbeats of a server that does not say how often it sends them.
+    /// Heartbeat interval to assume if the server does not announce it.
     usual: Duration,
     interval: Option<Duration>,
     deadline: Option<Instant>,
@@ -26,26 +25,26 @@ impl Watchdog {
         Watchdog { usual, interval: None, deadline: None }
     }
 
-    /// The server said how often it sends one. Zero is no interval.
+    /// Records the interval that the server announced. Zero is treated like `None`.
     pub(crate) fn announced(&mut self, interval: Option<Duration>, now: Instant) {
         self.interval = interval.filter(|interval| !interval.is_zero());
-        self.heard(now);
+        self.received(now);
     }
 
-    /// A heartbeat came.
+    /// Records a heartbeat.
     pub(crate) fn beat(&mut self, now: Instant) {
         self.interval.get_or_insert(self.usual);
-        self.heard(now);
+        self.received(now);
     }
 
-    /// Anything came.
-    pub(crate) fn heard(&mut self, now: Instant) {
+    /// Extends the deadline after any message.
+    pub(crate) fn received(&mut self, now: Instant) {
         self.deadline = self
             .interval
             .map(|interval| now + interval.min(LONGEST_INTERVAL).saturating_mul(MISSED_HEARTBEATS));
     }
 
-    /// When the stream is dead if nothing comes before.
+    /// Returns the time at which the stream counts as dead unless a message arrives.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.deadline
     }
@@ -56,17 +55,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn silence_is_counted_from_what_was_heard_last() {
+    fn deadline_counts_from_last_message() {
         let start = Instant::now();
         let at = |seconds| Some(start + Duration::from_secs(seconds));
         let mut watchdog = Watchdog::new(Duration::from_secs(15));
-        watchdog.heard(start);
-        assert_eq!(watchdog.deadline(), None, "nothing was promised");
+        watchdog.received(start);
+        assert_eq!(watchdog.deadline(), None, "no interval was announced");
         watchdog.beat(start);
         assert_eq!(watchdog.deadline(), at(75));
         watchdog.announced(Some(Duration::from_secs(2)), start);
         assert_eq!(watchdog.deadline(), at(10));
-        watchdog.heard(start + Duration::from_secs(9));
+        watchdog.received(start + Duration::from_secs(9));
         assert_eq!(watchdog.deadline(), at(19));
         watchdog.announced(Some(Duration::ZERO), start);
         assert_eq!(watchdog.deadline(), None);

@@ -1,24 +1,26 @@
 //! Client library for Mezzo: schedulers, executors and operators, over gRPC or Mesos' HTTP API.
 //!
-//! A *framework* decides what runs where: it subscribes to the master, receives offers of
-//! resources, answers them with tasks to launch and follows the status updates of those tasks.
-//! [`Scheduler`] connects one and returns two halves: [`Calls`], a cheap handle whose methods
-//! tell the master something and return its answer, and [`Events`], the stream of what the master
-//! has to say. `examples/hello.rs` is a complete framework in forty lines.
+//! A *framework* decides what runs where. It subscribes to the master, receives resource offers,
+//! launches tasks on them and follows the tasks' status updates. [`Scheduler`] connects a framework
+//! and returns two halves: [`Calls`] sends calls to the master, and [`Events`] receives the
+//! master's events. `examples/hello.rs` is a complete framework in fifty lines.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! use mezzo_sdk::{Event, Framework, Room, Scheduler, Task};
+//! use mezzo_sdk::{Event, Framework, OfferCapacity, Scheduler, Task};
 //!
 //! let framework = Framework::new("example", "nobody");
 //! let (calls, mut events) = Scheduler::connect("127.0.0.1:5050", framework).await?;
 //! let task = Task::command("sleep.0", "sleep").cpus(0.1).mem(32.0).shell("sleep 1");
+//! let mut launched = false;
 //! loop {
 //!     match events.next().await? {
 //!         Event::Offers(offers) => {
 //!             for offer in &offers {
-//!                 let tasks = Room::of(offer).fit(&task).into_iter().collect();
-//!                 calls.launch(offer, tasks).await?;
+//!                 let placed = OfferCapacity::of(offer).fit(&task).filter(|_| !launched);
+//!                 launched |= placed.is_some();
+//!                 // Without a task, this declines the offer.
+//!                 calls.launch(offer, placed.into_iter().collect()).await?;
 //!             }
 //!         }
 //!         Event::Update(status) => println!("{status:?}"),
@@ -28,46 +30,45 @@
 //! # }
 //! ```
 //!
-//! An *executor* is started by an agent and runs a framework's tasks in a way of its own:
-//! [`Executor`] connects it, [`ExecutorCalls`] and [`ExecutorEvents`] are its two halves.
+//! An *executor* is a program that an agent starts to run a framework's tasks. [`Executor`]
+//! connects to the agent and returns [`ExecutorCalls`] and [`ExecutorEvents`].
 //!
-//! An *operator* asks and orders outside of any framework: [`Master`] and [`Agent`] have a method
-//! for each call of the v1 operator API, and [`Master::subscribe`] follows what changes.
+//! An *operator* inspects and administers the cluster. [`Master`] and [`Agent`] have methods for
+//! the calls of the v1 operator API, and [`Master::subscribe`] streams cluster events.
 //!
-//! All of them are told by [`Transport`] how to talk: over gRPC, which is the default, or over
-//! HTTP, which masters and agents of Mesos understand, too.
+//! [`Transport`] selects the protocol: gRPC by default, or HTTP, which also works with Mesos.
 //!
-//! What can be relied on:
-//! - A lost or silent connection is made anew after a pause that grows, up to a bound, with the
-//!   same framework id; what was suppressed stays suppressed. Silent is one on which five
-//!   heartbeats did not come.
-//! - Updates are acknowledged when the application asks for the event after them, or by itself:
-//!   [`Acknowledgement`]. [`Events::reconcile`] asks for the state of tasks until all are answered.
-//! - An executor's updates are kept and repeated until the agent has confirmed them.
-//! - Every queue is bounded; whoever falls behind is disconnected, and hears again what it missed.
-//! - Futures may be dropped at any point; where that matters the method says so.
+//! # Guarantees
+//! - After a lost connection or five missed heartbeats, the SDK reconnects with exponential
+//!   backoff. It keeps the framework id and the suppressed roles.
+//! - By default, an update is acknowledged when the application asks for the next event; see
+//!   [`Acknowledgement`]. [`Events::reconcile`] retries until every task has an update.
+//! - An executor's updates are resent until the agent acknowledges them.
+//! - Every queue is bounded. An application that falls behind is disconnected, and receives the
+//!   missed updates after reconnecting.
+//! - Futures may be dropped at any point. Methods document cancel safety where it matters.
 //!
-//! Where things are:
-//! - `scheduler`, `executor`: subscriptions, which reconnect by themselves, and their halves;
-//! - `framework`, `task`, `room`, [`resource`], [`operation`]: building what is sent: who asks,
-//!   what should run, what fits an offer, what becomes of resources;
-//! - `check`: what the agent looks after: [`HealthCheck`], [`Check`];
-//! - `status`: reading a task's status: is it over, how did it end;
-//! - `operator`: [`Master`] and [`Agent`], the clients of people and tools;
-//! - `detection`, `address`, `endpoint`: finding a server; `error`: saying what went wrong;
-//! - `link`, `http_api`, `heartbeat`, `backoff`: what subscriptions are made of.
+//! # Modules
+//! - `scheduler`, `executor`: subscriptions that reconnect automatically
+//! - `framework`, `task`, [`resource`], [`operation`]: message builders
+//! - `offer_capacity`: fitting tasks into an offer
+//! - `check`: [`HealthCheck`] and [`Check`]
+//! - `status`: reading a task's status
+//! - `operator`: the [`Master`] and [`Agent`] clients
+//! - `detection`, `endpoint`: finding and connecting to a server
+//! - `error`: error types
+//! - `link`, `http_api`, `heartbeat`, `backoff`: the transport layer
 //!
-//! Messages are those of the wire, re-exported as [`v1`]; they are Mesos' v1 messages with the
-//! same names and fields.
+//! [`v1`] re-exports the protobuf messages. Their names and fields match Mesos' v1 messages.
 //!
-//! What is public here is versioned by its meaning: a release that could break a program that
-//! compiled before has a new major number (as long as that is 0: a new minor one). Messages grow
-//! with the API, so write them with `..Default::default()`; enums that may grow are
-//! `#[non_exhaustive]`.
+//! # Stability
+//! The crate follows semantic versioning: a breaking change raises the major version or, before
+//! 1.0, the minor version. Messages gain fields over time, so build them with
+//! `..Default::default()`. Enums that may gain variants are `#[non_exhaustive]`.
 
 #![warn(missing_docs)]
 
-/// The programs in the guide compile.
+/// Compiles the samples in the guide as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/frameworks.md")]
 struct Guide;
@@ -82,10 +83,10 @@ mod framework;
 mod heartbeat;
 mod http_api;
 mod link;
+mod offer_capacity;
 pub mod operation;
 mod operator;
 pub mod resource;
-mod room;
 mod scheduler;
 mod secret;
 mod status;
@@ -103,11 +104,11 @@ pub use crate::executor::{
     task_status,
 };
 pub use crate::framework::Framework;
+pub use crate::offer_capacity::OfferCapacity;
 pub use crate::operator::{
     Agent, BackupReader, ClusterEvent, ClusterEvents, FileReader, FileRequest, Master,
     agent_addresses,
 };
-pub use crate::room::Room;
 pub use crate::scheduler::{Acknowledgement, Calls, Event, Events, Scheduler};
 pub use crate::secret::Secret;
 pub use crate::status::{Ending, state_name};

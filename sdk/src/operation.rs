@@ -1,8 +1,8 @@
-//! Operations on offers, to be given to [`crate::Calls::accept`] in the order in which they are to
-//! be applied: each finds the resources as the ones before have left them.
+//! Builders for offer operations. [`crate::Calls::accept`] applies operations in order, so each
+//! operation sees the result of those before it.
 //!
-//! The master reports how an operation went if it has an id, see [`with_id`]; launches report by
-//! the updates of their tasks.
+//! The master reports the status of an operation only if it has an id; see [`with_id`]. Launches
+//! are reported through task status updates.
 
 use crate::v1;
 use crate::v1::offer::Operation;
@@ -11,7 +11,7 @@ use crate::v1::offer::operation::{
     ShrinkVolume, Type, Unreserve,
 };
 
-/// Launches tasks, each on its own.
+/// Launches independent tasks.
 pub fn launch(tasks: impl IntoIterator<Item = v1::TaskInfo>) -> Operation {
     Operation {
         launch: Some(Launch { task_infos: tasks.into_iter().collect() }),
@@ -19,7 +19,7 @@ pub fn launch(tasks: impl IntoIterator<Item = v1::TaskInfo>) -> Operation {
     }
 }
 
-/// Launches tasks that live and die together, under one executor.
+/// Launches a task group under one executor. If one task fails, all are killed.
 pub fn launch_group(
     executor: v1::ExecutorInfo,
     tasks: impl IntoIterator<Item = v1::TaskInfo>,
@@ -31,7 +31,7 @@ pub fn launch_group(
     }
 }
 
-/// Reserves resources. They are given as they are to be, see [`crate::resource::reserved`].
+/// Reserves resources. Pass them with the new reservation; see [`crate::resource::reserved`].
 pub fn reserve(resources: impl IntoIterator<Item = v1::Resource>) -> Operation {
     Operation {
         reserve: Some(Reserve { source: Vec::new(), resources: resources.into_iter().collect() }),
@@ -39,7 +39,8 @@ pub fn reserve(resources: impl IntoIterator<Item = v1::Resource>) -> Operation {
     }
 }
 
-/// Moves a reservation from one role to another: the resources as they are and as they are to be.
+/// Moves a reservation to another role. `source` has the current reservation and `resources` has
+/// the new reservation.
 pub fn reserve_from(
     source: impl IntoIterator<Item = v1::Resource>,
     resources: impl IntoIterator<Item = v1::Resource>,
@@ -53,7 +54,7 @@ pub fn reserve_from(
     }
 }
 
-/// Takes the last reservation off resources, which are given as they are.
+/// Removes the innermost reservation. Pass the resources with their current reservations.
 pub fn unreserve(resources: impl IntoIterator<Item = v1::Resource>) -> Operation {
     Operation {
         unreserve: Some(Unreserve { resources: resources.into_iter().collect() }),
@@ -69,7 +70,7 @@ pub fn create(volumes: impl IntoIterator<Item = v1::Resource>) -> Operation {
     }
 }
 
-/// Destroys persistent volumes with all that is in them.
+/// Destroys persistent volumes and their data.
 pub fn destroy(volumes: impl IntoIterator<Item = v1::Resource>) -> Operation {
     Operation {
         destroy: Some(Destroy { volumes: volumes.into_iter().collect() }),
@@ -77,7 +78,7 @@ pub fn destroy(volumes: impl IntoIterator<Item = v1::Resource>) -> Operation {
     }
 }
 
-/// Adds disk of the same reservation to a volume.
+/// Grows a volume by `addition`, which must have the same reservation.
 pub fn grow_volume(volume: v1::Resource, addition: v1::Resource) -> Operation {
     Operation {
         grow_volume: Some(Box::new(GrowVolume { volume, addition })),
@@ -85,7 +86,7 @@ pub fn grow_volume(volume: v1::Resource, addition: v1::Resource) -> Operation {
     }
 }
 
-/// Takes so many megabytes off a volume.
+/// Shrinks a volume by `subtract_mb` megabytes.
 pub fn shrink_volume(volume: v1::Resource, subtract_mb: f64) -> Operation {
     let subtract = v1::value::Scalar { value: subtract_mb };
     Operation {
@@ -115,8 +116,8 @@ pub fn destroy_disk(source: v1::Resource) -> Operation {
     Operation { destroy_disk: Some(Box::new(DestroyDisk { source })), ..of(Type::DestroyDisk) }
 }
 
-/// The operation with an id of the framework's choice, so that news of it come as
-/// [`crate::Event::OperationUpdate`]. Not for launches.
+/// Sets the operation's id, so that its status is reported as [`crate::Event::OperationUpdate`].
+/// Launches cannot have an id.
 pub fn with_id(operation: Operation, id: impl Into<String>) -> Operation {
     Operation { id: Some(v1::OperationId { value: id.into() }), ..operation }
 }

@@ -2,7 +2,7 @@
 
 use crate::v1;
 
-/// So much of a scalar resource, unreserved: `cpus`, `gpus`, or `mem` and `disk` in megabytes.
+/// Creates an unreserved scalar resource: `cpus`, `gpus`, or `mem` and `disk` in megabytes.
 pub fn scalar(name: impl Into<String>, amount: f64) -> v1::Resource {
     v1::Resource {
         name: name.into(),
@@ -12,7 +12,7 @@ pub fn scalar(name: impl Into<String>, amount: f64) -> v1::Resource {
     }
 }
 
-/// These ranges of a resource, unreserved, both ends included: `ports`.
+/// Creates an unreserved resource of inclusive ranges, such as `ports`.
 pub fn ranges(
     name: impl Into<String>,
     ranges: impl IntoIterator<Item = (u64, u64)>,
@@ -26,9 +26,9 @@ pub fn ranges(
     }
 }
 
-/// The resource with one more reservation: for `role`, which is a role below the one that it is
-/// reserved for already, if it is. To be given to a RESERVE operation. `principal` is who
-/// reserves, where frameworks authenticate.
+/// Adds a dynamic reservation for `role`, for use in a RESERVE operation. If the resource is
+/// already reserved, `role` must be a descendant of the current role. `principal` is the
+/// framework's principal, if it authenticates.
 pub fn reserved(
     mut resource: v1::Resource,
     role: impl Into<String>,
@@ -43,8 +43,8 @@ pub fn reserved(
     resource
 }
 
-/// Reserved disk as a persistent volume. `id` is unique for the agent and the role; tasks find the
-/// volume at `container_path`, relative to their sandbox. To be given to a CREATE operation.
+/// Turns reserved disk into a persistent volume, for use in a CREATE operation. `id` must be unique
+/// per agent and role. Tasks find the volume at `container_path`, relative to their sandbox.
 pub fn volume(
     mut disk: v1::Resource,
     id: impl Into<String>,

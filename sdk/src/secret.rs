@@ -1,15 +1,16 @@
-//! Secrets of tasks, which are told to nobody else.
+//! Secrets for tasks.
 
 use std::fmt;
 
 use crate::v1;
 
-/// Something that only the task is to know: itself, or the name under which the agents' operator keeps it.
+/// A secret for a task: either a value, or a reference that the agent resolves.
 #[derive(Clone, PartialEq)]
 pub struct Secret(v1::Secret);
 
 impl Secret {
-    /// The secret itself. It goes to the agent with the task, and is written down nowhere.
+    /// Creates an inline secret. The value is sent to the agent with the task and is never
+    /// persisted.
     pub fn value(data: impl Into<Vec<u8>>) -> Self {
         Secret(v1::Secret {
             r#type: Some(v1::secret::Type::Value as i32),
@@ -18,7 +19,7 @@ impl Secret {
         })
     }
 
-    /// One that agents find by `name`, or `name/key`, where their `--secrets` are.
+    /// Creates a reference, `name` or `name/key`, that the agent resolves through its `--secrets`.
     pub fn named(name: &str) -> Self {
         let (name, key) = match name.split_once('/') {
             Some((name, key)) => (name, Some(key.to_owned())),

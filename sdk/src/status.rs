@@ -7,18 +7,18 @@ pub fn state_name(number: i32) -> &'static str {
     TaskState::try_from(number).unwrap_or(TaskState::TaskUnknown).as_str_name()
 }
 
-/// How the process of a task ended.
+/// The exit status of a task's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ending {
-    /// It exited by itself with this code, 0 to 255.
+    /// The process exited with this code.
     Exited(u8),
-    /// This signal ended it.
+    /// The process was killed by this signal.
     Signaled(u8),
 }
 
 impl Ending {
-    /// The ending that a status tells of: none before the end, and none for a task whose process
-    /// was never started or was lost from sight.
+    /// Reads the exit status from a task status. Returns `None` if the process is still running,
+    /// never started, or ended with an unknown status.
     pub fn of(status: &TaskStatus) -> Option<Ending> {
         let termination = status.termination.as_ref()?;
         if let Some(signal) = termination.signal.filter(|signal| *signal != 0) {

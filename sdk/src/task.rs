@@ -1,4 +1,4 @@
-//! What should run: a task with a command and its demand, not yet bound to an agent.
+//! A builder for command tasks.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::v1;
 /// Amounts a task asks for: CPUs, memory and disk in megabytes, a number of TCP/UDP ports, GPUs.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Demand {
-    /// CPUs, in thousandths.
+    /// Number of CPUs, for example `0.5`; rounded to three decimals.
     pub cpus: f64,
     /// Megabytes of memory.
     pub mem_mb: f64,
@@ -21,7 +21,7 @@ pub struct Demand {
     pub gpus: u32,
 }
 
-/// A command task to be placed with [`crate::Room::fit`].
+/// A command task to be placed with [`crate::OfferCapacity::fit`].
 #[derive(Debug, Clone, PartialEq)]
 pub struct Task {
     id: String,
@@ -33,14 +33,15 @@ pub struct Task {
     labels: Vec<v1::Label>,
     health_check: Option<HealthCheck>,
     check: Option<Check>,
-    /// Secrets that it finds as files.
+    /// Volumes for secret files.
     volumes: Vec<v1::Volume>,
 }
 
 impl Task {
-    /// `id` is unique within the framework: at most 255 bytes, no `/`, `\` or control
-    /// characters, and neither `.` nor `..`. What to run is said by [`shell`](Self::shell) or
-    /// [`argv`](Self::argv).
+    /// Creates a task. Set its command with [`shell`](Self::shell) or [`argv`](Self::argv).
+    ///
+    /// `id` must be unique within the framework and at most 255 bytes long. It must not be `.` or
+    /// `..`, or contain `/`, `\` or control characters.
     pub fn command(id: impl Into<String>, name: impl Into<String>) -> Self {
         Task {
             id: id.into(),
@@ -56,29 +57,29 @@ impl Task {
         }
     }
 
-    /// Its id.
+    /// Returns the task's id.
     pub fn id(&self) -> &str {
         &self.id
     }
 
-    /// Its name.
+    /// Returns the task's name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// What it asks for.
+    /// Returns the resources that the task requests.
     pub fn demand(&self) -> Demand {
         self.demand
     }
 
-    /// So many CPUs, in thousandths.
+    /// Number of CPUs, for example `0.5`; rounded to three decimals.
     pub fn cpus(mut self, cpus: f64) -> Self {
         self.demand.cpus = cpus;
         self
     }
 
-    /// Limits the CPUs that the task may use while other tasks do not need them; infinity means no limit. By default a task may use only
-    /// what it asks for.
+    /// Sets the maximum number of CPUs that the task may use when they are idle. Infinity means no
+    /// limit. By default a task may use only the CPUs that it requests.
     pub fn cpu_limit(mut self, cpus: f64) -> Self {
         self.cpu_limit = Some(cpus);
         self
@@ -96,14 +97,14 @@ impl Task {
         self
     }
 
-    /// So many ports; the task finds their numbers in `PORT0`, `PORT1`, ….
+    /// Number of ports. The task finds the allocated ports in `PORT0`, `PORT1`, ….
     pub fn ports(mut self, count: usize) -> Self {
         self.demand.ports = count;
         self
     }
 
-    /// So many GPUs, which the task has for itself. Agents that have any are offered only to frameworks with the capability
-    /// `GPU_RESOURCES`.
+    /// Number of GPUs for the task's exclusive use. Agents with GPUs are offered only to frameworks
+    /// with the capability `GPU_RESOURCES`.
     pub fn gpus(mut self, count: u32) -> Self {
         self.demand.gpus = count;
         self
@@ -126,7 +127,7 @@ impl Task {
         self
     }
 
-    /// A variable of its environment.
+    /// Adds an environment variable.
     pub fn env(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         let environment = self.command.environment.get_or_insert_default();
         environment.variables.push(v1::environment::Variable {
@@ -137,7 +138,7 @@ impl Task {
         self
     }
 
-    /// A variable of its environment that is a secret.
+    /// Adds an environment variable whose value is a secret.
     pub fn secret(mut self, name: impl Into<String>, secret: Secret) -> Self {
         let environment = self.command.environment.get_or_insert_default();
         environment.variables.push(v1::environment::Variable {
@@ -149,7 +150,8 @@ impl Task {
         self
     }
 
-    /// A secret as a file that the task alone can read, and that lies on no disk. `path` is relative to the sandbox.
+    /// Provides a secret as an in-memory file that only the task can read. `path` is relative to
+    /// the sandbox.
     pub fn secret_file(mut self, path: impl Into<String>, secret: Secret) -> Self {
         self.volumes.push(v1::Volume {
             mode: v1::volume::Mode::Ro as i32,
@@ -164,7 +166,7 @@ impl Task {
         self
     }
 
-    /// The operating-system user; otherwise the framework's.
+    /// Sets the operating-system user. The default is the framework's user.
     pub fn user(mut self, user: impl Into<String>) -> Self {
         self.command.user = Some(user.into());
         self
@@ -176,7 +178,7 @@ impl Task {
         self.fetch(v1::command_info::Uri { value: value.into(), ..Default::default() })
     }
 
-    /// As [`uri`](Self::uri), with every option.
+    /// Like [`uri`](Self::uri), but with all fetcher options.
     pub fn fetch(mut self, uri: v1::command_info::Uri) -> Self {
         self.command.uris.push(uri);
         self
@@ -188,25 +190,25 @@ impl Task {
         self
     }
 
-    /// Has the agent look after the task's health, and kill it where that fails.
+    /// Sets a health check. The agent kills the task if the check fails repeatedly.
     pub fn health_check(mut self, check: HealthCheck) -> Self {
         self.health_check = Some(check);
         self
     }
 
-    /// Has the agent look at the task and tell what it sees.
+    /// Sets a check whose result the agent reports without acting on it.
     pub fn check(mut self, check: Check) -> Self {
         self.check = Some(check);
         self
     }
 
-    /// A label, for people and tools to read.
+    /// Adds a label.
     pub fn label(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.labels.push(v1::Label { key: key.into(), value: Some(value.into()) });
         self
     }
 
-    /// Binds the task to an agent with resources chosen by the caller. [`crate::Room::fit`]
+    /// Binds the task to an agent with resources chosen by the caller. [`crate::OfferCapacity::fit`]
     /// chooses them from an offer.
     pub fn on(&self, agent_id: v1::AgentId, resources: Vec<v1::Resource>) -> v1::TaskInfo {
         let ports = ports_of(&resources);
@@ -235,7 +237,7 @@ impl Task {
     }
 }
 
-/// A kill policy with this grace period, cut at what 64 bits of nanoseconds can hold.
+/// Returns a kill policy with this grace period, capped at `i64::MAX` nanoseconds.
 pub(crate) fn kill_policy(grace: Duration) -> v1::KillPolicy {
     let nanoseconds = i64::try_from(grace.as_nanos()).unwrap_or(i64::MAX);
     v1::KillPolicy { grace_period: Some(v1::DurationInfo { nanoseconds }) }

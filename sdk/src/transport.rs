@@ -1,6 +1,6 @@
-//! How messages travel.
+//! The choice between gRPC and HTTP.
 
-/// The protocol between a client and a server. What is said is the same over each of them.
+/// The protocol between a client and a server. All transports carry the same messages.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Transport {

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mezzo_sdk::v1::{self, TaskState, TaskStatus};
-use mezzo_sdk::{CallError, Calls, Event, Events, Framework, Room, Scheduler, Task, is_terminal};
+use mezzo_sdk::{
+    CallError, Calls, Event, Events, Framework, OfferCapacity, Scheduler, Task, is_terminal,
+};
 use mezzo_tests::{Cluster, patience};
 
 const PATIENCE_S: u64 = 120;
@@ -120,7 +122,7 @@ impl Probe {
 
     async fn place(&mut self, offers: &[v1::Offer]) {
         for offer in offers {
-            let mut room = Room::of(offer);
+            let mut room = OfferCapacity::of(offer);
             let mut placed: Vec<_> = self.waiting.iter().map_while(|task| room.fit(task)).collect();
             let tasks = Vec::from_iter(self.waiting.drain(..placed.len()));
             for task in &mut placed {

@@ -163,5 +163,5 @@ fn frameworks_talk_to_encrypted_masters_and_to_no_impostor() {
     BufReader::new(hello.stderr.take().expect("piped")).read_line(&mut said).expect("a complaint");
     hello.kill().expect("runs");
     end_of(&mut hello).expect("ends");
-    assert!(said.contains("does not prove who it is") && said.contains("master.mezzo"), "{said}");
+    assert!(said.contains("could not verify the") && said.contains("master.mezzo"), "{said}");
 }

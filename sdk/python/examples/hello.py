@@ -1,7 +1,7 @@
-"""A framework: runs `echo` five times and reports how it went.
+"""A framework that runs `echo` five times and prints the status updates.
 
 Start a cluster with `mezzo dev`, then: python hello.py [HOST:PORT]
-Credentials and certificates are those that the command `mezzo` would use (`MEZZO_CREDENTIAL` etc.).
+Uses the same credentials and certificates as the `mezzo` command (`MEZZO_CREDENTIAL` etc.).
 """
 
 import getpass
@@ -20,7 +20,7 @@ class Hello(Scheduler):
 
     def subscribed(self, driver, framework_id, master):
         print(f"subscribed as {framework_id}", flush=True)
-        # After a reconnection: what happened meanwhile?
+        # Catch up on updates that were missed while disconnected.
         launched = self.unfinished.difference(self.waiting)
         driver.reconcile((task, None) for task in launched)
 
@@ -29,15 +29,15 @@ class Hello(Scheduler):
             driver.launch(offer, self.fit(offer))
 
     def fit(self, offer):
-        """As many of the waiting tasks as the offer has room for."""
-        room = dict.fromkeys(DEMAND, 0.0)
+        """Takes as many waiting tasks as fit into the offer."""
+        capacity = dict.fromkeys(DEMAND, 0.0)
         for resource in offer.resources:
-            if resource.name in room:
-                room[resource.name] += resource.scalar.value
+            if resource.name in capacity:
+                capacity[resource.name] += resource.scalar.value
         tasks = []
-        while self.waiting and all(room[name] >= amount for name, amount in DEMAND.items()):
+        while self.waiting and all(capacity[name] >= amount for name, amount in DEMAND.items()):
             for name, amount in DEMAND.items():
-                room[name] -= amount
+                capacity[name] -= amount
             tasks.append(self.task(self.waiting.pop(0), offer.agent_id))
         return tasks
 

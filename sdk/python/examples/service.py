@@ -1,6 +1,6 @@
-"""Keeps one command running, also after this program has ended and was started again.
+"""Keeps one command running, even across restarts of this scheduler.
 
-python service.py HOST:PORT FILE COMMAND
+    python service.py HOST:PORT FILE COMMAND
 """
 
 import getpass
@@ -16,7 +16,7 @@ class Service(Scheduler):
     def __init__(self, command, file):
         self.command = command
         self.file = file
-        # What has to outlive this program.
+        # State that must survive a restart of this scheduler.
         self.record = json.loads(file.read_text()) if file.exists() else {}
 
     def write(self, **changes):
@@ -27,7 +27,7 @@ class Service(Scheduler):
 
     def subscribed(self, driver, framework_id, master):
         self.write(framework=framework_id)
-        # What became of the task? Until that is answered, no other one is launched.
+        # Ask for the task's state. Launch no replacement until the answer arrives.
         task = self.record.get("task")
         driver.reconcile([(task, None)] if task else [])
 
@@ -44,7 +44,7 @@ class Service(Scheduler):
                 resources=[scalar("cpus", 0.1), scalar("mem", 32)],
                 command=v1.CommandInfo(value=self.command),
             )
-            # Written down before the launch, so that a launch that is lost is noticed.
+            # Save the id first, so that reconciliation can detect a lost launch.
             self.write(task=task.task_id.value)
             driver.launch(offer, [task])
 

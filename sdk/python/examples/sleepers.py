@@ -1,7 +1,7 @@
-"""An executor, and the framework that launches it: tasks that sleep, all in one process.
+"""A custom executor that runs sleeping tasks in one process, and its scheduler.
 
-    python sleepers.py HOST:PORT SECONDS...    # the scheduler: one task for each time
-    python sleepers.py                         # the executor, as the agent starts it
+    python sleepers.py HOST:PORT SECONDS...    # runs the scheduler: one task for each duration
+    python sleepers.py                         # runs the executor; the agent starts this
 """
 
 import getpass
@@ -41,7 +41,7 @@ class Sleepers(Executor):
         self.finish(driver, task_id, v1.TASK_KILLED)
 
     def finish(self, driver, task_id, state):
-        # Whoever takes the timer out reports the end.
+        # Only the thread that removes the timer sends the terminal update.
         timer = self.timers.pop(task_id.value, None)
         if timer is not None:
             timer.cancel()

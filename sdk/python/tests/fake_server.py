@@ -1,4 +1,4 @@
-"""A master or an agent that says what the test tells it to, over HTTP."""
+"""A scripted master or agent that serves the HTTP API."""
 
 import queue
 import threading
@@ -10,13 +10,13 @@ WAIT_S = 30
 
 
 class FakeServer:
-    """Speaks the API whose calls are `Call`, for one subscription after the other."""
+    """Serves the API whose call message is `Call`, for one subscription at a time."""
 
     def __init__(self, Call):
         self.Call = Call
         self.sessions = queue.Queue()
         self.current = None
-        #: Answer to SUBSCRIBE by code, and `Location`: taken if there is none.
+        #: Status code and `Location` with which to refuse SUBSCRIBE, or None to accept it.
         self.refuse = None
         server = self
 
@@ -72,7 +72,7 @@ class Session:
         self._handler = handler
         self._events = queue.Queue()
         self._calls = queue.Queue()
-        #: Code and text for the next calls; 202 when there is none.
+        #: Status codes and bodies for the next calls. The default is 202.
         self.answers = queue.Queue()
 
     def stream(self):

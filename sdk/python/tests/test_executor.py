@@ -91,7 +91,7 @@ class Subscription(unittest.TestCase):
         self.assertEqual(self.executor.next(), ("subscribed", "executor-1"))
         return session
 
-    def test_an_update_is_complete_and_kept_until_it_is_confirmed(self):
+    def test_update_is_filled_in_and_kept_until_acknowledged(self):
         driver = self.driver()
         session = self.accept()
         session.send(launch("a"))
@@ -109,7 +109,7 @@ class Subscription(unittest.TestCase):
         self.assertEqual(self.executor.next(), ("acknowledged", "a"))
         self.assertEqual(driver.unacknowledged(), 0)
 
-    def test_a_new_subscription_tells_what_is_not_confirmed(self):
+    def test_resubscription_resends_unacknowledged_tasks_and_updates(self):
         driver = self.driver()
         session = self.accept()
         for task in ("a", "b"):
@@ -124,7 +124,7 @@ class Subscription(unittest.TestCase):
         session.close()
         self.assertEqual(self.executor.next(), ("disconnected",))
         session = self.agent.accept()
-        # Made while the subscription is under way: told after it.
+        # An update made while subscribing is sent afterwards.
         third = driver.update(status("b"))
         subscribe = session.subscribe
         self.assertEqual([task.task_id.value for task in subscribe.unacknowledged_tasks], ["b"])
@@ -142,14 +142,14 @@ class Subscription(unittest.TestCase):
             driver.update(status("x"))
         self.assertEqual(driver.unacknowledged(), 0)
 
-    def test_without_checkpoints_the_end_of_the_agent_is_the_end(self):
+    def test_shuts_down_on_disconnect_without_checkpointing(self):
         driver = self.driver(checkpoint=False)
         self.accept().close()
         self.assertEqual(self.executor.next(), ("shutdown",))
         with self.assertRaisesRegex(Ended, "the framework does not checkpoint"):
             driver.join(WAIT_S)
 
-    def test_an_agent_that_stays_away_is_not_awaited_for_ever(self):
+    def test_shuts_down_after_recovery_timeout(self):
         driver = self.driver(recovery_timeout=0.2)
         session = self.accept()
         self.agent.refuse = (503, None)
@@ -159,7 +159,7 @@ class Subscription(unittest.TestCase):
         with self.assertRaises(Exception):
             driver.join(WAIT_S)
 
-    def test_orders_are_handed_on(self):
+    def test_forwards_kills_and_messages(self):
         self.driver()
         session = self.accept()
         kill = Event(type=Event.KILL)
@@ -171,13 +171,13 @@ class Subscription(unittest.TestCase):
         session.send(message)
         self.assertEqual(self.executor.next(), ("message", b"data"))
 
-    def test_a_told_shutdown_ends_without_another(self):
+    def test_calls_shutdown_only_once(self):
         driver = self.driver()
         session = self.accept()
         session.send(Event(type=Event.SHUTDOWN))
         self.assertEqual(self.executor.next(), ("shutdown",))
         session.close()
-        with self.assertRaisesRegex(Ended, "told the executor to end"):
+        with self.assertRaisesRegex(Ended, "requested a shutdown"):
             driver.join(WAIT_S)
         self.assertTrue(self.executor.told.empty())
 

@@ -21,7 +21,7 @@ class Identities(unittest.TestCase):
         path.write_text(text)
         return str(path)
 
-    def test_the_environment_names_files(self):
+    def test_reads_credential_file_from_environment(self):
         credential = self.file('{"principal": "ops", "secret": "open sesame"}')
         identity = Identity.from_environment({"MEZZO_CREDENTIAL": credential, "MEZZO_TOKEN": ""})
         self.assertEqual(identity, Identity(principal="ops", secret="open sesame"))
@@ -36,7 +36,7 @@ class Identities(unittest.TestCase):
         self.file("two")
         self.assertEqual(identity.headers(), {"Authorization": "Bearer two"})
 
-    def test_what_is_wrong_is_said(self):
+    def test_rejects_invalid_settings_without_leaking_secret(self):
         for text in ("hunter2", "[]", '{"principal": "a"}', '{"principal": "a:b", "secret": "hunter2"}'):
             with self.assertRaisesRegex(IdentityError, "must contain") as caught:
                 Identity.from_environment({"MEZZO_CREDENTIAL": self.file(text)})
@@ -66,7 +66,7 @@ class LocalServers(unittest.TestCase):
         self.addCleanup(accepted.close)
         return client
 
-    def test_those_of_other_users_are_found(self):
+    def test_detects_server_of_untrusted_user(self):
         for listen, dial in (("127.0.0.1", "127.0.0.1"), ("::1", "::1"), ("::", "127.0.0.1")):
             client = self.connection(listen, dial)
             local_server.check(client)
@@ -74,7 +74,7 @@ class LocalServers(unittest.TestCase):
                 with self.assertRaisesRegex(PermissionError, "runs as user"):
                     local_server.check(client)
 
-    def test_they_are_shown_no_secret(self):
+    def test_sends_no_secret_to_untrusted_server(self):
         Call = v1.scheduler.Call
         master = FakeServer(Call)
         self.addCleanup(master.close)
@@ -86,7 +86,7 @@ class LocalServers(unittest.TestCase):
                 driver.start()
                 while not logs.output:
                     driver.join(0.01)
-            self.assertIn("is not shown the secret", logs.output[0])
+            self.assertIn("sent no credential to the", logs.output[0])
             self.assertTrue(master.sessions.empty())
         # The user is trusted again.
         master.accept()

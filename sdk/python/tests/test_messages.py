@@ -16,7 +16,7 @@ class Messages(unittest.TestCase):
         self.assertEqual(over, TERMINAL_STATES)
         self.assertFalse(is_terminal(v1.TASK_UNREACHABLE))
 
-    def test_a_scalar_is_whole(self):
+    def test_scalar_has_all_required_fields(self):
         resource = scalar("cpus", 0.5)
         self.assertTrue(resource.IsInitialized())
         self.assertEqual(resource.scalar.value, 0.5)

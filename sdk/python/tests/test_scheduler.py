@@ -18,7 +18,7 @@ Event = v1.scheduler.Event
 
 
 class Recorder(Scheduler):
-    """Puts everything it is told into a queue."""
+    """Records callbacks in a queue."""
 
     def __init__(self):
         self.told = queue.Queue()
@@ -106,7 +106,7 @@ class Subscription(unittest.TestCase):
         driver.suppress()
         self.assertEqual(session.call().type, Call.SUPPRESS)
 
-    def test_a_refused_call_is_an_error_and_the_subscription_goes_on(self):
+    def test_refused_call_fails_but_keeps_subscription(self):
         driver = self.driver()
         session = self.accept()
         session.answers.put((400, b"task_id is empty"))
@@ -115,7 +115,7 @@ class Subscription(unittest.TestCase):
         session.send(update("a"))
         self.assertEqual(self.scheduler.next(), ("update", "a"))
 
-    def test_a_call_on_a_subscription_that_the_master_has_ended_renews_it(self):
+    def test_resubscribes_when_master_reports_not_subscribed(self):
         driver = self.driver()
         session = self.accept()
         session.answers.put((403, b"Framework is not subscribed: too slow"))
@@ -125,7 +125,7 @@ class Subscription(unittest.TestCase):
         self.accept()
         driver.revive()
 
-    def test_a_lost_connection_is_renewed_with_what_was_suppressed(self):
+    def test_reconnection_keeps_id_and_suppressed_roles(self):
         driver = self.driver()
         session = self.accept()
         driver.suppress()
@@ -142,7 +142,7 @@ class Subscription(unittest.TestCase):
         driver.revive()
         self.assertEqual(session.call().type, Call.REVIVE)
 
-    def test_a_stream_without_heartbeats_is_renewed(self):
+    def test_reconnects_after_missed_heartbeats(self):
         self.driver()
         self.master.accept().send(subscribed(heartbeat=0.02))
         self.assertEqual(self.scheduler.next(), ("subscribed", "framework-1"))
@@ -151,15 +151,15 @@ class Subscription(unittest.TestCase):
         )
         self.accept()
 
-    def test_a_master_that_names_the_leader_is_followed(self):
+    def test_follows_redirect_to_leader(self):
         standby = FakeServer(Call)
         self.addCleanup(standby.close)
         standby.refuse = (307, f"//{self.master.address}")
-        # Nobody is at the first address.
+        # No server listens at the first address.
         self.driver(f"127.0.0.1:1,{standby.address}")
         self.accept()
 
-    def test_a_master_that_is_not_ready_is_asked_again(self):
+    def test_retries_unavailable_master(self):
         self.master.refuse = (503, None)
         self.driver()
         self.master.refuse = None
@@ -180,7 +180,7 @@ class Subscription(unittest.TestCase):
         with self.assertRaisesRegex(Ended, "framework failed over"):
             driver.join(WAIT_S)
 
-    def test_what_the_application_raises_ends_the_driver(self):
+    def test_callback_exception_ends_driver(self):
         driver = self.driver()
         session = self.accept()
         self.scheduler.offers = None
@@ -188,7 +188,7 @@ class Subscription(unittest.TestCase):
         with self.assertRaises(TypeError):
             driver.join(WAIT_S)
 
-    def test_reconciliation_goes_on_over_a_reconnection(self):
+    def test_reconciliation_continues_across_reconnection(self):
         driver = self.driver()
         session = self.accept()
         driver.reconcile([("a", None), ("b", "agent-1")])
@@ -207,7 +207,7 @@ class Subscription(unittest.TestCase):
         self.assertEqual(self.scheduler.next(), ("update", "a"))
         self.assertEqual(self.scheduler.next(), ("reconciled",))
 
-    def test_everything_is_reconciled_again_and_again_on_request(self):
+    def test_implicit_reconciliation_repeats(self):
         self.driver(implicit_reconciliation=0.01)
         session = self.accept()
         for _ in range(3):

@@ -29,7 +29,7 @@ class Addresses(unittest.TestCase):
             with self.assertRaisesRegex(AddressError, "cannot be read"):
                 detector.candidates()
 
-    def test_what_is_wrong_is_said(self):
+    def test_rejects_invalid_addresses(self):
         for text in ("", "a:0", "a:70000", "a:b", "::1", "zk://a/m", "https://a", "a/b", "file://x"):
             with self.assertRaises(AddressError, msg=text):
                 addresses.Detector(text)
@@ -51,7 +51,7 @@ class Durations(unittest.TestCase):
 
 
 class Environments(unittest.TestCase):
-    def test_what_agents_set_is_read(self):
+    def test_reads_variables_set_by_agent(self):
         usual = Environment.read(USUAL)
         self.assertEqual((usual.agent, usual.checkpoint), ("10.0.0.1:5051", False))
         more = {"MESOS_CHECKPOINT": "1", "MESOS_RECOVERY_TIMEOUT": "15mins"}
@@ -59,11 +59,11 @@ class Environments(unittest.TestCase):
         self.assertTrue(environment.checkpoint)
         self.assertEqual(environment.recovery_timeout, 900.0)
 
-    def test_what_is_missing_or_wrong_is_named(self):
+    def test_error_names_missing_or_invalid_variable(self):
         for changed, expected in (
             ({"MESOS_EXECUTOR_ID": ""}, "MESOS_EXECUTOR_ID is not set"),
             ({"MESOS_CHECKPOINT": "yes"}, "MESOS_CHECKPOINT is 'yes'"),
-            ({"MESOS_RECOVERY_TIMEOUT": "5"}, "MESOS_RECOVERY_TIMEOUT: '5' is no duration"),
+            ({"MESOS_RECOVERY_TIMEOUT": "5"}, "MESOS_RECOVERY_TIMEOUT: '5' is not a duration"),
         ):
             with self.assertRaisesRegex(EnvironmentVariableError, expected):
                 Environment.read({**USUAL, **changed})

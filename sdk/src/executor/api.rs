@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::endpoint::MAX_MESSAGE_BYTES;
 use crate::error::ServerKind;
-use crate::link::{self, Heard, Outcome, Pulse};
+use crate::link::{self, Liveness, Outcome, Received};
 use crate::v1;
 use crate::v1::executor::connect_response::Message;
 use crate::v1::executor::executor_client::ExecutorClient;
@@ -13,7 +13,7 @@ use mezzo_access::Introduced;
 
 pub(crate) struct Api;
 
-/// An update, for whom its refusal is the end.
+/// Identifies an update in flight, so that it can be discarded if the agent refuses it.
 #[derive(Debug)]
 pub(crate) struct Update {
     pub(crate) uuid: prost::bytes::Bytes,
@@ -22,7 +22,7 @@ pub(crate) struct Update {
 impl link::Api for Api {
     const SERVER: ServerKind = ServerKind::Agent;
     const HTTP_PATH: &'static str = "/api/v1/executor";
-    /// As agents of Mesos send them.
+    /// The interval that Mesos agents use.
     const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30 * 60);
 
     type Call = Call;
@@ -35,10 +35,10 @@ impl link::Api for Api {
         ConnectRequest { seq: sequence, call: Some(call) }
     }
 
-    fn heard(response: ConnectResponse) -> Option<Heard<Self>> {
+    fn received(response: ConnectResponse) -> Option<Received<Self>> {
         Some(match response.message? {
-            Message::Event(event) => Heard::Event(event),
-            Message::Result(result) => Heard::Outcome(Outcome {
+            Message::Event(event) => Received::Event(event),
+            Message::Result(result) => Received::Outcome(Outcome {
                 sequence: result.seq,
                 code: result.code,
                 message: result.message,
@@ -51,10 +51,10 @@ impl link::Api for Api {
         Box::pin(async move { client.connect(requests).await.map(tonic::Response::into_inner) })
     }
 
-    fn pulse(event: &Event) -> Pulse {
+    fn liveness(event: &Event) -> Liveness {
         match event.r#type == Some(event::Type::Heartbeat as i32) {
-            true => Pulse::Beat,
-            false => Pulse::Alive,
+            true => Liveness::Beat,
+            false => Liveness::Alive,
         }
     }
 
@@ -63,7 +63,7 @@ impl link::Api for Api {
     }
 }
 
-/// Who calls.
+/// The ids that identify the executor in every call.
 #[derive(Debug, Clone)]
 pub(crate) struct Identity {
     pub(crate) framework_id: v1::FrameworkId,

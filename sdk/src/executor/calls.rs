@@ -12,7 +12,7 @@ use crate::link::Command;
 use crate::v1;
 use crate::v1::executor::{Call, call};
 
-/// Tells the agent things on behalf of the executor. Cheap to clone.
+/// Sends an executor's calls to the agent. Cheap to clone.
 #[derive(Clone)]
 pub struct ExecutorCalls {
     commands: mpsc::Sender<Command<Api>>,
@@ -40,44 +40,43 @@ impl ExecutorCalls {
         &self.identity.executor_id
     }
 
-    /// Of whose tasks it takes care.
+    /// Returns the id of the executor's framework.
     pub fn framework_id(&self) -> &v1::FrameworkId {
         &self.identity.framework_id
     }
 
-    /// Reports the state of a task. The uuid, the time, the source and the executor's id are
-    /// filled in here.
+    /// Reports the state of a task. Fills in the uuid, timestamp, source and executor id.
     ///
-    /// Returns when the agent has the update or, while there is no connection, when it is kept to
-    /// be told as soon as there is one: updates are repeated after a reconnection until the agent
-    /// confirms them, which [`crate::ExecutorEvent::Acknowledged`] tells. The last update of a
-    /// task frees what the task had; an executor that is about to end waits for its confirmation.
+    /// Returns when the agent has received the update or, while disconnected, when the update is
+    /// buffered. Updates are resent after each reconnection until the agent acknowledges them
+    /// ([`crate::ExecutorEvent::Acknowledged`]). A terminal update releases the task's resources.
+    /// Wait for its acknowledgement before the executor exits.
     ///
     /// # Errors
-    /// [`CallError`]: refused by the agent, and then it is not repeated; the subscription is over;
-    /// or 65536 updates wait for confirmation.
+    /// [`CallError`] if the agent refuses the update (it is not resent), the subscription has
+    /// ended, or 65536 updates are unacknowledged.
     pub async fn update(&self, mut status: v1::TaskStatus) -> Result<(), CallError> {
         status.uuid = Some(Uuid::new_v4().into_bytes().to_vec().into());
         status.timestamp = Some(now());
         status.source = Some(v1::task_status::Source::Executor as i32);
         status.executor_id = Some(self.identity.executor_id.clone());
         if !self.ledger.updated(status.clone()) {
-            let problem = "that some of the 65536 updates before it are confirmed by the agent";
+            let problem = "fewer than 65536 unacknowledged updates; wait for the agent";
             return Err(CallError::Invalid { call: "UPDATE", problem });
         }
         match self.call("UPDATE", self.identity.update(status)).await {
-            // It is in the ledger.
+            // The ledger keeps the update for the next connection.
             Err(CallError::Disconnected { .. }) => Ok(()),
             answer => answer,
         }
     }
 
-    /// How many updates the agent has not confirmed yet.
+    /// Returns the number of updates that the agent has not acknowledged yet.
     pub fn unconfirmed(&self) -> usize {
         self.ledger.unconfirmed()
     }
 
-    /// Sends data to the framework's scheduler, at best effort.
+    /// Sends data to the framework's scheduler. Delivery is not guaranteed.
     ///
     /// # Errors
     /// [`CallError`].
@@ -94,13 +93,13 @@ impl ExecutorCalls {
         if self.commands.send(Command { name, call, reply }).await.is_err() {
             return Err(CallError::Ended { call: name });
         }
-        // A session that breaks drops the replies it owes.
+        // A broken session drops its pending reply channels.
         let disconnected = CallError::Disconnected { server: ServerKind::Agent, call: name };
         answer.await.unwrap_or(Err(disconnected))
     }
 }
 
-/// Seconds since 1970, as messages have them.
+/// Returns the Unix time in seconds.
 fn now() -> f64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0.0, |since| since.as_secs_f64())
 }

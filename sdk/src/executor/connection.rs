@@ -12,27 +12,27 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use crate::backoff::Backoff;
 use crate::error::{ConnectError, Ended, ServerKind};
 use crate::executor::api::{Api, Identity};
-use crate::executor::event::{ExecutorEvent, Heard};
+use crate::executor::event::{ExecutorEvent, Received};
 use crate::executor::ledger::Ledger;
 use crate::link::{self, Broken, Command, Finder, Link, Opened, Session, Step};
 use crate::v1::executor::{self, Call, call};
 
-/// How a session came to its end.
-enum Over {
-    /// Nobody holds `ExecutorEvents`.
+/// The reason why a session ended.
+enum SessionEnd {
+    /// The application dropped `ExecutorEvents`.
     Unwanted,
     Ended(Ended),
     Lost(String),
 }
 
-/// A subscription that stands, its first event read.
+/// An established subscription and its first event.
 pub(crate) struct Subscribed {
     link: Link<Api>,
     first: executor::Event,
     event: ExecutorEvent,
 }
 
-/// Subscribes with what the ledger holds.
+/// Subscribes, sending the unacknowledged tasks and updates from the ledger.
 pub(crate) async fn subscribe(
     finder: &mut Finder,
     identity: &Identity,
@@ -40,14 +40,14 @@ pub(crate) async fn subscribe(
 ) -> Result<Subscribed, ConnectError> {
     let call = Call { subscribe: Some(ledger.subscribe()), ..identity.call(call::Type::Subscribe) };
     let Opened { link, first, target } = finder.open::<Api>(&call).await?;
-    let problem = match Heard::from_wire(first.clone()) {
-        Heard::Event(event @ ExecutorEvent::Subscribed { .. }) => {
+    let problem = match Received::from_wire(first.clone()) {
+        Received::Event(event @ ExecutorEvent::Subscribed { .. }) => {
             return Ok(Subscribed { link, first, event });
         }
-        Heard::Event(ExecutorEvent::Shutdown) => {
+        Received::Event(ExecutorEvent::Shutdown) => {
             return Ok(Subscribed { link, first, event: ExecutorEvent::Shutdown });
         }
-        Heard::Error(message) => {
+        Received::Error(message) => {
             return Err(ConnectError::Refused {
                 server: target.server,
                 address: target.address,
@@ -55,9 +55,9 @@ pub(crate) async fn subscribe(
                 message,
             });
         }
-        Heard::Event(_) => "an event came before SUBSCRIBED".to_owned(),
-        Heard::Heartbeat => "a heartbeat came before SUBSCRIBED".to_owned(),
-        Heard::Unintelligible => "its first event is not SUBSCRIBED".to_owned(),
+        Received::Event(_) => "an event came before SUBSCRIBED".to_owned(),
+        Received::Heartbeat => "a heartbeat came before SUBSCRIBED".to_owned(),
+        Received::Unintelligible => "its first event is not SUBSCRIBED".to_owned(),
     };
     Err(ConnectError::Protocol { server: target.server, address: target.address, problem })
 }
@@ -67,8 +67,8 @@ pub(crate) struct Connection {
     pub(crate) identity: Identity,
     pub(crate) ledger: Ledger,
     pub(crate) backoff: Backoff,
-    /// How long the return of the agent is awaited; None: not at all.
-    pub(crate) waits: Option<Duration>,
+    /// Time to wait for the agent to return. `None` means shut down immediately.
+    pub(crate) recovery_timeout: Option<Duration>,
     pub(crate) commands: mpsc::Receiver<Command<Api>>,
     pub(crate) events: mpsc::Sender<Result<ExecutorEvent, Ended>>,
 }
@@ -79,13 +79,13 @@ impl Connection {
         let mut shutdown = false;
         let ended = loop {
             let reason = match self.serve(subscribed, &mut shutdown).await {
-                Over::Unwanted => return,
-                Over::Ended(ended) => break ended,
-                Over::Lost(reason) => reason,
+                SessionEnd::Unwanted => return,
+                SessionEnd::Ended(ended) => break ended,
+                SessionEnd::Lost(reason) => reason,
             };
-            let Some(waits) = self.waits.filter(|_| !shutdown) else {
+            let Some(recovery_timeout) = self.recovery_timeout.filter(|_| !shutdown) else {
                 let reason = match shutdown {
-                    true => "the agent has told it to, and left".to_owned(),
+                    true => "the agent requested a shutdown and disconnected".to_owned(),
                     false => format!("{reason}, and its framework does not checkpoint"),
                 };
                 if self.shut_down(shutdown).await.is_none() {
@@ -96,7 +96,7 @@ impl Connection {
             if self.announce(reason).await.is_none() {
                 return;
             }
-            subscribed = match self.reconnect(waits).await {
+            subscribed = match self.reconnect(recovery_timeout).await {
                 Some(Ok(subscribed)) => subscribed,
                 Some(Err(ended)) => {
                     if self.shut_down(false).await.is_none() {
@@ -107,7 +107,7 @@ impl Connection {
                 None => return,
             };
         };
-        // First let go of the callers, who may be what keeps the queue from draining.
+        // Fail queued calls first: a waiting caller may keep the event queue from draining.
         self.commands.close();
         while let Some(command) = self.commands.recv().await {
             command.refuse_ended();
@@ -115,10 +115,10 @@ impl Connection {
         let _ = self.events.send(Err(ended)).await;
     }
 
-    async fn serve(&mut self, subscribed: Subscribed, shutdown: &mut bool) -> Over {
+    async fn serve(&mut self, subscribed: Subscribed, shutdown: &mut bool) -> SessionEnd {
         let Subscribed { link, first, event } = subscribed;
         let mut session = Session::new(link, &first);
-        for status in self.ledger.untold() {
+        for status in self.ledger.unsent() {
             session.enqueue("UPDATE", self.identity.update(status));
         }
         *shutdown |= event == ExecutorEvent::Shutdown;
@@ -131,9 +131,9 @@ impl Connection {
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let step = tokio::select! {
-                // Cancel-safe, see there.
+                // Cancel-safe; see `Session::step`.
                 step = session.step(&mut self.commands) => step,
-                () = self.events.closed() => return Over::Unwanted,
+                () = self.events.closed() => return SessionEnd::Unwanted,
                 // Cancel-safe: a tick is taken only when it is returned.
                 _ = heartbeat.tick() => {
                     session.enqueue("HEARTBEAT", self.identity.call(call::Type::Heartbeat));
@@ -141,39 +141,45 @@ impl Connection {
                 }
             };
             match step {
-                Ok(Step::Event(event)) => match Heard::from_wire(event) {
-                    Heard::Event(event) => {
+                Ok(Step::Event(event)) => match Received::from_wire(event) {
+                    Received::Event(event) => {
                         *shutdown |= event == ExecutorEvent::Shutdown;
                         if let Some(over) = self.forward(event) {
                             return over;
                         }
                     }
-                    Heard::Error(message) => {
-                        return Over::Ended(Ended::Error { server: ServerKind::Agent, message });
+                    Received::Error(message) => {
+                        return SessionEnd::Ended(Ended::Error {
+                            server: ServerKind::Agent,
+                            message,
+                        });
                     }
-                    Heard::Heartbeat | Heard::Unintelligible => {}
+                    Received::Heartbeat | Received::Unintelligible => {}
                 },
-                Ok(Step::Answered { note, taken: false }) => self.ledger.refused(&note.uuid),
-                Ok(Step::Answered { taken: true, .. }) => {}
-                Err(Broken::Lost(reason)) => return Over::Lost(reason),
-                Err(Broken::For(error)) => {
-                    return match error.final_word() {
-                        Some(ended) => Over::Ended(ended),
-                        None => Over::Lost(error.to_string()),
+                Ok(Step::Answered { note, accepted: false }) => self.ledger.refused(&note.uuid),
+                Ok(Step::Answered { accepted: true, .. }) => {}
+                Err(Broken::Lost(reason)) => return SessionEnd::Lost(reason),
+                Err(Broken::Fatal(error)) => {
+                    return match error.fatal_reason() {
+                        Some(ended) => SessionEnd::Ended(ended),
+                        None => SessionEnd::Lost(error.to_string()),
                     };
                 }
             }
         }
     }
 
-    /// Notes what must be told after a reconnection, and hands the event on.
-    fn forward(&self, event: ExecutorEvent) -> Option<Over> {
+    /// Records launches and acknowledgements in the ledger, then queues the event for the
+    /// application.
+    fn forward(&self, event: ExecutorEvent) -> Option<SessionEnd> {
         let permit = match self.events.try_reserve() {
             Ok(permit) => permit,
-            Err(TrySendError::Closed(())) => return Some(Over::Unwanted),
+            Err(TrySendError::Closed(())) => return Some(SessionEnd::Unwanted),
             Err(TrySendError::Full(())) => {
                 let waiting = self.events.max_capacity();
-                return Some(Over::Lost(format!("{waiting} events were waiting for the executor")));
+                return Some(SessionEnd::Lost(format!(
+                    "{waiting} events were waiting for the executor"
+                )));
             }
         };
         match &event {
@@ -188,22 +194,23 @@ impl Connection {
         None
     }
 
-    /// Tells the application to end, unless the agent has. None if it has gone.
+    /// Emits `Shutdown` unless the agent already sent it. Returns `None` if the event stream was
+    /// dropped.
     async fn shut_down(&mut self, told: bool) -> Option<()> {
         if told {
             return Some(());
         }
         let events = self.events.clone();
         let shutdown = Ok(ExecutorEvent::Shutdown);
-        self.meanwhile(async { events.send(shutdown).await.ok() }).await.flatten()
+        self.while_disconnected(async { events.send(shutdown).await.ok() }).await.flatten()
     }
 
-    /// Tells the application of the loss, and waits until it has dealt with half of its events.
-    /// None if it has gone.
+    /// Emits `Disconnected` and waits until the event queue is half empty. Returns `None` if the
+    /// event stream was dropped.
     async fn announce(&mut self, reason: String) -> Option<()> {
         let events = self.events.clone();
         let told = self
-            .meanwhile(async {
+            .while_disconnected(async {
                 events.send(Ok(ExecutorEvent::Disconnected { reason })).await.ok()?;
                 events.reserve_many(events.max_capacity() / 2).await.ok().map(drop)
             })
@@ -211,29 +218,31 @@ impl Connection {
         told.flatten()
     }
 
-    /// A new session, or why there cannot be one. None if the application has gone.
-    async fn reconnect(&mut self, waits: Duration) -> Option<Result<Subscribed, Ended>> {
+    /// Resubscribes, retrying until a fatal error or the timeout. Returns `None` if the event
+    /// stream was dropped.
+    async fn reconnect(&mut self, recovery_timeout: Duration) -> Option<Result<Subscribed, Ended>> {
         let (mut finder, identity) = (self.finder.clone(), self.identity.clone());
         finder.lost();
         let ledger = self.ledger.clone();
-        let deadline = Instant::now() + waits;
+        let deadline = Instant::now() + recovery_timeout;
         loop {
             let pause = self.backoff.next_pause();
             if Instant::now() + pause > deadline {
-                let reason = format!("the agent did not return within {} s", waits.as_secs());
+                let reason =
+                    format!("the agent did not return within {} s", recovery_timeout.as_secs());
                 return Some(Err(Ended::Shutdown { reason }));
             }
             let attempt = async {
                 finder.pause(pause).await;
                 subscribe(&mut finder, &identity, &ledger).await
             };
-            match self.meanwhile(attempt).await? {
+            match self.while_disconnected(attempt).await? {
                 Ok(subscribed) => {
                     self.finder = finder;
                     return Some(Ok(subscribed));
                 }
                 Err(error) => {
-                    if let Some(ended) = error.final_word() {
+                    if let Some(ended) = error.fatal_reason() {
                         return Some(Err(ended));
                     }
                 }
@@ -241,15 +250,15 @@ impl Connection {
         }
     }
 
-    /// Does `work` while calls are refused. None if the application has gone.
-    async fn meanwhile<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
+    /// Runs `work` and fails all calls meanwhile. Returns `None` if the event stream was dropped.
+    async fn while_disconnected<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
         let mut work = pin!(work);
         let events = self.events.clone();
         loop {
             tokio::select! {
                 outcome = &mut work => return Some(outcome),
                 () = events.closed() => return None,
-                // Cancel-safe. Without senders the arm rests: then `closed` is about to fire.
+                // Cancel-safe. This branch is disabled once all senders are dropped.
                 Some(command) = self.commands.recv() => command.refuse_disconnected(),
             }
         }

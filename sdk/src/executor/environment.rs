@@ -1,53 +1,53 @@
-//! What an agent tells the executors that it starts, by their environment.
+//! The environment variables that an agent sets for its executors.
 
 use std::time::Duration;
 
 use crate::v1;
 
-/// When the agent does not say.
+/// Defaults for variables that are not set.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 const SUBSCRIPTION_BACKOFF_MAX: Duration = Duration::from_secs(2);
 
-/// What an executor has to know of itself and of its agent.
+/// An executor's configuration, as provided by its agent.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Environment {
     /// The agent, `host:port`.
     pub agent: String,
-    /// Of whose tasks it takes care.
+    /// Id of the executor's framework.
     pub framework_id: v1::FrameworkId,
     /// The executor's own id.
     pub executor_id: v1::ExecutorId,
-    /// Whether it outlives the agent, and waits for its return: `FrameworkInfo.checkpoint`.
+    /// True if the executor survives agent restarts; see `FrameworkInfo.checkpoint`.
     pub checkpoint: bool,
-    /// How long it waits.
+    /// Maximum time to wait for the agent to return.
     pub recovery_timeout: Duration,
-    /// The longest pause between attempts to connect anew.
+    /// Maximum delay between reconnection attempts.
     pub subscription_backoff_max: Duration,
-    /// How long it has to end by itself when it is told to.
+    /// Time that the executor has to exit after a shutdown request.
     pub shutdown_grace: Duration,
-    /// What it shows the agent to be let in.
+    /// Token that authenticates the executor to the agent.
     pub token: Option<String>,
 }
 
-/// The environment is not that of an executor.
+/// The environment variables do not describe an executor.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EnvironmentError {
-    /// The agent sets it for every executor.
+    /// A required variable is not set.
     #[error("{name} is not set: executors are started by an agent, which sets it")]
     Missing {
         /// The variable.
         name: &'static str,
     },
-    /// The variable holds something else than it should.
+    /// A variable has an invalid value.
     #[error("{name} is {value:?}: {problem}")]
     Invalid {
         /// The variable.
         name: &'static str,
-        /// What it holds.
+        /// The variable's value.
         value: String,
-        /// What is wrong with it.
+        /// The reason why the value is invalid.
         problem: String,
     },
 }
@@ -77,11 +77,11 @@ impl Environment {
                 return Err(EnvironmentError::Invalid {
                     name: "MESOS_CHECKPOINT",
                     value: other.to_owned(),
-                    problem: "it is 0 or 1".to_owned(),
+                    problem: "must be 0 or 1".to_owned(),
                 });
             }
         };
-        // Older agents of Mesos set the second alone, `slave(1)@ip:port`.
+        // Older Mesos agents set only MESOS_SLAVE_PID, in the form `slave(1)@ip:port`.
         let of_pid = || Some(variable("MESOS_SLAVE_PID")?.rsplit_once('@')?.1.to_owned());
         let agent = variable("MESOS_AGENT_ENDPOINT").or_else(of_pid);
         Ok(Environment {
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn what_agents_set_is_read() {
+    fn reads_variables_set_by_agent() {
         let usual = read(&[], "").expect("complete");
         assert_eq!(usual.agent, "10.0.0.1:5051");
         assert_eq!((usual.checkpoint, usual.shutdown_grace), (false, SHUTDOWN_GRACE));
@@ -146,12 +146,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_or_wrong_is_named() {
+    fn error_names_missing_or_invalid_variable() {
         let error = read(&[], "MESOS_EXECUTOR_ID").expect_err("missing");
         assert!(error.starts_with("MESOS_EXECUTOR_ID is not set"), "{error}");
         let error = read(&[("MESOS_RECOVERY_TIMEOUT", "5")], "").expect_err("no unit");
         assert!(error.starts_with("MESOS_RECOVERY_TIMEOUT is \"5\": ") && error.contains("unit"));
         let error = read(&[("MESOS_CHECKPOINT", "yes")], "").expect_err("no boolean");
-        assert_eq!(error, "MESOS_CHECKPOINT is \"yes\": it is 0 or 1");
+        assert_eq!(error, "MESOS_CHECKPOINT is \"yes\": must be 0 or 1");
     }
 }

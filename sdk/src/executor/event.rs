@@ -1,13 +1,13 @@
-//! What the agent tells an executor.
+//! Events that an executor receives from its agent.
 
 use crate::v1;
 use crate::v1::executor;
 
-/// An event of the subscription. Heartbeats are dealt with inside.
+/// An event of an executor's subscription. The SDK handles heartbeats internally.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub enum ExecutorEvent {
-    /// The subscription stands, for the first time or again after `Disconnected`.
+    /// The executor has subscribed, for the first time or again after `Disconnected`.
     Subscribed {
         /// The executor as the framework described it.
         executor: v1::ExecutorInfo,
@@ -20,54 +20,53 @@ pub enum ExecutorEvent {
     },
     /// A task to run.
     Launch(v1::TaskInfo),
-    /// Tasks to run together: when one fails, all end.
+    /// Tasks to run as a group: if one task fails, all must be killed.
     LaunchGroup(v1::TaskGroupInfo),
-    /// A task to end; a last update of it is expected.
+    /// A request to kill a task. The executor must send a terminal update for the task.
     Kill {
-        /// Which one.
+        /// The task to kill.
         task_id: v1::TaskId,
-        /// How much time it has, in place of what its description says.
+        /// Overrides the kill policy in the task's `TaskInfo`.
         policy: Option<v1::KillPolicy>,
     },
-    /// The agent has an update and will see to it that the framework hears of it.
+    /// The agent has stored an update and will deliver it to the framework.
     Acknowledged {
-        /// Whose update.
+        /// The task that the update belongs to.
         task_id: v1::TaskId,
-        /// Which one: the uuid that the update was given.
+        /// The update's uuid.
         uuid: Vec<u8>,
     },
     /// Data from the framework's scheduler.
     Message(Vec<u8>),
-    /// All tasks are to end and then the executor, within its grace period
-    /// ([`crate::Environment::shutdown_grace`]). Comes from the agent, or from the client itself
-    /// when the agent stays away for too long.
+    /// A request to kill all tasks and exit within [`crate::Environment::shutdown_grace`]. The
+    /// agent sends this event; the SDK also emits it if the agent is unreachable for too long.
     Shutdown,
-    /// The connection is lost and will be made anew, for a time.
+    /// The connection was lost. The SDK tries to reconnect until the recovery timeout.
     Disconnected {
-        /// What happened to it.
+        /// The cause of the disconnection.
         reason: String,
     },
 }
 
-/// A message of the agent as the connection has to treat it.
-#[expect(clippy::large_enum_variant, reason = "there is one at a time, taken apart at once")]
-pub(crate) enum Heard {
+/// An event from the agent, classified for the connection task.
+#[expect(clippy::large_enum_variant, reason = "only one short-lived value exists at a time")]
+pub(crate) enum Received {
     Event(ExecutorEvent),
     Heartbeat,
     /// The subscription is over.
     Error(String),
-    /// Of a later version of the protocol, or without the part that its type announces.
+    /// The event has an unknown type, or lacks the field that its type requires.
     Unintelligible,
 }
 
-impl Heard {
+impl Received {
     pub(crate) fn from_wire(event: executor::Event) -> Self {
         use executor::event::Type;
-        let heard = match event.r#type.and_then(|number| Type::try_from(number).ok()) {
-            Some(Type::Heartbeat) => return Heard::Heartbeat,
+        let received = match event.r#type.and_then(|number| Type::try_from(number).ok()) {
+            Some(Type::Heartbeat) => return Received::Heartbeat,
             Some(Type::Error) => {
                 let message = event.error.map(|error| error.message);
-                return Heard::Error(message.unwrap_or_else(|| "no reason given".to_owned()));
+                return Received::Error(message.unwrap_or_else(|| "no reason given".to_owned()));
             }
             Some(Type::Shutdown) => Some(ExecutorEvent::Shutdown),
             Some(Type::Subscribed) => {
@@ -97,7 +96,7 @@ impl Heard {
             }
             Some(Type::Unknown) | None => None,
         };
-        heard.map_or(Heard::Unintelligible, Heard::Event)
+        received.map_or(Received::Unintelligible, Received::Event)
     }
 }
 
@@ -106,13 +105,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_event_without_its_body_is_not_made_up() {
+    fn rejects_event_without_body() {
         for kind in [executor::event::Type::Launch, executor::event::Type::Unknown] {
             let event = executor::Event { r#type: Some(kind as i32), ..Default::default() };
-            assert!(matches!(Heard::from_wire(event), Heard::Unintelligible));
+            assert!(matches!(Received::from_wire(event), Received::Unintelligible));
         }
         let kind = Some(executor::event::Type::Shutdown as i32);
         let event = executor::Event { r#type: kind, ..Default::default() };
-        assert!(matches!(Heard::from_wire(event), Heard::Event(ExecutorEvent::Shutdown)));
+        assert!(matches!(Received::from_wire(event), Received::Event(ExecutorEvent::Shutdown)));
     }
 }

@@ -17,16 +17,16 @@ impl ExecutorEvents {
         ExecutorEvents { queue, ended: None }
     }
 
-    /// The next event. Cancel-safe.
+    /// Returns the next event. Cancel-safe.
     ///
     /// # Errors
-    /// [`Ended`] when the subscription is over for good, and the executor should end; each later
-    /// call returns the same.
+    /// [`Ended`] if the subscription has ended permanently; the executor should then exit. Every
+    /// later call returns the same error.
     pub async fn next(&mut self) -> Result<ExecutorEvent, Ended> {
         if let Some(ended) = &self.ended {
             return Err(ended.clone());
         }
-        // The task ends without a word only when the runtime drops it.
+        // The queue closes without a final error only if the runtime drops the connection task.
         let next = self.queue.recv().await.unwrap_or_else(|| {
             Err(Ended::Protocol {
                 server: ServerKind::Agent,

@@ -1,4 +1,4 @@
-//! What the agent has not confirmed yet, kept to be told again after a reconnection.
+//! Unacknowledged tasks and updates, kept for resending after a reconnection.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,7 +8,7 @@ use prost::bytes::Bytes;
 use crate::v1;
 use crate::v1::executor::call;
 
-/// More updates than any agent lets pile up: it confirms one when it is on its disk.
+/// Far above any normal backlog: an agent acknowledges an update as soon as it is on disk.
 const MAX_UPDATES: usize = 65_536;
 
 /// Shared by the handle, which adds updates, and the connection, which removes them.
@@ -17,17 +17,17 @@ pub(crate) struct Ledger(Arc<Mutex<Entries>>);
 
 #[derive(Debug, Default)]
 struct Entries {
-    /// Launched, and no update of theirs confirmed yet.
+    /// Launched tasks that have no acknowledged update yet.
     tasks: HashMap<String, v1::TaskInfo>,
-    /// In the order in which they were made.
+    /// Unacknowledged updates, oldest first.
     updates: VecDeque<Entry>,
 }
 
 #[derive(Debug)]
 struct Entry {
     status: v1::TaskStatus,
-    /// Part of the latest SUBSCRIBE.
-    told: bool,
+    /// True if the update was resent with or right after the latest SUBSCRIBE.
+    sent: bool,
 }
 
 impl Ledger {
@@ -37,24 +37,24 @@ impl Ledger {
             .extend(tasks.into_iter().map(|task| (task.task_id.value.clone(), task)));
     }
 
-    /// False if there is no room.
+    /// Records an update. Returns false if the ledger is full.
     pub(crate) fn updated(&self, status: v1::TaskStatus) -> bool {
         let mut entries = self.entries();
         let room = entries.updates.len() < MAX_UPDATES;
         if room {
-            entries.updates.push_back(Entry { status, told: false });
+            entries.updates.push_back(Entry { status, sent: false });
         }
         room
     }
 
-    /// The agent has the update, and with it the task.
+    /// Forgets an acknowledged update and its task.
     pub(crate) fn acknowledged(&self, task: &v1::TaskId, uuid: &Bytes) {
         let mut entries = self.entries();
         entries.tasks.remove(&task.value);
         entries.forget(uuid);
     }
 
-    /// The agent does not want it, now or ever.
+    /// Forgets an update that the agent refused.
     pub(crate) fn refused(&self, uuid: &Bytes) {
         self.entries().forget(uuid);
     }
@@ -63,11 +63,11 @@ impl Ledger {
         self.entries().updates.len()
     }
 
-    /// What a new subscription has to say. All of it counts as told.
+    /// Builds the body of SUBSCRIBE and marks all updates as sent.
     pub(crate) fn subscribe(&self) -> call::Subscribe {
         let mut entries = self.entries();
         for entry in &mut entries.updates {
-            entry.told = true;
+            entry.sent = true;
         }
         let update = |entry: &Entry| call::Update { status: entry.status.clone() };
         call::Subscribe {
@@ -76,25 +76,26 @@ impl Ledger {
         }
     }
 
-    /// Made since the latest SUBSCRIBE was written. For the moment at which that subscription stands.
-    pub(crate) fn untold(&self) -> Vec<v1::TaskStatus> {
+    /// Returns the updates added since the latest SUBSCRIBE was built, and marks them as sent. Call
+    /// this once that subscription is established.
+    pub(crate) fn unsent(&self) -> Vec<v1::TaskStatus> {
         let mut entries = self.entries();
-        let untold = entries.updates.iter_mut().filter(|entry| !entry.told);
+        let unsent = entries.updates.iter_mut().filter(|entry| !entry.sent);
         let take = |entry: &mut Entry| {
-            entry.told = true;
+            entry.sent = true;
             entry.status.clone()
         };
-        untold.map(take).collect()
+        unsent.map(take).collect()
     }
 
     fn entries(&self) -> MutexGuard<'_, Entries> {
-        // Every change is whole, so what a panicking thread left is good.
+        // No change leaves the entries half updated, so a poisoned lock is safe to use.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Entries {
-    /// The agent confirms in order, so the one that is looked for is near the front.
+    /// Removes an update. The agent acknowledges in order, so the linear search ends early.
     fn forget(&mut self, uuid: &Bytes) {
         let position =
             self.updates.iter().position(|entry| entry.status.uuid.as_ref() == Some(uuid));
@@ -125,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_is_kept_until_its_first_update_is_confirmed() {
+    fn keeps_task_until_first_update_is_acknowledged() {
         let ledger = Ledger::default();
         ledger.launched([task("a"), task("b")]);
         assert!(ledger.updated(status("a", 1)) && ledger.updated(status("a", 2)));
@@ -139,18 +140,18 @@ mod tests {
     }
 
     #[test]
-    fn what_was_made_during_a_subscription_is_sent_after_it_in_order() {
+    fn sends_updates_added_while_subscribing_in_order() {
         let ledger = Ledger::default();
         ledger.updated(status("a", 1));
         ledger.subscribe();
         ledger.updated(status("a", 2));
         ledger.updated(status("a", 3));
-        assert_eq!(uuids(&ledger.untold()), [2, 3]);
-        assert_eq!(uuids(&ledger.untold()), [0; 0]);
+        assert_eq!(uuids(&ledger.unsent()), [2, 3]);
+        assert_eq!(uuids(&ledger.unsent()), [0; 0]);
     }
 
     #[test]
-    fn there_is_an_end_to_what_is_kept() {
+    fn rejects_updates_beyond_limit() {
         let ledger = Ledger::default();
         for _ in 0..MAX_UPDATES {
             assert!(ledger.updated(status("a", 1)));

@@ -1,8 +1,8 @@
 //! The subscription of an executor.
 //!
-//! As that of a scheduler, one task owns the connection and two halves talk to it. What differs is
-//! what is kept for the time after a reconnection, and how long one is tried: an executor whose
-//! framework checkpoints outlives its agent and waits for its return; another one ends with it.
+//! As for a scheduler, one Tokio task owns the connection, and the application holds a sending and
+//! a receiving half. Unlike a scheduler, an executor resends unacknowledged updates and reconnects
+//! only for a limited time. Without checkpointing it shuts down as soon as the connection is lost.
 
 mod api;
 mod calls;
@@ -37,16 +37,16 @@ pub use crate::executor::events::ExecutorEvents;
 /// Calls waiting for the connection task. A caller that finds the queue full waits.
 const COMMAND_QUEUE: usize = 256;
 
-/// Events waiting for the application. When it falls behind by more, the connection is given up
-/// rather than memory; the agent then reports launches that were not taken note of as dropped.
+/// Capacity of the event queue. An overflow drops the connection, which bounds memory use. The
+/// agent then reports launches that the executor missed as dropped.
 const EVENT_QUEUE: usize = 8192;
 
-/// The agent that started this executor may be busy with others.
+/// Default time to retry the first subscription. The agent may be busy with other executors.
 const PATIENCE: Duration = Duration::from_secs(15);
 
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 
-/// An executor that is about to subscribe.
+/// A builder for an executor's subscription.
 #[derive(Debug, Clone)]
 pub struct Executor {
     environment: Environment,
@@ -55,31 +55,31 @@ pub struct Executor {
 }
 
 impl Executor {
-    /// The executor that the agent started this process as.
+    /// Configures the executor from the environment variables that the agent set.
     ///
     /// # Errors
-    /// [`EnvironmentError`] if no agent did.
+    /// [`EnvironmentError`] if a variable is missing or invalid.
     pub fn from_env() -> Result<Self, EnvironmentError> {
         Environment::read().map(Executor::new)
     }
 
-    /// An executor that knows from elsewhere what its environment should have told.
+    /// Creates an executor with an explicit configuration.
     pub fn new(environment: Environment) -> Self {
         Executor { environment, transport: Transport::default(), patience: PATIENCE }
     }
 
-    /// What the agent said about this executor.
+    /// Returns the executor's configuration.
     pub fn environment(&self) -> &Environment {
         &self.environment
     }
 
-    /// How messages travel. The default is gRPC; agents of Mesos speak HTTP.
+    /// Sets the transport. The default is gRPC; Mesos agents require HTTP.
     pub fn transport(mut self, transport: Transport) -> Self {
         self.transport = transport;
         self
     }
 
-    /// How long [`start`](Self::start) goes on trying. The default is 15 s.
+    /// Sets how long [`start`](Self::start) retries. The default is 15 s.
     pub fn patience(mut self, patience: Duration) -> Self {
         self.patience = patience;
         self
@@ -88,7 +88,7 @@ impl Executor {
     /// Connects and subscribes. The first event is `Subscribed`.
     ///
     /// # Errors
-    /// [`ConnectError`]; a temporary one only after the patience.
+    /// [`ConnectError`]. Temporary errors are first retried; see [`patience`](Self::patience).
     pub async fn start(self) -> Result<(ExecutorCalls, ExecutorEvents), ConnectError> {
         let Environment { agent, framework_id, executor_id, token, .. } = self.environment.clone();
         let detector = Detector::parse(ServerKind::Agent, &agent)?;
@@ -96,10 +96,12 @@ impl Executor {
         let authorization = bearer.transpose().map_err(|_| ConnectError::Protocol {
             server: ServerKind::Agent,
             address: agent.clone(),
-            problem: "the token that it gave holds characters that no header can".to_owned(),
+            problem: "the executor's token is not a valid HTTP header value".to_owned(),
         })?;
-        let mut finder =
-            Finder::new(detector.seen_as(Introduction::from(authorization).into()), self.transport);
+        let mut finder = Finder::new(
+            detector.with_identity(Introduction::from(authorization).into()),
+            self.transport,
+        );
         let identity = Identity { framework_id, executor_id };
         let ledger = Ledger::default();
 
@@ -124,13 +126,14 @@ impl Executor {
         let (commands, command_queue) = mpsc::channel(COMMAND_QUEUE);
         let (event_queue, events) = mpsc::channel(EVENT_QUEUE);
         let calls = ExecutorCalls::new(commands, identity.clone(), ledger.clone());
-        let waits = self.environment.checkpoint.then_some(self.environment.recovery_timeout);
+        let recovery_timeout =
+            self.environment.checkpoint.then_some(self.environment.recovery_timeout);
         let connection = Connection {
             finder,
             identity,
             ledger,
             backoff,
-            waits,
+            recovery_timeout,
             commands: command_queue,
             events: event_queue,
         };
@@ -139,8 +142,7 @@ impl Executor {
     }
 }
 
-/// A status to be sent with [`ExecutorCalls::update`]: everything that is not said here is filled
-/// in there.
+/// Creates a status for [`ExecutorCalls::update`], which fills in the other required fields.
 pub fn task_status(task_id: v1::TaskId, state: v1::TaskState) -> v1::TaskStatus {
     v1::TaskStatus { task_id, state: state as i32, ..Default::default() }
 }

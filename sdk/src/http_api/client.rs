@@ -1,4 +1,4 @@
-//! Calls that have one answer each.
+//! An HTTP client for operator calls.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -10,13 +10,14 @@ use tokio::time::timeout;
 use crate::error::{ConnectError, OperatorError};
 use crate::http_api::{Peer, Reply, Sender};
 
-/// A call that takes longer has been lost: GET_STATE of the largest cluster takes seconds.
+/// Timeout of a call. Even in the largest clusters GET_STATE takes only seconds.
 const CALL_TIMEOUT: Duration = Duration::from_secs(75);
 
-/// Masters that send their client elsewhere. More in a row go round in circles.
+/// Maximum number of consecutive redirects. More indicate a redirect loop.
 const MAX_REDIRECTS: usize = 4;
 
-/// Cheap to clone. Calls at the same time use connections of their own; one is kept for the next.
+/// An HTTP client that keeps one idle connection for reuse. Concurrent calls use separate
+/// connections. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Client {
     peer: Peer,
@@ -25,13 +26,13 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// Connected to `peer`, for calls to `path`.
+    /// Connects to `peer`, for calls to `path`.
     pub(crate) async fn connect(peer: Peer, path: &'static str) -> Result<Self, ConnectError> {
         let sender = peer.dial().await?;
         Ok(Client { peer, path, idle: Arc::new(Mutex::new(Some(sender))) })
     }
 
-    /// The answer to a call; None if it was carried out and there is nothing to say.
+    /// Sends a call and returns the response, or `None` if the call succeeded with an empty body.
     pub(crate) async fn call<C, R>(&self, name: &str, call: &C) -> Result<Option<R>, OperatorError>
     where
         C: Message + JsonMessage,
@@ -63,7 +64,7 @@ impl Client {
         })
     }
 
-    /// The answer to a call that opens a stream.
+    /// Sends a call that has a streaming response.
     pub(crate) async fn stream<C>(&self, name: &str, call: &C) -> Result<Reply, OperatorError>
     where
         C: Message + JsonMessage,
@@ -77,7 +78,8 @@ impl Client {
         &self.peer
     }
 
-    /// A good answer, and the connection to use again.
+    /// Posts a call and follows redirects. Returns the successful reply, and the connection if it
+    /// can be reused.
     async fn post<C>(&self, name: &str, call: &C) -> Result<(Reply, Option<Sender>), OperatorError>
     where
         C: Message + JsonMessage,
@@ -94,7 +96,7 @@ impl Client {
             let (reply, sender) = send(&peer, idle, request)
                 .await
                 .map_err(|error| self.lost(name, error.to_string()))?;
-            if let Some(address) = reply.elsewhere() {
+            if let Some(address) = reply.redirect_target() {
                 peer.target.address = address.to_string();
                 continue;
             }
@@ -102,7 +104,7 @@ impl Client {
                 return Ok((reply, own.then_some(sender)));
             }
             let code = reply.code.as_u16();
-            let message = reply.sentence().await;
+            let message = reply.error_message().await;
             if own {
                 self.keep(sender);
             }
@@ -114,7 +116,7 @@ impl Client {
                 message,
             });
         }
-        Err(self.lost(name, format!("it was sent elsewhere more than {MAX_REDIRECTS} times")))
+        Err(self.lost(name, format!("more than {MAX_REDIRECTS} redirects")))
     }
 
     fn keep(&self, sender: Sender) {
@@ -131,7 +133,7 @@ impl Client {
     }
 }
 
-/// What a request that was not answered died of.
+/// The reason why a request got no response.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SendError {
     #[error("{0}")]
@@ -140,8 +142,8 @@ pub(crate) enum SendError {
     Broken(hyper::Error),
 }
 
-/// Sends on `idle` if that is still open, else on a new connection. A request is sent again only
-/// if it certainly never left: the server may have closed a connection that lay idle.
+/// Sends the request on `idle`, or on a new connection if the server has closed `idle`. Retries
+/// only if the request was certainly not sent.
 pub(crate) async fn send(
     peer: &Peer,
     idle: Option<Sender>,

@@ -13,7 +13,7 @@ pub(crate) enum Encoding {
 }
 
 impl Encoding {
-    /// None for a transport that is not HTTP.
+    /// Returns the encoding of an HTTP transport, or `None` for gRPC.
     pub(crate) fn of(transport: Transport) -> Option<Self> {
         match transport {
             Transport::Grpc => None,
@@ -36,8 +36,8 @@ impl Encoding {
         }
     }
 
-    /// What a server sent, which may be newer than this library: what it does not know is passed
-    /// over. The error is a sentence.
+    /// Decodes a message. Ignores unknown fields, because the server may be newer than this
+    /// library.
     pub(crate) fn decode<M: Message + JsonMessage + Default>(
         self,
         bytes: &[u8],

@@ -1,5 +1,5 @@
-//! Mesos' v1 HTTP API from the client's side: POST of a message, an answer that is a message or an
-//! endless stream of records.
+//! The client side of Mesos' v1 HTTP API. A call is a POST; the response is one message or a
+//! RecordIO stream.
 
 mod client;
 mod encoding;

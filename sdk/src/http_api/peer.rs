@@ -13,13 +13,13 @@ use crate::endpoint::{CONNECT_TIMEOUT, MAX_MESSAGE_BYTES, Target};
 use crate::error::ConnectError;
 use crate::http_api::Encoding;
 
-/// A refusal is a sentence; a longer one is cut.
+/// Maximum size of an error body. A longer body is replaced by the status code's reason phrase.
 const MAX_REFUSAL_BYTES: usize = 64 << 10;
 
 /// Sends requests on one connection, one after the other.
 pub(crate) type Sender = hyper::client::conn::http1::SendRequest<Full<Bytes>>;
 
-/// A server, and how to talk to it.
+/// A server and the encoding to use with it.
 #[derive(Debug, Clone)]
 pub(crate) struct Peer {
     pub(crate) target: Target,
@@ -44,7 +44,7 @@ impl Peer {
         };
         let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
         let (sender, connection) = handshake.map_err(|error| unreachable(error.into()))?;
-        // Whoever waits on the connection hears of its failure; the task only drives it.
+        // This task only drives the connection. Pending requests and bodies report its errors.
         tokio::spawn(connection);
         Ok(sender)
     }
@@ -84,21 +84,21 @@ impl From<http::Response<Incoming>> for Reply {
 }
 
 impl Reply {
-    /// Where the server sends its client instead.
-    pub(crate) fn elsewhere(&self) -> Option<Address> {
+    /// Returns the target if the response is a redirect.
+    pub(crate) fn redirect_target(&self) -> Option<Address> {
         if !self.code.is_redirection() {
             return None;
         }
         Address::of_location(self.headers.get(header::LOCATION)?.to_str().ok()?)
     }
 
-    /// The whole body of an answer.
+    /// Reads the whole body.
     pub(crate) async fn bytes(self) -> Result<Bytes, String> {
         collect(self.body, MAX_MESSAGE_BYTES).await
     }
 
-    /// The sentence of a refusal.
-    pub(crate) async fn sentence(self) -> String {
+    /// Reads the body as an error message.
+    pub(crate) async fn error_message(self) -> String {
         let code = self.code;
         let body = collect(self.body, MAX_REFUSAL_BYTES).await.unwrap_or_default();
         let text = String::from_utf8_lossy(&body).trim().to_owned();

@@ -1,4 +1,4 @@
-//! The body of a streaming answer, taken apart.
+//! Decodes a streaming response body into messages.
 
 use std::marker::PhantomData;
 
@@ -12,7 +12,7 @@ use prost::Message;
 use crate::endpoint::MAX_MESSAGE_BYTES;
 use crate::http_api::Encoding;
 
-/// Why no more records come.
+/// An error that ends a record stream.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RecordsError {
     #[error("the stream broke: {0}")]
@@ -36,7 +36,7 @@ impl<M: Message + JsonMessage + Default> Records<M> {
         Records { body, decoder, encoding, message: PhantomData }
     }
 
-    /// The next message; None at the end of the stream. Cancel-safe: what has arrived of a message
+    /// Returns the next message, or `None` at the end of the stream. Cancel-safe: a partial message
     /// stays in the decoder.
     pub(crate) async fn next(&mut self) -> Result<Option<M>, RecordsError> {
         loop {
@@ -48,7 +48,7 @@ impl<M: Message + JsonMessage + Default> Records<M> {
                 Some(frame) => frame.map_err(RecordsError::Broken)?,
                 None => return Ok(None),
             };
-            // Frames without data are trailers, which say nothing here.
+            // Frames without data are trailers, which this API does not use.
             let data = frame.into_data().unwrap_or_else(|_| Bytes::new());
             self.decoder.push(&data);
         }
@@ -56,5 +56,5 @@ impl<M: Message + JsonMessage + Default> Records<M> {
 }
 
 fn unintelligible(problem: impl std::fmt::Display) -> RecordsError {
-    RecordsError::Unintelligible(format!("what it streams cannot be read: {problem}"))
+    RecordsError::Unintelligible(format!("could not decode the event stream: {problem}"))
 }

@@ -1,4 +1,4 @@
-//! What the scheduler API and the executor API differ in.
+//! A trait that abstracts over the scheduler API and the executor API.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -31,35 +31,35 @@ impl<A: Api> Stream for Requests<A> {
 pub(crate) type Connecting<A> =
     Pin<Box<dyn Future<Output = Result<Streaming<<A as Api>::Response>, Status>> + Send>>;
 
-/// An API that is a stream of events one way, opened by SUBSCRIBE, and calls the other way.
+/// An API in which SUBSCRIBE opens a stream of events, and the client then sends calls.
 pub(crate) trait Api: Send + Sync + Sized + 'static {
     const SERVER: ServerKind;
     const HTTP_PATH: &'static str;
-    /// Between heartbeats of a server that does not say how often it sends them.
+    /// Heartbeat interval to assume if the server does not announce it.
     const HEARTBEAT_INTERVAL: Duration;
 
     type Call: Message + JsonMessage + Clone + Send + Sync + 'static;
     type Event: Message + JsonMessage + Send + Sync + 'static;
-    /// As gRPC wraps them.
+    /// The gRPC envelope of a call.
     type Request: Send + 'static;
     type Response: Send + 'static;
-    /// What the client remembers of a call until it is answered.
+    /// Context that the client keeps for a call until the response arrives.
     type Note: Send + 'static;
 
     fn request(sequence: u64, call: Self::Call) -> Self::Request;
-    fn heard(response: Self::Response) -> Option<Heard<Self>>;
+    fn received(response: Self::Response) -> Option<Received<Self>>;
     fn connect(channel: Introduced, requests: Requests<Self>) -> Connecting<Self>;
-    fn pulse(event: &Self::Event) -> Pulse;
+    fn liveness(event: &Self::Event) -> Liveness;
     fn note(call: &Self::Call) -> Option<Self::Note>;
 }
 
-/// What came in.
-pub(crate) enum Heard<A: Api> {
+/// A message from the server.
+pub(crate) enum Received<A: Api> {
     Event(A::Event),
     Outcome(Outcome),
 }
 
-/// The answer to a call: a status of the HTTP API, and a sentence if it is a refusal.
+/// The result of a call: an HTTP status code and, for a refusal, an error message.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) sequence: u64,
@@ -67,11 +67,11 @@ pub(crate) struct Outcome {
     pub(crate) message: String,
 }
 
-/// What an event says about heartbeats.
-pub(crate) enum Pulse {
-    /// How often they are sent; None if nothing is promised.
+/// The effect of an event on heartbeat tracking.
+pub(crate) enum Liveness {
+    /// The server announced its heartbeat interval, or `None` for no interval.
     Announced(Option<Duration>),
     Beat,
-    /// Nothing, but that the stream is alive.
+    /// Any other event, which only shows that the stream is alive.
     Alive,
 }

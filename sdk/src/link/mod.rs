@@ -1,9 +1,9 @@
-//! A subscription on the wire, whatever the transport: events and answers come in, calls go out.
+//! The transport-independent part of a subscription: sends calls, receives events and results.
 //!
 //! ```text
-//!   open      finds a server and subscribes: detection, redirects, the first event
-//!   Link      a queue of calls, a stream of what is heard; gRPC and HTTP look the same here
-//!   Session   a link with the calls that wait for their answer, and a watch on its heartbeats
+//! open      finds a server, follows redirects, subscribes and reads the first event
+//! Link      a queue of outgoing calls and a stream of incoming messages, over gRPC or HTTP
+//! Session   wraps a link, and tracks pending calls and heartbeats
 //! ```
 
 mod api;
@@ -14,14 +14,14 @@ mod session;
 
 use tokio::sync::mpsc;
 
-pub(crate) use api::{Api, Connecting, Heard, Outcome, Pulse, Requests};
+pub(crate) use api::{Api, Connecting, Liveness, Outcome, Received, Requests};
 pub(crate) use open::{Finder, Opened};
 pub(crate) use over_grpc::leader_of;
 pub(crate) use session::{Command, Session, Step};
 
 use crate::error::ConnectError;
 
-/// Calls on their way to the wire; flow control holds back the rest.
+/// Capacity of the queue of outgoing calls. A full queue applies backpressure.
 const OUTGOING_QUEUE: usize = 64;
 
 /// Sequence number of SUBSCRIBE; later calls count on from it.
@@ -30,7 +30,7 @@ const FIRST_SEQUENCE: u64 = 1;
 /// A call with its sequence number, which comes back in the answer.
 type Numbered<A> = (u64, <A as Api>::Call);
 
-/// One connection with a standing subscription.
+/// One connection with an established subscription.
 pub(crate) struct Link<A: Api> {
     outgoing: mpsc::Sender<Numbered<A>>,
     incoming: Incoming<A>,
@@ -42,8 +42,8 @@ enum Incoming<A: Api> {
 }
 
 impl<A: Api> Incoming<A> {
-    /// What comes next. `pending` calls still wait for their answer. Cancel-safe.
-    async fn next(&mut self, pending: usize) -> Result<Heard<A>, Broken> {
+    /// Returns the next message. `pending` is the number of unanswered calls. Cancel-safe.
+    async fn next(&mut self, pending: usize) -> Result<Received<A>, Broken> {
         match self {
             Incoming::Grpc(incoming) => incoming.next().await,
             Incoming::Http(incoming) => incoming.next(pending).await,
@@ -51,11 +51,11 @@ impl<A: Api> Incoming<A> {
     }
 }
 
-/// How a link came to its end.
+/// The reason why a link ended.
 #[derive(Debug)]
 pub(crate) enum Broken {
-    /// Another attempt may do better.
+    /// The connection was lost. Reconnecting may succeed.
     Lost(String),
-    /// No other attempt will.
-    For(ConnectError),
+    /// A permanent error. Reconnecting will not help.
+    Fatal(ConnectError),
 }

@@ -1,11 +1,11 @@
-//! Finding a server that takes the subscription.
+//! Finds a server that accepts the subscription.
 
 use std::time::Duration;
 
 use mezzo_replicated_log_election::{Address, Next, Pauses, Search};
 use tokio::time::{sleep, timeout};
 
-use super::{Api, Broken, FIRST_SEQUENCE, Heard, Link, over_grpc, over_http};
+use super::{Api, Broken, FIRST_SEQUENCE, Link, Received, over_grpc, over_http};
 use crate::backoff::random_seed;
 use crate::detection::{Detector, no_address};
 use crate::endpoint::Target;
@@ -18,24 +18,24 @@ use crate::v1::master::{Call, call};
 /// A master answers a subscription when its log has committed it.
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// With others to try, one that takes the connection and says nothing is not worth more.
+/// A shorter timeout, used when there are other candidates to try.
 const SUBSCRIBE_TIMEOUT_OF_MANY: Duration = Duration::from_secs(10);
 
-/// Time for a master that ZooKeeper names to answer, and the pause before the next question.
+/// Timeout for probing a leader that ZooKeeper announces, and the delay between probes.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The pauses are the callers'.
+/// Disables the search's own backoff, because the callers apply theirs.
 const NO_PAUSES: Pauses = Pauses { first: Duration::ZERO, longest: Duration::ZERO };
 
-/// Why one server did not take the subscription.
+/// The reason why one server did not accept the subscription.
 #[derive(Debug)]
 pub(super) enum OpenError {
-    /// It named the one that would.
-    Elsewhere(Address),
+    /// The server redirected the client to this address.
+    Redirect(Address),
     Failed(ConnectError),
 }
 
-/// A subscription that stands.
+/// An established subscription.
 pub(crate) struct Opened<A: Api> {
     pub(crate) link: Link<A>,
     /// The first event.
@@ -43,7 +43,7 @@ pub(crate) struct Opened<A: Api> {
     pub(crate) target: Target,
 }
 
-/// Where to look for a server, and how to talk to it.
+/// Finds a server and subscribes to it.
 #[derive(Debug, Clone)]
 pub(crate) struct Finder {
     detector: Detector,
@@ -51,9 +51,9 @@ pub(crate) struct Finder {
     search: Search,
     /// The likeliest candidate of the last round.
     likeliest: Option<Address>,
-    /// The server that took the subscription.
+    /// The server that accepted the subscription.
     subscribed: Option<Address>,
-    /// The last one that named another.
+    /// The last server that responded with a redirect.
     doubted: Option<Address>,
 }
 
@@ -63,7 +63,8 @@ impl Finder {
         Finder { detector, transport, search, likeliest: None, subscribed: None, doubted: None }
     }
 
-    /// Tries the servers in turn, those that others name first, until one takes the subscription or one refuses it.
+    /// Tries the servers in turn, redirect targets first, until a server accepts or refuses the
+    /// subscription.
     pub(crate) async fn open<A: Api>(
         &mut self,
         subscribe: &A::Call,
@@ -89,7 +90,7 @@ impl Finder {
                     return Err(error);
                 }
                 Ok(Err(OpenError::Failed(error))) => error,
-                Ok(Err(OpenError::Elsewhere(leader))) => {
+                Ok(Err(OpenError::Redirect(leader))) => {
                     let message = format!("it names {leader} as the leader");
                     self.search.refused(Some(leader));
                     self.doubted = Some(address);
@@ -105,19 +106,20 @@ impl Finder {
         Err(kept.unwrap_or(no_address(A::SERVER)))
     }
 
-    /// The connection that was opened last is lost: the next attempt asks the others first.
+    /// Records that the connection was lost, so that the next attempt tries the other servers
+    /// first.
     pub(crate) fn lost(&mut self) {
         self.search.lost(true);
     }
 
-    /// Waits until ZooKeeper names another leader than the one that took the subscription, and that one answers: a master whose
-    /// machine hangs says nothing, and closes nothing. Cancel-safe.
+    /// Waits until ZooKeeper announces a new leader and that leader responds. This detects a hung
+    /// master, which sends nothing but keeps its connections open. Cancel-safe.
     pub(crate) async fn moved(&self) {
         loop {
             let named = self.detector.moved(self.subscribed.as_ref(), self.doubted.as_ref()).await;
-            // What ZooKeeper says may be wrong.
+            // The entry in ZooKeeper may be wrong, so probe the master.
             let named = self.detector.target(&named);
-            // Masters of Mesos cannot be asked by gRPC.
+            // Skip the probe over HTTP: Mesos masters do not support gRPC.
             let is_asked = Encoding::of(self.transport).is_none();
             if !is_asked || timeout(SUCCESSOR_TIMEOUT, leads(&named)).await == Ok(true) {
                 return;
@@ -126,11 +128,11 @@ impl Finder {
         }
     }
 
-    /// Waits before another attempt, less long when ZooKeeper names another leader meanwhile.
+    /// Waits before the next attempt. Returns early if ZooKeeper announces a new leader.
     pub(crate) async fn pause(&self, pause: Duration) {
         tokio::select! {
             () = sleep(pause) => {}
-            () = self.detector.news(self.likeliest.as_ref()) => {}
+            () = self.detector.leader_changed(self.likeliest.as_ref()) => {}
         }
     }
 
@@ -146,8 +148,8 @@ impl Finder {
         };
         loop {
             match link.incoming.next(1).await {
-                Ok(Heard::Event(event)) => return Ok((link, event)),
-                Ok(Heard::Outcome(outcome)) if outcome.sequence == FIRST_SEQUENCE => {
+                Ok(Received::Event(event)) => return Ok((link, event)),
+                Ok(Received::Outcome(outcome)) if outcome.sequence == FIRST_SEQUENCE => {
                     let Target { server, address, .. } = target.clone();
                     match outcome.code {
                         200..300 => {}
@@ -167,12 +169,12 @@ impl Finder {
                         }
                     }
                 }
-                Ok(Heard::Outcome(_)) => {}
+                Ok(Received::Outcome(_)) => {}
                 Err(Broken::Lost(_)) => {
                     let message = "the stream ended before the answer".to_owned();
                     return Err(OpenError::Failed(not_ready(target.clone(), message)));
                 }
-                Err(Broken::For(error)) => return Err(OpenError::Failed(at(target, error))),
+                Err(Broken::Fatal(error)) => return Err(OpenError::Failed(at(target, error))),
             }
         }
     }
@@ -186,8 +188,8 @@ async fn leads(master: &Target) -> bool {
     answer.is_ok_and(|_| true)
 }
 
-/// What is most worth telling, if no server takes the subscription: one that may do so later, and
-/// best one that said so.
+/// Ranks errors to choose which to report when all servers fail. Temporary errors rank higher, and
+/// "not ready" ranks highest.
 fn rank(error: &ConnectError) -> u8 {
     match error {
         ConnectError::NotReady { .. } => 2,
@@ -200,7 +202,7 @@ fn not_ready(target: Target, message: String) -> ConnectError {
     ConnectError::NotReady { server: target.server, address: target.address, message }
 }
 
-/// The error with the address that only the caller knew.
+/// Fills in the server's address, which was unknown where the error was created.
 fn at(target: &Target, error: ConnectError) -> ConnectError {
     let address = target.address.clone();
     match error {

@@ -7,7 +7,7 @@ use tonic::Streaming;
 
 use super::api::Requests;
 use super::open::OpenError;
-use super::{Api, Broken, FIRST_SEQUENCE, Heard, Link, OUTGOING_QUEUE};
+use super::{Api, Broken, FIRST_SEQUENCE, Link, OUTGOING_QUEUE, Received};
 use crate::endpoint::Target;
 use crate::error::ConnectError;
 
@@ -29,12 +29,12 @@ pub(super) async fn open<A: Api>(
 }
 
 impl<A: Api> Incoming<A> {
-    pub(super) async fn next(&mut self) -> Result<Heard<A>, Broken> {
+    pub(super) async fn next(&mut self) -> Result<Received<A>, Broken> {
         loop {
             match self.0.message().await {
                 Ok(Some(response)) => {
-                    if let Some(heard) = A::heard(response) {
-                        return Ok(heard);
+                    if let Some(received) = A::received(response) {
+                        return Ok(received);
                     }
                 }
                 Ok(None) => {
@@ -43,7 +43,7 @@ impl<A: Api> Incoming<A> {
                 Err(status) => {
                     let nowhere = Target::nowhere(A::SERVER);
                     return Err(match refusal(&nowhere, &status) {
-                        OpenError::Failed(error) if !error.is_temporary() => Broken::For(error),
+                        OpenError::Failed(error) if !error.is_temporary() => Broken::Fatal(error),
                         _ => Broken::Lost(status.message().to_owned()),
                     });
                 }
@@ -52,16 +52,16 @@ impl<A: Api> Incoming<A> {
     }
 }
 
-/// The leader that a master which does not lead names, as HTTP names it in a redirect.
+/// Returns the leader address from a follower's status, the gRPC equivalent of an HTTP redirect.
 pub(crate) fn leader_of(status: &tonic::Status) -> Option<Address> {
     let leader = status.metadata().get(LEADER_METADATA)?.to_str().ok()?;
     Address::parse(leader, MASTER_PORT).ok()
 }
 
-/// What a failed stream says about the next attempt.
+/// Classifies the status of a failed stream as a redirect, a temporary or a permanent error.
 fn refusal(target: &Target, status: &tonic::Status) -> OpenError {
     if let Some(leader) = leader_of(status) {
-        return OpenError::Elsewhere(leader);
+        return OpenError::Redirect(leader);
     }
     let Target { server, address, .. } = target.clone();
     let message = status.message().to_owned();
@@ -75,7 +75,7 @@ fn refusal(target: &Target, status: &tonic::Status) -> OpenError {
         tonic::Code::Unimplemented => ConnectError::Protocol {
             server,
             address,
-            problem: "it does not know this gRPC service".to_owned(),
+            problem: "it does not implement this gRPC service".to_owned(),
         },
         tonic::Code::InvalidArgument => refused(400),
         tonic::Code::Unauthenticated => refused(401),

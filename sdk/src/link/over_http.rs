@@ -8,25 +8,25 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::open::OpenError;
-use super::{Api, Broken, Heard, Link, Numbered, OUTGOING_QUEUE, Outcome};
+use super::{Api, Broken, Link, Numbered, OUTGOING_QUEUE, Outcome, Received};
 use crate::endpoint::Target;
 use crate::error::ConnectError;
 use crate::http_api::{Encoding, Peer, Records, RecordsError, Reply, Sender, send};
 
-/// Ties calls to the subscription that they belong to. Agents give none.
+/// The header that ties calls to their subscription. Agents do not send it.
 const STREAM_ID: HeaderName = HeaderName::from_static("mesos-stream-id");
 
-/// A call that takes longer has been lost.
+/// A call that takes longer than this counts as lost.
 const CALL_TIMEOUT: Duration = Duration::from_secs(75);
 
-/// How long the answers to calls are awaited after the stream of events has ended: a framework that
-/// tears itself down sees both at once.
+/// Time to wait for pending responses after the event stream ends. The response to TEARDOWN races
+/// with the end of the stream.
 const LINGER: Duration = Duration::from_secs(2);
 
 pub(super) struct Incoming<A: Api> {
     records: Records<A::Event>,
     outcomes: mpsc::Receiver<Outcome>,
-    /// The stream of events has ended; answers are awaited until then.
+    /// Deadline for pending responses, set when the event stream ends.
     closing: Option<Instant>,
 }
 
@@ -44,8 +44,8 @@ pub(super) async fn open<A: Api>(
     let reply: Reply = answered
         .map_err(|error| not_ready(target, format!("the connection broke: {error}")))?
         .into();
-    if let Some(address) = reply.elsewhere() {
-        return Err(OpenError::Elsewhere(address));
+    if let Some(address) = reply.redirect_target() {
+        return Err(OpenError::Redirect(address));
     }
     if reply.code != StatusCode::OK {
         return Err(refusal(target, A::HTTP_PATH, reply).await);
@@ -61,7 +61,7 @@ pub(super) async fn open<A: Api>(
 
 async fn refusal(target: &Target, path: &str, reply: Reply) -> OpenError {
     let code = reply.code;
-    let message = reply.sentence().await;
+    let message = reply.error_message().await;
     match code {
         StatusCode::SERVICE_UNAVAILABLE => not_ready(target, message),
         // A master of Mesos has no endpoints until it has started.
@@ -84,22 +84,22 @@ fn not_ready(target: &Target, message: String) -> OpenError {
 }
 
 impl<A: Api> Incoming<A> {
-    pub(super) async fn next(&mut self, pending: usize) -> Result<Heard<A>, Broken> {
+    pub(super) async fn next(&mut self, pending: usize) -> Result<Received<A>, Broken> {
         loop {
             let closing = self.closing;
             if closing.is_some() && pending == 0 {
                 return Err(closed::<A>());
             }
             tokio::select! {
-                // Cancel-safe: what has arrived of a record stays in the decoder.
+                // Cancel-safe: a partial record stays in the decoder.
                 record = self.records.next(), if closing.is_none() => match record {
-                    Ok(Some(event)) => return Ok(Heard::Event(event)),
+                    Ok(Some(event)) => return Ok(Received::Event(event)),
                     Ok(None) => self.closing = Some(Instant::now() + LINGER),
                     Err(RecordsError::Broken(error)) => {
                         return Err(Broken::Lost(error.to_string()));
                     }
                     Err(RecordsError::Unintelligible(problem)) => {
-                        return Err(Broken::For(ConnectError::Protocol {
+                        return Err(Broken::Fatal(ConnectError::Protocol {
                             server: A::SERVER,
                             address: String::new(),
                             problem,
@@ -108,7 +108,7 @@ impl<A: Api> Incoming<A> {
                 },
                 // Cancel-safe: an outcome is either received or still in the queue.
                 outcome = self.outcomes.recv() => return match outcome {
-                    Some(outcome) => Ok(Heard::Outcome(outcome)),
+                    Some(outcome) => Ok(Received::Outcome(outcome)),
                     None => Err(Broken::Lost("the connection for calls broke".to_owned())),
                 },
                 () = sleep_until(closing.unwrap_or_else(Instant::now)), if closing.is_some() => {
@@ -123,8 +123,8 @@ fn closed<A: Api>() -> Broken {
     Broken::Lost(format!("the {} closed the stream", A::SERVER))
 }
 
-/// Posts calls as they come and hands on the answers. Ends, which ends the link, when one cannot be
-/// delivered: whether the server has acted on it is then unknown.
+/// Posts queued calls in order and forwards the results. A call that gets no response ends the
+/// link, because the server may or may not have acted on it.
 async fn post_all<A: Api>(
     peer: Peer,
     stream_id: Option<HeaderValue>,
@@ -139,7 +139,7 @@ async fn post_all<A: Api>(
         }
         let posted = tokio::select! {
             posted = timeout(CALL_TIMEOUT, post(&peer, idle.take(), request)) => posted,
-            // The session is over; nobody waits for this answer.
+            // The session has ended, so the response is no longer needed.
             () = answers.closed() => return,
         };
         let Ok(Some((code, message, sender))) = posted else { return };
@@ -150,7 +150,7 @@ async fn post_all<A: Api>(
     }
 }
 
-/// One call and its answer; None if there is none, or the server wants somebody else to be asked.
+/// Posts one call. Returns `None` if the connection fails or the server redirects.
 async fn post(
     peer: &Peer,
     idle: Option<Sender>,
@@ -162,9 +162,9 @@ async fn post(
     }
     let code = u32::from(reply.code.as_u16());
     let message = match reply.code.is_success() {
-        // Read to the end, so that the connection is free for the next.
+        // Drain the body so that the connection can be reused.
         true => reply.bytes().await.map(|_| String::new()).ok()?,
-        false => reply.sentence().await,
+        false => reply.error_message().await,
     };
     Some((code, message, sender))
 }

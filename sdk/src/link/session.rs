@@ -1,15 +1,15 @@
-//! A link in use: which calls wait for their answer, and whether the other side is alive.
+//! Tracks the pending calls and the heartbeats of a link.
 
 use std::collections::{HashMap, VecDeque};
 
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
-use super::{Api, Broken, FIRST_SEQUENCE, Heard, Link, Numbered, Outcome, Pulse};
+use super::{Api, Broken, FIRST_SEQUENCE, Link, Liveness, Numbered, Outcome, Received};
 use crate::error::CallError;
 use crate::heartbeat::Watchdog;
 
-/// Calls sent and not yet answered; more wait in the command queue.
+/// Maximum number of unanswered calls. Further calls wait in the command queue.
 const MAX_PENDING: usize = 4096;
 
 /// A call on its way from the application to the server.
@@ -37,22 +37,22 @@ struct Pending<A: Api> {
     reply: Option<oneshot::Sender<Result<(), CallError>>>,
 }
 
-/// What a session has to tell.
+/// The result of [`Session::step`].
 pub(crate) enum Step<A: Api> {
     Event(A::Event),
-    /// A call that the API takes note of was answered.
+    /// The server answered a call that has an [`Api::Note`].
     Answered {
         note: A::Note,
-        taken: bool,
+        accepted: bool,
     },
 }
 
-/// Unanswered calls fail as disconnected when the session is dropped: dropping their reply is the
-/// signal.
+/// An active link. Dropping the session drops the reply channels, so unanswered calls fail as
+/// disconnected.
 pub(crate) struct Session<A: Api> {
     link: Link<A>,
     pending: HashMap<u64, Pending<A>>,
-    /// Calls of the client's own, to be sent before those of the application.
+    /// The SDK's own calls, which are sent before the application's calls.
     backlog: VecDeque<(&'static str, A::Call)>,
     queued: Option<Numbered<A>>,
     sequence: u64,
@@ -70,16 +70,16 @@ impl<A: Api> Session<A> {
             sequence: FIRST_SEQUENCE,
             watchdog: Watchdog::new(A::HEARTBEAT_INTERVAL),
         };
-        session.feel(first);
+        session.track_heartbeat(first);
         session
     }
 
-    /// Sends a call whose answer nobody waits for. The caller bounds how many there are.
+    /// Queues a call without a reply channel. The caller must bound the number of such calls.
     pub(crate) fn enqueue(&mut self, name: &'static str, call: A::Call) {
         self.backlog.push_back((name, call));
     }
 
-    /// Takes calls from `commands` and moves them along until there is something to tell.
+    /// Sends calls from `commands` and handles responses until there is a [`Step`] to return.
     /// Cancel-safe.
     pub(crate) async fn step(
         &mut self,
@@ -94,17 +94,18 @@ impl<A: Api> Session<A> {
                 self.queue(name, call, None);
             }
             let deadline = self.watchdog.deadline();
-            // A permit of its own lifetime: the other arms change the session.
+            // Clone the sender so that the permit does not borrow `self`, which other branches
+            // change.
             let outgoing = self.link.outgoing.clone();
             tokio::select! {
-                // Cancel-safe: what has been received of a message stays in the stream.
-                heard = self.link.incoming.next(self.pending.len()) => match heard? {
-                    Heard::Event(event) => {
-                        self.feel(&event);
+                // Cancel-safe: a partial message stays in the stream.
+                received = self.link.incoming.next(self.pending.len()) => match received? {
+                    Received::Event(event) => {
+                        self.track_heartbeat(&event);
                         return Ok(Step::Event(event));
                     }
-                    Heard::Outcome(outcome) => {
-                        self.watchdog.heard(Instant::now());
+                    Received::Outcome(outcome) => {
+                        self.watchdog.received(Instant::now());
                         if let Some(step) = self.settle(outcome) {
                             return Ok(step);
                         }
@@ -144,21 +145,21 @@ impl<A: Api> Session<A> {
         self.queued = Some((self.sequence, call));
     }
 
-    fn feel(&mut self, event: &A::Event) {
+    fn track_heartbeat(&mut self, event: &A::Event) {
         let now = Instant::now();
-        match A::pulse(event) {
-            Pulse::Announced(interval) => self.watchdog.announced(interval, now),
-            Pulse::Beat => self.watchdog.beat(now),
-            Pulse::Alive => self.watchdog.heard(now),
+        match A::liveness(event) {
+            Liveness::Announced(interval) => self.watchdog.announced(interval, now),
+            Liveness::Beat => self.watchdog.beat(now),
+            Liveness::Alive => self.watchdog.received(now),
         }
     }
 
-    /// Hands an answer to its caller.
+    /// Delivers the result of a call to its caller.
     fn settle(&mut self, outcome: Outcome) -> Option<Step<A>> {
         let Pending { name, note, reply } = self.pending.remove(&outcome.sequence)?;
-        let taken = (200..300).contains(&outcome.code);
+        let accepted = (200..300).contains(&outcome.code);
         if let Some(reply) = reply {
-            let answer = if taken {
+            let answer = if accepted {
                 Ok(())
             } else if is_over(&outcome) {
                 Err(CallError::Disconnected { server: A::SERVER, call: name })
@@ -173,11 +174,11 @@ impl<A: Api> Session<A> {
             // The caller may have stopped waiting.
             let _ = reply.send(answer);
         }
-        note.map(|note| Step::Answered { note, taken })
+        note.map(|note| Step::Answered { note, accepted })
     }
 }
 
-/// The server has closed the subscription, and the end of its stream is on the way: no fault of the call's.
+/// Returns whether the call failed only because the server has already closed the subscription.
 fn is_over(outcome: &Outcome) -> bool {
     outcome.code == 403 && outcome.message.contains("is not subscribed")
 }

@@ -1,4 +1,4 @@
-//! Files of sandboxes, streamed.
+//! Streaming reads of sandbox files.
 
 use tonic::Streaming;
 
@@ -6,21 +6,21 @@ use crate::error::{OperatorError, ServerKind};
 use crate::v1;
 use crate::v1::agent::FileChunk;
 
-/// Which part of which file of which task's sandbox.
+/// A request to read a file in a task's sandbox.
 #[derive(Debug, Clone, PartialEq)]
 pub struct FileRequest {
-    /// Whose task it is.
+    /// The task's framework.
     pub framework_id: v1::FrameworkId,
     /// The task.
     pub task_id: v1::TaskId,
     /// Relative to the sandbox, for instance `stdout`.
     pub path: String,
-    /// First byte wanted; negative counts from the end.
+    /// Offset of the first byte to read. A negative offset counts from the end.
     pub offset: i64,
-    /// Go on with what is appended, until the task has ended.
+    /// Keep streaming appended data until the task ends.
     pub follow: bool,
-    /// Of `stdout` and `stderr`: with what was rotated and is still kept. Offsets count from the
-    /// task's first byte then, as they do with `follow`.
+    /// Include the rotated parts of `stdout` or `stderr` that still exist. Offsets then count from
+    /// the first byte that the task wrote, as they do with `follow`.
     pub with_rotated: bool,
 }
 
@@ -32,10 +32,11 @@ pub struct FileReader {
 }
 
 impl FileReader {
-    /// The next piece, or None at the end. Cancel-safe.
+    /// Returns the next chunk, or `None` at the end. Cancel-safe.
     ///
     /// # Errors
-    /// [`OperatorError`]; `is_lost` if the connection broke: read on from the offset reached.
+    /// [`OperatorError`]; `is_lost` if the connection broke. To resume, read again from the last
+    /// offset.
     pub async fn next(&mut self) -> Result<Option<FileChunk>, OperatorError> {
         self.chunks.message().await.map_err(|status| read_error(&self.address, status))
     }

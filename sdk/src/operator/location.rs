@@ -1,11 +1,11 @@
-//! Where an agent can be reached.
+//! Network addresses of an agent.
 
 use crate::v1::master::response::get_agents;
 
 const DEFAULT_PORT: i32 = 5051;
 
-/// Addresses at which the agent may answer, `host:port`, the likeliest first: the one it is bound
-/// to (from `pid`, `name@ip:port`), then its host name, which this machine may know or not.
+/// Returns the agent's candidate addresses as `host:port`. The bound address from `pid`
+/// (`name@ip:port`) comes first, then the host name, which may not resolve on this machine.
 pub fn agent_addresses(agent: &get_agents::Agent) -> Vec<String> {
     let bound = agent
         .pid

@@ -1,4 +1,4 @@
-//! Clients for people and tools: questions and orders outside of any framework.
+//! Clients for the operator API of masters and agents.
 
 mod agent;
 mod file_reader;
@@ -16,18 +16,18 @@ pub use crate::operator::location::agent_addresses;
 pub use crate::operator::master::{BackupReader, Master};
 pub use crate::operator::watch::{ClusterEvent, ClusterEvents};
 
-/// Where servers take calls of the operator API over HTTP.
+/// HTTP path of the operator API.
 const OPERATOR_PATH: &str = "/api/v1";
 
-/// As messages that Mesos defined hold a time, cut at what they can hold.
+/// Converts to Mesos' `DurationInfo`, saturating on overflow.
 fn nanoseconds(duration: Duration) -> v1::DurationInfo {
     v1::DurationInfo { nanoseconds: i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX) }
 }
 
-/// As later messages hold it, which is the way of protobuf.
+/// Converts to `google.protobuf.Duration`, which newer messages use.
 fn duration(duration: Duration) -> prost_types::Duration {
     let seconds = i64::try_from(duration.as_secs()).unwrap_or(i64::MAX);
-    // Below a thousand million, so it fits.
+    // Always below 10^9, so the conversion succeeds.
     let nanos = i32::try_from(duration.subsec_nanos()).unwrap_or_default();
     prost_types::Duration { seconds, nanos }
 }

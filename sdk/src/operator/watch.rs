@@ -14,24 +14,24 @@ use crate::v1::TaskState;
 use crate::v1::master::response::{GetState, get_agents, get_frameworks};
 use crate::v1::master::{Event, event};
 
-/// Between heartbeats of a master that does not say how often it sends them.
+/// Heartbeat interval to assume if the master does not announce it.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 
-/// A change in the cluster. Heartbeats are dealt with inside.
+/// A change in the cluster. The SDK handles heartbeats internally.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub enum ClusterEvent {
-    /// The first event: all that there is. Later ones tell of changes of it.
+    /// The first event: a snapshot of the cluster. Later events describe changes to it.
     Subscribed(Box<GetState>),
     /// A task was launched.
     TaskAdded(v1::Task),
-    /// News of a task.
+    /// A task's status changed.
     TaskUpdated {
-        /// Whose task it is.
+        /// The task's framework.
         framework_id: v1::FrameworkId,
-        /// What was reported.
+        /// The reported status.
         status: v1::TaskStatus,
-        /// The newest state that is known, which may be later than the one reported.
+        /// The latest known state, which may be newer than the state in `status`.
         state: TaskState,
     },
     /// An agent registered.
@@ -42,7 +42,7 @@ pub enum ClusterEvent {
     FrameworkAdded(get_frameworks::Framework),
     /// A framework changed its description, connected or disconnected.
     FrameworkUpdated(get_frameworks::Framework),
-    /// A framework is over.
+    /// A framework was removed.
     FrameworkRemoved(v1::FrameworkInfo),
 }
 
@@ -50,12 +50,12 @@ pub enum ClusterEvent {
 #[derive(Debug)]
 pub struct ClusterEvents {
     address: String,
-    way: Way,
+    backend: Backend,
     watchdog: Watchdog,
 }
 
 #[derive(Debug)]
-enum Way {
+enum Backend {
     Grpc(Box<Streaming<Event>>),
     Http(Box<Records<Event>>),
 }
@@ -64,7 +64,7 @@ impl ClusterEvents {
     pub(crate) fn over_grpc(address: String, events: Streaming<Event>) -> Self {
         ClusterEvents {
             address,
-            way: Way::Grpc(Box::new(events)),
+            backend: Backend::Grpc(Box::new(events)),
             watchdog: Watchdog::new(HEARTBEAT_INTERVAL),
         }
     }
@@ -73,22 +73,22 @@ impl ClusterEvents {
         let records = Records::new(body, encoding);
         ClusterEvents {
             address,
-            way: Way::Http(Box::new(records)),
+            backend: Backend::Http(Box::new(records)),
             watchdog: Watchdog::new(HEARTBEAT_INTERVAL),
         }
     }
 
-    /// The next event; None when the master has closed the stream. Cancel-safe.
+    /// Returns the next event, or `None` when the master closes the stream. Cancel-safe.
     ///
     /// # Errors
-    /// [`OperatorError`]; `is_lost` if the connection broke, or was silent for five heartbeats:
-    /// subscribe again.
+    /// [`OperatorError`]; `is_lost` if the connection broke or five heartbeats were missed.
+    /// Subscribe again in that case.
     pub async fn next(&mut self) -> Result<Option<ClusterEvent>, OperatorError> {
         loop {
             let deadline = self.watchdog.deadline();
             let event = tokio::select! {
-                // Cancel-safe on both ways: what has arrived of a message stays there.
-                event = receive(&self.address, &mut self.way) => event?,
+                // Cancel-safe on both transports: a partial message stays buffered.
+                event = receive(&self.address, &mut self.backend) => event?,
                 () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
                     return Err(lost(&self.address, "the master's heartbeats stopped".to_owned()));
                 }
@@ -103,7 +103,7 @@ impl ClusterEvents {
                 None if event.r#type == Some(event::Type::Heartbeat as i32) => {
                     self.watchdog.beat(now);
                 }
-                None => self.watchdog.heard(now),
+                None => self.watchdog.received(now),
             }
             if let Some(event) = ClusterEvent::from_wire(event) {
                 return Ok(Some(event));
@@ -112,12 +112,12 @@ impl ClusterEvents {
     }
 }
 
-async fn receive(address: &str, way: &mut Way) -> Result<Option<Event>, OperatorError> {
-    match way {
-        Way::Grpc(events) => events.message().await.map_err(|status| {
+async fn receive(address: &str, backend: &mut Backend) -> Result<Option<Event>, OperatorError> {
+    match backend {
+        Backend::Grpc(events) => events.message().await.map_err(|status| {
             OperatorError::from_status(ServerKind::Master, address, "SUBSCRIBE", status)
         }),
-        Way::Http(records) => records.next().await.map_err(|error| match error {
+        Backend::Http(records) => records.next().await.map_err(|error| match error {
             RecordsError::Broken(error) => lost(address, error.to_string()),
             RecordsError::Unintelligible(problem) => OperatorError::Unintelligible {
                 server: ServerKind::Master,
@@ -139,7 +139,7 @@ fn lost(address: &str, message: String) -> OperatorError {
 }
 
 impl ClusterEvent {
-    /// None for a heartbeat, and for what a later version of the protocol may say.
+    /// Returns `None` for a heartbeat and for an unknown or incomplete event.
     fn from_wire(event: Event) -> Option<Self> {
         use event::Type;
         match Type::try_from(event.r#type?).ok()? {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::endpoint::MAX_MESSAGE_BYTES;
 use crate::error::ServerKind;
-use crate::link::{self, Heard, Outcome, Pulse};
+use crate::link::{self, Liveness, Outcome, Received};
 use crate::v1::scheduler::connect_response::Message;
 use crate::v1::scheduler::scheduler_client::SchedulerClient;
 use crate::v1::scheduler::{Call, ConnectRequest, ConnectResponse, Event, call, event};
@@ -12,12 +12,12 @@ use mezzo_access::Introduced;
 
 pub(crate) struct Api;
 
-/// Calls that change what a later SUBSCRIBE has to say.
+/// Calls that affect a later resubscription.
 #[derive(Debug)]
 pub(crate) enum Note {
     Teardown,
     UpdateFramework(Box<call::UpdateFramework>),
-    /// Without a role: all.
+    /// An empty list means all roles.
     Suppress(Vec<String>),
     Revive(Vec<String>),
 }
@@ -37,10 +37,10 @@ impl link::Api for Api {
         ConnectRequest { seq: sequence, call: Some(call) }
     }
 
-    fn heard(response: ConnectResponse) -> Option<Heard<Self>> {
+    fn received(response: ConnectResponse) -> Option<Received<Self>> {
         Some(match response.message? {
-            Message::Event(event) => Heard::Event(*event),
-            Message::Result(result) => Heard::Outcome(Outcome {
+            Message::Event(event) => Received::Event(*event),
+            Message::Result(result) => Received::Outcome(Outcome {
                 sequence: result.seq,
                 code: result.code,
                 message: result.message,
@@ -53,14 +53,14 @@ impl link::Api for Api {
         Box::pin(async move { client.connect(requests).await.map(tonic::Response::into_inner) })
     }
 
-    fn pulse(event: &Event) -> Pulse {
+    fn liveness(event: &Event) -> Liveness {
         let announced = event.subscribed.as_ref().map(|s| s.heartbeat_interval_seconds);
         match announced {
             Some(seconds) => {
-                Pulse::Announced(seconds.and_then(|s| Duration::try_from_secs_f64(s).ok()))
+                Liveness::Announced(seconds.and_then(|s| Duration::try_from_secs_f64(s).ok()))
             }
-            None if event.r#type == Some(event::Type::Heartbeat as i32) => Pulse::Beat,
-            None => Pulse::Alive,
+            None if event.r#type == Some(event::Type::Heartbeat as i32) => Liveness::Beat,
+            None => Liveness::Alive,
         }
     }
 

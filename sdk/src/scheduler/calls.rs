@@ -11,15 +11,15 @@ use crate::task::kill_policy;
 use crate::v1::scheduler::{Call, OfferConstraints, call};
 use crate::v1::{self, offer};
 
-/// Tells the master things on behalf of the framework. Cheap to clone; any number of calls may be
-/// under way at once, and the master handles them in the order of sending.
+/// Sends a framework's calls to the master. Cheap to clone. Calls may be concurrent; the master
+/// handles them in the order in which they are sent.
 ///
-/// Every method returns when the master has answered. An accepted call means that it was
-/// understood and passed on, not that it had its effect: that is reported by events.
+/// Every method returns when the master responds. Success means that the master accepted the call.
+/// Events report the effect later.
 ///
 /// # Errors
-/// All methods fail with [`CallError`]: refused by the master with a code and a sentence, or
-/// disconnected, or the subscription has ended.
+/// All methods return [`CallError`] if the master refuses the call, the connection is lost, or the
+/// subscription has ended.
 #[derive(Clone)]
 pub struct Calls {
     commands: mpsc::Sender<Command<Api>>,
@@ -44,8 +44,8 @@ impl Calls {
         &self.framework_id
     }
 
-    /// Launches tasks on an offer; what they leave of it goes back to the master and may be
-    /// offered again at once. Without tasks, declines the offer for the default time.
+    /// Launches tasks on an offer. Unused resources may be offered again immediately. If `tasks` is
+    /// empty, declines the offer with the default filter.
     pub async fn launch(
         &self,
         offer: &v1::Offer,
@@ -62,8 +62,8 @@ impl Calls {
         self.accept(vec![offer.id.clone()], vec![launch], Some(Duration::ZERO)).await
     }
 
-    /// Uses offers, all of one agent, for operations. The rest is not offered again to this
-    /// framework for `refuse` (the master's default is 5 s).
+    /// Applies operations to offers, which must all be from one agent. Unused resources are not
+    /// offered to this framework again for `refuse` (the master's default is 5 s).
     pub async fn accept(
         &self,
         offer_ids: Vec<v1::OfferId>,
@@ -78,8 +78,8 @@ impl Calls {
         .await
     }
 
-    /// Gives offers back, not to be made again to this framework for `refuse` (the master's
-    /// default is 5 s).
+    /// Declines offers. Their resources are not offered to this framework again for `refuse` (the
+    /// master's default is 5 s).
     pub async fn decline(
         &self,
         offer_ids: Vec<v1::OfferId>,
@@ -93,8 +93,7 @@ impl Calls {
         .await
     }
 
-    /// Asks for offers again, for these roles or, without any, for all: forgets what was declined
-    /// and suppressed.
+    /// Resumes offers and clears decline filters for `roles`. An empty list means all roles.
     pub async fn revive(&self, roles: Vec<String>) -> Result<(), CallError> {
         self.call(Call {
             r#type: Some(call::Type::Revive as i32),
@@ -104,7 +103,7 @@ impl Calls {
         .await
     }
 
-    /// Asks for no more offers, for these roles or, without any, for all.
+    /// Stops offers for `roles`. An empty list means all roles.
     pub async fn suppress(&self, roles: Vec<String>) -> Result<(), CallError> {
         self.call(Call {
             r#type: Some(call::Type::Suppress as i32),
@@ -114,8 +113,8 @@ impl Calls {
         .await
     }
 
-    /// Asks for the end of a task. Not reliable across failures of the agent: repeat it until a
-    /// terminal update comes. `grace` replaces the task's own time between SIGTERM and SIGKILL.
+    /// Kills a task. The request can be lost if the agent fails, so repeat it until a terminal
+    /// update arrives. `grace` overrides the task's time between SIGTERM and SIGKILL.
     pub async fn kill(
         &self,
         task_id: v1::TaskId,
@@ -130,7 +129,7 @@ impl Calls {
         .await
     }
 
-    /// Tells that an update has been dealt with.
+    /// Acknowledges a task status update.
     pub async fn acknowledge(&self, status: &v1::TaskStatus) -> Result<(), CallError> {
         match acknowledgement(status) {
             Some(call) => self.call(call).await,
@@ -141,8 +140,8 @@ impl Calls {
         }
     }
 
-    /// Queues a call without awaiting its answer. Completes when it is queued or can never be.
-    /// Cancel-safe: the call is queued as the last thing.
+    /// Queues a call without waiting for the response. Drops the call if the subscription has
+    /// ended. Cancel-safe: the call is queued after the last await.
     pub(crate) async fn queue(&self, mut call: Call) {
         let name = name_of(&call);
         call.framework_id = Some(self.framework_id.clone());
@@ -152,7 +151,7 @@ impl Calls {
         }
     }
 
-    /// Tells that news of an operation has been dealt with.
+    /// Acknowledges an operation status update.
     pub async fn acknowledge_operation(
         &self,
         status: &v1::OperationStatus,
@@ -166,9 +165,9 @@ impl Calls {
         }
     }
 
-    /// Asks once for the state of tasks, of all that the master knows if none is named. The answers
-    /// come as updates without a uuid; where the master does not know yet, none comes.
-    /// [`crate::Events::reconcile`] asks until all are answered.
+    /// Requests the state of `tasks` once. An empty list means all tasks that the master knows.
+    /// Results arrive as updates without a uuid. The master skips tasks whose state it cannot know
+    /// yet; use [`crate::Events::reconcile`] to retry automatically.
     pub async fn reconcile(
         &self,
         tasks: impl IntoIterator<Item = (v1::TaskId, Option<v1::AgentId>)>,
@@ -176,8 +175,8 @@ impl Calls {
         self.call(reconciliation(tasks)).await
     }
 
-    /// Asks for the state of operations, of all that the master knows if none is named. The
-    /// answers come as operation updates without a uuid.
+    /// Requests the state of `operations`. An empty list means all operations that the master
+    /// knows. Results arrive as operation updates without a uuid.
     pub async fn reconcile_operations(
         &self,
         operations: impl IntoIterator<Item = call::reconcile_operations::Operation>,
@@ -191,8 +190,8 @@ impl Calls {
         .await
     }
 
-    /// Agrees to give resources back for a maintenance. To be done with the resources in time is
-    /// left to the framework. Not to be asked again for `refuse`.
+    /// Agrees to release resources for maintenance. The framework must release them in time itself.
+    /// The master does not ask again for `refuse`.
     pub async fn accept_inverse_offers(
         &self,
         offer_ids: Vec<v1::OfferId>,
@@ -209,8 +208,8 @@ impl Calls {
         .await
     }
 
-    /// Says that the resources will not be given back; the maintenance may come all the same. Not
-    /// to be asked again for `refuse`.
+    /// Declines to release resources. The maintenance may happen anyway. The master does not ask
+    /// again for `refuse`.
     pub async fn decline_inverse_offers(
         &self,
         offer_ids: Vec<v1::OfferId>,
@@ -227,7 +226,7 @@ impl Calls {
         .await
     }
 
-    /// Asks for particular resources. Masters take note of it and offer as they always do.
+    /// Requests specific resources. The master accepts the call, but it has no effect on offers.
     pub async fn request(&self, requests: Vec<v1::Request>) -> Result<(), CallError> {
         self.call(Call {
             r#type: Some(call::Type::Request as i32),
@@ -237,7 +236,7 @@ impl Calls {
         .await
     }
 
-    /// Sends data to an executor, at best effort.
+    /// Sends data to an executor. Delivery is not guaranteed.
     pub async fn message(
         &self,
         agent_id: v1::AgentId,
@@ -252,7 +251,7 @@ impl Calls {
         .await
     }
 
-    /// Ends an executor with all its tasks.
+    /// Shuts down an executor and all its tasks.
     pub async fn shutdown_executor(
         &self,
         agent_id: v1::AgentId,
@@ -302,7 +301,7 @@ impl Calls {
         if self.commands.send(command).await.is_err() {
             return Err(CallError::Ended { call: name });
         }
-        // A session that breaks drops the replies it owes.
+        // A broken session drops its pending reply channels.
         let disconnected = CallError::Disconnected { server: ServerKind::Master, call: name };
         answer.await.unwrap_or(Err(disconnected))
     }
@@ -313,7 +312,7 @@ fn name_of(call: &Call) -> &'static str {
     kind.unwrap_or(call::Type::Unknown).as_str_name()
 }
 
-/// None for a status that nobody waits to see acknowledged.
+/// Builds the ACKNOWLEDGE call, or returns `None` if the status needs no acknowledgement.
 pub(crate) fn acknowledgement(status: &v1::TaskStatus) -> Option<Call> {
     let acknowledge = call::Acknowledge {
         agent_id: status.agent_id.clone()?,
@@ -327,7 +326,8 @@ pub(crate) fn acknowledgement(status: &v1::TaskStatus) -> Option<Call> {
     })
 }
 
-/// None for a status that nobody waits to see acknowledged.
+/// Builds the ACKNOWLEDGE_OPERATION_STATUS call, or returns `None` if the status needs no
+/// acknowledgement.
 pub(crate) fn operation_acknowledgement(status: &v1::OperationStatus) -> Option<Call> {
     let acknowledge = call::AcknowledgeOperationStatus {
         agent_id: status.agent_id.clone(),
@@ -342,7 +342,7 @@ pub(crate) fn operation_acknowledgement(status: &v1::OperationStatus) -> Option<
     })
 }
 
-/// RECONCILE of these tasks, of all if there are none.
+/// Builds the RECONCILE call. An empty list means all tasks.
 pub(crate) fn reconciliation(
     tasks: impl IntoIterator<Item = (v1::TaskId, Option<v1::AgentId>)>,
 ) -> Call {

@@ -1,8 +1,9 @@
-//! The task that owns the connection: calls out, answers and events in, reconnection.
+//! The Tokio task that owns a scheduler's connection: it sends calls, receives events and
+//! reconnects.
 //!
-//! It never waits for the application while a call awaits its answer: an application that handles
-//! an event may itself be waiting for that answer. So events that find their queue full end the
-//! session, calls then fail as disconnected, and the queue drains.
+//! The task never blocks on the application while a call is pending. That could deadlock, because
+//! an event handler may be waiting for the call. Instead, a full event queue ends the session.
+//! Pending calls then fail as disconnected, and the queue drains.
 
 use std::future::Future;
 use std::pin::pin;
@@ -14,20 +15,20 @@ use crate::backoff::Backoff;
 use crate::error::{ConnectError, Ended, ServerKind};
 use crate::link::{Broken, Command, Finder, Link, Opened, Session, Step};
 use crate::scheduler::api::{Api, Note};
-use crate::scheduler::event::{Event, Heard};
+use crate::scheduler::event::{Event, Received};
 use crate::scheduler::subscription::Subscription;
 use crate::v1;
 use crate::v1::scheduler;
 
-/// How a session came to its end.
-enum Over {
-    /// Nobody holds `Events`.
+/// The reason why a session ended.
+enum SessionEnd {
+    /// The application dropped `Events`.
     Unwanted,
     Ended(Ended),
     Lost(String),
 }
 
-/// A subscription that stands, its first event read.
+/// An established subscription and its first event.
 pub(crate) struct Subscribed {
     link: Link<Api>,
     first: scheduler::Event,
@@ -35,7 +36,7 @@ pub(crate) struct Subscribed {
     pub(crate) framework_id: v1::FrameworkId,
 }
 
-/// Finds a master that takes the subscription.
+/// Finds the leading master and subscribes.
 pub(crate) async fn subscribe(
     finder: &mut Finder,
     subscription: &Subscription,
@@ -47,17 +48,17 @@ pub(crate) async fn subscribe(
         code: 403,
         message,
     };
-    let problem = match Heard::from_wire(first.clone()) {
-        Heard::Event(event) => match &event {
+    let problem = match Received::from_wire(first.clone()) {
+        Received::Event(event) => match &event {
             Event::Subscribed { framework_id, .. } => {
                 let framework_id = framework_id.clone();
                 return Ok(Subscribed { link, first, event, framework_id });
             }
             _ => "an event came before SUBSCRIBED".to_owned(),
         },
-        Heard::Error(message) => return Err(refused(message)),
-        Heard::Heartbeat => "a heartbeat came before SUBSCRIBED".to_owned(),
-        Heard::Unintelligible => "its first event is not SUBSCRIBED".to_owned(),
+        Received::Error(message) => return Err(refused(message)),
+        Received::Heartbeat => "a heartbeat came before SUBSCRIBED".to_owned(),
+        Received::Unintelligible => "its first event is not SUBSCRIBED".to_owned(),
     };
     Err(ConnectError::Protocol { server: target.server, address: target.address, problem })
 }
@@ -76,9 +77,9 @@ impl Connection {
         let ended = loop {
             self.subscription.named(subscribed.framework_id.clone());
             let reason = match self.serve(subscribed).await {
-                Over::Unwanted => return,
-                Over::Ended(ended) => break ended,
-                Over::Lost(reason) => reason,
+                SessionEnd::Unwanted => return,
+                SessionEnd::Ended(ended) => break ended,
+                SessionEnd::Lost(reason) => reason,
             };
             if self.announce(reason).await.is_none() {
                 return;
@@ -89,7 +90,7 @@ impl Connection {
                 None => return,
             };
         };
-        // First let go of the callers, who may be what keeps the queue from draining.
+        // Fail queued calls first: a waiting caller may keep the event queue from draining.
         self.commands.close();
         while let Some(command) = self.commands.recv().await {
             command.refuse_ended();
@@ -97,7 +98,7 @@ impl Connection {
         let _ = self.events.send(Err(ended)).await;
     }
 
-    async fn serve(&mut self, subscribed: Subscribed) -> Over {
+    async fn serve(&mut self, subscribed: Subscribed) -> SessionEnd {
         let Subscribed { link, first, event, .. } = subscribed;
         let mut session = Session::new(link, &first);
         if let Some(over) = self.forward(event) {
@@ -108,59 +109,62 @@ impl Connection {
         let mut moved = pin!(finder.moved());
         loop {
             let step = tokio::select! {
-                // Cancel-safe, see there.
+                // Cancel-safe; see `Session::step`.
                 step = session.step(&mut self.commands) => step,
-                // Kept over all rounds.
+                // Pinned outside the loop, so it keeps its progress.
                 () = &mut moved => {
-                    return Over::Lost("another master is announced as the leader".to_owned());
+                    return SessionEnd::Lost("another master is announced as the leader".to_owned());
                 }
-                () = self.events.closed() => return Over::Unwanted,
+                () = self.events.closed() => return SessionEnd::Unwanted,
             };
             match step {
-                Ok(Step::Event(event)) => match Heard::from_wire(event) {
-                    Heard::Event(event) => {
+                Ok(Step::Event(event)) => match Received::from_wire(event) {
+                    Received::Event(event) => {
                         if let Some(over) = self.forward(event) {
                             return over;
                         }
                     }
-                    Heard::Error(message) => {
-                        return Over::Ended(Ended::Error { server: ServerKind::Master, message });
+                    Received::Error(message) => {
+                        return SessionEnd::Ended(Ended::Error {
+                            server: ServerKind::Master,
+                            message,
+                        });
                     }
-                    Heard::Heartbeat | Heard::Unintelligible => {}
+                    Received::Heartbeat | Received::Unintelligible => {}
                 },
-                Ok(Step::Answered { note: Note::Teardown, taken: true }) => {
-                    return Over::Ended(Ended::TornDown);
+                Ok(Step::Answered { note: Note::Teardown, accepted: true }) => {
+                    return SessionEnd::Ended(Ended::TornDown);
                 }
-                Ok(Step::Answered { note, taken: true }) => self.subscription.changed(note),
-                Ok(Step::Answered { taken: false, .. }) => {}
-                Err(Broken::Lost(reason)) => return Over::Lost(reason),
-                Err(Broken::For(error)) => {
-                    return match error.final_word() {
-                        Some(ended) => Over::Ended(ended),
-                        None => Over::Lost(error.to_string()),
+                Ok(Step::Answered { note, accepted: true }) => self.subscription.changed(note),
+                Ok(Step::Answered { accepted: false, .. }) => {}
+                Err(Broken::Lost(reason)) => return SessionEnd::Lost(reason),
+                Err(Broken::Fatal(error)) => {
+                    return match error.fatal_reason() {
+                        Some(ended) => SessionEnd::Ended(ended),
+                        None => SessionEnd::Lost(error.to_string()),
                     };
                 }
             }
         }
     }
 
-    fn forward(&self, event: Event) -> Option<Over> {
+    fn forward(&self, event: Event) -> Option<SessionEnd> {
         match self.events.try_send(Ok(event)) {
             Ok(()) => None,
-            Err(TrySendError::Closed(_)) => Some(Over::Unwanted),
-            Err(TrySendError::Full(_)) => Some(Over::Lost(format!(
+            Err(TrySendError::Closed(_)) => Some(SessionEnd::Unwanted),
+            Err(TrySendError::Full(_)) => Some(SessionEnd::Lost(format!(
                 "{} events were waiting for the framework",
                 self.events.max_capacity()
             ))),
         }
     }
 
-    /// Tells the application of the loss, and waits until it has dealt with half of its events.
-    /// None if it has gone.
+    /// Emits `Disconnected` and waits until the event queue is half empty. Returns `None` if the
+    /// event stream was dropped.
     async fn announce(&mut self, reason: String) -> Option<()> {
         let events = self.events.clone();
         let told = self
-            .meanwhile(async {
+            .while_disconnected(async {
                 events.send(Ok(Event::Disconnected { reason })).await.ok()?;
                 events.reserve_many(events.max_capacity() / 2).await.ok().map(drop)
             })
@@ -168,7 +172,7 @@ impl Connection {
         told.flatten()
     }
 
-    /// A new session, or why there cannot be one. None if the application has gone.
+    /// Resubscribes, retrying until a fatal error. Returns `None` if the event stream was dropped.
     async fn reconnect(&mut self) -> Option<Result<Subscribed, Ended>> {
         let mut finder = self.finder.clone();
         finder.lost();
@@ -179,13 +183,13 @@ impl Connection {
                 finder.pause(pause).await;
                 subscribe(&mut finder, &subscription).await
             };
-            match self.meanwhile(attempt).await? {
+            match self.while_disconnected(attempt).await? {
                 Ok(subscribed) => {
                     self.finder = finder;
                     return Some(Ok(subscribed));
                 }
                 Err(error) => {
-                    if let Some(ended) = error.final_word() {
+                    if let Some(ended) = error.fatal_reason() {
                         return Some(Err(ended));
                     }
                 }
@@ -193,15 +197,15 @@ impl Connection {
         }
     }
 
-    /// Does `work` while calls are refused. None if the application has gone.
-    async fn meanwhile<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
+    /// Runs `work` and fails all calls meanwhile. Returns `None` if the event stream was dropped.
+    async fn while_disconnected<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
         let mut work = pin!(work);
         let events = self.events.clone();
         loop {
             tokio::select! {
                 outcome = &mut work => return Some(outcome),
                 () = events.closed() => return None,
-                // Cancel-safe. Without senders the arm rests: then `closed` is about to fire.
+                // Cancel-safe. This branch is disabled once all senders are dropped.
                 Some(command) = self.commands.recv() => command.refuse_disconnected(),
             }
         }

@@ -1,79 +1,80 @@
-//! What the master tells a framework.
+//! Events that a scheduler receives from the master.
 
 use crate::v1::{self, scheduler};
 
-/// An event of the subscription. Heartbeats are dealt with inside.
+/// An event of a scheduler's subscription. The SDK handles heartbeats internally.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub enum Event {
-    /// The subscription stands, for the first time or again after `Disconnected`. Offers made
-    /// before are void.
+    /// The framework has subscribed, for the first time or again after `Disconnected`. All earlier
+    /// offers are invalid.
     Subscribed {
         /// The id that the master knows the framework by.
         framework_id: v1::FrameworkId,
-        /// Who leads, if it says so.
+        /// The leading master, if the event includes it.
         master: Option<v1::MasterInfo>,
     },
     /// Resources to be used with [`crate::Calls::launch`] or [`crate::Calls::accept`], or declined.
     Offers(Vec<v1::Offer>),
-    /// Requests to give resources back before a maintenance.
+    /// Requests to release resources before maintenance.
     InverseOffers(Vec<v1::InverseOffer>),
-    /// The offer is void.
+    /// The offer is no longer valid.
     Rescinded(v1::OfferId),
-    /// The request to give resources back is void.
+    /// The inverse offer is no longer valid.
     InverseRescinded(v1::OfferId),
-    /// News of a task. To be acknowledged if it has a `uuid`, see [`crate::Acknowledgement`].
+    /// A task status update. Needs an acknowledgement if it has a `uuid`; see
+    /// [`crate::Acknowledgement`].
     Update(v1::TaskStatus),
-    /// News of an operation on resources. To be acknowledged if it has a `uuid`, see
+    /// An operation status update. Needs an acknowledgement if it has a `uuid`; see
     /// [`crate::Acknowledgement`].
     OperationUpdate(v1::OperationStatus),
     /// Data from an executor of the framework.
     Message {
-        /// Where the executor runs.
+        /// The executor's agent.
         agent_id: v1::AgentId,
-        /// Which executor.
+        /// The executor that sent the message.
         executor_id: v1::ExecutorId,
-        /// As the executor sent it.
+        /// The payload.
         data: Vec<u8>,
     },
     /// An agent was removed or, with an executor id, an executor ended.
     Failure {
-        /// Which agent, or the executor's.
+        /// The removed agent, or the executor's agent.
         agent_id: Option<v1::AgentId>,
-        /// Which executor.
+        /// The executor that ended.
         executor_id: Option<v1::ExecutorId>,
-        /// How the executor ended, as `wait` has it.
+        /// The executor's wait status; see `waitpid(2)`.
         status: Option<i32>,
     },
-    /// Every task named to [`crate::Events::reconcile`] has been heard of since.
+    /// An update has arrived for every task passed to [`crate::Events::reconcile`].
     Reconciled,
-    /// The connection is lost and will be made anew.
+    /// The connection was lost. The SDK reconnects automatically.
     Disconnected {
-        /// What happened to it.
+        /// The cause of the disconnection.
         reason: String,
     },
 }
 
-/// A message of the master as the connection has to treat it.
-#[expect(clippy::large_enum_variant, reason = "there is one at a time, taken apart at once")]
-pub(crate) enum Heard {
+/// An event from the master, classified for the connection task.
+#[expect(clippy::large_enum_variant, reason = "only one short-lived value exists at a time")]
+pub(crate) enum Received {
     Event(Event),
     Heartbeat,
     /// The subscription is over.
     Error(String),
-    /// Of a later version of the protocol, or without the part that its type announces.
+    /// The event has an unknown type, or lacks the field that its type requires.
     Unintelligible,
 }
 
-impl Heard {
+impl Received {
     pub(crate) fn from_wire(event: scheduler::Event) -> Self {
         use scheduler::event::Type;
         let kind = event.r#type.and_then(|number| Type::try_from(number).ok());
-        let heard = match kind {
-            Some(Type::Heartbeat) => return Heard::Heartbeat,
+        let received = match kind {
+            Some(Type::Heartbeat) => return Received::Heartbeat,
             Some(Type::Error) => {
                 let message = event.error.map(|error| error.message);
-                return Heard::Error(message.unwrap_or_else(|| "no reason given".to_owned()));
+                return Received::Error(message.unwrap_or_else(|| "no reason given".to_owned()));
             }
             Some(Type::Subscribed) => event.subscribed.map(|subscribed| Event::Subscribed {
                 framework_id: subscribed.framework_id,
@@ -103,7 +104,7 @@ impl Heard {
             }),
             Some(Type::Unknown) | None => None,
         };
-        heard.map_or(Heard::Unintelligible, Heard::Event)
+        received.map_or(Received::Unintelligible, Received::Event)
     }
 }
 
@@ -112,14 +113,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_event_without_its_body_is_not_made_up() {
+    fn rejects_event_without_body() {
         let event = scheduler::Event {
             r#type: Some(scheduler::event::Type::Offers as i32),
             ..Default::default()
         };
-        assert!(matches!(Heard::from_wire(event), Heard::Unintelligible));
+        assert!(matches!(Received::from_wire(event), Received::Unintelligible));
         let event = scheduler::Event { r#type: Some(4711), ..Default::default() };
-        assert!(matches!(Heard::from_wire(event), Heard::Unintelligible));
+        assert!(matches!(Received::from_wire(event), Received::Unintelligible));
     }
 
     #[test]
@@ -128,6 +129,6 @@ mod tests {
             r#type: Some(scheduler::event::Type::Error as i32),
             ..Default::default()
         };
-        assert!(matches!(Heard::from_wire(event), Heard::Error(_)));
+        assert!(matches!(Received::from_wire(event), Received::Error(_)));
     }
 }

@@ -20,16 +20,16 @@ pub struct Events {
     queue: mpsc::Receiver<Result<Event, Ended>>,
     calls: Calls,
     acknowledgement: Acknowledgement,
-    /// For the update handed out last, if it is ours to acknowledge.
-    owed: Option<Call>,
+    /// The pending automatic acknowledgement of the last returned update.
+    pending_ack: Option<Call>,
     reconciliation: Option<Reconciliation>,
-    /// The last task that was asked for has been heard of, and the application not yet told.
+    /// True if reconciliation is complete but `Reconciled` has not been returned yet.
     reconciled: bool,
     implicit: Option<Implicit>,
     ended: Option<Ended>,
 }
 
-/// Reconciliation of everything, again and again.
+/// The schedule of periodic implicit reconciliation.
 #[derive(Debug)]
 struct Implicit {
     every: Duration,
@@ -48,7 +48,7 @@ impl Events {
             queue,
             calls,
             acknowledgement,
-            owed: None,
+            pending_ack: None,
             reconciliation: None,
             reconciled: false,
             implicit,
@@ -56,20 +56,21 @@ impl Events {
         }
     }
 
-    /// The next event. With automatic acknowledgement, first acknowledges the update returned
-    /// before. Cancel-safe: no event and no acknowledgement is lost when the future is dropped.
+    /// Returns the next event. With automatic acknowledgement, first acknowledges the previous
+    /// update. Cancel-safe: dropping the future loses no event and no acknowledgement.
     ///
     /// # Errors
-    /// [`Ended`] when the subscription is over for good; each later call returns the same.
+    /// [`Ended`] if the subscription has ended permanently. Every later call returns the same
+    /// error.
     pub async fn next(&mut self) -> Result<Event, Ended> {
         if let Some(ended) = &self.ended {
             return Err(ended.clone());
         }
-        if let Some(call) = &self.owed {
-            // The answer is not awaited: an acknowledgement that does not arrive makes the update
-            // come again. Queueing may wait, and then the call stays here until it is done.
+        if let Some(call) = &self.pending_ack {
+            // Do not wait for the response: if the acknowledgement is lost, the update is resent.
+            // Queueing can be cancelled, so clear the call only afterwards.
             self.calls.queue(call.clone()).await;
-            self.owed = None;
+            self.pending_ack = None;
         }
         if std::mem::take(&mut self.reconciled) {
             return Ok(Event::Reconciled);
@@ -79,12 +80,13 @@ impl Events {
             tokio::select! {
                 // Cancel-safe: an event is either received or still in the queue.
                 next = self.queue.recv() => {
-                    // The task ends without a word only when the runtime drops it.
+                    // The queue closes without a final error only if the runtime drops the
+                    // connection task.
                     let next = next.unwrap_or_else(|| Err(Ended::Protocol {
                         server: ServerKind::Master,
                         problem: "the connection task was ended".to_owned(),
                     }));
-                    self.look_at(&next);
+                    self.observe(&next);
                     return next;
                 }
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {
@@ -94,12 +96,13 @@ impl Events {
         }
     }
 
-    /// Reconciles these tasks: asks for their state until an update of each has come, again after
-    /// pauses that grow to a minute, and anew after each reconnection. The answers are events like
-    /// others; [`Event::Reconciled`] follows the last one. To be called after each `Subscribed`
-    /// with all tasks that are not known to have ended; agents, where they are known, make the
-    /// answers better. Takes the place of a reconciliation that is still under way, and happens
-    /// while [`next`](Self::next) is awaited.
+    /// Requests the state of `tasks` until each task has an update. Retries with a backoff of up to
+    /// a minute, and after each reconnection. Results arrive as ordinary updates, followed by
+    /// [`Event::Reconciled`].
+    ///
+    /// Call this after each `Subscribed`, with all tasks that are not known to have ended. Agent
+    /// ids make the results more precise. Replaces any reconciliation in progress. Requests are
+    /// sent only while [`next`](Self::next) is awaited.
     pub fn reconcile(
         &mut self,
         tasks: impl IntoIterator<Item = (v1::TaskId, Option<v1::AgentId>)>,
@@ -108,29 +111,28 @@ impl Events {
         self.reconciled = self.reconciliation.is_none();
     }
 
-    /// Acknowledges the update returned last, if that is still to be done, and waits until the
-    /// master has taken the acknowledgement. For a scheduler that is about to leave without
-    /// tearing its framework down.
+    /// Sends the pending automatic acknowledgement, if any, and waits until the master accepts it.
+    /// Call this before a scheduler exits without tearing down its framework.
     ///
     /// # Errors
-    /// As every call; the update will then come again to the framework's next scheduler.
+    /// [`CallError`]. The framework's next scheduler then receives the update again.
     pub async fn settle(&mut self) -> Result<(), CallError> {
-        if let Some(call) = &self.owed {
+        if let Some(call) = &self.pending_ack {
             self.calls.call(call.clone()).await?;
-            self.owed = None;
+            self.pending_ack = None;
         }
         Ok(())
     }
 
-    /// When to ask the master again.
+    /// Returns the time of the next reconciliation request.
     fn due(&self) -> Option<Instant> {
         let explicit = self.reconciliation.as_ref().map(Reconciliation::due);
         let implicit = self.implicit.as_ref().map(|implicit| implicit.due);
         explicit.into_iter().chain(implicit).min()
     }
 
-    /// Asks what is due. When it is dropped half-way, what was asked is asked again, which does no
-    /// harm.
+    /// Sends the reconciliation requests that are due. Cancellation may repeat a request, which is
+    /// harmless.
     async fn ask(&mut self) {
         let now = Instant::now();
         if let Some(explicit) = self.reconciliation.as_mut().filter(|asked| asked.due() <= now) {
@@ -145,12 +147,12 @@ impl Events {
         }
     }
 
-    fn look_at(&mut self, next: &Result<Event, Ended>) {
+    fn observe(&mut self, next: &Result<Event, Ended>) {
         let automatic = self.acknowledgement == Acknowledgement::Automatic;
         match next {
             Ok(Event::Update(status)) => {
                 if automatic {
-                    self.owed = acknowledgement(status);
+                    self.pending_ack = acknowledgement(status);
                 }
                 let asked = self.reconciliation.as_mut();
                 if asked.is_some_and(|asked| asked.answered(&status.task_id)) {
@@ -159,7 +161,7 @@ impl Events {
                 }
             }
             Ok(Event::OperationUpdate(status)) if automatic => {
-                self.owed = operation_acknowledgement(status);
+                self.pending_ack = operation_acknowledgement(status);
             }
             Ok(Event::Subscribed { .. }) => {
                 if let Some(asked) = &mut self.reconciliation {

@@ -7,11 +7,11 @@
 //!            events (bounded)
 //! ```
 //!
-//! One task owns the connection. When it breaks, the task connects and subscribes again with the
-//! framework's id, waiting a little longer after each failure, until the master refuses the
-//! framework or nobody holds [`Events`] any more. The application sees `Disconnected`, then
-//! `Subscribed` again. Calls made in between fail at once; what became of those that were under
-//! way is unknown, and [`Events::reconcile`] tells.
+//! One Tokio task owns the connection. When the connection breaks, the task resubscribes with the
+//! same framework id. It retries with backoff until the master refuses the framework or [`Events`]
+//! is dropped. The application sees `Disconnected`, then `Subscribed`. Calls made in between fail
+//! immediately. Calls that were in flight have an unknown outcome; use [`Events::reconcile`] to
+//! find out.
 
 mod api;
 mod calls;
@@ -44,12 +44,12 @@ pub use crate::scheduler::events::Events;
 /// Calls waiting for the connection task. A caller that finds the queue full waits.
 const COMMAND_QUEUE: usize = 256;
 
-/// Events waiting for the application. When it falls behind by more, the connection is given up
-/// rather than memory: the updates are unacknowledged and come again. 8192 updates are about 4 MiB.
+/// Default capacity of the event queue; 8192 updates are about 4 MiB. An overflow drops the
+/// connection, which bounds memory use. The unacknowledged updates are resent.
 const EVENT_QUEUE: usize = 8192;
 
-/// Who tells the master that a status update has been dealt with. Until then the agent sends it
-/// again, and sends no later update of the same task.
+/// Selects how status updates are acknowledged. The agent resends an update until it is
+/// acknowledged, and holds back later updates of the same task.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Acknowledgement {
     /// [`Events::next`] acknowledges an update when it is called for the event after it. An
@@ -60,7 +60,7 @@ pub enum Acknowledgement {
     Manual,
 }
 
-/// A subscription to be made.
+/// A builder for a framework's subscription.
 #[derive(Debug, Clone)]
 pub struct Scheduler {
     master: String,
@@ -77,10 +77,10 @@ pub struct Scheduler {
 }
 
 impl Scheduler {
-    /// Subscribes with the default settings. `master` is as for [`new`](Self::new).
+    /// Subscribes with the default settings. See [`new`](Self::new) for the syntax of `master`.
     ///
     /// # Errors
-    /// As [`Scheduler::start`].
+    /// See [`Scheduler::start`].
     pub async fn connect(
         master: &str,
         framework: impl Into<v1::FrameworkInfo>,
@@ -88,14 +88,17 @@ impl Scheduler {
         Scheduler::new(master, framework).start().await
     }
 
-    /// Settings to be changed before [`start`](Self::start).
+    /// Creates a builder. Call [`start`](Self::start) to subscribe.
     ///
-    /// `master` is `host:port`; or several with commas in between, which are tried in turn; or
-    /// `zk://user:password@host:port,…/path`, where masters announce themselves (the credentials
-    /// may be left out; needs the feature `zookeeper`); or `srv://name` of SRV records (needs the
-    /// feature `dns`); or `file:///path` of a file that holds one of these and is read anew for
-    /// each attempt. A master that names the leader, by redirect over HTTP or `mezzo-leader` over
-    /// gRPC, is followed.
+    /// `master` has one of these forms:
+    /// - `host:port`, or a comma-separated list that is tried in turn.
+    /// - `zk://user:password@host:port,…/path`, with optional credentials. Needs the feature
+    ///   `zookeeper`.
+    /// - `srv://name`, for DNS SRV records. Needs the feature `dns`.
+    /// - `file:///path`, a file that contains one of the other forms. It is reread for each
+    ///   attempt.
+    ///
+    /// The SDK follows HTTP redirects and the gRPC metadata `mezzo-leader` to the leading master.
     pub fn new(master: impl Into<String>, framework: impl Into<v1::FrameworkInfo>) -> Self {
         Scheduler {
             master: master.into(),
@@ -112,61 +115,61 @@ impl Scheduler {
         }
     }
 
-    /// How messages travel. The default is gRPC; masters of Mesos speak HTTP.
+    /// Sets the transport. The default is gRPC; Mesos masters require HTTP.
     pub fn transport(mut self, transport: Transport) -> Self {
         self.transport = transport;
         self
     }
 
-    /// What the master is shown, if it wants callers to prove who they are: a [`Credential`](crate::Credential), or an
-    /// [`Identity`] with certificates. The framework belongs to this principal from then on; what it says of its own in
-    /// `FrameworkInfo.principal` must be the same.
+    /// Authenticates with a [`Credential`](crate::Credential), or an [`Identity`] with
+    /// certificates. The framework then belongs to this principal. `FrameworkInfo.principal` must
+    /// match if it is set.
     pub fn identity(mut self, identity: impl Into<Identity>) -> Self {
         self.identity = identity.into();
         self
     }
 
-    /// Who acknowledges updates. The default is [`Acknowledgement::Automatic`].
+    /// Sets how updates are acknowledged. The default is [`Acknowledgement::Automatic`].
     pub fn acknowledgement(mut self, acknowledgement: Acknowledgement) -> Self {
         self.acknowledgement = acknowledgement;
         self
     }
 
-    /// Roles for which no offers are wanted until [`Calls::revive`].
+    /// Suppresses offers for these roles until [`Calls::revive`].
     pub fn suppressed_roles<R: Into<String>>(mut self, roles: impl IntoIterator<Item = R>) -> Self {
         self.suppressed_roles = roles.into_iter().map(Into::into).collect();
         self
     }
 
-    /// Which agents each role wants offers of, by their attributes.
+    /// Restricts each role's offers to agents with matching attributes.
     pub fn offer_constraints(mut self, constraints: OfferConstraints) -> Self {
         self.offer_constraints = Some(constraints);
         self
     }
 
-    /// Asks the master for all tasks that it knows once in so much time, as a defence against loss
-    /// of the framework's own data. Mesos advises about a quarter of an hour. The default is never.
+    /// Requests the state of all tasks at this interval, in case the framework has lost track of a
+    /// task. Mesos recommends about 15 minutes. Disabled by default.
     pub fn implicit_reconciliation(mut self, every: Duration) -> Self {
         self.implicit_reconciliation = Some(every);
         self
     }
 
-    /// How long [`start`](Self::start) goes on trying when no master answers or none is ready.
-    /// The default is one attempt.
+    /// Sets how long [`start`](Self::start) retries while no master is reachable and ready. The
+    /// default is a single attempt.
     pub fn patience(mut self, patience: Duration) -> Self {
         self.patience = patience;
         self
     }
 
-    /// First and longest pause between attempts to connect. The default is 5 ms and 10 s; each
-    /// pause is twice the one before, less a random part of up to half.
+    /// Sets the initial and maximum delay between connection attempts. The defaults are 5 ms and 10
+    /// s. The delay doubles after each attempt, and jitter shortens it by up to half.
     pub fn backoff(mut self, first: Duration, longest: Duration) -> Self {
         self.backoff = Backoff::new(first, longest);
         self
     }
 
-    /// How many events may wait for [`Events::next`]; at least 2. When there are more, the
-    /// connection is given up and renewed once half of them have been taken.
+    /// Sets the capacity of the queue behind [`Events::next`]; the minimum is 2. On overflow the
+    /// SDK disconnects, and reconnects once the queue is half empty.
     pub fn event_queue(mut self, events: usize) -> Self {
         self.event_queue = events.max(2);
         self
@@ -175,10 +178,10 @@ impl Scheduler {
     /// Connects and subscribes. The first event is `Subscribed`.
     ///
     /// # Errors
-    /// [`ConnectError`]; a temporary one only after the configured patience.
+    /// [`ConnectError`]. Temporary errors are first retried; see [`patience`](Self::patience).
     pub async fn start(self) -> Result<(Calls, Events), ConnectError> {
         let detector = Detector::parse(ServerKind::Master, &self.master)?;
-        let mut finder = Finder::new(detector.seen_as(self.identity), self.transport);
+        let mut finder = Finder::new(detector.with_identity(self.identity), self.transport);
         let subscription =
             Subscription::new(self.framework, self.suppressed_roles, self.offer_constraints);
         let deadline = Instant::now() + self.patience;

@@ -1,7 +1,7 @@
-//! Asking until every task is answered, as Mesos' docs/reconciliation.md describes it.
+//! Explicit reconciliation, as described in Mesos' docs/reconciliation.md.
 //!
-//! The master does not answer for a task while it cannot know: after a failover, until the agents
-//! are back. So the tasks that are left are asked for again, after pauses that grow.
+//! After a failover, the master does not answer for a task until its agent has reregistered. The
+//! remaining tasks are therefore retried with backoff.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,25 +13,25 @@ use crate::scheduler::calls::reconciliation;
 use crate::v1;
 use crate::v1::scheduler::Call;
 
-/// Tasks named in one call: well below a megabyte.
+/// Maximum number of tasks per call, which keeps a call well below a megabyte.
 const BATCH: usize = 10_000;
 
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 
-/// Agents of a large cluster take minutes to be back.
+/// The agents of a large cluster take minutes to reregister.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 
-/// A reconciliation under way. At most one is, so that requests do not pile up.
+/// A reconciliation in progress. Only one runs at a time, so that requests do not pile up.
 #[derive(Debug)]
 pub(crate) struct Reconciliation {
     left: BTreeMap<String, Option<v1::AgentId>>,
     backoff: Backoff,
-    /// When to ask next.
+    /// Time of the next request.
     due: Instant,
 }
 
 impl Reconciliation {
-    /// None if there is nothing to ask.
+    /// Returns `None` if `tasks` is empty.
     pub(crate) fn of(
         tasks: impl IntoIterator<Item = (v1::TaskId, Option<v1::AgentId>)>,
         now: Instant,
@@ -46,7 +46,7 @@ impl Reconciliation {
         self.due
     }
 
-    /// What to ask now.
+    /// Returns the RECONCILE calls for the remaining tasks.
     pub(crate) fn calls(&self) -> Vec<Call> {
         let task = |(id, agent): (&String, &Option<v1::AgentId>)| {
             (v1::TaskId { value: id.clone() }, agent.clone())
@@ -55,18 +55,18 @@ impl Reconciliation {
         tasks.chunks(BATCH).map(|batch| reconciliation(batch.iter().cloned())).collect()
     }
 
-    /// The calls have been sent.
+    /// Schedules the next retry after the calls were sent.
     pub(crate) fn asked(&mut self, now: Instant) {
         self.due = now + self.backoff.next_pause();
     }
 
-    /// A new connection: what was asked on the old one may be lost.
+    /// Retries immediately after a reconnection, because earlier requests may be lost.
     pub(crate) fn start_over(&mut self, now: Instant) {
         self.backoff.reset();
         self.due = now;
     }
 
-    /// An update came. True if it was the last one that was missing.
+    /// Records an update for `task`. Returns true if that completes the reconciliation.
     pub(crate) fn answered(&mut self, task: &v1::TaskId) -> bool {
         self.left.remove(&task.value).is_some() && self.left.is_empty()
     }
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_is_asked_again_after_growing_pauses() {
+    fn retries_remaining_tasks_with_backoff() {
         let start = Instant::now();
         assert!(Reconciliation::of([], start).is_none());
         let tasks = ["a", "b", "c"].map(|id| (task(id), None));
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn many_tasks_are_asked_for_in_several_calls() {
+    fn splits_many_tasks_into_batches() {
         let tasks = (0..BATCH + 1).map(|n| (task(&n.to_string()), None));
         let reconciliation = Reconciliation::of(tasks, Instant::now()).expect("something to ask");
         let calls = reconciliation.calls();

@@ -1,5 +1,5 @@
-//! What SUBSCRIBE says, kept up to date: a framework that is connected anew must find things as it
-//! left them.
+//! The contents of SUBSCRIBE, kept up to date so that a reconnection preserves the framework's
+//! settings.
 
 use std::collections::BTreeSet;
 
@@ -37,12 +37,12 @@ impl Subscription {
         }
     }
 
-    /// The master gave, or confirmed, this id.
+    /// Records the framework id from the master.
     pub(crate) fn named(&mut self, id: v1::FrameworkId) {
         self.framework.id = Some(id);
     }
 
-    /// The master has taken a call that changes the subscription.
+    /// Applies a call that the master accepted.
     pub(crate) fn changed(&mut self, note: Note) {
         match note {
             Note::Teardown => {}
@@ -62,7 +62,7 @@ impl Subscription {
         }
     }
 
-    /// A framework without the capability of several roles has one in a field of its own.
+    /// Returns the framework's roles. Without `MULTI_ROLE`, the single role is in `role`.
     #[expect(deprecated, reason = "it is the field of frameworks with one role")]
     fn roles(&self) -> Vec<String> {
         let multi = v1::framework_info::capability::Type::MultiRole as i32;
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_description_keeps_the_id() {
+    fn update_framework_keeps_id() {
         let mut subscription = Subscription::new(Framework::new("f", "u").into(), [], None);
         subscription.named(v1::FrameworkId { value: "1".to_owned() });
         let constraints = OfferConstraints::default();

@@ -1,4 +1,4 @@
-//! An agent that says what the test tells it to, over both protocols of the executor API.
+//! A scripted agent that serves the executor API over gRPC and HTTP.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -30,7 +30,7 @@ pub struct FakeAgent {
 
 /// One connection of the executor under test.
 pub struct Session {
-    /// Of the request, over HTTP.
+    /// The request's `Authorization` header; HTTP only.
     pub authorization: Option<String>,
     calls: mpsc::Receiver<(u64, Call)>,
     events: Events,
@@ -46,7 +46,7 @@ type Unanswered = Arc<Mutex<HashMap<u64, oneshot::Sender<(u16, String)>>>>;
 #[derive(Clone)]
 struct Service {
     sessions: mpsc::Sender<Session>,
-    /// The one subscription over HTTP: an agent's calls name no stream.
+    /// The single HTTP subscription. Executor calls carry no stream id.
     stream: Arc<Mutex<Option<Stream>>>,
     sequence: Arc<AtomicU64>,
 }
@@ -117,7 +117,7 @@ async fn post(State(service): State<Service>, headers: HeaderMap, body: Bytes) -
 }
 
 impl Stream {
-    /// Hands the call to the test and waits for its answer; for ever if the test gives none.
+    /// Passes the call to the test and waits, without a timeout, for the test's response.
     async fn ask(&self, sequence: u64, call: Call) -> (u16, String) {
         let (sender, answer) = oneshot::channel();
         self.unanswered.lock().unwrap().insert(sequence, sender);
@@ -148,7 +148,6 @@ impl FakeAgent {
         FakeAgent { address, sessions, server }
     }
 
-    /// Nobody listens any more.
     pub fn stop_listening(&self) {
         self.server.abort();
     }
@@ -189,7 +188,7 @@ impl Session {
             Events::Grpc(answers) => {
                 let result = CallResult { seq, code, message };
                 let response = ConnectResponse { message: Some(Message::Result(result)) };
-                // An executor that has left does not hear it.
+                // The executor may have disconnected.
                 let _ = answers.send(Ok(response)).await;
             }
             Events::Http { unanswered, .. } => {

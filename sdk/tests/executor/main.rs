@@ -51,7 +51,7 @@ async fn launched(events: &mut ExecutorEvents) -> String {
     }
 }
 
-/// Makes an update that the agent takes, and returns it as the agent saw it.
+/// Sends an update, accepts it on the agent, and returns the status that the agent received.
 async fn update(
     calls: &ExecutorCalls,
     session: &mut Session,
@@ -67,7 +67,7 @@ async fn update(
 }
 
 #[tokio::test]
-async fn an_update_is_complete() {
+async fn update_fills_in_required_fields() {
     for transport in EACH {
         let mut agent = FakeAgent::start().await;
         let environment = environment(&agent.address);
@@ -94,7 +94,7 @@ async fn an_update_is_complete() {
 }
 
 #[tokio::test]
-async fn a_new_subscription_tells_what_is_not_confirmed() {
+async fn resubscription_resends_unacknowledged_tasks_and_updates() {
     for transport in EACH {
         let mut agent = FakeAgent::start().await;
         let environment = environment(&agent.address);
@@ -108,7 +108,7 @@ async fn a_new_subscription_tells_what_is_not_confirmed() {
         assert!(matches!(events.next().await, Ok(ExecutorEvent::Acknowledged { .. })));
         let second = update(&calls, &mut session, status("a", TaskState::TaskFinished)).await;
 
-        // The connection breaks before this one is answered: it is kept, which is as good.
+        // The connection breaks before the response. The update is buffered, so the call succeeds.
         let (kept, third) =
             tokio::join!(calls.update(status("b", TaskState::TaskRunning)), async {
                 let (_, status) = session.next_update().await;
@@ -123,7 +123,7 @@ async fn a_new_subscription_tells_what_is_not_confirmed() {
         assert_eq!(Vec::from_iter(tasks), ["b"]);
         let told = subscribe.unacknowledged_updates.iter().map(|update| &update.status);
         assert_eq!(Vec::from_iter(told), [&second, &third]);
-        // Made while the subscription is under way: told after it.
+        // An update made while subscribing is sent afterwards.
         calls.update(status("b", TaskState::TaskFinished)).await.expect("kept");
         session.subscribed(seq).await;
         assert!(matches!(events.next().await, Ok(ExecutorEvent::Subscribed { .. })));
@@ -153,7 +153,7 @@ async fn a_refused_update_is_an_error_and_is_not_repeated() {
 }
 
 #[tokio::test]
-async fn without_checkpoints_the_end_of_the_agent_is_the_end() {
+async fn shuts_down_on_disconnect_without_checkpointing() {
     for transport in EACH {
         let mut agent = FakeAgent::start().await;
         let environment = Environment { checkpoint: false, ..environment(&agent.address) };
@@ -163,8 +163,8 @@ async fn without_checkpoints_the_end_of_the_agent_is_the_end() {
         let ended = events.next().await.expect_err("over");
         assert_eq!(
             ended.to_string(),
-            "the executor is to end: the agent closed the stream, and its framework does not \
-             checkpoint"
+            "the executor must shut down: the agent closed the stream, and its framework does \
+             not checkpoint"
         );
         assert_eq!(events.next().await, Err(ended), "it stays over");
         let error = calls.message(Vec::new()).await.expect_err("over");
@@ -173,7 +173,7 @@ async fn without_checkpoints_the_end_of_the_agent_is_the_end() {
 }
 
 #[tokio::test]
-async fn an_agent_that_stays_away_is_not_awaited_for_ever() {
+async fn shuts_down_after_recovery_timeout() {
     for transport in EACH {
         let mut agent = FakeAgent::start().await;
         let environment = Environment {
@@ -191,14 +191,14 @@ async fn an_agent_that_stays_away_is_not_awaited_for_ever() {
 }
 
 #[tokio::test]
-async fn a_told_shutdown_ends_without_another() {
+async fn emits_shutdown_only_once() {
     for transport in EACH {
         let mut agent = FakeAgent::start().await;
         let environment = environment(&agent.address);
         let (calls, mut events, mut session) = subscribe(&mut agent, environment, transport).await;
         session.event(event::Type::Shutdown, WireEvent::default()).await;
         assert_eq!(events.next().await, Ok(ExecutorEvent::Shutdown));
-        // Its last words are still heard.
+        // Updates are still delivered after `Shutdown`.
         update(&calls, &mut session, status("a", TaskState::TaskKilled)).await;
         drop(session);
         assert!(matches!(events.next().await, Err(Ended::Shutdown { .. })));
@@ -206,7 +206,7 @@ async fn a_told_shutdown_ends_without_another() {
 }
 
 #[tokio::test]
-async fn orders_and_messages_are_handed_on() {
+async fn forwards_kills_messages_and_errors() {
     for transport in EACH {
         let mut agent = FakeAgent::start().await;
         let environment = environment(&agent.address);
@@ -235,7 +235,7 @@ async fn orders_and_messages_are_handed_on() {
 }
 
 #[tokio::test]
-async fn the_token_is_shown_and_a_refusal_is_final() {
+async fn sends_token_and_does_not_retry_refusal() {
     let mut agent = FakeAgent::start().await;
     let environment =
         Environment { token: Some("secret".to_owned()), ..environment(&agent.address) };

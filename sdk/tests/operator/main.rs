@@ -1,4 +1,4 @@
-//! The clients of operators against servers that note down what they are asked.
+//! Tests of the operator clients against servers that record the calls.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -14,7 +14,7 @@ use mezzo_sdk::{Agent, ClusterEvent, Master, OperatorError, Transport};
 use prost::Message;
 use tokio::net::TcpListener;
 
-/// Calls as they came, encoded.
+/// The encoded calls, in order of arrival.
 type Asked = Arc<Mutex<Vec<Bytes>>>;
 
 /// Answers every call with the same body.
@@ -37,7 +37,7 @@ async fn serve(app: axum::Router) -> String {
     address
 }
 
-/// Every part that a master's answer can have.
+/// Returns a master response with every payload field set.
 fn of_master() -> master::Response {
     use master::response::*;
     master::Response {
@@ -64,7 +64,7 @@ fn of_master() -> master::Response {
     }
 }
 
-#[expect(deprecated, reason = "calls that Mesos has replaced are calls, too")]
+#[expect(deprecated, reason = "deprecated calls are tested too")]
 #[tokio::test]
 async fn every_call_to_a_master_has_a_method() -> Result<(), OperatorError> {
     let (address, asked) = start(of_master().encode_to_vec()).await;
@@ -116,7 +116,7 @@ async fn every_call_to_a_master_has_a_method() -> Result<(), OperatorError> {
     let decode = |bytes: &Bytes| master::Call::decode(bytes.clone()).expect("a call");
     let calls = Vec::from_iter(calls.iter().map(decode));
     let seen = BTreeSet::from_iter(calls.iter().map(|call| call.r#type() as i32));
-    // UNKNOWN is none, and SUBSCRIBE has a test of its own.
+    // Skip UNKNOWN, and SUBSCRIBE, which has its own test.
     let all = (1..64).filter(|number| master::call::Type::try_from(*number).is_ok());
     let all = BTreeSet::from_iter(all.filter(|number| *number != 18));
     assert_eq!(seen, all);
@@ -137,7 +137,7 @@ async fn every_call_to_a_master_has_a_method() -> Result<(), OperatorError> {
     Ok(())
 }
 
-/// Every part that an agent's answer can have.
+/// Returns an agent response with every payload field that the client reads.
 fn of_agent() -> agent::Response {
     use agent::response::*;
     agent::Response {
@@ -195,8 +195,8 @@ async fn every_call_to_an_agent_has_a_method() -> Result<(), OperatorError> {
     let calls = asked.lock().unwrap().clone();
     let kind = |bytes: &Bytes| agent::Call::decode(bytes.clone()).expect("a call").r#type() as i32;
     let seen = BTreeSet::from_iter(calls.iter().map(kind));
-    // UNKNOWN is none; 14 to 16 and 21 are older names of the calls for containers; 17 to 19 open
-    // streams of a container's input and output, which the agent does not serve yet.
+    // Skip UNKNOWN. 14 to 16 and 21 are older names of the container calls. 17 to 19 stream a
+    // container's input and output, which the agent does not support yet.
     let without = [14, 15, 16, 17, 18, 19, 21];
     let all = (1..64).filter(|number| agent::call::Type::try_from(*number).is_ok());
     let all = BTreeSet::from_iter(all.filter(|number| !without.contains(number)));
@@ -205,7 +205,7 @@ async fn every_call_to_an_agent_has_a_method() -> Result<(), OperatorError> {
 }
 
 #[tokio::test]
-async fn what_changes_is_followed_until_the_stream_ends() {
+async fn subscribe_yields_events_until_stream_ends() {
     async fn post(call: Bytes) -> Response {
         let call = master::Call::decode(call).expect("a call");
         assert_eq!(call.r#type(), master::call::Type::Subscribe);
@@ -249,7 +249,7 @@ async fn what_changes_is_followed_until_the_stream_ends() {
 }
 
 #[tokio::test]
-async fn refusals_and_answers_without_the_part_are_said() {
+async fn reports_refusals_and_incomplete_responses() {
     let (address, _) = start(Vec::new()).await;
     let master = Master::connect_over(Transport::Http, &address).await.expect("connects");
     let error = master.health().await.expect_err("nothing in it");
@@ -258,14 +258,14 @@ async fn refusals_and_answers_without_the_part_are_said() {
     let error = master.kill_task(v1::TaskId::default(), None, None).await.expect_err("not Mesos'");
     assert_eq!(
         error.to_string(),
-        "KillTask cannot be asked over HTTP; connect with Transport::Grpc"
+        "KillTask is not available over HTTP; connect with Transport::Grpc"
     );
 
     let refuse = || async { (StatusCode::NOT_FOUND, "there is none") };
     let app = axum::Router::new().route("/api/v1", axum::routing::post(refuse));
     let address = serve(app).await;
     let agent = Agent::connect_over(Transport::HttpJson, &address).await.expect("connects");
-    // Twice, so that the second one goes over the connection of the first.
+    // The second call reuses the connection.
     for _ in 0..2 {
         let error = agent.list_files("/x").await.expect_err("refused");
         assert!(error.is_not_found());
@@ -275,7 +275,7 @@ async fn refusals_and_answers_without_the_part_are_said() {
 }
 
 #[tokio::test]
-async fn a_master_that_names_the_leader_is_followed() {
+async fn follows_redirect_to_leader() {
     let (leader, asked) = start(of_master().encode_to_vec()).await;
     let point = move || async move {
         (StatusCode::TEMPORARY_REDIRECT, [("location", format!("//{leader}/api/v1"))])

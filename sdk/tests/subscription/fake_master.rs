@@ -1,4 +1,4 @@
-//! A master that says what the test tells it to, over the real protocols.
+//! A scripted master that serves the real scheduler API.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -44,7 +44,7 @@ enum Events {
     Http { records: mpsc::Sender<Event>, unanswered: Unanswered },
 }
 
-/// Who waits for the answers to POSTs, by their sequence.
+/// Reply channels of pending POSTs, by sequence number.
 type Unanswered = Arc<Mutex<HashMap<u64, oneshot::Sender<(u16, String)>>>>;
 
 /// A call over HTTP.
@@ -129,7 +129,7 @@ async fn post(State(service): State<Service>, headers: HeaderMap, body: Bytes) -
 }
 
 impl Stream {
-    /// Hands the call to the test and waits for its answer; for ever if the test gives none.
+    /// Passes the call to the test and waits, without a timeout, for the test's response.
     async fn ask(&self, sequence: u64, call: Call) -> (u16, String) {
         let (sender, answer) = oneshot::channel();
         self.unanswered.lock().unwrap().insert(sequence, sender);
@@ -141,7 +141,7 @@ impl Stream {
     }
 }
 
-/// An HTTP server that sends everybody elsewhere.
+/// Starts a server that redirects every subscription to `leader`.
 pub async fn start_pointing_to(leader: &str) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let address = listener.local_addr().expect("address").to_string();
@@ -168,7 +168,7 @@ impl FakeMaster {
         Self::serve(listener)
     }
 
-    /// At a given address, where nothing listens yet.
+    /// Starts the master at `address`, which must be free.
     pub async fn start_at(address: SocketAddr) -> Self {
         Self::serve(TcpListener::bind(address).await.expect("bind"))
     }
@@ -195,7 +195,7 @@ impl FakeMaster {
         self.sessions.recv().await.expect("the server runs")
     }
 
-    /// The next connection, subscribed as framework `id`; the SUBSCRIBE call comes along.
+    /// Accepts the next subscription as framework `id`. Also returns the SUBSCRIBE call.
     pub async fn accept_subscription(&mut self, id: &str) -> (Session, call::Subscribe) {
         let mut session = self.accept().await;
         let (seq, call) = session.next_call().await;
@@ -211,7 +211,7 @@ impl Session {
         self.try_next_call().await.expect("a call")
     }
 
-    /// None when the framework has closed the stream.
+    /// Returns `None` when the framework has closed the stream.
     pub async fn try_next_call(&mut self) -> Option<(u64, Call)> {
         match (&mut self.calls, &self.events) {
             (Calls::Grpc(calls), _) => {
@@ -240,7 +240,7 @@ impl Session {
             Events::Grpc(answers) => {
                 let result = CallResult { seq, code, message };
                 let response = ConnectResponse { message: Some(Message::Result(result)) };
-                // A framework that has left does not hear it.
+                // The framework may have disconnected.
                 let _ = answers.send(Ok(response)).await;
             }
             Events::Http { unanswered, .. } => {

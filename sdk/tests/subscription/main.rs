@@ -53,7 +53,7 @@ async fn hello_runs_five_tasks_and_tears_itself_down() {
     let (mut session, subscribe) = master.accept_subscription("framework-1").await;
     assert_eq!(subscribe.framework_info.name, "hello");
 
-    // Room for three, then for the rest.
+    // The first offer fits three tasks, the second fits the rest.
     let mut launched = Vec::new();
     for (offer, cpus, expect) in [("offer-1", 0.3, 3), ("offer-2", 4.0, 2)] {
         session.offer(offer, cpus, 1024.0).await;
@@ -78,7 +78,7 @@ async fn hello_runs_five_tasks_and_tears_itself_down() {
 }
 
 #[tokio::test]
-async fn nobody_at_the_address_is_said_with_the_address_and_the_next_step() {
+async fn unreachable_error_names_address_and_next_step() {
     for transport in EACH {
         // Bound and released: nothing listens there now.
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("bind");
@@ -94,7 +94,7 @@ async fn nobody_at_the_address_is_said_with_the_address_and_the_next_step() {
 }
 
 #[tokio::test]
-async fn patience_waits_for_a_master_that_comes_later() {
+async fn retries_until_master_starts() {
     for transport in EACH {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("bind");
         let address = listener.local_addr().expect("address");
@@ -111,7 +111,7 @@ async fn patience_waits_for_a_master_that_comes_later() {
 }
 
 #[tokio::test]
-async fn a_refused_subscription_carries_the_masters_sentence() {
+async fn refused_subscription_includes_master_message() {
     for transport in EACH {
         let mut master = FakeMaster::start().await;
         let (error, _session) =
@@ -131,7 +131,7 @@ async fn a_refused_subscription_carries_the_masters_sentence() {
 }
 
 #[tokio::test]
-async fn updates_are_acknowledged_when_the_next_event_is_asked_for() {
+async fn acknowledges_update_when_next_event_is_requested() {
     for transport in EACH {
         let mut master = FakeMaster::start().await;
         let new = scheduler(&master.address, transport);
@@ -163,7 +163,7 @@ async fn updates_are_acknowledged_when_the_next_event_is_asked_for() {
             tokio::join!(events.settle(), session.expect(call::Type::Acknowledge));
         settled.expect("taken");
         assert_eq!(acknowledged.acknowledge.expect("body").uuid.as_ref(), [2; 16]);
-        // Settled once is settled: the next call on the wire is another one.
+        // A second `settle` sends nothing: the next call on the wire is REVIVE.
         events.settle().await.expect("nothing to do");
         let (revived, _) =
             tokio::join!(calls.revive(Vec::new()), session.expect(call::Type::Revive));
@@ -193,7 +193,7 @@ async fn manual_acknowledgement_is_left_to_the_application() {
 }
 
 #[tokio::test]
-async fn a_refused_call_is_an_error_and_the_subscription_goes_on() {
+async fn refused_call_fails_but_keeps_subscription() {
     for transport in EACH {
         let mut master = FakeMaster::start().await;
         let new = scheduler(&master.address, transport);
@@ -217,7 +217,7 @@ async fn a_refused_call_is_an_error_and_the_subscription_goes_on() {
 }
 
 #[tokio::test]
-async fn a_lost_connection_is_renewed_with_the_frameworks_id() {
+async fn resubscribes_with_same_framework_id() {
     for transport in EACH {
         let mut master = FakeMaster::start().await;
         let new = scheduler(&master.address, transport);
@@ -255,7 +255,7 @@ async fn a_lost_connection_is_renewed_with_the_frameworks_id() {
 }
 
 #[tokio::test]
-async fn several_failures_in_a_row_end_in_a_subscription_or_in_a_clear_end() {
+async fn retries_unavailable_master_until_refused() {
     for transport in EACH {
         let mut master = FakeMaster::start().await;
         let new = scheduler(&master.address, transport);
@@ -285,7 +285,7 @@ async fn several_failures_in_a_row_end_in_a_subscription_or_in_a_clear_end() {
 }
 
 #[tokio::test]
-async fn an_error_event_ends_everything() {
+async fn error_event_ends_subscription() {
     for transport in EACH {
         let mut master = FakeMaster::start().await;
         let new = scheduler(&master.address, transport);
@@ -321,7 +321,7 @@ async fn dropping_the_events_closes_the_stream() {
         let (calls, events, mut session) = subscribe(&mut master, new).await;
         drop(events);
         assert!(session.try_next_call().await.is_none());
-        // Either word is right, by how far the connection had come when the call was made.
+        // Either error is valid, depending on how far the shutdown has progressed.
         let error = calls.revive(Vec::new()).await.expect_err("nobody there");
         assert!(
             matches!(error, CallError::Ended { .. } | CallError::Disconnected { .. }),
@@ -331,7 +331,7 @@ async fn dropping_the_events_closes_the_stream() {
 }
 
 #[tokio::test]
-async fn a_framework_that_falls_behind_is_disconnected_and_hears_the_updates_again() {
+async fn slow_framework_is_disconnected_and_receives_updates_again() {
     for transport in EACH {
         let mut master = FakeMaster::start().await;
         let new = scheduler(&master.address, transport).event_queue(4);
@@ -365,11 +365,11 @@ async fn a_framework_that_falls_behind_is_disconnected_and_hears_the_updates_aga
 }
 
 #[tokio::test]
-async fn a_master_that_names_the_leader_is_followed() {
+async fn follows_redirect_to_leader() {
     for transport in EACH {
         let mut master = FakeMaster::start().await;
         let standby = start_pointing_to(&master.address).await;
-        // Nobody is at the first address.
+        // No server listens at the first address.
         let new = scheduler(&format!("127.0.0.1:1,{standby}"), transport);
         let (_calls, mut events, session) = subscribe(&mut master, new).await;
         drop(session);
@@ -380,7 +380,7 @@ async fn a_master_that_names_the_leader_is_followed() {
 }
 
 #[tokio::test]
-async fn masters_that_point_at_each_other_are_not_followed_for_ever() {
+async fn redirect_to_unreachable_leader_fails_with_its_address() {
     for transport in EACH {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("bind");
         let nobody = listener.local_addr().expect("address").to_string();
@@ -392,7 +392,7 @@ async fn masters_that_point_at_each_other_are_not_followed_for_ever() {
 }
 
 #[tokio::test]
-async fn a_stream_without_heartbeats_is_renewed() {
+async fn reconnects_after_missed_heartbeats() {
     for transport in EACH {
         let mut master = FakeMaster::start().await;
         let new = scheduler(&master.address, transport);
@@ -418,7 +418,7 @@ async fn a_stream_without_heartbeats_is_renewed() {
 }
 
 #[tokio::test]
-async fn what_the_framework_has_changed_is_kept_over_a_reconnection() {
+async fn keeps_framework_changes_across_reconnection() {
     for transport in EACH {
         let mut master = FakeMaster::start().await;
         let new = scheduler(&master.address, transport);
@@ -449,7 +449,7 @@ async fn what_the_framework_has_changed_is_kept_over_a_reconnection() {
 }
 
 #[tokio::test]
-async fn reconciliation_goes_on_over_a_reconnection_until_all_are_answered() {
+async fn reconciliation_continues_across_reconnection() {
     for transport in EACH {
         let mut master = FakeMaster::start().await;
         let new = scheduler(&master.address, transport);
@@ -478,14 +478,14 @@ async fn reconciliation_goes_on_over_a_reconnection_until_all_are_answered() {
         assert_eq!(asked(call), ["a"]);
         assert_eq!(update(answer).task_id.value, "a");
         assert_eq!(events.next().await, Ok(Event::Reconciled));
-        // With nothing to ask, that is said at once.
+        // An empty reconciliation completes immediately.
         events.reconcile([]);
         assert_eq!(events.next().await, Ok(Event::Reconciled));
     }
 }
 
 #[tokio::test]
-async fn everything_is_reconciled_again_and_again_on_request() {
+async fn implicit_reconciliation_repeats() {
     let mut master = FakeMaster::start().await;
     let new = scheduler(&master.address, Transport::Grpc)
         .implicit_reconciliation(Duration::from_millis(5));
@@ -500,7 +500,7 @@ async fn everything_is_reconciled_again_and_again_on_request() {
 }
 
 #[tokio::test]
-async fn every_call_reaches_the_master_as_it_was_meant() {
+async fn every_call_reaches_master_with_its_arguments() {
     for transport in EACH {
         let mut master = FakeMaster::start().await;
         let new = scheduler(&master.address, transport);

@@ -8,7 +8,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use mezzo_sdk::v1::{self, TaskStatus};
 use mezzo_sdk::{
-    Acknowledgement, CallError, Calls, Event, Events, Framework, Room, Scheduler, is_terminal,
+    Acknowledgement, CallError, Calls, Event, Events, Framework, OfferCapacity, Scheduler,
+    is_terminal,
 };
 
 use crate::journal::{Entry, Journal, Update};
@@ -175,7 +176,7 @@ impl Life {
     async fn place(&mut self) -> Result<()> {
         while self.connected && self.open.len() < UNDER_WAY {
             let Some(offer) = self.offers.pop() else { return Ok(()) };
-            let mut room = Room::of(&offer);
+            let mut room = OfferCapacity::of(&offer);
             let mut infos = Vec::new();
             let begin = self.next;
             while self.open.len() + infos.len() < UNDER_WAY {

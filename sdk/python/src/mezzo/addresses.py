@@ -18,12 +18,12 @@ _ADDRESS = re.compile(r"(?P<host>\[[0-9A-Fa-f:.]+\]|[^\s/@?#:\[\]]+)(:(?P<port>\
 
 
 def parse(text: str, default_port: int = MASTER_PORT) -> Address:
-    """`host:port`, with or without `http://` before it."""
+    """Parses `host:port`, with an optional `http://` prefix."""
     bare = text.strip()
     if bare.startswith("zk://"):
         raise AddressError(
-            f"address {text!r}: ZooKeeper is not asked from Python; name the masters themselves,"
-            " with commas in between"
+            f"address {text!r}: the Python SDK does not support ZooKeeper; list the masters,"
+            " separated by commas"
         )
     if bare.startswith("http://"):
         bare = bare[len("http://") :]
@@ -37,7 +37,7 @@ def parse(text: str, default_port: int = MASTER_PORT) -> Address:
 
 
 def show(address: Address) -> str:
-    """As `parse` reads it."""
+    """Formats an address in the syntax of `parse`."""
     host, port = address
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
@@ -61,12 +61,12 @@ class Detector:
         if text.strip().startswith("file://"):
             self._file = Path(text.strip()[len("file://") :])
             if not self._file.is_absolute():
-                raise AddressError(f"address {text!r}: the path after file:// is absolute")
+                raise AddressError(f"address {text!r}: the path after file:// must be absolute")
         else:
             self._list = self._parse(text)
 
     def candidates(self) -> List[Address]:
-        """The servers to try, in order. A file is read anew each time."""
+        """Returns the servers to try, in order. Rereads the file each time."""
         if self._file is None:
             return self._list
         try:

@@ -1,10 +1,10 @@
-"""Pauses between attempts: doubling, capped, and spread so that not all clients return at once."""
+"""Exponential backoff with a cap. Jitter keeps clients from all reconnecting at once."""
 
 import random
 
 
 class Backoff:
-    """Times are in seconds."""
+    """Delays between attempts, in seconds."""
 
     def __init__(self, first: float, longest: float):
         self._first = first
@@ -12,11 +12,11 @@ class Backoff:
         self._next = first
 
     def next_pause(self) -> float:
-        """Between half and all of what doubling gives."""
+        """Returns the next delay, shortened by a random jitter of up to half."""
         pause = self._next
         self._next = min(pause * 2, self._longest)
         return pause * random.uniform(0.5, 1.0)
 
     def reset(self) -> None:
-        """The next pause is the first again."""
+        """Resets the delay to its initial value."""
         self._next = self._first

@@ -30,23 +30,23 @@ _CONNECT_TIMEOUT_S = 5.0
 #: A master answers a subscription when its log has committed it.
 _SUBSCRIBE_TIMEOUT_S = 30.0
 
-#: A call that takes longer has been lost.
+#: A call that takes longer than this counts as lost.
 _CALL_TIMEOUT_S = 75.0
 
-#: So many heartbeats may fail to appear before a stream is taken for dead.
+#: Number of missed heartbeats after which a stream counts as dead.
 _MISSED_HEARTBEATS = 5
 
-#: Servers that send a client elsewhere. More in a row go round in circles.
+#: Maximum number of consecutive redirects. More indicate a redirect loop.
 _MAX_REDIRECTS = 4
 
-#: A refusal is a sentence; a longer one is cut.
+#: Longer error messages are truncated.
 _MAX_REFUSAL_BYTES = 64 << 10
 
 _PIECE_BYTES = 64 << 10
 
 
 class Connection(Generic[E]):
-    """A subscription that stands. Calls may be made from any thread."""
+    """The connections of one subscription. Calls may be made from any thread."""
 
     def __init__(
         self,
@@ -69,7 +69,7 @@ class Connection(Generic[E]):
         self._lock = threading.Lock()
 
     def subscribe(self, call: bytes) -> Optional[Address]:
-        """Sends SUBSCRIBE. Returns None when it is taken, or the address to go to instead."""
+        """Sends SUBSCRIBE. Returns None on success, or the target of a redirect."""
         connection = self._dial()
         connection.sock.settimeout(_SUBSCRIBE_TIMEOUT_S)
         self._socket = connection.sock
@@ -85,33 +85,33 @@ class Connection(Generic[E]):
             self._stream = response
             self._stream_id = response.getheader("Mesos-Stream-Id")
             return None
-        text = _sentence(response)
+        text = _error_message(response)
         location = response.getheader("Location")
         connection.close()
         if 300 <= response.status < 400 and location:
-            elsewhere = addresses.of_location(location)
-            if elsewhere:
-                return elsewhere
+            redirect = addresses.of_location(location)
+            if redirect:
+                return redirect
         # A master of Mesos has no endpoints until it has started.
         if response.status in (404, 503):
             raise NotReady(
-                f"the {self._server} at {addresses.show(self.address)} cannot take the"
-                f" subscription now: {text}"
+                f"the {self._server} at {addresses.show(self.address)} is not ready for the"
+                f" subscription: {text}"
             )
         raise SubscriptionRefused(self._server, response.status, text)
 
     def expect_heartbeats(self, interval: float) -> None:
-        """Takes the stream for dead when nothing comes for five such intervals, in seconds."""
+        """Makes the stream time out after five intervals of silence. `interval` is in seconds."""
         if self._socket is not None and interval > 0:
             self._socket.settimeout(interval * _MISSED_HEARTBEATS)
 
-    def wait_for_ever(self) -> None:
-        """Takes silence for nothing."""
+    def disable_timeout(self) -> None:
+        """Disables the stream's read timeout."""
         if self._socket is not None:
             self._socket.settimeout(None)
 
     def events(self) -> Iterator[E]:
-        """Events until the stream ends, which raises Disconnected. To be read by one thread."""
+        """Yields events, and raises Disconnected when the stream ends. Not thread-safe."""
         try:
             yield from self._read()
         finally:
@@ -139,7 +139,7 @@ class Connection(Generic[E]):
                 yield event
 
     def call(self, name: str, call: bytes) -> None:
-        """Sends a call and waits until it is taken."""
+        """Sends a call and waits until the server accepts it."""
         headers = self._headers()
         if self._stream_id:
             headers["Mesos-Stream-Id"] = self._stream_id
@@ -154,7 +154,7 @@ class Connection(Generic[E]):
                     f"the connection to the {self._server} was lost before {name} was answered"
                 ) from error
             if status == 403 and "is not subscribed" in text:
-                # The server has closed the stream, and what is to be read of it is of no use any more.
+                # The server has closed the subscription, so discard the unread events.
                 self._hang_up()
                 raise Disconnected(f"the {self._server} has ended the subscription: {text}")
         if not 200 <= status < 300:
@@ -168,10 +168,10 @@ class Connection(Generic[E]):
             self._calls.sock.settimeout(_CALL_TIMEOUT_S)
         self._calls.request("POST", self._path, call, headers)
         response = self._calls.getresponse()
-        return response.status, _sentence(response)
+        return response.status, _error_message(response)
 
     def close(self) -> None:
-        """Ends the subscription, and whoever waits for its events. From any thread."""
+        """Closes the connections and wakes the thread that reads events. Thread-safe."""
         with self._lock:
             self._hang_up()
 
@@ -182,7 +182,8 @@ class Connection(Generic[E]):
             self._calls = None
         if self._socket is not None:
             try:
-                # The reader wakes; it is the one to close. TLS is left alone, which the reader uses.
+                # Wake the reader, which closes the socket. Bypass TLS, whose state the reader still
+                # uses.
                 socket.socket.shutdown(self._socket, socket.SHUT_RDWR)
             except OSError:
                 pass  # It is closed already.
@@ -200,7 +201,7 @@ class Connection(Generic[E]):
         except ssl.SSLCertVerificationError as error:
             connection.close()
             raise Unreachable(
-                f"the {self._server} at {addresses.show(self.address)} does not prove who it is:"
+                f"could not verify the certificate of the {self._server} at {addresses.show(self.address)}:"
                 f" {error.verify_message}"
             ) from error
         except IdentityError:
@@ -209,7 +210,7 @@ class Connection(Generic[E]):
         except PermissionError as error:
             connection.close()
             raise Unreachable(
-                f"the {self._server} at {addresses.show(self.address)} is not shown the secret:"
+                f"sent no credential to the {self._server} at {addresses.show(self.address)}:"
                 f" {error}"
             ) from error
         except OSError as error:
@@ -228,16 +229,15 @@ def open_any(
     subscribe: bytes,
     identity: Union[Identity, ExecutorToken],
 ) -> Connection[E]:
-    """Tries the servers in turn, following those that name another, until one takes the
-    subscription or one refuses it."""
+    """Tries the servers in turn, following redirects, until a server accepts or refuses."""
     kept: Optional[MezzoError] = None
     for address in detector.candidates():
         try:
             return _follow(server, path, address, event, subscribe, identity)
         except (Unreachable, NotReady) as error:
-            # One that is there and not ready is most worth telling.
+            # Prefer NotReady, which is the more informative error.
             kept = kept if isinstance(kept, NotReady) else error
-    raise kept or NotReady(f"there is no address of a {server}")
+    raise kept or NotReady(f"no {server} address was given")
 
 
 def _follow(
@@ -250,26 +250,26 @@ def _follow(
 ) -> Connection[E]:
     for _ in range(_MAX_REDIRECTS + 1):
         connection = Connection(server, path, address, event, identity)
-        elsewhere = connection.subscribe(subscribe)
-        if elsewhere is None:
+        redirect = connection.subscribe(subscribe)
+        if redirect is None:
             return connection
-        address = elsewhere
-    raise NotReady(f"clients of the {server} are sent elsewhere more than {_MAX_REDIRECTS} times")
+        address = redirect
+    raise NotReady(f"the {server} redirected more than {_MAX_REDIRECTS} times")
 
 
-def _sentence(response: http.client.HTTPResponse) -> str:
+def _error_message(response: http.client.HTTPResponse) -> str:
     text = response.read(_MAX_REFUSAL_BYTES).decode("utf-8", "replace").strip()
     return text or response.reason
 
 
 def _is_closed(sock: Optional[socket.socket]) -> bool:
-    """Whether the server has closed a connection that lay idle."""
+    """Returns whether the server has closed an idle connection."""
     if sock is None:
         return True
     timeout = sock.gettimeout()
     try:
         sock.setblocking(False)
-        # Nothing is expected: what can be read is the end, also beneath TLS.
+        # No data is expected, so a readable socket means EOF or a TLS close alert.
         socket.socket.recv(sock, 1, socket.MSG_PEEK)
         return True
     except BlockingIOError:

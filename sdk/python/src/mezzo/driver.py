@@ -1,4 +1,4 @@
-"""What the drivers of schedulers and of executors share: a thread that reads events."""
+"""The base class of the scheduler and executor drivers: a thread that reads events."""
 
 import logging
 import threading
@@ -17,18 +17,18 @@ class Driver:
         self._thread = threading.Thread(target=self._main, name=name, daemon=True)
         self._stopping = threading.Event()
         self._failure: Optional[BaseException] = None
-        #: Whether there was a subscription, so that the settings are good.
+        #: True after the first successful subscription, which shows that the settings are valid.
         self._has_served = False
 
     def start(self) -> None:
-        """Begins to subscribe, and returns at once."""
+        """Starts subscribing in the background and returns immediately."""
         self._thread.start()
 
     def join(self, timeout: Optional[float] = None) -> bool:
-        """Waits for the end. False if it has not come in time, in seconds.
+        """Waits for the driver to stop. Returns False after `timeout` seconds.
 
-        Raises what ended the driver, if that was not `stop`: `Ended`, `SubscriptionRefused`, or
-        what a method of the application raised.
+        Unless `stop` was called, raises the error that ended the driver: `Ended`,
+        `SubscriptionRefused`, or an exception from a callback.
         """
         self._thread.join(timeout)
         if self._thread.is_alive():
@@ -38,19 +38,19 @@ class Driver:
         return True
 
     def run(self) -> None:
-        """Starts and waits for the end."""
+        """Starts the driver and waits for it to stop."""
         self.start()
-        # In pieces, so that Ctrl-C is heard.
+        # Join with a timeout, so that Ctrl-C can interrupt the wait.
         while not self.join(3600.0):
             pass
 
     def _main(self) -> None:
         try:
             self._loop()
-        except Exception as error:  # Told to whoever joins.
+        except Exception as error:  # Raised again by `join`.
             if not self._stopping.is_set():
                 self._failure = error
-                _log.debug("the driver ends: %s", error)
+                _log.debug("the driver failed: %s", error)
         finally:
             self._stopping.set()
             self._finished()
@@ -59,26 +59,29 @@ class Driver:
         raise NotImplementedError
 
     def _finished(self) -> None:
-        """The loop is over."""
+        """Called after the loop has ended."""
 
     def _retry(self, attempt, backoff, deadline: Optional[float]):
-        """What `attempt` returns, tried again while servers are away; until `deadline`, of the
-        monotonic clock. None when the driver is stopped meanwhile."""
-        told = None
+        """Calls `attempt` and returns its result, or None if the driver is stopped.
+
+        Retries temporary errors until `deadline`, a time on the monotonic clock.
+        """
+        last_logged = None
         while not self._stopping.is_set():
             try:
                 result = attempt()
                 self._has_served = True
                 return result
             except (Unreachable, NotReady, Disconnected, IdentityError) as error:
-                # Later a file may be half-way to its replacement.
+                # After the first subscription, retry: a credential file may be in the middle of
+                # being replaced.
                 if isinstance(error, IdentityError) and not self._has_served:
                     raise
                 pause = backoff.next_pause()
                 if deadline is not None and time.monotonic() + pause > deadline:
                     raise
-                # The same problem is told once.
-                _log.log(logging.DEBUG if str(error) == told else logging.WARNING, "%s", error)
-                told = str(error)
+                # Log a repeated error at debug level only.
+                _log.log(logging.DEBUG if str(error) == last_logged else logging.WARNING, "%s", error)
+                last_logged = str(error)
             self._stopping.wait(pause)
         return None

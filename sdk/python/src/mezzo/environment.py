@@ -1,4 +1,4 @@
-"""What an agent tells the executors that it starts, by their environment."""
+"""The environment variables that an agent sets for its executors."""
 
 import os
 from dataclasses import dataclass
@@ -10,12 +10,12 @@ from mezzo.errors import EnvironmentVariableError
 
 @dataclass
 class Environment:
-    """What an executor has to know of itself and of its agent. Times are in seconds."""
+    """An executor's configuration, as provided by its agent. Times are in seconds."""
 
     agent: str
     framework_id: str
     executor_id: str
-    #: Whether the executor outlives the agent, and waits for its return.
+    #: True if the executor survives agent restarts.
     checkpoint: bool = False
     recovery_timeout: float = 900.0
     subscription_backoff_max: float = 2.0
@@ -24,7 +24,7 @@ class Environment:
 
     @classmethod
     def read(cls, variables: Optional[Mapping[str, str]] = None) -> "Environment":
-        """From the variables of the process, if no others are given."""
+        """Reads the configuration from `variables`, by default `os.environ`."""
         variables = os.environ if variables is None else variables
 
         def optional(name: str) -> Optional[str]:
@@ -47,7 +47,7 @@ class Environment:
 
         checkpoint = optional("MESOS_CHECKPOINT")
         if checkpoint not in (None, "0", "1", "false", "true"):
-            raise EnvironmentVariableError(f"MESOS_CHECKPOINT is {checkpoint!r}: it is 0 or 1")
+            raise EnvironmentVariableError(f"MESOS_CHECKPOINT is {checkpoint!r}: must be 0 or 1")
         pid = optional("MESOS_SLAVE_PID")
         agent = optional("MESOS_AGENT_ENDPOINT") or (pid.rpartition("@")[2] if pid else None)
         return cls(

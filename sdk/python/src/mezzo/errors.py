@@ -1,36 +1,36 @@
-"""What can go wrong."""
+"""Exception types."""
 
 
 class MezzoError(Exception):
-    """Of this package."""
+    """The base class of this package's exceptions."""
 
 
 class AddressError(MezzoError):
-    """An address cannot be one; the text says why."""
+    """An address is invalid, or an address file cannot be read."""
 
 
 class EnvironmentVariableError(MezzoError):
-    """The environment is not that of an executor; the text names the variable."""
+    """An executor's environment variable is missing or invalid."""
 
 
 class IdentityError(MezzoError):
-    """Credentials or certificates are of no use; the text says why."""
+    """The credentials or certificates are invalid or cannot be read."""
 
 
 class Unreachable(MezzoError):
-    """Nothing takes connections there."""
+    """The client could not connect to the server, or does not trust it."""
 
 
 class NotReady(MezzoError):
-    """The server is there and cannot serve now."""
+    """The server is reachable but temporarily unavailable."""
 
 
 class Protocol(MezzoError):
-    """What answers does not speak the v1 API."""
+    """The server does not follow the v1 API."""
 
 
 class SubscriptionRefused(MezzoError):
-    """The server does not want the subscription. `code` is its HTTP status."""
+    """The server refused the subscription. `code` is the HTTP status."""
 
     def __init__(self, server: str, code: int, message: str):
         super().__init__(f"the {server} refused the subscription with {code}: {message}")
@@ -39,7 +39,7 @@ class SubscriptionRefused(MezzoError):
 
 
 class CallRefused(MezzoError):
-    """The server does not take a call. `code` is its HTTP status."""
+    """The server refused a call. `code` is the HTTP status."""
 
     def __init__(self, server: str, call: str, code: int, message: str):
         super().__init__(f"the {server} refused {call} with {code}: {message}")
@@ -49,9 +49,11 @@ class CallRefused(MezzoError):
 
 
 class Disconnected(MezzoError):
-    """There is no connection, or it broke before the answer to a call came. The server may have
-    acted on it: reconcile after the next subscription."""
+    """The client is disconnected, or the connection broke before the response arrived.
+
+    The server may have acted on the call, so reconcile after the next subscription.
+    """
 
 
 class Ended(MezzoError):
-    """The subscription is over for good; the text says why."""
+    """The subscription has ended permanently."""

@@ -1,4 +1,4 @@
-"""Executors: processes on an agent that run a framework's tasks in a way of their own."""
+"""Executors: programs that an agent starts to run a framework's tasks."""
 
 import logging
 import threading
@@ -20,10 +20,10 @@ _log = logging.getLogger("mezzo")
 _PATH = "/api/v1/executor"
 _FIRST_PAUSE_S = 0.05
 
-#: The agent that started this executor may be busy with others.
+#: Time to retry the first subscription. The agent may be busy with other executors.
 _PATIENCE_S = 15.0
 
-#: More updates than any agent lets pile up: it confirms one when it is on its disk.
+#: Far above any normal backlog: an agent acknowledges an update as soon as it is on disk.
 _MAX_UPDATES = 65_536
 
 Call = v1.executor.Call
@@ -31,8 +31,11 @@ Event = v1.executor.Event
 
 
 class Executor:
-    """Override what concerns you. All methods are called one after the other, in the driver's
-    thread: tasks run in threads or processes of their own. What a method raises ends the driver."""
+    """The callbacks of an executor. Override those that you need.
+
+    Callbacks run one at a time in the driver's thread, so run tasks in separate threads or
+    processes. An exception from a callback ends the driver.
+    """
 
     def subscribed(
         self,
@@ -41,39 +44,41 @@ class Executor:
         framework: v1.FrameworkInfo,
         agent: v1.AgentInfo,
     ) -> None:
-        """The subscription stands, for the first time or again."""
+        """Called after the first subscription and after each reconnection."""
 
     def launch(self, driver: "ExecutorDriver", task: v1.TaskInfo) -> None:
-        """A task to run."""
+        """Called to run a task."""
 
     def launch_group(self, driver: "ExecutorDriver", tasks: Sequence[v1.TaskInfo]) -> None:
-        """Tasks to run together: when one fails, all end."""
+        """Called to run a task group. If one task fails, all must be killed."""
 
     def kill(
         self, driver: "ExecutorDriver", task_id: v1.TaskID, policy: Optional[v1.KillPolicy]
     ) -> None:
-        """A task to end; a last update of it is expected."""
+        """Called to kill a task. The executor must send a terminal update for the task."""
 
     def acknowledged(self, driver: "ExecutorDriver", task_id: v1.TaskID, uuid: bytes) -> None:
-        """The agent has an update and will see to it that the framework hears of it."""
+        """Called when the agent has stored an update for delivery to the framework."""
 
     def message(self, driver: "ExecutorDriver", data: bytes) -> None:
-        """Data from the framework's scheduler."""
+        """Called with data from the framework's scheduler."""
 
     def shutdown(self, driver: "ExecutorDriver") -> None:
-        """All tasks are to end and then the executor, within `Environment.shutdown_grace`. The
-        agent says so, or the driver when the agent stays away for too long."""
+        """Called to kill all tasks and exit within `Environment.shutdown_grace`.
+
+        This happens at the agent's request, or if the agent is unreachable for too long.
+        """
 
     def disconnected(self, driver: "ExecutorDriver", reason: str) -> None:
-        """The connection is lost and will be made anew, for a time."""
+        """Called when the connection is lost. The driver retries until the recovery timeout."""
 
 
 class ExecutorDriver(Driver):
-    """Subscribes the executor that this process was started as, and calls it.
+    """Subscribes to the agent that started this process, and calls the executor's callbacks.
 
-    Updates are kept and repeated over reconnections until the agent has confirmed them. An executor
-    whose framework checkpoints outlives its agent and waits for its return; another ends with it.
-    Methods may be used from any thread.
+    Updates are resent after each reconnection until the agent acknowledges them. With
+    checkpointing the driver waits for a restarting agent; otherwise it shuts down when the
+    connection is lost. All methods are thread-safe.
     """
 
     def __init__(self, executor: Executor, environment: Optional[Environment] = None):
@@ -85,19 +90,21 @@ class ExecutorDriver(Driver):
         self._backoff = Backoff(_FIRST_PAUSE_S, longest)
         self._lock = threading.Lock()
         self._connection: Optional[Connection[Event]] = None
-        #: Launched, and no update of theirs confirmed yet.
+        #: Launched tasks that have no acknowledged update yet.
         self._tasks: Dict[str, v1.TaskInfo] = {}
-        #: Not confirmed yet, by uuid, in order.
+        #: Unacknowledged updates by uuid, oldest first.
         self._updates: Dict[bytes, v1.TaskStatus] = {}
-        #: Made since the latest SUBSCRIBE was written.
-        self._untold: List[v1.TaskStatus] = []
+        #: Unsent updates that were added after the latest SUBSCRIBE was built.
+        self._unsent: List[v1.TaskStatus] = []
         self._subscribed = False
-        self._told_to_end = False
+        self._shutdown_requested = False
 
     def update(self, status: v1.TaskStatus) -> bytes:
-        """Reports the state of a task, and returns the update's uuid. The uuid, the time, the
-        source and the executor's id are filled in here. Raises `CallRefused` if the agent refuses
-        the update. While there is no connection it is kept, and told as soon as there is one."""
+        """Reports the state of a task and returns the update's uuid.
+
+        Fills in the uuid, timestamp, source and executor id. While disconnected, buffers the
+        update for the next connection. Raises `CallRefused` if the agent refuses the update.
+        """
         own = v1.TaskStatus()
         own.CopyFrom(status)
         own.uuid = uuid.uuid4().bytes
@@ -106,22 +113,22 @@ class ExecutorDriver(Driver):
         own.executor_id.value = self.environment.executor_id
         with self._lock:
             if len(self._updates) >= _MAX_UPDATES:
-                raise Disconnected(f"{_MAX_UPDATES} updates wait to be confirmed by the agent")
+                raise Disconnected(f"the agent has not acknowledged {_MAX_UPDATES} updates")
             self._updates[own.uuid] = own
             connection = self._connection if self._subscribed else None
             if connection is None:
-                self._untold.append(own)
+                self._unsent.append(own)
         if connection is not None:
-            self._tell(connection, own)
+            self._send_update(connection, own)
         return own.uuid
 
     def unacknowledged(self) -> int:
-        """How many updates the agent has not confirmed yet."""
+        """Returns the number of updates that the agent has not acknowledged yet."""
         with self._lock:
             return len(self._updates)
 
     def message(self, data: bytes) -> None:
-        """Sends data to the framework's scheduler, at best effort."""
+        """Sends data to the framework's scheduler. Delivery is not guaranteed."""
         call = self._call(Call.MESSAGE)
         call.message.data = data
         with self._lock:
@@ -148,19 +155,19 @@ class ExecutorDriver(Driver):
                 reason = self._serve(connection)
                 if self._stopping.is_set():
                     return
-                if self._told_to_end:
-                    raise Ended("the agent told the executor to end, and left")
+                if self._shutdown_requested:
+                    raise Ended("the agent requested a shutdown and disconnected")
                 if not self.environment.checkpoint:
                     raise Ended(f"{reason}, and the framework does not checkpoint")
                 self._executor.disconnected(self, reason)
                 deadline = time.monotonic() + self.environment.recovery_timeout
         except MezzoError:
-            if not self._told_to_end and not self._stopping.is_set():
+            if not self._shutdown_requested and not self._stopping.is_set():
                 self._executor.shutdown(self)
             raise
 
     def _serve(self, connection: Connection[Event]) -> str:
-        """Handles events until the connection is lost; returns why it was."""
+        """Handles events until the connection is lost, and returns the reason."""
         try:
             for event in connection.events():
                 self._handle(connection, event)
@@ -183,16 +190,16 @@ class ExecutorDriver(Driver):
             call.subscribe.unacknowledged_tasks.extend(self._tasks.values())
             for status in self._updates.values():
                 call.subscribe.unacknowledged_updates.add().status.CopyFrom(status)
-            self._untold.clear()
+            self._unsent.clear()
         identity = ExecutorToken(self.environment.token)
         connection = open_any(
             self._detector, "agent", _PATH, Event, call.SerializeToString(), identity
         )
         # Heartbeats of agents are half an hour apart, and not all send them.
-        connection.wait_for_ever()
+        connection.disable_timeout()
         with self._lock:
             self._connection = connection
-        # Stopped meanwhile: nobody else would close it.
+        # `stop` may have run before the connection was stored, and so missed it.
         if self._stopping.is_set():
             connection.close()
         return connection
@@ -204,11 +211,11 @@ class ExecutorDriver(Driver):
             self._backoff.reset()
             while True:
                 with self._lock:
-                    if not self._untold:
+                    if not self._unsent:
                         self._subscribed = True
                         break
-                    status = self._untold.pop(0)
-                self._quietly_tell(connection, status)
+                    status = self._unsent.pop(0)
+                self._try_send_update(connection, status)
             subscribed = event.subscribed
             executor.subscribed(
                 self, subscribed.executor_info, subscribed.framework_info, subscribed.agent_info
@@ -236,13 +243,13 @@ class ExecutorDriver(Driver):
         elif kind == Event.MESSAGE:
             executor.message(self, event.message.data)
         elif kind == Event.SHUTDOWN:
-            self._told_to_end = True
+            self._shutdown_requested = True
             executor.shutdown(self)
         elif kind == Event.ERROR:
             raise Ended(f"the agent ended the subscription: {event.error.message}")
-        # Heartbeats, and what a later version of the protocol may say.
+        # Ignore heartbeats and unknown event types.
 
-    def _tell(self, connection: Connection[Event], status: v1.TaskStatus) -> None:
+    def _send_update(self, connection: Connection[Event], status: v1.TaskStatus) -> None:
         call = self._call(Call.UPDATE)
         call.update.status.CopyFrom(status)
         try:
@@ -254,9 +261,9 @@ class ExecutorDriver(Driver):
         except Disconnected as error:
             _log.debug("kept for the next subscription: %s", error)
 
-    def _quietly_tell(self, connection: Connection[Event], status: v1.TaskStatus) -> None:
+    def _try_send_update(self, connection: Connection[Event], status: v1.TaskStatus) -> None:
         try:
-            self._tell(connection, status)
+            self._send_update(connection, status)
         except CallRefused as error:
             _log.warning("%s", error)
 

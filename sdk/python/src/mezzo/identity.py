@@ -1,4 +1,4 @@
-"""What a framework shows to masters, and which masters it believes."""
+"""A framework's credentials and TLS settings."""
 
 import base64
 import json
@@ -17,17 +17,17 @@ MASTER_NAME = "master.mezzo"
 
 @dataclass(frozen=True)
 class Identity:
-    """Credentials and certificates. By default there are none, and nothing is encrypted.
+    """Credentials and certificates. The default is an anonymous, unencrypted connection.
 
-    The files are read whenever they are needed, so they may be replaced at any time.
+    The files are read on each use, so they may be replaced at any time.
     """
 
-    #: With `secret`: shown by HTTP basic authentication.
+    #: Principal and secret for HTTP basic authentication.
     principal: Optional[str] = None
     secret: Optional[str] = field(default=None, repr=False)
-    #: Path of a file with a JWT, which is shown instead.
+    #: Path of a file with a JWT, as an alternative to a principal and secret.
     token_file: Optional[str] = None
-    #: Path of the authorities that masters are certified by, PEM. Switches encryption on.
+    #: Path of the CA certificates that verify masters, in PEM format. Enables TLS.
     tls_ca: Optional[str] = None
     #: Paths of the framework's own certificate and its private key, PEM.
     tls_cert: Optional[str] = None
@@ -37,13 +37,13 @@ class Identity:
 
     def __post_init__(self) -> None:
         if (self.principal is None) != (self.secret is None):
-            raise IdentityError("a principal and its secret go together")
+            raise IdentityError("principal and secret must be set together")
         if self.principal is not None and self.token_file is not None:
             raise IdentityError("give a principal with its secret or a token, not both")
         if (self.tls_cert is None) != (self.tls_key is None):
-            raise IdentityError("tls_cert and tls_key go together")
+            raise IdentityError("tls_cert and tls_key must be set together")
         if self.tls_cert is not None and self.tls_ca is None:
-            raise IdentityError("tls_cert and tls_key need tls_ca, which switches encryption on")
+            raise IdentityError("tls_cert and tls_key require tls_ca, which enables TLS")
 
     @classmethod
     def from_environment(cls, variables: Optional[Mapping[str, str]] = None) -> "Identity":
@@ -66,7 +66,7 @@ class Identity:
         )
 
     def headers(self) -> Dict[str, str]:
-        """Proof for one request."""
+        """Returns the authentication headers for a request."""
         if self.principal is not None:
             pair = f"{self.principal}:{self.secret}".encode()
             return {"Authorization": f"Basic {base64.b64encode(pair).decode()}"}
@@ -75,10 +75,10 @@ class Identity:
         return {}
 
     def secure(self, connection: socket.socket) -> socket.socket:
-        """Encrypts a connection to a master. Without certificates, checks that no other user of
-        this machine has taken the master's port before a secret is shown.
+        """Wraps a connection to a master in TLS, if TLS is enabled.
 
-        Raises `OSError` if the master does not prove who it is.
+        Without TLS, checks that no other local user has taken the master's port before a secret
+        is sent. Raises `OSError` if the master cannot be verified.
         """
         if self.tls_ca is None:
             if self.headers():
@@ -92,13 +92,13 @@ class Identity:
                 context.load_cert_chain(self.tls_cert, self.tls_key)
         except OSError as error:
             files = ", ".join(filter(None, (self.tls_ca, self.tls_cert, self.tls_key)))
-            raise IdentityError(f"one of {files} is of no use: {error}") from error
+            raise IdentityError(f"could not load the TLS files {files}: {error}") from error
         return context.wrap_socket(connection, server_hostname=self.tls_master_name)
 
 
 @dataclass(frozen=True)
 class ExecutorToken:
-    """The proof that an agent gives to each executor. Executors speak plainly to their agent."""
+    """The token that authenticates an executor to its agent. The connection does not use TLS."""
 
     token: Optional[str] = field(repr=False)
 
@@ -117,10 +117,10 @@ def _read_credential(path: str) -> Tuple[str, str]:
         credential = json.loads(_read(path))
         pair = credential["principal"], credential["secret"]
     except (ValueError, KeyError, TypeError):
-        # Without the cause, which could quote the secret.
+        # Omit the cause, which could quote the secret.
         raise IdentityError(expected) from None
     if not all(isinstance(part, str) and part for part in pair) or ":" in pair[0]:
-        raise IdentityError(f"{expected}, both of them text, and no colon in the principal")
+        raise IdentityError(f"{expected}, with non-empty strings and no colon in the principal")
     return pair
 
 

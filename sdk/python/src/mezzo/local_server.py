@@ -16,7 +16,7 @@ from typing import List, Optional, Set, Tuple
 #: The kernel's lists of sockets, with the user of each.
 _TABLES = ("/proc/net/tcp", "/proc/net/tcp6")
 
-#: Time for the server to accept the connection. Until then the kernel names no user.
+#: Time for the server to accept the connection. Until then the socket has no owner.
 _ACCEPT_TIMEOUT_S = 2.0
 
 #: Names the user that runs the master. The Debian package uses `mezzo`.
@@ -24,9 +24,11 @@ _MASTER_USER = "MEZZO_MASTER_USER"
 
 
 def check(connection: socket.socket) -> None:
-    """Raises `PermissionError` if the server is on this machine and neither root, nor the user of
-    this process, nor the user that `MEZZO_MASTER_USER` names runs it."""
-    # Other systems do not tell who has a socket.
+    """Raises `PermissionError` if the server is local and runs as an untrusted user.
+
+    The trusted users are root, this process's user, and the user in `MEZZO_MASTER_USER`.
+    """
+    # Only Linux reports the owners of sockets this way.
     if not os.path.exists(_TABLES[0]):
         return
     own, peer = _address(connection.getsockname()), _address(connection.getpeername())
@@ -59,12 +61,12 @@ def _address(name: tuple) -> Address:
 
 
 def _owner(own: Address, peer: Address) -> Tuple[bool, Optional[int]]:
-    """Whether the peer's end is on this machine, and the user of the process that has it."""
+    """Returns whether the peer's socket is on this machine, and the uid of its owner."""
     is_here = own[0] == peer[0] or own[0].is_loopback or peer[0].is_loopback
     lines = {f"{there} {here}" for there, here in zip(_shown(peer), _shown(own))}
     for fields in _sockets(lines):
         is_here = True
-        # Sockets that no process has, or has yet, are listed as root's, with inode 0.
+        # A socket that belongs to no process is listed with uid 0 and inode 0.
         if fields[9] != "0":
             return True, int(fields[7])
     return is_here, None
@@ -85,8 +87,10 @@ def _sockets(wanted: Set[str]) -> List[List[str]]:
 
 
 def _shown(address: Address) -> List[str]:
-    """As the tables have it: words of 32 bits in the byte order of the machine. An IPv4 address may
-    also be listed as one of IPv6."""
+    """Formats an address like /proc/net/tcp: 32-bit words in host byte order.
+
+    For an IPv4 address, also returns the IPv4-mapped IPv6 form.
+    """
     ip, port = address
     forms = [ip.packed]
     if ip.version == 4:

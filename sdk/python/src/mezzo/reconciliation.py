@@ -1,7 +1,7 @@
-"""Asking for the state of tasks until every one is answered.
+"""Task reconciliation, as described in Mesos' docs/reconciliation.md.
 
-As Mesos' docs/reconciliation.md describes it: the master does not answer for a task while it cannot
-know, so what is left is asked for again, after pauses that grow.
+The master does not answer for a task whose state it cannot know yet. The remaining tasks are
+therefore retried with backoff.
 """
 
 import threading
@@ -13,17 +13,17 @@ from mezzo.errors import MezzoError
 
 _FIRST_PAUSE_S = 2.0
 
-#: Agents of a large cluster take minutes to be back.
+#: The agents of a large cluster take minutes to reregister.
 _LONGEST_PAUSE_S = 60.0
 
-#: Tasks named in one call: well below a megabyte.
+#: Maximum number of tasks per call, which keeps a call well below a megabyte.
 _BATCH = 10_000
 
 Tasks = List[Tuple[str, Optional[str]]]
 
 
 class Reconciliation:
-    """A thread that asks when it is time. `ask` sends one RECONCILE; without tasks, for all."""
+    """A thread that sends RECONCILE calls through `ask`. An empty list means all tasks."""
 
     def __init__(self, ask: Callable[[Tasks], None], implicit_every: Optional[float]):
         self._ask = ask
@@ -45,19 +45,19 @@ class Reconciliation:
             self._changed.notify()
 
     def begin(self, tasks: Iterable[Tuple[str, Optional[str]]]) -> bool:
-        """Takes the place of what is under way. False if there is nothing to ask."""
+        """Replaces any reconciliation in progress. Returns False if `tasks` is empty."""
         with self._changed:
             self._left = dict(tasks)
             self._start_over()
             return bool(self._left)
 
     def subscribed(self) -> None:
-        """A new connection: what was asked on the old one may be lost."""
+        """Retries immediately after a reconnection, because earlier requests may be lost."""
         with self._changed:
             self._start_over()
 
     def answered(self, task: str) -> bool:
-        """An update came. True if it was the last one that was missing."""
+        """Records an update for `task`. Returns True if that completes the reconciliation."""
         with self._changed:
             if task not in self._left:
                 return False

@@ -12,24 +12,24 @@ _MAX_DIGITS = 20
 
 
 def encode(record: bytes) -> bytes:
-    """The record with its length before it."""
+    """Returns the record with its length prefix."""
     return b"%d\n%s" % (len(record), record)
 
 
 class Decoder:
-    """Takes a stream apart into records, whatever the pieces in which it arrives."""
+    """Splits a stream into records, regardless of chunk boundaries."""
 
     def __init__(self, limit: int = MAX_RECORD_BYTES):
         self._limit = limit
         self._buffer = bytearray()
 
     def push(self, data: bytes) -> Iterator[bytes]:
-        """The records that are complete once `data` has been added."""
+        """Appends `data` and yields the records that are now complete."""
         self._buffer += data
         while True:
             end = self._buffer.find(b"\n", 0, _MAX_DIGITS + 1)
             head = self._buffer[: _MAX_DIGITS + 1] if end < 0 else self._buffer[:end]
-            # Garbage is told at its first byte, not when a newline happens to come.
+            # Reject an invalid length at its first bad byte, without waiting for a newline.
             if (head and not head.isdigit()) or len(head) > _MAX_DIGITS or end == 0:
                 raise Protocol(
                     "expected the decimal length of a record and a newline, got "

@@ -25,32 +25,35 @@ Event = v1.scheduler.Event
 
 
 class Scheduler:
-    """Override what concerns you. All methods are called one after the other, in the driver's
-    thread; what they raise ends the driver."""
+    """The callbacks of a scheduler. Override those that you need.
+
+    Callbacks run one at a time in the driver's thread. An exception from a callback ends the
+    driver.
+    """
 
     def subscribed(
         self, driver: "SchedulerDriver", framework_id: str, master: Optional[v1.MasterInfo]
     ) -> None:
-        """The subscription stands, for the first time or again. Offers made before are void."""
+        """Called after each subscription, including reconnections. Earlier offers are invalid."""
 
     def offers(self, driver: "SchedulerDriver", offers: Sequence[v1.Offer]) -> None:
-        """Resources, to be used or declined. By default they are declined."""
+        """Called with offers to accept or decline. The default declines them."""
         driver.decline([offer.id for offer in offers])
 
     def inverse_offers(self, driver: "SchedulerDriver", offers: Sequence[v1.InverseOffer]) -> None:
-        """Requests to give resources back before a maintenance."""
+        """Called with requests to release resources before maintenance."""
 
     def rescinded(self, driver: "SchedulerDriver", offer_id: v1.OfferID) -> None:
-        """The offer is void."""
+        """Called when an offer is no longer valid."""
 
     def inverse_rescinded(self, driver: "SchedulerDriver", offer_id: v1.OfferID) -> None:
-        """The request to give resources back is void."""
+        """Called when an inverse offer is no longer valid."""
 
     def update(self, driver: "SchedulerDriver", status: v1.TaskStatus) -> None:
-        """News of a task. Acknowledged when this returns, unless the driver was told not to."""
+        """Called with a task status update, which is then acknowledged by default."""
 
     def operation_update(self, driver: "SchedulerDriver", status: v1.OperationStatus) -> None:
-        """News of an operation on resources. Acknowledged as updates are."""
+        """Called with an operation status update, which is then acknowledged by default."""
 
     def message(
         self,
@@ -59,7 +62,7 @@ class Scheduler:
         executor_id: v1.ExecutorID,
         data: bytes,
     ) -> None:
-        """Data from an executor."""
+        """Called with data from an executor."""
 
     def failure(
         self,
@@ -68,25 +71,25 @@ class Scheduler:
         executor_id: Optional[v1.ExecutorID],
         status: Optional[int],
     ) -> None:
-        """An agent was removed or, with an executor id, an executor ended."""
+        """Called when an agent was removed or, if `executor_id` is set, an executor ended."""
 
     def reconciled(self, driver: "SchedulerDriver") -> None:
-        """Every task named to `SchedulerDriver.reconcile` has been heard of since."""
+        """Called when every task passed to `SchedulerDriver.reconcile` has had an update."""
 
     def disconnected(self, driver: "SchedulerDriver", reason: str) -> None:
-        """The connection is lost and will be made anew."""
+        """Called when the connection is lost. The driver reconnects automatically."""
 
 
 class SchedulerDriver(Driver):
-    """Subscribes a framework and calls its scheduler.
+    """Subscribes a framework and calls the scheduler's callbacks.
 
-    `master` is `host:port`; or several with commas in between, which are tried in turn; or
-    `file:///path` of a file that holds one of these. A master that is not the leader and says who
-    is, is followed. Lost connections are made anew, with the framework's id. `identity` has the
-    credentials and certificates, `Identity.from_environment()` those that `mezzo` would use.
+    `master` is `host:port`, a comma-separated list that is tried in turn, or `file:///path` of a
+    file that contains either form. The driver follows redirects to the leader, and reconnects
+    with the same framework id. `identity` holds the credentials and certificates;
+    `Identity.from_environment()` reads those of the `mezzo` command.
 
-    Methods that call the master may be used from any thread. They return when the master has taken
-    the call, and raise `CallRefused` or `Disconnected`. Times are in seconds.
+    Methods that call the master are thread-safe. They return when the master has accepted the
+    call, or raise `CallRefused` or `Disconnected`. Times are in seconds.
     """
 
     def __init__(
@@ -121,9 +124,11 @@ class SchedulerDriver(Driver):
         return self._framework.id.value or None
 
     def stop(self, teardown: bool = True) -> None:
-        """Ends the framework with all its tasks or, without `teardown`, this scheduler alone:
-        another one may then take the framework over within its failover timeout. The driver ends in
-        any case; what TEARDOWN raises is raised."""
+        """Stops the driver and, by default, removes the framework and kills its tasks.
+
+        With `teardown=False`, another scheduler can take over within the failover timeout. If
+        TEARDOWN fails, the driver still stops and the error is raised.
+        """
         try:
             if teardown:
                 self._send(Call(type=Call.TEARDOWN))
@@ -137,8 +142,10 @@ class SchedulerDriver(Driver):
     # Calls.
 
     def launch(self, offer: v1.Offer, tasks: Sequence[v1.TaskInfo]) -> None:
-        """Launches tasks on an offer; what they leave of it may be offered again at once. Without
-        tasks, declines the offer."""
+        """Launches tasks on an offer, or declines the offer if `tasks` is empty.
+
+        Resources that the tasks do not use may be offered again immediately.
+        """
         if not tasks:
             self.decline([offer.id])
             return
@@ -152,8 +159,10 @@ class SchedulerDriver(Driver):
         operations: Iterable[v1.Offer.Operation],
         refuse_seconds: Optional[float] = None,
     ) -> None:
-        """Uses offers, all of one agent. The rest is not offered again for `refuse_seconds` (the
-        master's default is 5)."""
+        """Applies operations to offers, which must all be from one agent.
+
+        Unused resources are not offered again for `refuse_seconds` (the master's default is 5).
+        """
         call = Call(type=Call.ACCEPT)
         call.accept.offer_ids.extend(offer_ids)
         call.accept.operations.extend(operations)
@@ -163,7 +172,7 @@ class SchedulerDriver(Driver):
     def decline(
         self, offer_ids: Iterable[v1.OfferID], refuse_seconds: Optional[float] = None
     ) -> None:
-        """Gives offers back, not to be made again for `refuse_seconds` (by default 5)."""
+        """Declines offers. They are not repeated for `refuse_seconds` (by default 5)."""
         call = Call(type=Call.DECLINE)
         call.decline.offer_ids.extend(offer_ids)
         _filter(call.decline, refuse_seconds)
@@ -172,7 +181,7 @@ class SchedulerDriver(Driver):
     def accept_inverse_offers(
         self, offer_ids: Iterable[v1.OfferID], refuse_seconds: Optional[float] = None
     ) -> None:
-        """Agrees to give resources back for a maintenance."""
+        """Agrees to release resources for maintenance."""
         call = Call(type=Call.ACCEPT_INVERSE_OFFERS)
         call.accept_inverse_offers.inverse_offer_ids.extend(offer_ids)
         _filter(call.accept_inverse_offers, refuse_seconds)
@@ -181,21 +190,21 @@ class SchedulerDriver(Driver):
     def decline_inverse_offers(
         self, offer_ids: Iterable[v1.OfferID], refuse_seconds: Optional[float] = None
     ) -> None:
-        """Says that the resources will not be given back."""
+        """Declines to release resources for maintenance."""
         call = Call(type=Call.DECLINE_INVERSE_OFFERS)
         call.decline_inverse_offers.inverse_offer_ids.extend(offer_ids)
         _filter(call.decline_inverse_offers, refuse_seconds)
         self._send(call)
 
     def revive(self, roles: Iterable[str] = ()) -> None:
-        """Asks for offers again, for these roles or, without any, for all."""
+        """Resumes offers and clears decline filters for `roles`, by default for all roles."""
         call = Call(type=Call.REVIVE)
         call.revive.roles.extend(roles)
         self._send(call)
         self._suppressed.difference_update(call.revive.roles or list(self._suppressed))
 
     def suppress(self, roles: Iterable[str] = ()) -> None:
-        """Asks for no more offers, for these roles or, without any, for all."""
+        """Stops offers for `roles`, by default for all roles."""
         call = Call(type=Call.SUPPRESS)
         call.suppress.roles.extend(roles)
         self._send(call)
@@ -207,7 +216,7 @@ class SchedulerDriver(Driver):
         agent_id: Optional[v1.AgentID] = None,
         grace: Optional[float] = None,
     ) -> None:
-        """Asks for the end of a task. Not reliable: repeat it until a terminal update comes."""
+        """Kills a task. The request can be lost, so repeat it until a terminal update arrives."""
         call = Call(type=Call.KILL)
         call.kill.task_id.CopyFrom(task_id)
         if agent_id is not None:
@@ -217,14 +226,14 @@ class SchedulerDriver(Driver):
         self._send(call)
 
     def shutdown_executor(self, agent_id: v1.AgentID, executor_id: v1.ExecutorID) -> None:
-        """Ends an executor with all its tasks."""
+        """Shuts down an executor and all its tasks."""
         call = Call(type=Call.SHUTDOWN)
         call.shutdown.agent_id.CopyFrom(agent_id)
         call.shutdown.executor_id.CopyFrom(executor_id)
         self._send(call)
 
     def acknowledge(self, status: v1.TaskStatus) -> None:
-        """Tells that an update has been dealt with. One without a uuid needs none."""
+        """Acknowledges a task status update. Does nothing if the update has no uuid."""
         if not status.uuid:
             return
         call = Call(type=Call.ACKNOWLEDGE)
@@ -234,7 +243,7 @@ class SchedulerDriver(Driver):
         self._send(call)
 
     def acknowledge_operation(self, status: v1.OperationStatus) -> None:
-        """Tells that news of an operation has been dealt with. One without a uuid needs none."""
+        """Acknowledges an operation status update. Does nothing if the update has no uuid."""
         if not status.HasField("uuid") or not status.HasField("operation_id"):
             return
         call = Call(type=Call.ACKNOWLEDGE_OPERATION_STATUS)
@@ -248,11 +257,14 @@ class SchedulerDriver(Driver):
         self._send(call)
 
     def reconcile(self, tasks: Iterable[Tuple[str, Optional[str]]]) -> None:
-        """Asks for the state of tasks, given by their id and their agent's, until an update of each
-        has come; then calls `Scheduler.reconciled`. Goes on over reconnections, with pauses that
-        grow to a minute. Takes the place of a reconciliation that is under way; without tasks it
-        only ends that. To be done after each subscription, with all tasks that are not known to
-        have ended."""
+        """Requests the state of `tasks`, given as (task id, agent id or None) pairs.
+
+        Retries with a backoff of up to a minute, also across reconnections, until each task has
+        an update. Then calls `Scheduler.reconciled`. Replaces any reconciliation in progress; an
+        empty list only cancels that reconciliation.
+
+        Call this after each subscription, with all tasks that are not known to have ended.
+        """
         self._reconciliation.begin(tasks)
 
     def reconcile_all(self) -> None:
@@ -262,7 +274,7 @@ class SchedulerDriver(Driver):
     def reconcile_operations(
         self, operations: Iterable[Call.ReconcileOperations.Operation] = ()
     ) -> None:
-        """Asks once for the state of operations, of all if none is named."""
+        """Requests the state of `operations` once, by default of all operations."""
         call = Call(type=Call.RECONCILE_OPERATIONS)
         call.reconcile_operations.operations.extend(operations)
         self._send(call)
@@ -270,7 +282,7 @@ class SchedulerDriver(Driver):
     def message(
         self, agent_id: v1.AgentID, executor_id: v1.ExecutorID, data: bytes
     ) -> None:
-        """Sends data to an executor, at best effort."""
+        """Sends data to an executor. Delivery is not guaranteed."""
         call = Call(type=Call.MESSAGE)
         call.message.agent_id.CopyFrom(agent_id)
         call.message.executor_id.CopyFrom(executor_id)
@@ -278,7 +290,7 @@ class SchedulerDriver(Driver):
         self._send(call)
 
     def request(self, requests: Iterable[v1.Request]) -> None:
-        """Asks for particular resources; masters take note of it and do nothing."""
+        """Requests specific resources. The master accepts the call but ignores it."""
         call = Call(type=Call.REQUEST)
         call.request.requests.extend(requests)
         self._send(call)
@@ -338,7 +350,7 @@ class SchedulerDriver(Driver):
         )
         with self._lock:
             self._connection = connection
-        # Stopped meanwhile: nobody else would close it.
+        # `stop` may have run before the connection was stored, and so missed it.
         if self._stopping.is_set():
             connection.close()
         return connection
@@ -388,10 +400,10 @@ class SchedulerDriver(Driver):
             )
         elif kind == Event.ERROR:
             raise Ended(f"the master ended the subscription: {event.error.message}")
-        # Heartbeats, and what a later version of the protocol may say.
+        # Ignore heartbeats and unknown event types.
 
     def _quietly(self, acknowledge) -> None:
-        """An acknowledgement that does not arrive makes the update come again."""
+        """Acknowledges and ignores errors: an unacknowledged update is resent."""
         if self._stopping.is_set():
             return
         try:

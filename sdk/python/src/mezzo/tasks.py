@@ -2,7 +2,7 @@
 
 from mezzo import v1
 
-#: States after which a task has no other.
+#: States that a task never leaves.
 TERMINAL_STATES = frozenset(
     [
         v1.TASK_FINISHED,
@@ -18,7 +18,7 @@ TERMINAL_STATES = frozenset(
 
 
 def is_terminal(state: int) -> bool:
-    """Whether a task in this state is over."""
+    """Returns whether a task in this state has ended."""
     return state in TERMINAL_STATES
 
 
@@ -28,7 +28,7 @@ def state_name(state: int) -> str:
 
 
 def scalar(name: str, amount: float) -> v1.Resource:
-    """So much of a resource: cpus, gpus, or mem and disk in megabytes."""
+    """Creates a scalar resource: cpus, gpus, or mem and disk in megabytes."""
     return v1.Resource(
         name=name, type=v1.Value.SCALAR, scalar=v1.Value.Scalar(value=amount)
     )

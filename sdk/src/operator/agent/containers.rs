@@ -5,20 +5,19 @@ use crate::error::OperatorError;
 use crate::v1;
 use crate::v1::agent::{Call, call, response};
 
-/// Orders, each named after its call of the v1 operator API. The calls that attach to a
-/// container's input and output are not among them yet.
+/// Commands of the v1 operator API. Attaching to a container's input and output is not supported
+/// yet.
 ///
 /// # Errors
-/// All fail with [`OperatorError`]: refused by the agent (with 501 where it does not do that), or
-/// the connection was lost.
+/// All methods return [`OperatorError`] if the connection is lost or the agent refuses the call.
+/// Status 501 means that the agent does not implement the call.
 impl Agent {
-    /// Launches a container that belongs to no framework or, with a parent in its id, one inside of
-    /// another.
+    /// Launches a standalone container, or a nested container if the id has a parent.
     pub async fn launch_container(
         &self,
         launch: call::LaunchContainer,
     ) -> Result<(), OperatorError> {
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::LaunchContainer as i32),
             launch_container: Some(launch),
             ..Default::default()
@@ -26,13 +25,13 @@ impl Agent {
         .await
     }
 
-    /// Sends a signal to a container; SIGKILL if none is named.
+    /// Sends a signal to a container. The default is SIGKILL.
     pub async fn kill_container(
         &self,
         container_id: v1::ContainerId,
         signal: Option<i32>,
     ) -> Result<(), OperatorError> {
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::KillContainer as i32),
             kill_container: Some(call::KillContainer { container_id, signal }),
             ..Default::default()
@@ -40,12 +39,12 @@ impl Agent {
         .await
     }
 
-    /// Removes what an ended container has left.
+    /// Removes the files and state of a terminated container.
     pub async fn remove_container(
         &self,
         container_id: v1::ContainerId,
     ) -> Result<(), OperatorError> {
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::RemoveContainer as i32),
             remove_container: Some(call::RemoveContainer { container_id }),
             ..Default::default()
@@ -53,12 +52,12 @@ impl Agent {
         .await
     }
 
-    /// Starts a resource provider of the agent's own.
+    /// Starts a local resource provider on the agent.
     pub async fn add_resource_provider(
         &self,
         info: v1::ResourceProviderInfo,
     ) -> Result<(), OperatorError> {
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::AddResourceProviderConfig as i32),
             add_resource_provider_config: Some(call::AddResourceProviderConfig { info }),
             ..Default::default()
@@ -66,12 +65,12 @@ impl Agent {
         .await
     }
 
-    /// Starts a resource provider anew with other settings.
+    /// Restarts a resource provider with a new configuration.
     pub async fn update_resource_provider(
         &self,
         info: v1::ResourceProviderInfo,
     ) -> Result<(), OperatorError> {
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::UpdateResourceProviderConfig as i32),
             update_resource_provider_config: Some(call::UpdateResourceProviderConfig { info }),
             ..Default::default()
@@ -79,12 +78,12 @@ impl Agent {
         .await
     }
 
-    /// Asserts that a resource provider will never come back.
+    /// Marks a resource provider as permanently gone.
     pub async fn mark_resource_provider_gone(
         &self,
         resource_provider_id: v1::ResourceProviderId,
     ) -> Result<(), OperatorError> {
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::MarkResourceProviderGone as i32),
             mark_resource_provider_gone: Some(call::MarkResourceProviderGone {
                 resource_provider_id,
@@ -99,7 +98,7 @@ impl Agent {
         &self,
         except: impl IntoIterator<Item = v1::Image>,
     ) -> Result<(), OperatorError> {
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::PruneImages as i32),
             prune_images: Some(call::PruneImages { excluded_images: except.into_iter().collect() }),
             ..Default::default()
@@ -114,7 +113,7 @@ impl Agent {
         name: impl Into<String>,
     ) -> Result<(), OperatorError> {
         let remove = call::RemoveResourceProviderConfig { r#type: kind.into(), name: name.into() };
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::RemoveResourceProviderConfig as i32),
             remove_resource_provider_config: Some(remove),
             ..Default::default()
@@ -122,7 +121,7 @@ impl Agent {
         .await
     }
 
-    /// Waits for the end of a container and says how it ended.
+    /// Waits for a container to terminate and returns its exit status.
     pub async fn wait_container(
         &self,
         container_id: v1::ContainerId,
@@ -137,7 +136,7 @@ impl Agent {
         self.part("WAIT_CONTAINER", "wait_container", answer.wait_container)
     }
 
-    pub(super) async fn order(&self, call: Call) -> Result<(), OperatorError> {
+    pub(super) async fn execute(&self, call: Call) -> Result<(), OperatorError> {
         self.invoke(call).await.map(drop)
     }
 }

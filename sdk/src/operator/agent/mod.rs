@@ -1,7 +1,7 @@
 //! The agent's operator API.
 
 mod containers;
-mod questions;
+mod queries;
 
 use crate::detection::{Detector, no_address};
 use crate::endpoint::{MAX_MESSAGE_BYTES, Target};
@@ -22,53 +22,54 @@ use mezzo_access::{Identity, Introduced};
 pub struct Agent {
     address: String,
     transport: Transport,
-    way: Way,
+    backend: Backend,
 }
 
 #[derive(Debug, Clone)]
-enum Way {
+enum Backend {
     Grpc(OperatorClient<Introduced>),
     Http(Client),
 }
 
 impl Agent {
-    /// Connects over gRPC. `address` is `host:port`, or several with commas in between: the first
-    /// one that answers is taken.
+    /// Connects over gRPC. `address` is `host:port` or a comma-separated list; the first address
+    /// that responds is used.
     ///
     /// # Errors
-    /// [`ConnectError`] if the address is malformed or nothing answers there.
+    /// [`ConnectError`] if the address is malformed or no agent responds.
     pub async fn connect(address: &str) -> Result<Self, ConnectError> {
         Agent::connect_over(Transport::Grpc, address).await
     }
 
-    /// As [`connect`](Self::connect), over a transport of choice.
+    /// Like [`connect`](Self::connect), but over the given transport.
     ///
     /// # Errors
-    /// As [`connect`](Self::connect).
+    /// See [`connect`](Self::connect).
     pub async fn connect_over(transport: Transport, address: &str) -> Result<Self, ConnectError> {
         Agent::connect_as(Identity::default(), transport, address).await
     }
 
-    /// As [`connect_over`](Self::connect_over), with a proof for the agent's own `--http-credentials` or `--jwt-keys`.
+    /// Like [`connect_over`](Self::connect_over), but authenticates against the agent's own
+    /// `--http-credentials` or `--jwt-keys`.
     ///
-    /// Whoever controls the agent's machine learns a credential or token that is used here. Do not use one that masters
-    /// accept: [`Master::agent`](crate::Master::agent) connects without revealing it.
+    /// Anyone who controls the agent's machine can read the credential or token. Do not pass a
+    /// credential that masters accept; use [`Master::agent`](crate::Master::agent) instead.
     ///
     /// # Errors
-    /// As [`connect`](Self::connect).
+    /// See [`connect`](Self::connect).
     pub async fn connect_as(
         identity: impl Into<Identity>,
         transport: Transport,
         address: &str,
     ) -> Result<Self, ConnectError> {
-        let detector = Detector::parse(ServerKind::Agent, address)?.seen_as(identity.into());
+        let detector = Detector::parse(ServerKind::Agent, address)?.with_identity(identity.into());
         detector.first(|target| async move { Agent::connect_to(transport, &target).await }).await
     }
 
-    /// Connects to the first of several addresses that answers.
+    /// Connects to the first address that responds.
     ///
     /// # Errors
-    /// That of the last address.
+    /// Returns the error of the last address.
     pub(super) async fn connect_any(
         identity: &Identity,
         addresses: &[String],
@@ -84,19 +85,19 @@ impl Agent {
     }
 
     async fn connect_to(transport: Transport, target: &Target) -> Result<Self, ConnectError> {
-        let way = match Encoding::of(transport) {
+        let backend = match Encoding::of(transport) {
             None => {
                 let channel = target.connect().await?;
                 let client =
                     OperatorClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
-                Way::Grpc(client)
+                Backend::Grpc(client)
             }
             Some(encoding) => {
                 let peer = Peer { target: target.clone(), encoding };
-                Way::Http(Client::connect(peer, OPERATOR_PATH).await?)
+                Backend::Http(Client::connect(peer, OPERATOR_PATH).await?)
             }
         };
-        Ok(Agent { address: target.address.clone(), transport, way })
+        Ok(Agent { address: target.address.clone(), transport, backend })
     }
 
     /// The address in use, `host:port`.
@@ -104,7 +105,7 @@ impl Agent {
         &self.address
     }
 
-    /// Makes any call that has one answer.
+    /// Sends any non-streaming call.
     ///
     /// # Errors
     /// [`OperatorError`].
@@ -114,20 +115,20 @@ impl Agent {
             .and_then(|number| call::Type::try_from(number).ok())
             .unwrap_or(call::Type::Unknown)
             .as_str_name();
-        match &self.way {
-            Way::Grpc(client) => {
+        match &self.backend {
+            Backend::Grpc(client) => {
                 let answer = client.clone().invoke(call).await;
                 answer.map(tonic::Response::into_inner).map_err(|status| self.failed(name, status))
             }
-            Way::Http(client) => client.call(name, &call).await.map(Option::unwrap_or_default),
+            Backend::Http(client) => client.call(name, &call).await.map(Option::unwrap_or_default),
         }
     }
 
-    /// What running tasks use: all of the agent's, or the one that is named; and what is not
-    /// counted there. A call of Mezzo's own: over gRPC only.
+    /// Returns the resource usage of all running tasks, or of the task `only`. The response also
+    /// says which counters are unavailable. A Mezzo extension that requires gRPC.
     ///
     /// # Errors
-    /// [`OperatorError`]; `is_not_found` if the one that is named does not run here.
+    /// [`OperatorError`]; `is_not_found` if the given task is not running on this agent.
     pub async fn statistics(
         &self,
         only: Option<(v1::FrameworkId, v1::TaskId)>,
@@ -138,8 +139,8 @@ impl Agent {
         answer.map(tonic::Response::into_inner).map_err(|status| self.failed("statistics", status))
     }
 
-    /// Reads a file of a task's sandbox. A call of Mezzo's own, over gRPC only;
-    /// [`read_piece`](Self::read_piece) is Mesos'.
+    /// Streams a file from a task's sandbox. A Mezzo extension that requires gRPC; with Mesos, use
+    /// [`read_piece`](Self::read_piece).
     ///
     /// # Errors
     /// [`OperatorError`]; `is_not_found` if there is no such task or file.
@@ -160,8 +161,8 @@ impl Agent {
         }
     }
 
-    async fn ask(&self, question: call::Type) -> Result<Response, OperatorError> {
-        self.invoke(Call { r#type: Some(question as i32), ..Default::default() }).await
+    async fn ask(&self, query: call::Type) -> Result<Response, OperatorError> {
+        self.invoke(Call { r#type: Some(query as i32), ..Default::default() }).await
     }
 
     fn part<T>(
@@ -179,9 +180,9 @@ impl Agent {
     }
 
     fn grpc(&self, call: &'static str) -> Result<OperatorClient<Introduced>, OperatorError> {
-        match &self.way {
-            Way::Grpc(client) => Ok(client.clone()),
-            Way::Http(_) => Err(OperatorError::NeedsGrpc { call, transport: self.transport }),
+        match &self.backend {
+            Backend::Grpc(client) => Ok(client.clone()),
+            Backend::Http(_) => Err(OperatorError::NeedsGrpc { call, transport: self.transport }),
         }
     }
 

@@ -4,7 +4,7 @@ use http::HeaderValue;
 use mezzo_access::{Introduced, Introduction};
 use tonic::Code;
 
-use super::{Master, Way};
+use super::{Backend, Master};
 use crate::error::{OperatorError, ServerKind};
 use crate::operator::{Agent, agent_addresses};
 use crate::v1;
@@ -15,11 +15,12 @@ use crate::v1::master::{IssueAgentTokenRequest, IssueAgentTokenResponse};
 const CALL: &str = "IssueAgentToken";
 
 impl Master {
-    /// Connects to an agent that [`agents`](Self::agents) lists, over gRPC.
+    /// Connects over gRPC to an agent that [`agents`](Self::agents) lists.
     ///
-    /// The agent does not get the credential or token that masters get, because whoever controls its machine could use that
-    /// for the whole cluster. Instead, the leading master issues a token that only this agent accepts, for some minutes.
-    /// When the agent refuses it ([`OperatorError::is_unauthenticated`]), connect again.
+    /// The agent never sees the caller's credential or token, because a compromised agent could use
+    /// it for the whole cluster. Instead, the leading master issues a token that is valid for a few
+    /// minutes, on this agent only. Connect again when the agent rejects that token
+    /// ([`OperatorError::is_unauthenticated`]).
     ///
     /// # Errors
     /// [`OperatorError`]; `is_not_found` if the agent is not connected to the leading master.
@@ -30,18 +31,19 @@ impl Master {
                 let token = self.agent_token(id).await?;
                 self.identity.with_introduction(Introduction::from(token))
             }
-            // A certificate does not reveal its key, so the agent may see the same one.
+            // A certificate does not reveal its key, so it is safe to present to the agent.
             None => self.identity.clone(),
         };
         Ok(Agent::connect_any(&identity, &agent_addresses(agent)).await?)
     }
 
-    /// Returns `None` if the masters do not authenticate this caller: then the agent gets no proof either.
+    /// Requests a token for the agent. Returns `None` if the masters do not authenticate this
+    /// caller.
     async fn agent_token(
         &self,
         agent_id: v1::AgentId,
     ) -> Result<Option<HeaderValue>, OperatorError> {
-        let Way::Grpc(leader) = &self.way else {
+        let Backend::Grpc(leader) = &self.backend else {
             return Err(OperatorError::NeedsGrpc { call: CALL, transport: self.transport });
         };
         let request = IssueAgentTokenRequest { agent_id: Some(agent_id) };
@@ -71,7 +73,7 @@ impl Master {
             return Ok(None);
         }
         let mut header = HeaderValue::from_str(&format!("Bearer {token}"))
-            .map_err(|_| refused(500, "the token has characters that no header can have"))?;
+            .map_err(|_| refused(500, "the token is not a valid HTTP header value"))?;
         header.set_sensitive(true);
         Ok(Some(header))
     }

@@ -1,21 +1,21 @@
-//! Why somebody is offered something, or not. A call of Mezzo's own: over gRPC only.
+//! Explanations of allocation decisions. A Mezzo extension that requires gRPC.
 
 use mezzo_access::Introduced;
 use tonic::Response;
 
-use super::{Master, Way};
+use super::{Backend, Master};
 use crate::error::OperatorError;
 use crate::v1::master::allocation_client::AllocationClient;
 use crate::v1::master::explain_request::Subject;
 use crate::v1::master::{ExplainRequest, ExplainResponse};
 
 impl Master {
-    /// How things stand for a framework, a role or an agent, by the rules that offers are made by.
+    /// Explains why offers are or are not made for a framework, a role or an agent.
     ///
     /// # Errors
-    /// [`OperatorError`]: the leader does not know whom the question is about, or the connection was lost.
+    /// [`OperatorError`] if the subject is unknown or the connection is lost.
     pub async fn explain(&self, subject: Subject) -> Result<ExplainResponse, OperatorError> {
-        let Way::Grpc(leader) = &self.way else {
+        let Backend::Grpc(leader) = &self.backend else {
             return Err(OperatorError::NeedsGrpc { call: "Explain", transport: self.transport });
         };
         let request = ExplainRequest { subject: Some(subject) };

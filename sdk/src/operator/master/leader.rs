@@ -1,4 +1,4 @@
-//! The master that leads, over gRPC: calls go to the one that was found, and follow it when it has moved.
+//! A gRPC connection to the leading master that follows leader changes.
 
 use std::error::Error;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,7 +18,7 @@ use crate::v1::master::operator_client::OperatorClient;
 const NO_PAUSES: Pauses =
     Pauses { first: std::time::Duration::ZERO, longest: std::time::Duration::ZERO };
 
-/// Cheap to clone; clones find the leader together.
+/// A connection to the current leader. Clones are cheap and share the connection.
 #[derive(Debug, Clone)]
 pub(super) struct Leader {
     detector: Detector,
@@ -26,7 +26,7 @@ pub(super) struct Leader {
 }
 
 impl Leader {
-    /// At `target` to begin with, of those that the detector knows.
+    /// Connects to `target`. `detector` supplies other candidates when the leader changes.
     pub async fn connect(detector: Detector, target: &Target) -> Result<Self, ConnectError> {
         let channel = Arc::new(Mutex::new(target.connect().await?));
         Ok(Leader { detector, channel })
@@ -43,8 +43,8 @@ impl Leader {
         .await
     }
 
-    /// Makes a call. If the master cannot be reached, or says that it does not lead, it has not carried out the call: then
-    /// the one that it names is asked, or the others in turn.
+    /// Sends a call. If the master is unreachable or not the leader, the call was not executed. It
+    /// is then retried at the leader that the master names, or at the other masters in turn.
     pub async fn ask_over<T, A: Future<Output = Result<T, Status>>>(
         &self,
         call: impl Fn(Introduced) -> A,
@@ -55,7 +55,7 @@ impl Leader {
             answer => return answer,
         };
         let mut search = Search::new(NO_PAUSES, random_seed());
-        // What was refused is worth more to the user than that it is not known who else could be asked.
+        // The original error is more useful to the user than a detection failure.
         let Ok(candidates) = self.detector.candidates().await else { return Err(refusal) };
         search.begin_round(candidates);
         search.refused(leader_of(&refusal));
@@ -76,8 +76,8 @@ impl Leader {
     }
 }
 
-/// Whether a master said that it does not lead, or could not be reached. Other failures of the transport, which have a
-/// source as well, leave open whether the call was carried out.
+/// Returns whether the call was certainly not executed: the master is a follower or could not be
+/// reached. After other transport failures, which also have a source, the outcome is unknown.
 fn is_refusal(status: &Status) -> bool {
     let is_unreached = std::iter::successors(status.source(), |error| (*error).source())
         .any(|error| error.is::<tonic::ConnectError>());

@@ -1,18 +1,19 @@
-//! Lists of any length: over gRPC they come in pieces, so that no message becomes too large.
+//! List calls. Over gRPC the response is streamed in chunks, which bounds the message size.
 
 use mezzo_access::Introduced;
 use tonic::{Code, Response as Answer, Status};
 
-use super::{Master, Way};
+use super::{Backend, Master};
 use crate::error::OperatorError;
 use crate::v1::master::operator_client::OperatorClient;
 use crate::v1::master::{Call, Response, call};
 
 impl Master {
-    /// Asks for a list and puts its pieces together. Masters of older releases answer in one message, as HTTP does.
-    pub(super) async fn list(&self, question: call::Type) -> Result<Response, OperatorError> {
-        let Way::Grpc(leader) = &self.way else { return self.ask(question).await };
-        let call = Call { r#type: Some(question as i32), ..Default::default() };
+    /// Requests a list and merges its chunks. Falls back to a single response over HTTP and for
+    /// older masters.
+    pub(super) async fn list(&self, query: call::Type) -> Result<Response, OperatorError> {
+        let Backend::Grpc(leader) = &self.backend else { return self.ask(query).await };
+        let call = Call { r#type: Some(query as i32), ..Default::default() };
         let ask = |mut client: OperatorClient<Introduced>| {
             let call = call.clone();
             async move {
@@ -26,13 +27,13 @@ impl Master {
         };
         match leader.ask(ask).await {
             Ok(answer) => Ok(answer.into_inner()),
-            Err(status) if status.code() == Code::Unimplemented => self.ask(question).await,
-            Err(status) => Err(self.failed(question.as_str_name(), status)),
+            Err(status) if status.code() == Code::Unimplemented => self.ask(query).await,
+            Err(status) => Err(self.failed(query.as_str_name(), status)),
         }
     }
 }
 
-/// Appends the next piece to what came before.
+/// Merges a chunk into the response.
 fn append(whole: &mut Response, piece: Response) {
     whole.r#type = piece.r#type;
     if let Some(more) = piece.get_agents {

@@ -1,9 +1,9 @@
-//! Which masters there are, and how that changes. Calls of Mezzo's own: over gRPC only.
+//! Membership, leadership transfer and backups. Mezzo extensions that require gRPC.
 
 use mezzo_access::Introduced;
 use tonic::{Response, Status, Streaming};
 
-use super::{Master, Way};
+use super::{Backend, Master};
 use crate::error::{OperatorError, ServerKind};
 use crate::v1::master::masters_client::MastersClient;
 use crate::v1::master::{
@@ -12,17 +12,18 @@ use crate::v1::master::{
 };
 
 /// # Errors
-/// All fail with [`OperatorError`]: refused by the leader, or the connection was lost, and then it is not known
-/// whether the order was carried out.
+/// All methods return [`OperatorError`] if the leader refuses the call or the connection is lost.
+/// After a lost connection, the call may or may not have taken effect.
 impl Master {
-    /// All masters of the cluster, as the one that leads sees them.
+    /// Returns all masters of the cluster, as the leader sees them.
     pub async fn masters(&self) -> Result<ListMastersResponse, OperatorError> {
         let ask =
             async |mut client: MastersClient<Introduced>| client.list(ListMastersRequest {}).await;
         self.ask_of_masters("ListMasters", ask).await
     }
 
-    /// Takes a master out for ever. Answered when that is decided; the group follows in a moment.
+    /// Removes a master permanently. Returns when the removal is committed; the raft membership
+    /// changes shortly afterwards.
     pub async fn remove_master(&self, node_id: u64) -> Result<(), OperatorError> {
         let request = RemoveMasterRequest { node_id };
         let ask = move |mut client: MastersClient<Introduced>| async move {
@@ -31,8 +32,8 @@ impl Master {
         self.ask_of_masters("RemoveMaster", ask).await.map(drop)
     }
 
-    /// Has another master lead: the one of this number, or one that the leader chooses. Answered when the leader has
-    /// stopped leading.
+    /// Transfers leadership to `node_id`, or to a master that the leader chooses. Returns when the
+    /// leader has stepped down.
     pub async fn hand_over(&self, node_id: Option<u64>) -> Result<(), OperatorError> {
         let node_id = node_id.unwrap_or_default();
         let request = HandOverRequest { node_id };
@@ -42,7 +43,7 @@ impl Master {
         self.ask_of_masters("HandOver", ask).await.map(drop)
     }
 
-    /// The registry of the cluster at one moment, as the file that `mezzo log restore` takes.
+    /// Streams a snapshot of the registry, in the format that `mezzo log restore` reads.
     pub async fn backup(&self) -> Result<BackupReader, OperatorError> {
         let ask =
             async |mut client: MastersClient<Introduced>| client.backup(BackupRequest {}).await;
@@ -55,7 +56,7 @@ impl Master {
         name: &'static str,
         call: impl Fn(MastersClient<Introduced>) -> A,
     ) -> Result<T, OperatorError> {
-        let Way::Grpc(leader) = &self.way else {
+        let Backend::Grpc(leader) = &self.backend else {
             return Err(OperatorError::NeedsGrpc { call: name, transport: self.transport });
         };
         let answer = leader.ask_over(|channel| call(MastersClient::new(channel))).await;
@@ -71,10 +72,10 @@ pub struct BackupReader {
 }
 
 impl BackupReader {
-    /// The next piece, or `None` at the end. Cancel-safe.
+    /// Returns the next chunk, or `None` at the end. Cancel-safe.
     ///
     /// # Errors
-    /// [`OperatorError`]: what has arrived is of no use then.
+    /// [`OperatorError`]. The partial backup is then unusable.
     pub async fn next(&mut self) -> Result<Option<bytes::Bytes>, OperatorError> {
         let next = self.pieces.message().await.map_err(|status| {
             OperatorError::from_status(ServerKind::Master, &self.address, "Backup", status)

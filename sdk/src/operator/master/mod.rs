@@ -2,11 +2,11 @@
 
 mod agents;
 mod allocation;
+mod commands;
 mod leader;
 mod lists;
 mod masters;
-mod orders;
-mod questions;
+mod queries;
 
 use std::time::Duration;
 
@@ -34,45 +34,45 @@ pub struct Master {
     address: String,
     identity: Identity,
     transport: Transport,
-    way: Way,
+    backend: Backend,
 }
 
 #[derive(Debug, Clone)]
-enum Way {
+enum Backend {
     Grpc(Leader),
     Http(Client),
 }
 
 impl Master {
-    /// Connects over gRPC. `address` is as for [`Scheduler::new`](crate::Scheduler::new); the first
-    /// master that answers is taken, and calls go on to the one that leads.
+    /// Connects over gRPC to the first master that responds. Calls are redirected to the leader.
+    /// See [`Scheduler::new`](crate::Scheduler::new) for the syntax of `address`.
     ///
     /// # Errors
-    /// [`ConnectError`] if the address is malformed or nothing answers there.
+    /// [`ConnectError`] if the address is malformed or no master responds.
     pub async fn connect(address: &str) -> Result<Self, ConnectError> {
         Master::connect_over(Transport::Grpc, address).await
     }
 
-    /// As [`connect`](Self::connect), over a transport of choice.
+    /// Like [`connect`](Self::connect), but over the given transport.
     ///
     /// # Errors
-    /// As [`connect`](Self::connect).
+    /// See [`connect`](Self::connect).
     pub async fn connect_over(transport: Transport, address: &str) -> Result<Self, ConnectError> {
         Master::connect_as(Identity::default(), transport, address).await
     }
 
-    /// As [`connect_over`](Self::connect_over), for masters that want callers to prove who they are: with a
+    /// Like [`connect_over`](Self::connect_over), but authenticates with a
     /// [`Credential`](crate::Credential), or an [`Identity`] with certificates.
     ///
     /// # Errors
-    /// As [`connect`](Self::connect).
+    /// See [`connect`](Self::connect).
     pub async fn connect_as(
         identity: impl Into<Identity>,
         transport: Transport,
         address: &str,
     ) -> Result<Self, ConnectError> {
         let detector = Detector::parse(ServerKind::Master, address)?;
-        let detector = detector.seen_as(identity.into());
+        let detector = detector.with_identity(identity.into());
         let detector = &detector;
         let connect =
             |target| async move { Master::connect_to(transport, detector, &target).await };
@@ -84,15 +84,15 @@ impl Master {
         detector: &Detector,
         target: &Target,
     ) -> Result<Self, ConnectError> {
-        let way = match Encoding::of(transport) {
-            None => Way::Grpc(Leader::connect(detector.clone(), target).await?),
+        let backend = match Encoding::of(transport) {
+            None => Backend::Grpc(Leader::connect(detector.clone(), target).await?),
             Some(encoding) => {
                 let peer = Peer { target: target.clone(), encoding };
-                Way::Http(Client::connect(peer, OPERATOR_PATH).await?)
+                Backend::Http(Client::connect(peer, OPERATOR_PATH).await?)
             }
         };
         let identity = target.identity.clone();
-        Ok(Master { address: target.address.clone(), identity, transport, way })
+        Ok(Master { address: target.address.clone(), identity, transport, backend })
     }
 
     /// The address of the master that was found first, `host:port`.
@@ -100,18 +100,18 @@ impl Master {
         &self.address
     }
 
-    /// Makes any call that has one answer.
+    /// Sends any non-streaming call.
     ///
     /// # Errors
-    /// [`OperatorError`], as all methods here.
+    /// [`OperatorError`].
     pub async fn invoke(&self, call: Call) -> Result<Response, OperatorError> {
         let name = call
             .r#type
             .and_then(|number| call::Type::try_from(number).ok())
             .unwrap_or(call::Type::Unknown)
             .as_str_name();
-        match &self.way {
-            Way::Grpc(leader) => {
+        match &self.backend {
+            Backend::Grpc(leader) => {
                 let answer = leader
                     .ask(|mut client: OperatorClient<Introduced>| {
                         let call = call.clone();
@@ -120,12 +120,13 @@ impl Master {
                     .await;
                 answer.map(tonic::Response::into_inner).map_err(|status| self.failed(name, status))
             }
-            Way::Http(client) => client.call(name, &call).await.map(Option::unwrap_or_default),
+            Backend::Http(client) => client.call(name, &call).await.map(Option::unwrap_or_default),
         }
     }
 
-    /// Asks for the end of a task; answered when the order is on its way to the agent. Without a
-    /// framework the task's id must be unique in the cluster. A call of Mezzo's own: over gRPC only.
+    /// Kills a task. Returns when the master has sent the request to the agent. Without
+    /// `framework_id`, the task id must be unique in the cluster. A Mezzo extension that requires
+    /// gRPC.
     ///
     /// # Errors
     /// [`OperatorError`]; `is_not_found` if there is no such task.
@@ -135,7 +136,7 @@ impl Master {
         framework_id: Option<v1::FrameworkId>,
         grace: Option<Duration>,
     ) -> Result<KillTaskResponse, OperatorError> {
-        let Way::Grpc(leader) = &self.way else {
+        let Backend::Grpc(leader) = &self.backend else {
             return Err(OperatorError::NeedsGrpc { call: "KillTask", transport: self.transport });
         };
         let request = KillTaskRequest {
@@ -151,14 +152,14 @@ impl Master {
         answer.map(tonic::Response::into_inner).map_err(|status| self.failed("KillTask", status))
     }
 
-    /// What there is, then every change of it. A reader that is too slow is cut off by the master;
-    /// whoever subscribes again is told anew what there is.
+    /// Streams a snapshot of the cluster, followed by every change. The master disconnects slow
+    /// readers. Each new subscription starts with a new snapshot.
     ///
     /// # Errors
     /// [`OperatorError`] if the subscription is refused.
     pub async fn subscribe(&self) -> Result<ClusterEvents, OperatorError> {
-        match &self.way {
-            Way::Grpc(leader) => {
+        match &self.backend {
+            Backend::Grpc(leader) => {
                 let ask = |mut client: OperatorClient<Introduced>| async move {
                     client.subscribe(SubscribeRequest {}).await
                 };
@@ -166,7 +167,7 @@ impl Master {
                 let events = answer.map_err(|status| self.failed("SUBSCRIBE", status))?;
                 Ok(ClusterEvents::over_grpc(self.address.clone(), events.into_inner()))
             }
-            Way::Http(client) => {
+            Backend::Http(client) => {
                 let call =
                     Call { r#type: Some(call::Type::Subscribe as i32), ..Default::default() };
                 let reply = client.stream("SUBSCRIBE", &call).await?;
@@ -176,8 +177,8 @@ impl Master {
         }
     }
 
-    async fn ask(&self, question: call::Type) -> Result<Response, OperatorError> {
-        self.invoke(Call { r#type: Some(question as i32), ..Default::default() }).await
+    async fn ask(&self, query: call::Type) -> Result<Response, OperatorError> {
+        self.invoke(Call { r#type: Some(query as i32), ..Default::default() }).await
     }
 
     fn part<T>(

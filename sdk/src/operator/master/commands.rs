@@ -1,4 +1,4 @@
-//! What a master can be told.
+//! Commands of the master's operator API.
 
 use std::time::Duration;
 
@@ -8,20 +8,20 @@ use crate::operator::{duration, nanoseconds};
 use crate::v1;
 use crate::v1::master::{Call, call};
 
-/// Orders, each named after its call of the v1 operator API. They return when the master has
-/// carried them out, or has passed on what others carry out.
+/// Commands, named after the calls of the v1 operator API. Each method returns when the master has
+/// executed the command or forwarded it to an agent.
 ///
 /// # Errors
-/// All fail with [`OperatorError`]: refused by the master, or the connection was lost, and then
-/// it is not known whether the order was carried out.
+/// All methods return [`OperatorError`] if the master refuses the call or the connection is lost.
+/// After a lost connection, the call may or may not have taken effect.
 impl Master {
-    /// Logs more, or less, for a time; 0 is the least.
+    /// Sets the log verbosity for `duration`; 0 is the lowest.
     pub async fn set_logging_level(
         &self,
         level: u32,
         duration: Duration,
     ) -> Result<(), OperatorError> {
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::SetLoggingLevel as i32),
             set_logging_level: Some(call::SetLoggingLevel {
                 level,
@@ -32,12 +32,12 @@ impl Master {
         .await
     }
 
-    /// Sets the weights of the roles that are named.
+    /// Sets the weights of the given roles.
     pub async fn update_weights(
         &self,
         weights: impl IntoIterator<Item = v1::WeightInfo>,
     ) -> Result<(), OperatorError> {
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::UpdateWeights as i32),
             update_weights: Some(call::UpdateWeights {
                 weight_infos: weights.into_iter().collect(),
@@ -47,15 +47,15 @@ impl Master {
         .await
     }
 
-    /// Reserves resources of an agent. `source`, if it is not empty, is the same resources as they are
-    /// before: for pushing a reservation from one role to another.
+    /// Reserves resources on an agent. To move a reservation to another role, pass the currently
+    /// reserved resources as `source`; otherwise leave `source` empty.
     pub async fn reserve_resources(
         &self,
         agent_id: v1::AgentId,
         source: impl IntoIterator<Item = v1::Resource>,
         resources: impl IntoIterator<Item = v1::Resource>,
     ) -> Result<(), OperatorError> {
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::ReserveResources as i32),
             reserve_resources: Some(call::ReserveResources {
                 agent_id,
@@ -67,13 +67,13 @@ impl Master {
         .await
     }
 
-    /// Takes the last reservation off resources of an agent.
+    /// Removes the innermost reservation from resources on an agent.
     pub async fn unreserve_resources(
         &self,
         agent_id: v1::AgentId,
         resources: impl IntoIterator<Item = v1::Resource>,
     ) -> Result<(), OperatorError> {
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::UnreserveResources as i32),
             unreserve_resources: Some(call::UnreserveResources {
                 agent_id,
@@ -90,7 +90,7 @@ impl Master {
         agent_id: v1::AgentId,
         volumes: impl IntoIterator<Item = v1::Resource>,
     ) -> Result<(), OperatorError> {
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::CreateVolumes as i32),
             create_volumes: Some(call::CreateVolumes {
                 agent_id,
@@ -101,13 +101,13 @@ impl Master {
         .await
     }
 
-    /// Destroys persistent volumes with all that is in them.
+    /// Destroys persistent volumes and their data.
     pub async fn destroy_volumes(
         &self,
         agent_id: v1::AgentId,
         volumes: impl IntoIterator<Item = v1::Resource>,
     ) -> Result<(), OperatorError> {
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::DestroyVolumes as i32),
             destroy_volumes: Some(call::DestroyVolumes {
                 agent_id,
@@ -118,14 +118,14 @@ impl Master {
         .await
     }
 
-    /// Adds disk of the same reservation to a volume.
+    /// Grows a volume by `addition`, which must have the same reservation.
     pub async fn grow_volume(
         &self,
         agent_id: v1::AgentId,
         volume: v1::Resource,
         addition: v1::Resource,
     ) -> Result<(), OperatorError> {
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::GrowVolume as i32),
             grow_volume: Some(call::GrowVolume { agent_id: Some(agent_id), volume, addition }),
             ..Default::default()
@@ -133,14 +133,14 @@ impl Master {
         .await
     }
 
-    /// Takes so many megabytes off a volume.
+    /// Shrinks a volume by `subtract_mb` megabytes.
     pub async fn shrink_volume(
         &self,
         agent_id: v1::AgentId,
         volume: v1::Resource,
         subtract_mb: f64,
     ) -> Result<(), OperatorError> {
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::ShrinkVolume as i32),
             shrink_volume: Some(call::ShrinkVolume {
                 agent_id: Some(agent_id),
@@ -152,12 +152,12 @@ impl Master {
         .await
     }
 
-    /// Replaces the whole schedule of maintenance.
+    /// Replaces the whole maintenance schedule.
     pub async fn update_maintenance_schedule(
         &self,
         schedule: v1::maintenance::Schedule,
     ) -> Result<(), OperatorError> {
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::UpdateMaintenanceSchedule as i32),
             update_maintenance_schedule: Some(call::UpdateMaintenanceSchedule { schedule }),
             ..Default::default()
@@ -165,12 +165,12 @@ impl Master {
         .await
     }
 
-    /// Takes scheduled machines down: their agents are told to end.
+    /// Starts maintenance on scheduled machines, which shuts down their agents.
     pub async fn start_maintenance(
         &self,
         machines: impl IntoIterator<Item = v1::MachineId>,
     ) -> Result<(), OperatorError> {
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::StartMaintenance as i32),
             start_maintenance: Some(call::StartMaintenance {
                 machines: machines.into_iter().collect(),
@@ -180,12 +180,12 @@ impl Master {
         .await
     }
 
-    /// Brings machines that were taken down up again.
+    /// Ends maintenance on machines that are down.
     pub async fn stop_maintenance(
         &self,
         machines: impl IntoIterator<Item = v1::MachineId>,
     ) -> Result<(), OperatorError> {
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::StopMaintenance as i32),
             stop_maintenance: Some(call::StopMaintenance {
                 machines: machines.into_iter().collect(),
@@ -195,15 +195,16 @@ impl Master {
         .await
     }
 
-    /// Ends all tasks of an agent, none with a longer grace period than this, and offers it no more.
-    /// With `mark_gone` it is then marked as gone for good.
+    /// Kills all tasks on an agent and stops offering its resources. `max_grace_period` caps the
+    /// tasks' kill grace periods. With `mark_gone`, the drained agent is marked as permanently
+    /// gone.
     pub async fn drain_agent(
         &self,
         agent_id: v1::AgentId,
         max_grace_period: Option<Duration>,
         mark_gone: bool,
     ) -> Result<(), OperatorError> {
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::DrainAgent as i32),
             drain_agent: Some(call::DrainAgent {
                 agent_id,
@@ -215,9 +216,9 @@ impl Master {
         .await
     }
 
-    /// Offers an agent no more; its tasks run on.
+    /// Stops offering an agent's resources. Its tasks keep running.
     pub async fn deactivate_agent(&self, agent_id: v1::AgentId) -> Result<(), OperatorError> {
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::DeactivateAgent as i32),
             deactivate_agent: Some(call::DeactivateAgent { agent_id }),
             ..Default::default()
@@ -225,9 +226,9 @@ impl Master {
         .await
     }
 
-    /// Takes back a drain or a deactivation.
+    /// Resumes offers for a drained or deactivated agent.
     pub async fn reactivate_agent(&self, agent_id: v1::AgentId) -> Result<(), OperatorError> {
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::ReactivateAgent as i32),
             reactivate_agent: Some(call::ReactivateAgent { agent_id }),
             ..Default::default()
@@ -242,7 +243,7 @@ impl Master {
         configs: impl IntoIterator<Item = v1::quota::QuotaConfig>,
         force: bool,
     ) -> Result<(), OperatorError> {
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::UpdateQuota as i32),
             update_quota: Some(call::UpdateQuota {
                 force: Some(force),
@@ -253,9 +254,9 @@ impl Master {
         .await
     }
 
-    /// Ends a framework with all its tasks.
+    /// Removes a framework and kills all its tasks.
     pub async fn teardown(&self, framework_id: v1::FrameworkId) -> Result<(), OperatorError> {
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::Teardown as i32),
             teardown: Some(call::Teardown { framework_id }),
             ..Default::default()
@@ -263,10 +264,10 @@ impl Master {
         .await
     }
 
-    /// Asserts that an agent will never come back: its tasks are told to be gone, and its id is
-    /// barred. Answered when that is durable.
+    /// Marks an agent as permanently gone. Its tasks are reported as gone, and its id cannot
+    /// register again. Returns when the change is durable.
     pub async fn mark_agent_gone(&self, agent_id: v1::AgentId) -> Result<(), OperatorError> {
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::MarkAgentGone as i32),
             mark_agent_gone: Some(call::MarkAgentGone { agent_id }),
             ..Default::default()
@@ -275,10 +276,10 @@ impl Master {
     }
 
     /// Sets quota as Mesos before 1.9 did: the guarantee is the limit, too.
-    #[deprecated = "Mesos has update_quota since 1.9"]
-    #[expect(deprecated, reason = "it is what this call is")]
+    #[deprecated = "use update_quota, available since Mesos 1.9"]
+    #[expect(deprecated, reason = "this method wraps the deprecated call")]
     pub async fn set_quota(&self, request: v1::quota::QuotaRequest) -> Result<(), OperatorError> {
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::SetQuota as i32),
             set_quota: Some(call::SetQuota { quota_request: request }),
             ..Default::default()
@@ -287,10 +288,10 @@ impl Master {
     }
 
     /// Removes a role's quota as Mesos before 1.9 did.
-    #[deprecated = "Mesos has update_quota since 1.9"]
-    #[expect(deprecated, reason = "it is what this call is")]
+    #[deprecated = "use update_quota, available since Mesos 1.9"]
+    #[expect(deprecated, reason = "this method wraps the deprecated call")]
     pub async fn remove_quota(&self, role: impl Into<String>) -> Result<(), OperatorError> {
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::RemoveQuota as i32),
             remove_quota: Some(call::RemoveQuota { role: role.into() }),
             ..Default::default()
@@ -298,7 +299,7 @@ impl Master {
         .await
     }
 
-    async fn order(&self, call: Call) -> Result<(), OperatorError> {
+    async fn execute(&self, call: Call) -> Result<(), OperatorError> {
         self.invoke(call).await.map(drop)
     }
 }

@@ -1,16 +1,16 @@
-//! What a master can be asked.
+//! Queries of the master's operator API.
 
 use super::Master;
 use crate::error::OperatorError;
 use crate::v1;
 use crate::v1::master::{Call, call, response};
 
-/// Questions, each named after its call of the v1 operator API.
+/// Queries, named after the calls of the v1 operator API.
 ///
 /// # Errors
-/// All fail with [`OperatorError`]: refused by the master, or the connection was lost.
+/// All methods return [`OperatorError`] if the master refuses the call or the connection is lost.
 impl Master {
-    /// Whether the master is well enough to take new work.
+    /// Returns whether the master is healthy enough to accept new work.
     pub async fn health(&self) -> Result<bool, OperatorError> {
         let answer = self.ask(call::Type::GetHealth).await?;
         self.part("GET_HEALTH", "get_health", answer.get_health.map(|part| part.healthy))
@@ -34,7 +34,7 @@ impl Master {
         self.part("GET_METRICS", "get_metrics", answer.get_metrics.map(|part| part.metrics))
     }
 
-    /// How much the master logs: 0 is the least.
+    /// Returns the master's log verbosity; 0 is the lowest.
     pub async fn logging_level(&self) -> Result<u32, OperatorError> {
         let answer = self.ask(call::Type::GetLoggingLevel).await?;
         self.part(
@@ -44,25 +44,26 @@ impl Master {
         )
     }
 
-    /// Tasks, executors, frameworks and agents at one moment. Large in a large cluster.
+    /// Returns a snapshot of the tasks, executors, frameworks and agents. The response grows with
+    /// the cluster.
     pub async fn state(&self) -> Result<response::GetState, OperatorError> {
         let answer = self.ask(call::Type::GetState).await?;
         self.part("GET_STATE", "get_state", answer.get_state)
     }
 
-    /// Agents that are registered, awaited, unreachable and gone.
+    /// Returns the registered, recovered, unreachable and gone agents.
     pub async fn agents(&self) -> Result<response::GetAgents, OperatorError> {
         let answer = self.list(call::Type::GetAgents).await?;
         self.part("GET_AGENTS", "get_agents", answer.get_agents)
     }
 
-    /// Frameworks that are known and (as many as the master remembers) completed ones.
+    /// Returns the current frameworks and the retained history of completed frameworks.
     pub async fn frameworks(&self) -> Result<response::GetFrameworks, OperatorError> {
         let answer = self.list(call::Type::GetFrameworks).await?;
         self.part("GET_FRAMEWORKS", "get_frameworks", answer.get_frameworks)
     }
 
-    /// Executors that run.
+    /// Returns the running executors.
     pub async fn executors(&self) -> Result<response::GetExecutors, OperatorError> {
         let answer = self.ask(call::Type::GetExecutors).await?;
         self.part("GET_EXECUTORS", "get_executors", answer.get_executors)
@@ -84,19 +85,19 @@ impl Master {
         self.part("GET_TASKS", "get_tasks", answer.get_tasks)
     }
 
-    /// Roles that frameworks, reservations or settings name.
+    /// Returns the roles that frameworks, reservations or settings refer to.
     pub async fn roles(&self) -> Result<Vec<v1::Role>, OperatorError> {
         let answer = self.ask(call::Type::GetRoles).await?;
         self.part("GET_ROLES", "get_roles", answer.get_roles.map(|part| part.roles))
     }
 
-    /// Weights of roles that were set; all others have weight 1.
+    /// Returns the configured role weights. All other roles have weight 1.
     pub async fn weights(&self) -> Result<Vec<v1::WeightInfo>, OperatorError> {
         let answer = self.ask(call::Type::GetWeights).await?;
         self.part("GET_WEIGHTS", "get_weights", answer.get_weights.map(|part| part.weight_infos))
     }
 
-    /// Who leads, and since when.
+    /// Returns the leading master and the time of its election.
     pub async fn leader(&self) -> Result<response::GetMaster, OperatorError> {
         let answer = self.ask(call::Type::GetMaster).await?;
         self.part("GET_MASTER", "get_master", answer.get_master)
@@ -130,7 +131,7 @@ impl Master {
         self.part("GET_QUOTA", "get_quota", answer.get_quota.map(|part| part.status))
     }
 
-    /// What is in a directory of the master's, by name, such as that of its logs.
+    /// Lists a directory on the master, such as the log directory.
     pub async fn list_files(
         &self,
         path: impl Into<String>,
@@ -145,8 +146,8 @@ impl Master {
         Ok(answer.list_files.unwrap_or_default().file_infos)
     }
 
-    /// A piece of a file of the master's, with the size of the whole file. Without a length, as
-    /// much as one answer holds.
+    /// Reads part of a file on the master and returns it with the file's size. Without `length`,
+    /// reads as much as fits in one response.
     pub async fn read_file(
         &self,
         path: impl Into<String>,

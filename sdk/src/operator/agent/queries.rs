@@ -1,4 +1,4 @@
-//! What an agent can be asked.
+//! Queries of the agent's operator API.
 
 use std::time::Duration;
 
@@ -8,12 +8,12 @@ use crate::operator::nanoseconds;
 use crate::v1;
 use crate::v1::agent::{Call, call, response};
 
-/// Questions, each named after its call of the v1 operator API.
+/// Queries, named after the calls of the v1 operator API.
 ///
 /// # Errors
-/// All fail with [`OperatorError`]: refused by the agent, or the connection was lost.
+/// All methods return [`OperatorError`] if the agent refuses the call or the connection is lost.
 impl Agent {
-    /// Whether the agent is well enough to take new work.
+    /// Returns whether the agent is healthy enough to accept new work.
     pub async fn health(&self) -> Result<bool, OperatorError> {
         let answer = self.ask(call::Type::GetHealth).await?;
         self.part("GET_HEALTH", "get_health", answer.get_health.map(|part| part.healthy))
@@ -37,7 +37,7 @@ impl Agent {
         self.part("GET_METRICS", "get_metrics", answer.get_metrics.map(|part| part.metrics))
     }
 
-    /// How much the agent logs: 0 is the least.
+    /// Returns the agent's log verbosity; 0 is the lowest.
     pub async fn logging_level(&self) -> Result<u32, OperatorError> {
         let answer = self.ask(call::Type::GetLoggingLevel).await?;
         self.part(
@@ -47,7 +47,7 @@ impl Agent {
         )
     }
 
-    /// Tasks, executors and frameworks at one moment.
+    /// Returns a snapshot of the tasks, executors and frameworks.
     pub async fn state(&self) -> Result<response::GetState, OperatorError> {
         let answer = self.ask(call::Type::GetState).await?;
         self.part("GET_STATE", "get_state", answer.get_state)
@@ -59,7 +59,7 @@ impl Agent {
         self.part("GET_FRAMEWORKS", "get_frameworks", answer.get_frameworks)
     }
 
-    /// Executors that run here, or ran.
+    /// Returns the running and completed executors.
     pub async fn executors(&self) -> Result<response::GetExecutors, OperatorError> {
         let answer = self.ask(call::Type::GetExecutors).await?;
         self.part("GET_EXECUTORS", "get_executors", answer.get_executors)
@@ -75,13 +75,13 @@ impl Agent {
         )
     }
 
-    /// Tasks by how far they have come.
+    /// Returns the tasks, grouped by lifecycle stage.
     pub async fn tasks(&self) -> Result<response::GetTasks, OperatorError> {
         let answer = self.ask(call::Type::GetTasks).await?;
         self.part("GET_TASKS", "get_tasks", answer.get_tasks)
     }
 
-    /// The agent as it registered, and whether it is draining.
+    /// Returns the agent's registration info and drain state.
     pub async fn info(&self) -> Result<response::GetAgent, OperatorError> {
         let answer = self.ask(call::Type::GetAgent).await?;
         self.part("GET_AGENT", "get_agent", answer.get_agent)
@@ -99,7 +99,8 @@ impl Agent {
         )
     }
 
-    /// Containers and what they use; on request with those of nested and of standalone ones.
+    /// Returns the containers and their resource usage, optionally including nested and standalone
+    /// containers.
     pub async fn containers(
         &self,
         nested: bool,
@@ -118,8 +119,9 @@ impl Agent {
         self.part("GET_CONTAINERS", "get_containers", containers)
     }
 
-    /// What is in a directory, by name. `path` is one of Mesos': that of a sandbox is
-    /// `/frameworks/FRAMEWORK/executors/EXECUTOR/runs/latest`. `is_not_found` if there is none.
+    /// Lists a directory, sorted by name. `path` is a Mesos virtual path; a sandbox is at
+    /// `/frameworks/FRAMEWORK/executors/EXECUTOR/runs/latest`. The error `is_not_found` if the
+    /// directory does not exist.
     pub async fn list_files(
         &self,
         path: impl Into<String>,
@@ -134,9 +136,9 @@ impl Agent {
         Ok(answer.list_files.unwrap_or_default().file_infos)
     }
 
-    /// A piece of a file, by a path as for [`list_files`](Self::list_files), with the size of the
-    /// whole file. Without a length, as much as one answer holds. [`read_file`](Self::read_file)
-    /// streams.
+    /// Reads part of a file and returns it with the file's size. See
+    /// [`list_files`](Self::list_files) for `path`. Without `length`, reads as much as fits in one
+    /// response. To stream a file, use [`read_file`](Self::read_file).
     pub async fn read_piece(
         &self,
         path: impl Into<String>,
@@ -153,14 +155,14 @@ impl Agent {
         self.part("READ_FILE", "read_file", answer.read_file)
     }
 
-    /// Logs more, or less, for a time; 0 is the least.
+    /// Sets the log verbosity for `duration`; 0 is the lowest.
     pub async fn set_logging_level(
         &self,
         level: u32,
         duration: Duration,
     ) -> Result<(), OperatorError> {
         let duration = nanoseconds(duration);
-        self.order(Call {
+        self.execute(Call {
             r#type: Some(call::Type::SetLoggingLevel as i32),
             set_logging_level: Some(call::SetLoggingLevel { level, duration }),
             ..Default::default()

@@ -1,31 +1,30 @@
-//! What fits: cutting tasks out of an offer.
+//! Fits tasks into an offer.
 //!
-//! Amounts are compared in thousandths, as the master does, so that ten tasks of 0.1 CPUs fill
-//! one CPU exactly.
+//! Amounts are compared in thousandths, as in the master, so that ten tasks of 0.1 CPUs fill one
+//! CPU exactly.
 
 use crate::task::Task;
 use crate::v1;
 
-/// What is left of one offer while tasks are placed on it.
+/// The remaining resources of an offer, as tasks are placed on it.
 #[derive(Debug, Clone)]
-pub struct Room {
+pub struct OfferCapacity {
     agent_id: v1::AgentId,
     left: Vec<v1::Resource>,
 }
 
-impl Room {
-    /// All that the offer holds, except what a command task cannot use as a plain amount:
-    /// revocable and shared resources, persistent volumes, disks with a source, and resources of
-    /// resource providers.
+impl OfferCapacity {
+    /// Starts with all the offer's resources, except revocable and shared resources, persistent
+    /// volumes, disks with a source, and resources of resource providers.
     pub fn of(offer: &v1::Offer) -> Self {
-        Room {
+        OfferCapacity {
             agent_id: offer.agent_id.clone(),
             left: offer.resources.iter().filter(|resource| is_plain(resource)).cloned().collect(),
         }
     }
 
-    /// Takes the task's demand out of the room and returns the task bound to the offer's agent.
-    /// Reserved resources are used first. None, and nothing taken, if the demand does not fit.
+    /// Subtracts the task's demand and returns the task bound to the offer's agent. Uses reserved
+    /// resources first. Returns `None` and changes nothing if the task does not fit.
     pub fn fit(&mut self, task: &Task) -> Option<v1::TaskInfo> {
         let demand = task.demand();
         let mut left = self.left.clone();
@@ -43,14 +42,14 @@ impl Room {
         Some(task.on(self.agent_id.clone(), taken))
     }
 
-    /// How much of a scalar resource is left: `cpus`, or `mem` and `disk` in megabytes.
+    /// Returns the remaining amount of a scalar resource: `cpus`, or `mem` and `disk` in megabytes.
     pub fn scalar(&self, name: &str) -> f64 {
         let sum: i64 =
             self.left.iter().filter(|resource| resource.name == name).map(amount_of).sum();
         sum as f64 / 1000.0
     }
 
-    /// How many ports are left.
+    /// Returns the number of remaining ports.
     pub fn ports(&self) -> u64 {
         self.left
             .iter()
@@ -86,7 +85,7 @@ fn amount_of(resource: &v1::Resource) -> i64 {
     resource.scalar.as_ref().map_or(0, |scalar| thousandths(scalar.value))
 }
 
-/// Positions of the resources of a name, reserved ones first.
+/// Returns the indexes of the resources called `name`, reserved resources first.
 fn order(left: &[v1::Resource], name: &str) -> Vec<usize> {
     let mut positions: Vec<usize> =
         (0..left.len()).filter(|position| left[*position].name == name).collect();
@@ -201,19 +200,21 @@ mod tests {
 
     #[test]
     fn ten_tenths_fill_one_cpu_exactly() {
-        let mut room = Room::of(&offer(vec![scalar("cpus", 1.0), scalar("mem", 1000.0)]));
+        let mut capacity =
+            OfferCapacity::of(&offer(vec![scalar("cpus", 1.0), scalar("mem", 1000.0)]));
         let task = task(0.1, 32.0);
         for _ in 0..10 {
-            assert!(room.fit(&task).is_some());
+            assert!(capacity.fit(&task).is_some());
         }
-        assert!(room.fit(&task).is_none());
-        assert_eq!((room.scalar("cpus"), room.scalar("mem")), (0.0, 680.0));
+        assert!(capacity.fit(&task).is_none());
+        assert_eq!((capacity.scalar("cpus"), capacity.scalar("mem")), (0.0, 680.0));
     }
 
     #[test]
     fn reserved_resources_go_first_and_keep_their_reservation() {
-        let mut room = Room::of(&offer(vec![scalar("cpus", 2.0), reserved("cpus", 1.0, "ads")]));
-        let info = room.fit(&task(1.5, 0.0)).expect("fits");
+        let mut capacity =
+            OfferCapacity::of(&offer(vec![scalar("cpus", 2.0), reserved("cpus", 1.0, "ads")]));
+        let info = capacity.fit(&task(1.5, 0.0)).expect("fits");
         let pieces: Vec<_> =
             info.resources.iter().map(|r| (amount_of(r), r.reservations.len())).collect();
         assert_eq!(pieces, [(1000, 1), (500, 0)]);
@@ -221,23 +222,25 @@ mod tests {
 
     #[test]
     fn nothing_is_taken_when_a_part_does_not_fit() {
-        let mut room = Room::of(&offer(vec![scalar("cpus", 2.0), scalar("mem", 10.0)]));
-        assert!(room.fit(&task(1.0, 11.0)).is_none());
-        assert_eq!(room.scalar("cpus"), 2.0);
+        let mut capacity =
+            OfferCapacity::of(&offer(vec![scalar("cpus", 2.0), scalar("mem", 10.0)]));
+        assert!(capacity.fit(&task(1.0, 11.0)).is_none());
+        assert_eq!(capacity.scalar("cpus"), 2.0);
     }
 
     #[test]
-    fn ports_are_cut_from_the_front() {
-        let mut room = Room::of(&offer(vec![ports(&[(31000, 31001), (31005, 31010)])]));
-        let info = room.fit(&Task::command("t", "t").ports(3)).expect("fits");
+    fn takes_lowest_ports_first() {
+        let mut capacity =
+            OfferCapacity::of(&offer(vec![ports(&[(31000, 31001), (31005, 31010)])]));
+        let info = capacity.fit(&Task::command("t", "t").ports(3)).expect("fits");
         assert_eq!(info.resources, [ports(&[(31000, 31001), (31005, 31005)])]);
-        assert_eq!(room.ports(), 5);
-        assert!(room.fit(&Task::command("t", "t").ports(6)).is_none());
-        assert_eq!(room.ports(), 5);
+        assert_eq!(capacity.ports(), 5);
+        assert!(capacity.fit(&Task::command("t", "t").ports(6)).is_none());
+        assert_eq!(capacity.ports(), 5);
     }
 
     #[test]
-    fn revocable_cpus_and_volumes_are_left_alone() {
+    fn ignores_revocable_cpus_and_volumes() {
         let revocable =
             v1::Resource { revocable: Some(v1::resource::RevocableInfo {}), ..scalar("cpus", 4.0) };
         let volume = v1::Resource {
@@ -247,8 +250,8 @@ mod tests {
             })),
             ..scalar("disk", 100.0)
         };
-        let room = Room::of(&offer(vec![revocable, volume]));
-        assert_eq!((room.scalar("cpus"), room.scalar("disk")), (0.0, 0.0));
+        let capacity = OfferCapacity::of(&offer(vec![revocable, volume]));
+        assert_eq!((capacity.scalar("cpus"), capacity.scalar("disk")), (0.0, 0.0));
     }
 
     proptest! {
@@ -256,12 +259,12 @@ mod tests {
         fn taken_and_left_add_up(parts in prop::collection::vec(0i64..5000, 1..5), wanted in 0i64..12000) {
             let total: i64 = parts.iter().sum();
             let resources = parts.iter().map(|p| scalar("cpus", *p as f64 / 1000.0)).collect();
-            let mut room = Room::of(&offer(resources));
-            let fitted = room.fit(&task(wanted as f64 / 1000.0, 0.0));
+            let mut capacity = OfferCapacity::of(&offer(resources));
+            let fitted = capacity.fit(&task(wanted as f64 / 1000.0, 0.0));
             prop_assert_eq!(fitted.is_some(), wanted <= total);
             let taken: i64 =
                 fitted.iter().flat_map(|info| &info.resources).map(amount_of).sum();
-            prop_assert_eq!(taken + thousandths(room.scalar("cpus")), total);
+            prop_assert_eq!(taken + thousandths(capacity.scalar("cpus")), total);
         }
     }
 }
