@@ -1,4 +1,4 @@
-//! Under what conditions a figure was measured: without them a time means little.
+//! The scheduling class and system load during a measurement.
 
 use anyhow::{Context, Result};
 
@@ -8,22 +8,23 @@ const POLICY: usize = 41 - 3;
 
 #[derive(Clone, Debug)]
 pub struct Conditions {
-    /// The scheduling class of everything that was measured: all of it descends from this process.
+    /// The scheduling class of this process, which all measured processes inherit.
     pub class: String,
     /// Runnable tasks on the machine, averaged over the last minute: the bench's own included.
     pub load: f64,
 }
 
 impl Conditions {
-    /// Those of this moment.
+    /// Reads the current conditions.
     ///
     /// # Errors
-    /// When `/proc` cannot be read.
+    /// `/proc` cannot be read.
     pub fn now() -> Result<Conditions> {
-        let stat = std::fs::read_to_string("/proc/self/stat").context("cannot read own state")?;
+        let stat =
+            std::fs::read_to_string("/proc/self/stat").context("cannot read /proc/self/stat")?;
         let load = std::fs::read_to_string("/proc/loadavg").context("cannot read the load")?;
         let load = load.split(' ').next().and_then(|load| load.parse().ok());
-        Ok(Conditions { class: class(&stat), load: load.context("the load is no number")? })
+        Ok(Conditions { class: class(&stat), load: load.context("cannot parse /proc/loadavg")? })
     }
 }
 
@@ -44,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_class_is_found_behind_an_odd_name() {
+    fn parses_class_when_process_name_has_parentheses() {
         let fields = (3..=52).map(|field| if field == 41 { 1 } else { 0 }).map(|n| n.to_string());
         let stat = format!("7 (a) b) {}", Vec::from_iter(fields).join(" "));
         assert_eq!(class(&stat), "FIFO");

@@ -1,23 +1,24 @@
-//! What processes have used, from `/proc`: figures that do not depend on who else is busy.
+//! Resource usage of processes, from `/proc`. These counters do not depend on other load on the
+//! machine.
 
 use std::fs;
 
 use anyhow::{Context, Result};
 use nix::unistd::{SysconfVar, sysconf};
 
-/// Processor time of a process and its threads, ended ones included, in seconds. With `children`,
-/// also that of children that ended and were waited for, and of theirs. Resolution: a clock tick.
+/// Returns the CPU seconds of a process, including exited threads, with clock tick resolution. With
+/// `children`, includes reaped descendants.
 ///
 /// # Errors
-/// When there is no such process.
+/// The process does not exist.
 pub fn cpu_seconds(pid: i32, children: bool) -> Result<f64> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).context("a process is gone")?;
-    let ticks = ticks(&stat, children).context("a process' state is not as it should be")?;
+    let ticks = ticks(&stat, children).context("cannot parse /proc/PID/stat")?;
     let per_second = sysconf(SysconfVar::CLK_TCK)?.context("no clock ticks")?;
     Ok(ticks as f64 / per_second as f64)
 }
 
-/// Fields 14 to 17: user and system time, the same of children.
+/// Sums fields 14 to 17: utime and stime, and optionally cutime and cstime.
 fn ticks(stat: &str, children: bool) -> Option<u64> {
     let (_, rest) = stat.rsplit_once(") ")?;
     let mut fields = rest.split(' ').skip(14 - 3);
@@ -63,10 +64,10 @@ pub fn threads(pid: i32) -> Result<Vec<i32>> {
     Ok(entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect())
 }
 
-/// Memory that a process has to itself and its part of what it shares (PSS), in KiB.
+/// Returns the proportional set size (PSS) of a process, in KiB.
 ///
 /// # Errors
-/// When there is no such process.
+/// The process does not exist.
 pub fn memory_kib(pid: i32) -> Result<f64> {
     let text = fs::read_to_string(format!("/proc/{pid}/smaps_rollup"));
     let text = text.context("a process is gone")?;
@@ -86,10 +87,10 @@ pub fn resident_kib(pid: i32) -> Result<f64> {
     number.context("no VmRSS in status")
 }
 
-/// Bytes that went over loopback: all of the machine's, so only a bound for what one program sent.
+/// Returns the bytes sent over loopback by the whole machine, an upper bound for any one program.
 ///
 /// # Errors
-/// When `/proc` cannot be read.
+/// `/proc` cannot be read.
 pub fn loopback_bytes() -> Result<u64> {
     let text = fs::read_to_string("/proc/net/dev").context("cannot read /proc/net/dev")?;
     let line = text.lines().find_map(|line| line.trim().strip_prefix("lo:"));
@@ -97,10 +98,10 @@ pub fn loopback_bytes() -> Result<u64> {
     number.context("there is no loopback in /proc/net/dev")
 }
 
-/// The process with this name and `mark` in its command line.
+/// Returns the pid of the process called `name` that has `mark` in its command line.
 ///
 /// # Errors
-/// When none or several are found.
+/// There is not exactly one such process.
 pub fn process(name: &str, mark: &str) -> Result<i32> {
     let entries = fs::read_dir("/proc").context("cannot list processes")?.flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
@@ -112,7 +113,10 @@ pub fn process(name: &str, mark: &str) -> Result<i32> {
     let found = Vec::from_iter(pids.filter(is_it));
     match found.as_slice() {
         [pid] => Ok(*pid),
-        _ => anyhow::bail!("{} processes {name} of {mark} were found", found.len()),
+        _ => anyhow::bail!(
+            "found {} {name} processes with {mark} in their command line; expected 1",
+            found.len()
+        ),
     }
 }
 

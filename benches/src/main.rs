@@ -1,21 +1,21 @@
-//! Every figure that the docs quote. `cargo xtask bench [NAME…]` builds what is measured, runs
-//! this, and makes the page.
+//! The benchmarks behind every figure in the docs. `cargo xtask bench [NAME…]` builds the binaries,
+//! runs this program and generates the results page.
 //!
-//! A bench measures its subject and its floor (or a rival) in the same run, interleaved, so that a
-//! busy machine slows both, and says under what conditions it ran. It writes one JSON object a line to
-//! stdout, and what it is doing to stderr.
+//! A benchmark compares Mezzo with a baseline: a *floor* (a minimal implementation of the same
+//! work) or a rival. The two alternate in one run, so a busy machine slows both. Results go to
+//! stdout as one JSON object per line; progress goes to stderr.
 //!
-//! - `allocator`: what it costs to decide who is offered what.
-//! - `api`: what a master bears: states, watchers, pollers, tens of thousands of agents.
-//! - `launch`: a task's life, in times and in what it costs.
-//! - `ebpf`: what the kernel's bookkeeping costs.
-//! - `failover`: how long a cluster is without its leader.
+//! - `allocator`: the cost of allocation.
+//! - `api`: a master under load.
+//! - `launch`: the latency and cost of tasks.
+//! - `ebpf`: the overhead of eBPF accounting.
+//! - `failover`: the downtime after the leader fails.
 //! - `log`: commits of the replicated log.
-//! - `floor`: what the figures are compared with.
-//! - `counters`, `tracepoints`: what processes used, and which system calls they made.
-//! - `conditions`: scheduling class and load.
-//! - `simulators`: agents by the thousand, without processes.
-//! - `result`: what is written, and the statistics in it.
+//! - `floor`: baselines for `launch`.
+//! - `counters`, `tracepoints`: resource usage and system calls of processes.
+//! - `conditions`: scheduling class and system load.
+//! - `simulators`: simulated agents.
+//! - `result`: the output format and statistics.
 
 mod allocator;
 mod api;
@@ -39,7 +39,7 @@ use self::result::Measurement;
 
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
-/// `api` stands for all that begin with it and a slash.
+/// All benchmarks. The argument `api` selects every name that starts with `api/`.
 const BENCHES: [(&str, Bench); 11] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
@@ -57,7 +57,7 @@ const BENCHES: [(&str, Bench); 11] = [
 /// Fewer rounds of everything.
 const QUICK: &str = "--quick";
 
-/// As what is measured.
+/// The same memory allocator as the daemons use.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
@@ -81,7 +81,7 @@ fn main() -> ExitCode {
 fn run(arguments: &[String]) -> Result<()> {
     let (flags, names): (Vec<_>, Vec<_>) = arguments.iter().partition(|word| word.starts_with('-'));
     if let Some(unknown) = flags.iter().find(|flag| **flag != QUICK) {
-        bail!("there is no flag `{unknown}`; there is {QUICK}");
+        bail!("unknown flag `{unknown}`; the only flag is {QUICK}");
     }
     let sizes = if flags.is_empty() { Sizes::FULL } else { Sizes::QUICK };
     let known = BENCHES.map(|(name, _)| name);
@@ -90,7 +90,7 @@ fn run(arguments: &[String]) -> Result<()> {
     };
     let is_known = |asked: &&&String| !known.iter().any(|name| is_meant(asked, name));
     if let Some(unknown) = names.iter().find(is_known) {
-        bail!("there is no bench `{unknown}`; there are: {}", known.join(", "));
+        bail!("unknown benchmark `{unknown}`; valid names are: {}", known.join(", "));
     }
     for (name, bench) in BENCHES {
         if names.is_empty() || names.iter().any(|asked| is_meant(asked, name)) {

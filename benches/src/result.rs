@@ -1,4 +1,4 @@
-//! What a bench says, and the statistics in it.
+//! Benchmark results and statistics.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ pub struct Measurement {
     pub name: &'static str,
     pub value: f64,
     pub unit: &'static str,
-    /// `None`: there for comparison, nothing was promised.
+    /// The target, or `None` for a purely informative figure.
     pub goal: Option<Goal>,
     /// The floor or the rival, measured in the same run; same unit.
     pub baseline: Option<Baseline>,
@@ -19,25 +19,25 @@ pub struct Measurement {
     pub note: String,
 }
 
-/// What the figure should be.
+/// The target for a figure.
 #[derive(Clone, Copy)]
 pub enum Goal {
     AtMost(f64),
     AtLeast(f64),
 }
 
-/// What a figure is compared with.
+/// The result of the floor or rival that a figure is compared with.
 pub struct Baseline {
     pub value: f64,
-    /// The median of the ratios of rounds that ran side by side.
+    /// The median of the per-round ratios.
     pub ratio: f64,
 }
 
 impl Baseline {
-    /// Of `ours` and `theirs`, one of each a round, interleaved.
+    /// Computes the baseline from interleaved samples, one pair per round.
     ///
     /// # Panics
-    /// Without any rounds.
+    /// If there are no samples.
     pub fn paired(ours: &[f64], theirs: &[f64]) -> Baseline {
         let ratios = ours.iter().zip(theirs).map(|(ours, theirs)| ours / theirs);
         Baseline { value: median(theirs), ratio: median(&Vec::from_iter(ratios)) }
@@ -45,7 +45,7 @@ impl Baseline {
 }
 
 impl Measurement {
-    /// One JSON object.
+    /// Formats the measurement as one line of JSON.
     pub fn line(&self) -> String {
         let (goal, met) = match self.goal {
             Some(Goal::AtMost(goal)) => (Some(format!("<= {goal}")), Some(self.value <= goal)),
@@ -68,7 +68,7 @@ impl Measurement {
     }
 }
 
-/// Times of one thing that was done often.
+/// A sorted sample of durations.
 #[derive(Default)]
 pub struct Times(Vec<Duration>);
 
@@ -90,10 +90,10 @@ impl Times {
         self.0.len()
     }
 
-    /// The time that this part of them, from 0 to 1, is not longer than, in milliseconds.
+    /// Returns the quantile `part`, from 0 to 1, in milliseconds.
     ///
     /// # Panics
-    /// Without any times.
+    /// If the sample is empty.
     pub fn quantile_ms(&self, part: f64) -> f64 {
         let last = self.0.len() - 1;
         let at = (part * last as f64).round() as usize;
@@ -101,10 +101,10 @@ impl Times {
     }
 }
 
-/// The middle one, or the upper of the two.
+/// Returns the median; the upper middle value for an even count.
 ///
 /// # Panics
-/// Without any values.
+/// If `values` is empty.
 pub fn median(values: &[f64]) -> f64 {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quantiles_are_of_the_sorted_times() {
+    fn quantiles_ignore_insertion_order() {
         let mut times = Times::default();
         for ms in [5, 1, 4, 2, 3] {
             times.add(Duration::from_millis(ms));
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ratio_is_of_rounds_and_not_of_medians() {
+    fn ratio_is_median_of_per_round_ratios() {
         // The machine was busy in the second round: both suffered alike.
         let paired = Baseline::paired(&[2.0, 20.0, 4.0], &[1.0, 10.0, 4.0]);
         assert_eq!((paired.value, paired.ratio), (4.0, 2.0));

@@ -10,37 +10,38 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use mezzo_tests::binary;
 
-/// For jemalloc, as the unit of the package sets it.
+/// Enables transparent huge pages in jemalloc, as the package's systemd unit does.
 pub const LARGE_PAGES: (&str, &str) = ("MALLOC_CONF", "thp:always");
 
-/// For all agents to register.
-const PATIENCE: Duration = Duration::from_secs(600);
+/// Timeout for all agents to register.
+const TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Who is simulated.
+/// Settings for the simulated agents.
 #[derive(Clone, Copy, Default)]
-pub struct Crowd<'a> {
+pub struct SimulatorOptions<'a> {
     pub agents: u32,
     pub resources: &'a str,
-    /// 0 to 19. They stand for other machines: this keeps the processors free for whoever is measured.
+    /// Nice value, 0 to 19. Real agents run on other machines, so they should not take CPU from the
+    /// master.
     pub niceness: u8,
     pub flags: &'a [String],
 }
 
-/// They end when this is dropped.
+/// The simulator process, which is killed on drop.
 pub struct Simulators {
     process: Child,
-    /// From the start until every agent was registered.
+    /// Time from the start of the simulator until all agents were registered.
     pub joined: Duration,
 }
 
 impl Simulators {
-    /// Agents of `master`, or of the one that leads of several; returns when every one is registered. What they log is in
-    /// `directory`.
+    /// Starts the agents and waits until all are registered. `master` may be a list of addresses.
+    /// The log file is in `directory`.
     ///
     /// # Errors
-    /// When they cannot be started, or do not come to that.
-    pub fn start(master: &str, crowd: &Crowd<'_>, directory: &Path) -> Result<Self> {
-        let Crowd { agents, resources, niceness, flags } = crowd;
+    /// The agents cannot be started, or do not register in time.
+    pub fn start(master: &str, crowd: &SimulatorOptions<'_>, directory: &Path) -> Result<Self> {
+        let SimulatorOptions { agents, resources, niceness, flags } = crowd;
         let begin = Instant::now();
         let mut process = Command::new("nice")
             .args(["-n", &niceness.to_string()])
@@ -61,15 +62,15 @@ impl Simulators {
         std::thread::spawn(move || {
             let mut text = String::new();
             let read = BufReader::new(output).read_line(&mut text).map(|_| text);
-            // Nobody waits any more if it took too long.
+            // The receiver is gone after a timeout.
             line.send(read).ok();
         });
-        let said = lines.recv_timeout(PATIENCE);
+        let said = lines.recv_timeout(TIMEOUT);
         simulators.joined = begin.elapsed();
         match said {
             Ok(Ok(text)) if text.starts_with("ready ") => Ok(simulators),
             Ok(_) => bail!("the simulated agents ended"),
-            Err(_) => bail!("not all agents registered within {} s", PATIENCE.as_secs()),
+            Err(_) => bail!("not all agents registered within {} s", TIMEOUT.as_secs()),
         }
     }
 
@@ -80,7 +81,7 @@ impl Simulators {
 
 impl Drop for Simulators {
     fn drop(&mut self) {
-        // They may have ended already.
+        // The process may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
@@ -88,7 +89,7 @@ impl Drop for Simulators {
 
 const LOG: &str = "agents.log";
 
-/// The end of what they logged.
+/// Returns the last ten lines of the agents' log, newest first.
 pub fn log(directory: &Path) -> String {
     let log = std::fs::read_to_string(directory.join(LOG)).unwrap_or_default();
     log.lines().rev().take(10).map(|line| format!("\n  agents: {line}")).collect()

@@ -1,8 +1,8 @@
-//! Counting system calls of chosen processes with the kernel's tracepoints.
+//! Counts the system calls of selected processes with kernel tracepoints.
 //!
-//! Each counter is a tracing instance of its own, in a tracefs that is mounted for it and unmounted
-//! after: other users of tracing notice nothing. Nothing is read of what is recorded; the ring
-//! buffer's own statistics say how many events there were, overwritten ones included.
+//! Each counter has its own tracing instance in a temporary tracefs mount, so it does not disturb
+//! other tracing. The events are never read: the ring buffer's statistics give their number,
+//! including overwritten events.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use crate::counters;
 
-/// Calls that make a process wait for the disk. The store uses the second.
+/// System calls that wait for the disk. The store uses `fdatasync`.
 pub const SYNCS: &[&str] = &[
     "syscalls/sys_enter_fsync",
     "syscalls/sys_enter_fdatasync",
@@ -26,7 +26,7 @@ pub const SYNCS: &[&str] = &[
 /// Every system call.
 pub const CALLS: &[&str] = &["raw_syscalls/sys_enter"];
 
-/// A tracefs of our own.
+/// A temporary tracefs mount.
 pub struct Tracefs {
     directory: TempDir,
 }
@@ -43,11 +43,10 @@ impl Tracefs {
         Ok(Tracefs { directory })
     }
 
-    /// Counts `events` of the processes, their threads and, with `children`, whatever they start from
-    /// now on.
+    /// Counts `events` in all threads of `pids` and, with `children`, in their future descendants.
     ///
     /// # Errors
-    /// When the kernel does not have these tracepoints.
+    /// The kernel does not have these tracepoints.
     pub fn count(&self, events: &[&str], pids: &[i32], children: bool) -> Result<Counter<'_>> {
         let name = format!("mezzo-bench-{}-{}", std::process::id(), events.len() + pids.len());
         let instances = self.directory.path().join("instances");
@@ -107,7 +106,8 @@ impl Drop for Counter<'_> {
     }
 }
 
-/// What a processor's ring buffer took, whether it still has it or not.
+/// Returns the number of events that one CPU's ring buffer received, including lost and consumed
+/// events.
 fn recorded(statistics: &str) -> u64 {
     let lines = statistics.lines().filter_map(|line| line.split_once(": "));
     lines
@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_overwritten_counts() {
+    fn counts_overwritten_events() {
         let text = "entries: 5\noverrun: 20\ncommit overrun: 0\nbytes: 260\ndropped events: 0\n\
                     read events: 300\n";
         assert_eq!(recorded(text), 325);

@@ -1,5 +1,5 @@
-//! Progressive filling and nothing else: three numbers an agent, one heap of shares, no roles, refusals,
-//! reservations or names. What the allocator is measured against.
+//! The allocator's baseline: plain progressive filling with three numbers per agent and one heap of
+//! shares. It has no roles, filters, reservations or resource names.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 /// CPUs, memory, disk.
 type Amounts = [i64; 3];
 
-/// One agent for one framework.
+/// An offer of one agent to one framework.
 struct Offer {
     agent: u32,
     framework: u32,
@@ -34,7 +34,7 @@ impl Floor {
         }
     }
 
-    /// Gives every agent to whoever has the smallest share then.
+    /// Offers each agent to the framework that currently has the smallest share.
     pub fn cycle(&mut self) -> Duration {
         self.held.fill([0; 3]);
         self.offers.clear();
@@ -50,7 +50,7 @@ impl Floor {
             self.offers.push(Offer { agent: agent as u32, framework, amounts: *amounts });
         }
         let time = begin.elapsed();
-        // Somebody wants them, so that they are made.
+        // Read the offers, so that the compiler cannot optimize them away.
         let read =
             |offer: &Offer| u64::from(offer.agent ^ offer.framework) ^ offer.amounts[0] as u64;
         std::hint::black_box(self.offers.iter().map(read).sum::<u64>());
@@ -58,7 +58,7 @@ impl Floor {
     }
 }
 
-/// The dominant share, in 2^-40.
+/// Returns the dominant share in units of 2^-40.
 fn share(held: &Amounts, total: &Amounts) -> u64 {
     let parts = held.iter().zip(total);
     parts.map(|(held, total)| (((*held as u128) << 40) / *total as u128) as u64).max().unwrap_or(0)

@@ -1,4 +1,5 @@
-//! How the cost of an event and of a full cycle grows with the cluster: `docs/allocator-growth.svg`.
+//! Plots the cost of an event and of a full cycle against cluster size:
+//! `docs/allocator-growth.svg`.
 
 use std::time::Instant;
 
@@ -6,11 +7,11 @@ use anyhow::{Result, ensure};
 use mezzo_master_allocator::Allocation;
 use mezzo_types::Resources;
 
+use super::fixture::{Fixture, machine};
 use super::plot::{self, Line};
-use super::stage::{Stage, machine};
 use crate::result::{Times, median};
 
-/// What else there is while one number grows.
+/// Fixed sizes for the dimensions that do not grow.
 const AGENTS: usize = 5_000;
 const FRAMEWORKS: usize = 500;
 const SIZES: [usize; 7] = [50, 200, 800, 3_200, 12_800, 25_600, 51_200];
@@ -18,7 +19,7 @@ const CYCLES: usize = 5;
 const EVENTS: usize = 400;
 
 /// # Errors
-/// When offers are not those that the cluster must make, or the picture cannot be written.
+/// The offers are not as expected, or the plot cannot be written.
 pub fn draw() -> Result<()> {
     let mut lines = Vec::new();
     for what in ["agents", "frameworks", "roles"] {
@@ -44,16 +45,17 @@ pub fn draw() -> Result<()> {
     )
 }
 
-/// Microseconds of a cycle that offers every agent, and from the end of one task to the offer of its resources.
+/// Returns the microseconds for a full cycle, and from the end of a task to the offer of its
+/// resources.
 fn measure([agents, frameworks, roles]: [usize; 3]) -> Result<(f64, f64)> {
     let machine = machine()?;
-    let mut stage = Stage::new(frameworks, |at| format!("role{}", at % roles));
-    stage.join(agents, |_| machine.clone());
+    let mut fixture = Fixture::new(frameworks, |at| format!("role{}", at % roles));
+    fixture.join(agents, |_| machine.clone());
     let mut cycles = Vec::new();
     let mut offers = Vec::new();
     for _ in 0..CYCLES {
-        stage.decline(&offers, None);
-        let (all, time) = stage.cycle();
+        fixture.decline(&offers, None);
+        let (all, time) = fixture.cycle();
         ensure!(all.len() == agents, "{} offers of {agents} agents", all.len());
         offers = all;
         cycles.push(time.as_secs_f64() * 1e6);
@@ -64,13 +66,13 @@ fn measure([agents, frameworks, roles]: [usize; 3]) -> Result<(f64, f64)> {
         let resources = one.allocate(offer.role.clone());
         let task = Allocation { resources, ..offer.clone() };
         let begin = Instant::now();
-        stage.decline(std::slice::from_ref(&task), None);
-        let (again, _) = stage.cycle();
+        fixture.decline(std::slice::from_ref(&task), None);
+        let (again, _) = fixture.cycle();
         events.add(begin.elapsed());
         ensure!(again.len() == 1, "{} offers for one freed task", again.len());
-        // Back to whom it was taken from, as the next one may end there, too.
-        stage.decline(&again, None);
-        stage.hold(&task);
+        // Restore the original allocation, because a later iteration may free it again.
+        fixture.decline(&again, None);
+        fixture.hold(&task);
     }
     Ok((median(&cycles), events.quantile_ms(0.5) * 1e3))
 }

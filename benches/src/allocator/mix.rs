@@ -1,8 +1,9 @@
-//! Four frameworks of unlike habits on one cluster: `docs/allocator-mix.svg`.
+//! Simulates four frameworks with different workloads on one cluster: `docs/allocator-mix.svg`.
 //!
-//! The shapes are those of the evaluation of Mesos (Hindman et al., NSDI 2011, §6.1): many small Hadoop jobs, few large
-//! ones, Spark's bursts, and MPI jobs of a fixed size, on 96 machines of four processors. Each wants more than its quarter at
-//! times and nothing at others; what a cluster cut into four parts would give each stands beside.
+//! The workloads follow the Mesos paper (Hindman et al., NSDI 2011, §6.1): many small Hadoop jobs,
+//! a few large Hadoop jobs, Spark bursts and fixed-size MPI jobs, on 96 four-core machines. Each
+//! framework sometimes needs more than a quarter of the cluster and is sometimes idle. The baseline
+//! is a static partition into quarters.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,41 +12,42 @@ use anyhow::{Context, Result};
 use mezzo_master_allocator::{Allocation, Allocator};
 use mezzo_types::Resources;
 
+use super::fixture::Fixture;
 use super::plot::{self, Line};
-use super::stage::Stage;
 
 const MACHINES: usize = 96;
 const CORES: usize = 4;
 const SECONDS: u64 = 1_600;
 const NAMES: [&str; 4] = ["Hadoop, small jobs", "Hadoop, large jobs", "Spark", "MPI"];
 
-/// When a job comes: every `period` seconds from `first` on, `tasks` of one core for `length` seconds each.
-struct Habit {
+/// A periodic job: every `period` seconds from `first` on, `tasks` single-core tasks of `length`
+/// seconds arrive.
+struct Workload {
     first: u64,
     period: u64,
     tasks: usize,
     length: u64,
 }
 
-const HABITS: [Habit; 4] = [
-    Habit { first: 0, period: 25, tasks: 90, length: 20 },
-    Habit { first: 60, period: 700, tasks: 3_000, length: 60 },
-    Habit { first: 120, period: 160, tasks: 700, length: 15 },
-    Habit { first: 200, period: 400, tasks: 96, length: 250 },
+const WORKLOADS: [Workload; 4] = [
+    Workload { first: 0, period: 25, tasks: 90, length: 20 },
+    Workload { first: 60, period: 700, tasks: 3_000, length: 60 },
+    Workload { first: 120, period: 160, tasks: 700, length: 15 },
+    Workload { first: 200, period: 400, tasks: 96, length: 250 },
 ];
 
-/// What one way of sharing comes to.
+/// The result of one sharing policy.
 pub struct Outcome {
-    /// Core-seconds used, of all that there were.
+    /// Fraction of all core-seconds that were used.
     pub utilisation: f64,
     /// Seconds that a task waited, on average.
     pub wait: f64,
 }
 
-/// Draws the picture; how the cluster did when it was shared, and when it was cut into four.
+/// Draws the plot. Returns the outcomes of dynamic sharing and of static partitioning.
 ///
 /// # Errors
-/// When the picture cannot be written.
+/// The plot cannot be written.
 pub fn draw() -> Result<(Outcome, Outcome)> {
     let mut lines =
         Vec::from_iter(NAMES.map(|name| Line { name: name.to_owned(), points: Vec::new() }));
@@ -62,53 +64,53 @@ pub fn draw() -> Result<(Outcome, Outcome)> {
     Ok((shared, cut()))
 }
 
-/// The jobs of a framework: tasks that wait, with the second in which they came.
+/// The arrival times of a framework's waiting tasks, in seconds.
 #[derive(Default)]
 struct Queue {
     waiting: std::collections::VecDeque<u64>,
 }
 
 impl Queue {
-    fn arrive(&mut self, habit: &Habit, second: u64) {
-        if second >= habit.first && (second - habit.first).is_multiple_of(habit.period) {
-            self.waiting.extend(std::iter::repeat_n(second, habit.tasks));
+    fn arrive(&mut self, workload: &Workload, second: u64) {
+        if second >= workload.first && (second - workload.first).is_multiple_of(workload.period) {
+            self.waiting.extend(std::iter::repeat_n(second, workload.tasks));
         }
     }
 }
 
-/// The allocator shares; each framework takes what it has tasks for, and gives back the rest.
+/// Simulates dynamic sharing. Each framework launches its waiting tasks and declines the rest.
 fn share(lines: &mut [Line]) -> Result<Outcome> {
-    let mut stage = Stage::new(NAMES.len(), |framework| format!("role{framework}"));
+    let mut fixture = Fixture::new(NAMES.len(), |framework| format!("role{framework}"));
     let machine = Resources::parse(&format!("cpus:{CORES};mem:{}", CORES * 1024), "*")?;
-    stage.join(MACHINES, |_| machine.clone());
+    fixture.join(MACHINES, |_| machine.clone());
     let core = Resources::parse("cpus:1;mem:1024", "*")?;
     let mut queues: [Queue; 4] = Default::default();
     let mut ends = BTreeMap::<u64, Vec<(usize, Allocation)>>::new();
     let (mut running, mut used, mut waited, mut started) = ([0usize; 4], 0u64, 0u64, 0u64);
     for second in 0..SECONDS {
-        stage.advance(Duration::from_secs(1));
+        fixture.advance(Duration::from_secs(1));
         for (framework, task) in ends.remove(&second).unwrap_or_default() {
             running[framework] -= 1;
-            stage.decline(&[task], None);
+            fixture.decline(&[task], None);
         }
-        for (framework, (queue, habit)) in queues.iter_mut().zip(&HABITS).enumerate() {
+        for (framework, (queue, workload)) in queues.iter_mut().zip(&WORKLOADS).enumerate() {
             let idle = queue.waiting.is_empty();
-            queue.arrive(habit, second);
+            queue.arrive(workload, second);
             if idle && !queue.waiting.is_empty() {
-                let id = stage.frameworks[framework].clone();
-                stage.allocator.revive(stage.now(), &id, &[]);
+                let id = fixture.frameworks[framework].clone();
+                fixture.allocator.revive(fixture.now(), &id, &[]);
             }
         }
         loop {
-            let (offers, _) = stage.cycle_now();
+            let (offers, _) = fixture.cycle_now();
             if offers.is_empty() {
                 break;
             }
             for offer in offers {
-                let framework = stage.frameworks.iter().position(|id| *id == offer.framework);
-                let framework = framework.context("an offer to nobody")?;
+                let framework = fixture.frameworks.iter().position(|id| *id == offer.framework);
+                let framework = framework.context("offer for an unknown framework")?;
                 let one = core.allocate(offer.role.clone());
-                let (mut rest, habit) = (offer.resources.clone(), &HABITS[framework]);
+                let (mut rest, workload) = (offer.resources.clone(), &WORKLOADS[framework]);
                 while let Some(less) = rest.checked_sub(&one)
                     && let Some(since) = queues[framework].waiting.pop_front()
                 {
@@ -116,11 +118,11 @@ fn share(lines: &mut [Line]) -> Result<Outcome> {
                     running[framework] += 1;
                     (waited, started) = (waited + second - since, started + 1);
                     let task = Allocation { resources: one.clone(), ..offer.clone() };
-                    ends.entry(second + habit.length).or_default().push((framework, task));
+                    ends.entry(second + workload.length).or_default().push((framework, task));
                 }
                 if !rest.is_empty() {
                     let rest = Allocation { resources: rest, ..offer };
-                    stage.decline(&[rest], Some(Duration::from_secs(5)));
+                    fixture.decline(&[rest], Some(Duration::from_secs(5)));
                 }
             }
         }
@@ -132,21 +134,21 @@ fn share(lines: &mut [Line]) -> Result<Outcome> {
     Ok(outcome(used, waited, started))
 }
 
-/// Each framework has its quarter.
+/// Simulates static partitioning, with a quarter of the cluster per framework.
 fn cut() -> Outcome {
     let (mut used, mut waited, mut started) = (0, 0, 0);
-    for habit in &HABITS {
+    for workload in &WORKLOADS {
         let (mut queue, mut running) = (Queue::default(), 0);
         let mut ends = BTreeMap::<u64, usize>::new();
         for second in 0..SECONDS {
             running -= ends.remove(&second).unwrap_or_default();
-            queue.arrive(habit, second);
-            while running < MACHINES * CORES / HABITS.len()
+            queue.arrive(workload, second);
+            while running < MACHINES * CORES / WORKLOADS.len()
                 && let Some(since) = queue.waiting.pop_front()
             {
                 running += 1;
                 (waited, started) = (waited + second - since, started + 1);
-                *ends.entry(second + habit.length).or_default() += 1;
+                *ends.entry(second + workload.length).or_default() += 1;
             }
             used += running as u64;
         }

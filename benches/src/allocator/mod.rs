@@ -1,13 +1,14 @@
-//! What an allocation costs: the allocator alone, on one thread, told of clusters by the thousand.
+//! `allocator`: measures the allocator alone, on one thread, with thousands of agents.
 //!
-//! The grids are those of Mesos' `HierarchicalAllocator_BENCHMARK_Test`; its published times stand in the notes,
-//! and are of other hardware. The floor is progressive filling and nothing else, in the same round.
+//! The cluster sizes come from Mesos' `HierarchicalAllocator_BENCHMARK_Test`. The notes quote its
+//! published times, which were measured on other hardware. The floor is plain progressive filling,
+//! measured in the same round.
 
+mod fixture;
 mod floor;
 mod growth;
 mod mix;
 mod plot;
-mod stage;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -16,14 +17,14 @@ use anyhow::{Result, ensure};
 use mezzo_master_allocator::{Allocation, Allocator, Quota};
 use mezzo_types::{Reservation, ReservationKind, Resources};
 
+use self::fixture::{Fixture, machine};
 use self::floor::Floor;
-use self::stage::{Stage, machine};
 use crate::conditions::Conditions;
 use crate::counters::resident_kib;
 use crate::launch::Sizes;
 use crate::result::{Baseline, Goal, Measurement, Times, median};
 
-/// How many times the floor a cycle may take.
+/// Goal for the cycle time, as a multiple of the floor.
 const RATIO: f64 = 6.0;
 
 /// Agents, frameworks, and what Mesos published for a cycle.
@@ -37,30 +38,30 @@ const GRID: [(usize, usize, &str); 7] = [
     (50_000, 6_000, "Mesos published none"),
 ];
 
-/// A refusal that outlasts the bench.
+/// A decline filter that outlasts the benchmark.
 const FOR_GOOD: Duration = Duration::from_secs(1 << 24);
 
 /// # Errors
-/// When offers are not those that a cluster of that size must make.
-pub fn run(sizes: &Sizes, tell: &mut dyn FnMut(Measurement)) -> Result<()> {
-    // First, as memory that others gave back would be taken again and not counted.
+/// The number of offers does not match the cluster size.
+pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+    // Run this first: memory freed by earlier measurements would be reused and not counted.
     let (agents, frameworks) = if sizes.quick { (5_000, 100) } else { (50_000, 1_000) };
-    events(sizes, agents, frameworks, tell)?;
+    events(sizes, agents, frameworks, report)?;
     let grid = if sizes.quick { &GRID[..3] } else { &GRID[..] };
     for (agents, frameworks, published) in grid {
-        cycles(sizes, *agents, *frameworks, published, tell)?;
+        cycles(sizes, *agents, *frameworks, published, report)?;
     }
-    kinds(sizes, tell)?;
-    quotas(sizes, tell)?;
-    mixture(tell)?;
+    kinds(sizes, report)?;
+    quotas(sizes, report)?;
+    mixture(report)?;
     if sizes.quick { Ok(()) } else { growth::draw() }
 }
 
-/// What sharing is good for.
-fn mixture(tell: &mut dyn FnMut(Measurement)) -> Result<()> {
+/// Compares the utilisation of dynamic sharing and static partitioning.
+fn mixture(report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let conditions = Conditions::now()?;
     let (shared, cut) = mix::draw()?;
-    tell(Measurement {
+    report(Measurement {
         name: "allocator/mix",
         value: shared.utilisation * 100.0,
         unit: "%",
@@ -78,26 +79,26 @@ fn mixture(tell: &mut dyn FnMut(Measurement)) -> Result<()> {
     Ok(())
 }
 
-/// All agents are free and are offered; then the same with declines that last.
+/// Measures a cycle that offers all agents, without and then with decline filters.
 fn cycles(
     sizes: &Sizes,
     agents: usize,
     frameworks: usize,
     published: &str,
-    tell: &mut dyn FnMut(Measurement),
+    report: &mut dyn FnMut(Measurement),
 ) -> Result<()> {
     let conditions = Conditions::now()?;
-    let mut stage = Stage::new(frameworks, |_| "role".to_owned());
+    let mut fixture = Fixture::new(frameworks, |_| "role".to_owned());
     let machine = machine()?;
-    stage.join(agents, |_| machine.clone());
+    fixture.join(agents, |_| machine.clone());
     let mut floor = Floor::new(agents, frameworks);
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
     for _ in 0..sizes.batches {
         theirs.push(ms(floor.cycle()));
-        ours.extend(rounds(&mut stage, 1, None)?);
+        ours.extend(rounds(&mut fixture, 1, None)?);
     }
     let baseline = Baseline::paired(&ours, &theirs);
-    tell(Measurement {
+    report(Measurement {
         name: format!("allocator/cycle-{agents}x{frameworks}").leak(),
         value: median(&ours),
         unit: "ms",
@@ -109,63 +110,63 @@ fn cycles(
         baseline: Some(baseline),
         conditions: conditions.clone(),
     });
-    declines(sizes, &mut stage, agents, frameworks, conditions, tell)
+    declines(sizes, &mut fixture, agents, frameworks, conditions, report)
 }
 
-/// Each round offers every agent to somebody who has not refused it.
+/// Measures cycles in which each agent goes to a framework that has not yet declined it.
 fn declines(
     sizes: &Sizes,
-    stage: &mut Stage,
+    fixture: &mut Fixture,
     agents: usize,
     frameworks: usize,
     conditions: Conditions,
-    tell: &mut dyn FnMut(Measurement),
+    report: &mut dyn FnMut(Measurement),
 ) -> Result<()> {
-    let times = rounds(stage, sizes.batches.min(frameworks), Some(FOR_GOOD))?;
+    let times = rounds(fixture, sizes.batches.min(frameworks), Some(FOR_GOOD))?;
     let name = format!("allocator/declined-{agents}x{frameworks}").leak();
     let note = format!(
         "the same, median of {} rounds in each of which everybody declines everything for good",
         times.len()
     );
-    tell(time(name, &times, conditions, note));
+    report(time(name, &times, conditions, note));
     Ok(())
 }
 
-/// Offers all agents, which are free, and has all offers declined, so many times; milliseconds.
-fn rounds(stage: &mut Stage, count: usize, refuse: Option<Duration>) -> Result<Vec<f64>> {
+/// Offers and declines all agents `count` times. Returns the cycle times in milliseconds.
+fn rounds(fixture: &mut Fixture, count: usize, refuse: Option<Duration>) -> Result<Vec<f64>> {
     let round = |_| {
-        let (offers, time) = stage.cycle();
-        let agents = stage.agents.len();
+        let (offers, time) = fixture.cycle();
+        let agents = fixture.agents.len();
         ensure!(offers.len() == agents, "{} offers of {agents} agents", offers.len());
-        stage.decline(&offers, refuse);
+        fixture.decline(&offers, refuse);
         Ok(ms(time))
     };
     (0..count).map(round).collect()
 }
 
-/// A time of which nothing was promised.
+/// Builds a measurement without a goal.
 fn time(name: &'static str, times: &[f64], conditions: Conditions, note: String) -> Measurement {
     let value = median(times);
     Measurement { name, value, unit: "ms", goal: None, baseline: None, conditions, note }
 }
 
-/// What single events cost in a large cluster that is in use.
+/// Measures single events in a large, fully allocated cluster.
 fn events(
     sizes: &Sizes,
     agents: usize,
     frameworks: usize,
-    tell: &mut dyn FnMut(Measurement),
+    report: &mut dyn FnMut(Measurement),
 ) -> Result<()> {
     let conditions = Conditions::now()?;
     let before = resident_kib(nix::unistd::getpid().as_raw())?;
     let machine = machine()?;
-    let mut stage = Stage::new(frameworks, |_| "role".to_owned());
-    stage.join(agents, |_| machine.clone());
-    let (offers, _) = stage.cycle();
+    let mut fixture = Fixture::new(frameworks, |_| "role".to_owned());
+    fixture.join(agents, |_| machine.clone());
+    let (offers, _) = fixture.cycle();
     let memory = resident_kib(nix::unistd::getpid().as_raw())? - before;
     let mut say = |name, value, unit, goal, note| {
         let conditions = conditions.clone();
-        tell(Measurement {
+        report(Measurement {
             name,
             value,
             unit,
@@ -185,10 +186,10 @@ fn events(
         ),
     );
 
-    let now = stage.now();
+    let now = fixture.now();
     let idle = (0..sizes.rounds * 10).map(|_| {
         let begin = Instant::now();
-        std::hint::black_box(stage.allocator.allocate(now));
+        std::hint::black_box(fixture.allocator.allocate(now));
         begin.elapsed()
     });
     let idle = Times::from_iter(idle);
@@ -203,14 +204,14 @@ fn events(
         ),
     );
 
-    // One task ends at a time; whoever is first is offered what is free there.
+    // End one task at a time. Its resources are offered to the next framework.
     let one = Resources::parse("cpus:1;mem:128", "*")?.allocate("role");
     let mut freed = Times::default();
     for offer in offers.iter().step_by(offers.len() / sizes.rounds.min(offers.len())) {
         let task = Allocation { resources: one.clone(), ..offer.clone() };
         let begin = Instant::now();
-        stage.decline(std::slice::from_ref(&task), None);
-        let (offers, _) = stage.cycle();
+        fixture.decline(std::slice::from_ref(&task), None);
+        let (offers, _) = fixture.cycle();
         freed.add(begin.elapsed());
         ensure!(offers.len() == 1, "{} offers for one freed task", offers.len());
     }
@@ -226,22 +227,22 @@ fn events(
         ),
     );
 
-    // Everything is free, and nobody wants offers but one.
-    for framework in &stage.frameworks {
-        stage.allocator.suppress(framework, &[]);
+    // Free all agents and suppress all frameworks, then revive one framework at a time.
+    for framework in &fixture.frameworks {
+        fixture.allocator.suppress(framework, &[]);
     }
-    for agent in stage.agents.clone() {
-        stage.replace(&agent, machine.clone());
+    for agent in fixture.agents.clone() {
+        fixture.replace(&agent, machine.clone());
     }
     let mut revived = Times::default();
-    for framework in stage.frameworks.clone().into_iter().take(sizes.batches) {
+    for framework in fixture.frameworks.clone().into_iter().take(sizes.batches) {
         let begin = Instant::now();
-        stage.allocator.revive(stage.now(), &framework, &[]);
-        let (offers, _) = stage.cycle();
+        fixture.allocator.revive(fixture.now(), &framework, &[]);
+        let (offers, _) = fixture.cycle();
         revived.add(begin.elapsed());
         ensure!(offers.len() == agents, "{} offers of {agents} agents", offers.len());
-        stage.allocator.suppress(&framework, &[]);
-        stage.decline(&offers, None);
+        fixture.allocator.suppress(&framework, &[]);
+        fixture.decline(&offers, None);
     }
     say(
         "allocator/revived",
@@ -256,8 +257,8 @@ fn events(
     Ok(())
 }
 
-/// Agents of which no two are alike: reservations with labels of their own, or persistent volumes.
-fn kinds(sizes: &Sizes, tell: &mut dyn FnMut(Measurement)) -> Result<()> {
+/// Measures cycles in which every agent has a unique reservation label or persistent volume.
+fn kinds(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let (agents, frameworks) = if sizes.quick { (1_000, 100) } else { (10_000, 1_000) };
     let machine = machine()?;
     let labelled = |agent: usize| {
@@ -279,20 +280,21 @@ fn kinds(sizes: &Sizes, tell: &mut dyn FnMut(Measurement)) -> Result<()> {
     let volumes: Kind = ("allocator/volumes", &volumes, "a persistent volume");
     for (name, total, what) in [labels, volumes] {
         let conditions = Conditions::now()?;
-        let mut stage = Stage::new(frameworks, |_| "role".to_owned());
-        stage.join(agents, total);
-        let times = rounds(&mut stage, sizes.batches, None)?;
+        let mut fixture = Fixture::new(frameworks, |_| "role".to_owned());
+        fixture.join(agents, total);
+        let times = rounds(&mut fixture, sizes.batches, None)?;
         let note = format!(
             "a cycle of {agents} agents, each with {what}, and {frameworks} frameworks, median of {} rounds",
             times.len()
         );
-        tell(time(name, &times, conditions, note));
+        report(time(name, &times, conditions, note));
     }
     Ok(())
 }
 
-/// Mesos' `LargeAndSmallQuota`: as many agents as roles, of which two thirds have a small quota and a tenth a large one.
-fn quotas(sizes: &Sizes, tell: &mut dyn FnMut(Measurement)) -> Result<()> {
+/// A version of Mesos' `LargeAndSmallQuota`, with one agent per role. Every tenth role has a quota
+/// of five machines; the other roles have a quota of one machine.
+fn quotas(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let all = [
         (30, "allocator/quota-30", "Mesos 1.9: no figure"),
         (300, "allocator/quota-300", "Mesos 1.9: no figure"),
@@ -308,7 +310,7 @@ fn quotas(sizes: &Sizes, tell: &mut dyn FnMut(Measurement)) -> Result<()> {
         let mut times = Vec::new();
         let (mut made, mut idle) = (0, Duration::ZERO);
         for _ in 0..sizes.batches.min(5) {
-            let mut stage = Stage::new(*roles, |role| format!("role{role}"));
+            let mut fixture = Fixture::new(*roles, |role| format!("role{role}"));
             for role in 0..*roles {
                 let machines = if role % 10 == 0 { 5 } else { 1 };
                 let amounts = machine.quantities();
@@ -322,24 +324,24 @@ fn quotas(sizes: &Sizes, tell: &mut dyn FnMut(Measurement)) -> Result<()> {
                 let limits = BTreeMap::from_iter(
                     guarantees.iter().map(|(name, amount)| (name.clone(), amount)),
                 );
-                stage.allocator.set_quota(
-                    stage.now(),
+                fixture.allocator.set_quota(
+                    fixture.now(),
                     &format!("role{role}"),
                     Quota { guarantees, limits },
                 );
             }
-            stage.join(*roles, |_| machine.clone());
-            let (offers, time) = stage.cycle();
+            fixture.join(*roles, |_| machine.clone());
+            let (offers, time) = fixture.cycle();
             made = offers.len();
             times.push(ms(time));
-            idle = stage.cycle_now().1;
+            idle = fixture.cycle_now().1;
         }
         let note = format!(
             "{made} offers of {roles} agents in {roles} roles with a quota each, median of {} rounds; the cycle after it {:.1} us; {published}",
             times.len(),
             idle.as_secs_f64() * 1e6
         );
-        tell(time(name, &times, conditions, note));
+        report(time(name, &times, conditions, note));
     }
     Ok(())
 }

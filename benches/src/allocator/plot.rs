@@ -1,4 +1,4 @@
-//! Pictures for the docs.
+//! SVG plots for the docs.
 
 use std::path::PathBuf;
 
@@ -6,7 +6,7 @@ use anyhow::{Context, Result, anyhow};
 use plotters::coord::ranged1d::{AsRangedCoord, ValueFormatter};
 use plotters::prelude::*;
 
-/// One line of a picture.
+/// One series of a plot.
 pub struct Line {
     pub name: String,
     pub points: Vec<(f64, f64)>,
@@ -22,12 +22,12 @@ const COLORS: [RGBColor; 6] = [
     RGBColor(0x7f, 0x7f, 0x7f),
 ];
 
-/// `docs/NAME`, from wherever the bench is started in the repository.
+/// Returns the path of `docs/NAME`, independent of the working directory.
 pub fn in_docs(name: &str) -> PathBuf {
     PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs")).join(name)
 }
 
-/// Both axes logarithmic, with a mark at each point.
+/// Draws a plot with logarithmic axes and a marker at each point.
 pub fn log_log(file: &str, title: &str, labels: (&str, &str), lines: &[Line]) -> Result<()> {
     let (x, y) = (span(lines, |point| point.0), span(lines, |point| point.1));
     draw(
@@ -41,7 +41,7 @@ pub fn log_log(file: &str, title: &str, labels: (&str, &str), lines: &[Line]) ->
     )
 }
 
-/// From zero on, both axes linear.
+/// Draws a plot with linear axes that start at zero.
 pub fn linear(file: &str, title: &str, labels: (&str, &str), lines: &[Line]) -> Result<()> {
     let (x, y) = (span(lines, |point| point.0), span(lines, |point| point.1));
     draw(file, title, labels, lines, 0.0..x.1, 0.0..y.1 * 1.05, false)

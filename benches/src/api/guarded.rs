@@ -1,5 +1,6 @@
-//! What it costs that tasks are kept from what is not theirs, and everything else is on, too: two clusters side by side, each with
-//! a real agent, one open, and one with certificates, access control lists, confinement and filters of system calls.
+//! Measures the cost of all security features on launches. Compares two clusters with one real
+//! agent each: an open cluster, and a cluster with certificates, ACLs, confinement and seccomp
+//! filters.
 
 use anyhow::{Context, Result};
 use mezzo_sdk::Identity;
@@ -13,23 +14,23 @@ use crate::result::{Baseline, Goal, Measurement, median};
 
 pub struct Size {
     pub rounds: usize,
-    /// Run in each round.
+    /// Number of tasks per round.
     pub tasks: usize,
 }
 
-/// What limits a task and tells what it uses, and does not keep it from anything.
+/// Isolators that limit and measure resource use, without confinement or seccomp.
 const LIMITS_ONLY: &str = "--isolation=cpu,memory,pids,namespaces,ports,devices";
-const ROOM: &str = "cpus:4000;mem:4096000;disk:4000000";
+const AGENT_RESOURCES: &str = "cpus:4000;mem:4096000;disk:4000000";
 
 pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
     let keys = Keys::make()?;
     let open = Options {
-        resources: ROOM.to_owned(),
+        resources: AGENT_RESOURCES.to_owned(),
         agent_flags: vec![LIMITS_ONLY.to_owned()],
         ..Options::default()
     };
     let closed = Options {
-        resources: ROOM.to_owned(),
+        resources: AGENT_RESOURCES.to_owned(),
         master_flags: keys.of_master(),
         agent_flags: keys.of_agent(),
         ..Options::default()
@@ -39,7 +40,7 @@ pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
     measured.with_context(|| format!("logs: {}{}", open.logs(), closed.logs()))
 }
 
-/// The first offer tells that the agent is registered.
+/// Starts a cluster without waiting for the agent to register. The first offer signals that.
 fn start(options: Options) -> Result<Cluster> {
     let mut cluster = Cluster::prepare(options)?;
     cluster.start_master()?;
@@ -58,7 +59,7 @@ async fn on(
     let mut open = Load::subscribe(open.address(), 1, Runs::Nothing).await?;
     let mut closed = Load::subscribe_as(identity, closed.address(), 1, Runs::Nothing).await?;
     let mut took = [Vec::new(), Vec::new()];
-    // The first round warms everything up, and within one whoever comes second finds the machine warmer.
+    // Round 0 is a warm-up. Alternate the order, because the second run benefits from warm caches.
     for round in 0..=rounds {
         let mut sides = [(&mut closed, 0), (&mut open, 1)];
         sides.rotate_left(round % 2);

@@ -1,4 +1,4 @@
-//! Reading an answer to its last byte, as cheaply as a client can.
+//! A minimal HTTP client that reads whole responses with little overhead.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-/// Bytes taken from the kernel at a time.
+/// Size of the read buffer, in bytes.
 const PIECE: usize = 1024 * 1024;
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Copy)]
 pub enum Encoding {
@@ -25,15 +25,15 @@ impl Encoding {
     }
 }
 
-/// How long an answer took.
-pub struct Took {
+/// Timings and size of a response.
+pub struct Timings {
     pub first_byte: Duration,
     pub whole: Duration,
-    /// Of the body, with its framing.
+    /// Size of the body, including chunk framing.
     pub bytes: usize,
 }
 
-/// The head of a POST of a JSON call to `/api/v1`, and its body.
+/// Formats a POST of a JSON call to `/api/v1`.
 pub fn request(address: &str, call: &str, accept: Encoding, close: bool) -> String {
     let connection = if close { "close" } else { "keep-alive" };
     format!(
@@ -44,27 +44,32 @@ pub fn request(address: &str, call: &str, accept: Encoding, close: bool) -> Stri
     )
 }
 
-/// Reads the answer to a call to its end; `keep` gets the body's bytes, with its framing.
-pub fn read(address: &str, call: &str, accept: Encoding, keep: impl FnMut(&[u8])) -> Result<Took> {
+/// Sends a call and reads the whole response. `keep` receives the body, including chunk framing.
+pub fn read(
+    address: &str,
+    call: &str,
+    accept: Encoding,
+    keep: impl FnMut(&[u8]),
+) -> Result<Timings> {
     exchange(address, &request(address, call, accept, true), keep)
 }
 
-/// Reads the answer to a GET of a path to its end.
-pub fn get(address: &str, path: &str) -> Result<Took> {
+/// Sends a GET request and reads the whole response.
+pub fn get(address: &str, path: &str) -> Result<Timings> {
     let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
     exchange(address, &request, |_| {})
 }
 
-fn exchange(address: &str, request: &str, mut keep: impl FnMut(&[u8])) -> Result<Took> {
+fn exchange(address: &str, request: &str, mut keep: impl FnMut(&[u8])) -> Result<Timings> {
     let begin = Instant::now();
     let mut stream = TcpStream::connect(address).context("cannot connect")?;
-    stream.set_read_timeout(Some(PATIENCE)).context("cannot set a timeout")?;
+    stream.set_read_timeout(Some(TIMEOUT)).context("cannot set a timeout")?;
     stream.write_all(request.as_bytes()).context("cannot send the call")?;
     let mut piece = vec![0; PIECE];
     let (mut head, mut first_byte) = (Vec::new(), Duration::ZERO);
     let mut bytes = 0;
     loop {
-        let read = stream.read(&mut piece).context("the answer broke off")?;
+        let read = stream.read(&mut piece).context("cannot read the response")?;
         if read == 0 {
             break;
         }
@@ -84,10 +89,10 @@ fn exchange(address: &str, request: &str, mut keep: impl FnMut(&[u8])) -> Result
         keep(&body);
     }
     ensure!(bytes > 0, "an answer without a body: {}", String::from_utf8_lossy(&head));
-    Ok(Took { first_byte, whole: begin.elapsed(), bytes })
+    Ok(Timings { first_byte, whole: begin.elapsed(), bytes })
 }
 
-/// The floor: as many bytes from one thread to another over loopback, asked for by one byte.
+/// Measures the floor: sending `bytes` between two threads over loopback, after a one-byte request.
 pub fn floor(bytes: usize) -> Result<Duration> {
     let listener = TcpListener::bind("127.0.0.1:0").context("cannot listen")?;
     let address = listener.local_addr().context("no address")?;
@@ -103,7 +108,7 @@ pub fn floor(bytes: usize) -> Result<Duration> {
     let mut piece = vec![0; PIECE];
     let mut left = bytes;
     while left > 0 {
-        let read = stream.read(&mut piece).context("the floor broke off")?;
+        let read = stream.read(&mut piece).context("cannot read from the floor")?;
         ensure!(read > 0, "the floor ended early");
         left = left.saturating_sub(read);
     }
@@ -112,12 +117,12 @@ pub fn floor(bytes: usize) -> Result<Duration> {
     Ok(took)
 }
 
-/// Takes the framing of `Transfer-Encoding: chunked` off, piece by piece.
+/// An incremental decoder for `Transfer-Encoding: chunked`.
 #[derive(Debug, Default)]
 pub struct Chunks {
-    /// Of the chunk that has begun.
+    /// Bytes remaining in the current chunk.
     left: usize,
-    /// What is there of a line that says how long the next one is.
+    /// The partial size line of the next chunk.
     line: Vec<u8>,
 }
 
@@ -139,11 +144,11 @@ impl Chunks {
                 continue;
             }
             let line = std::mem::take(&mut self.line);
-            let text = std::str::from_utf8(&line).context("a chunk's length is no text")?.trim();
-            // The line that ends the chunk before is empty.
+            let text = std::str::from_utf8(&line).context("the chunk size is not UTF-8")?.trim();
+            // The CRLF after a chunk appears as an empty line.
             if !text.is_empty() {
                 self.left = usize::from_str_radix(text, 16)
-                    .with_context(|| format!("a chunk's length is `{text}`"))?;
+                    .with_context(|| format!("invalid chunk size `{text}`"))?;
             }
         }
         Ok(())
@@ -155,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn chunks_are_put_together_however_they_are_cut() {
+    fn decodes_chunks_at_any_split() {
         let wire = b"3\r\nabc\r\nA\r\n0123456789\r\n0\r\n\r\n";
         for cut in 1..wire.len() {
             let (mut chunks, mut content) = (Chunks::default(), Vec::new());

@@ -1,4 +1,4 @@
-//! Frameworks that launch tasks: so many, or so many a second.
+//! A load generator: frameworks that launch a fixed number of tasks, or tasks at a fixed rate.
 
 use std::collections::{HashMap, VecDeque};
 use std::pin::Pin;
@@ -10,28 +10,29 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use mezzo_sdk::v1::{Offer, TaskState};
 use mezzo_sdk::{
-    CallError, Calls, Event, Events, Framework, Identity, Room, Scheduler, Task, is_terminal,
+    CallError, Calls, Event, Events, Framework, Identity, OfferCapacity, Scheduler, Task,
+    is_terminal,
 };
 use mezzo_types::IdSource;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
-/// For anything that is awaited: far beyond what it should take.
-const PATIENCE: Duration = Duration::from_secs(900);
-/// Between two looks at how many tasks are due.
+/// A generous timeout for every wait.
+const TIMEOUT: Duration = Duration::from_secs(900);
+/// Interval at which the generator adds due tasks.
 const PACE: Duration = Duration::from_millis(5);
 
-/// How long tasks run.
+/// The run time of tasks.
 #[derive(Clone, Copy, Debug)]
 pub enum Runs {
     Forever,
-    /// They end at once.
+    /// Tasks end immediately.
     Nothing,
-    /// Normal with this mean, and a third of it as the deviation.
+    /// Normally distributed, with this mean in seconds and a third of it as the standard deviation.
     About(f64),
 }
 
-/// What all frameworks have come to.
+/// Task counts, summed over all frameworks.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counts {
     pub launched: u64,
@@ -40,25 +41,25 @@ pub struct Counts {
     pub ended: u64,
 }
 
-/// Times of tasks while they are recorded, in microseconds.
+/// Recorded task latencies, in microseconds.
 #[derive(Debug, Default)]
 pub struct Recorded {
-    /// From ACCEPT to TASK_RUNNING.
+    /// Time from ACCEPT to TASK_RUNNING.
     pub to_running: Vec<u64>,
-    /// From ACCEPT to TASK_FINISHED, beyond what the task runs.
+    /// Time from ACCEPT to TASK_FINISHED, minus the task's run time.
     pub beyond_run: Vec<u64>,
 }
 
 #[derive(Debug)]
-struct Board {
+struct Shared {
     counts: watch::Sender<Counts>,
     recorded: Mutex<Option<Recorded>>,
 }
 
 pub struct Load {
-    board: Arc<Board>,
+    shared: Arc<Shared>,
     counts: watch::Receiver<Counts>,
-    /// Tasks that are due: whoever holds an offer takes some.
+    /// One permit per task to launch. Frameworks that hold an offer take the permits.
     due: Arc<Semaphore>,
     stop: watch::Sender<bool>,
     working: JoinSet<Result<()>>,
@@ -77,24 +78,25 @@ struct Worker {
     runs: Runs,
     calls: Calls,
     events: Events,
-    board: Arc<Board>,
+    shared: Arc<Shared>,
     due: Arc<Semaphore>,
     stopped: watch::Receiver<bool>,
     launched: u64,
     offers: VecDeque<Offer>,
     tasks: HashMap<String, Scheduled>,
     answers: FuturesUnordered<Answer>,
-    chance: IdSource,
+    random: IdSource,
 }
 
 impl Load {
-    /// Subscribes the frameworks; nothing is due yet. They keep what they are offered, so they had better come before the
-    /// agents: one that came first of all would be offered all there is.
+    /// Subscribes the frameworks without launching anything. Call this before agents join: the
+    /// frameworks hold their offers, so the first to subscribe would otherwise get the whole
+    /// cluster.
     pub async fn subscribe(master: &str, frameworks: usize, runs: Runs) -> Result<Load> {
         Load::subscribe_as(Identity::default(), master, frameworks, runs).await
     }
 
-    /// The same for a master that wants to know them.
+    /// Like `subscribe`, but authenticates with `identity`.
     pub async fn subscribe_as(
         identity: Identity,
         master: &str,
@@ -102,7 +104,7 @@ impl Load {
         runs: Runs,
     ) -> Result<Load> {
         let (counts, seen) = watch::channel(Counts::default());
-        let board = Arc::new(Board { counts, recorded: Mutex::new(None) });
+        let shared = Arc::new(Shared { counts, recorded: Mutex::new(None) });
         let due = Arc::new(Semaphore::new(0));
         let (stop, stopped) = watch::channel(false);
         let mut working = JoinSet::new();
@@ -116,26 +118,26 @@ impl Load {
                 runs,
                 calls,
                 events,
-                board: Arc::clone(&board),
+                shared: Arc::clone(&shared),
                 due: Arc::clone(&due),
                 stopped: stopped.clone(),
                 launched: 0,
                 offers: VecDeque::new(),
                 tasks: HashMap::new(),
                 answers: FuturesUnordered::new(),
-                chance: IdSource::new([name as u64, 1]),
+                random: IdSource::new([name as u64, 1]),
             };
             working.spawn(worker.work());
         }
-        Ok(Load { board, counts: seen, due, stop, working })
+        Ok(Load { shared, counts: seen, due, stop, working })
     }
 
-    /// So many tasks more, as soon as offers hold them.
+    /// Requests `tasks` more tasks, to be launched as soon as offers allow.
     pub fn order(&self, tasks: usize) {
         self.due.add_permits(tasks);
     }
 
-    /// Orders tasks at a rate, for a time, whatever becomes of them.
+    /// Requests tasks at a fixed rate for `time`, without waiting for them (open loop).
     pub async fn order_for(&mut self, per_second: u32, time: Duration) -> Result<()> {
         let begin = Instant::now();
         let mut ordered = 0;
@@ -154,26 +156,28 @@ impl Load {
         *self.counts.borrow()
     }
 
-    /// Waits until the counts are so.
-    pub async fn until(&mut self, what: &str, so: impl Fn(&Counts) -> bool) -> Result<()> {
+    /// Waits until the counts satisfy the predicate.
+    pub async fn until(&mut self, what: &str, predicate: impl Fn(&Counts) -> bool) -> Result<()> {
         let mut counts = self.counts.clone();
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         loop {
-            // A worker that failed says so within the second.
-            let waited =
-                tokio::time::timeout(Duration::from_secs(1), counts.wait_for(|counts| so(counts)));
+            // Check for failed workers every second.
+            let waited = tokio::time::timeout(
+                Duration::from_secs(1),
+                counts.wait_for(|counts| predicate(counts)),
+            );
             if let Ok(seen) = waited.await {
                 seen.context("all frameworks have ended")?;
                 return Ok(());
             }
             self.check()?;
             if Instant::now() > end {
-                bail!("waited {} s for {what}: {:?}", PATIENCE.as_secs(), self.counts());
+                bail!("waited {} s for {what}: {:?}", TIMEOUT.as_secs(), self.counts());
             }
         }
     }
 
-    /// Whether all frameworks still work.
+    /// Fails if a framework has stopped.
     fn check(&mut self) -> Result<()> {
         match self.working.try_join_next() {
             None => Ok(()),
@@ -183,14 +187,14 @@ impl Load {
         }
     }
 
-    /// From here on times are kept.
+    /// Starts recording latencies.
     pub fn record(&self) {
-        *lock(&self.board.recorded) = Some(Recorded::default());
+        *lock(&self.shared.recorded) = Some(Recorded::default());
     }
 
-    /// Those kept since `record`.
+    /// Stops recording and returns the latencies.
     pub fn recorded(&self) -> Recorded {
-        lock(&self.board.recorded).take().unwrap_or_default()
+        lock(&self.shared.recorded).take().unwrap_or_default()
     }
 
     /// Tears the frameworks down.
@@ -211,10 +215,10 @@ impl Worker {
             tokio::select! {
                 event = self.events.next() => {
                     let event = event.context("the subscription ended")?;
-                    self.hear(event)?;
+                    self.handle(event)?;
                 }
                 permit = due.acquire(), if !self.offers.is_empty() => {
-                    permit.context("nothing is ever due again")?.forget();
+                    permit.context("the semaphore of due tasks was closed")?.forget();
                     self.place();
                 }
                 _ = self.stopped.changed() => break,
@@ -226,7 +230,7 @@ impl Worker {
         self.calls.teardown().await.context("cannot tear down")
     }
 
-    fn hear(&mut self, event: Event) -> Result<()> {
+    fn handle(&mut self, event: Event) -> Result<()> {
         match event {
             Event::Offers(offers) => self.offers.extend(offers),
             Event::Rescinded(id) => self.offers.retain(|offer| offer.id != id),
@@ -236,18 +240,18 @@ impl Worker {
                 if state == TaskState::TaskRunning && !task.running {
                     task.running = true;
                     let waited = micros(task.accepted.elapsed());
-                    self.board.note(|recorded| recorded.to_running.push(waited));
-                    self.board.counts.send_modify(|counts| counts.started += 1);
+                    self.shared.note(|recorded| recorded.to_running.push(waited));
+                    self.shared.counts.send_modify(|counts| counts.started += 1);
                 }
                 if is_terminal(state) {
                     if state != TaskState::TaskFinished {
-                        bail!("a task ended otherwise: {status:?}");
+                        bail!("a task did not finish successfully: {status:?}");
                     }
                     let runs = task.runs.unwrap_or_default();
                     let beyond = micros(task.accepted.elapsed().saturating_sub(runs));
-                    self.board.note(|recorded| recorded.beyond_run.push(beyond));
+                    self.shared.note(|recorded| recorded.beyond_run.push(beyond));
                     self.tasks.remove(&status.task_id.value);
-                    self.board.counts.send_modify(|counts| counts.ended += 1);
+                    self.shared.counts.send_modify(|counts| counts.ended += 1);
                 }
             }
             Event::Disconnected { reason } => bail!("the master disconnected: {reason}"),
@@ -256,15 +260,16 @@ impl Worker {
         Ok(())
     }
 
-    /// Puts the task that was taken, and more if they are due, on the first offer at hand.
+    /// Launches the task whose permit was acquired on the oldest offer, with any other due tasks
+    /// that fit.
     fn place(&mut self) {
         let Some(offer) = self.offers.pop_front() else { return self.due.add_permits(1) };
-        let mut room = Room::of(&offer);
+        let mut capacity = OfferCapacity::of(&offer);
         let (mut placed, mut ids) = (Vec::new(), Vec::new());
         let mut taken = 1;
         while taken > 0 {
             let (task, runs) = self.task(placed.len());
-            let Some(info) = room.fit(&task) else { break };
+            let Some(info) = capacity.fit(&task) else { break };
             ids.push((task.id().to_owned(), runs));
             placed.push(info);
             taken -= 1;
@@ -276,11 +281,11 @@ impl Worker {
         self.due.add_permits(taken);
         let accepted = Instant::now();
         self.launched += placed.len() as u64;
-        self.board.counts.send_modify(|counts| counts.launched += placed.len() as u64);
+        self.shared.counts.send_modify(|counts| counts.launched += placed.len() as u64);
         let scheduled = |runs| Scheduled { accepted, runs, running: false };
         self.tasks.extend(ids.into_iter().map(|(id, runs)| (id, scheduled(runs))));
         let calls = self.calls.clone();
-        // An offer with room for nothing is declined, and comes again when there is more.
+        // If no task fits, this declines the offer. It is repeated when more resources are free.
         self.answers.push(Box::pin(async move { calls.launch(&offer, placed).await }));
     }
 
@@ -298,14 +303,14 @@ impl Worker {
         }
     }
 
-    /// About normal with mean 0 and deviation 1: twelve uniform numbers, added up.
+    /// Approximates a standard normal variable by summing twelve uniform variables.
     fn normal(&mut self) -> f64 {
         let uniform = |bits: u64| (bits >> 11) as f64 / (1u64 << 53) as f64;
-        (0..12).map(|_| uniform(self.chance.next_u64())).sum::<f64>() - 6.0
+        (0..12).map(|_| uniform(self.random.next_u64())).sum::<f64>() - 6.0
     }
 }
 
-impl Board {
+impl Shared {
     fn note(&self, note: impl FnOnce(&mut Recorded)) {
         if let Some(recorded) = &mut *lock(&self.recorded) {
             note(recorded);
@@ -317,7 +322,7 @@ fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Nothing is left half done where a panic could happen under it.
+/// Locks and ignores poisoning: no critical section leaves the data half updated.
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

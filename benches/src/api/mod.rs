@@ -1,22 +1,22 @@
-//! `api`: what a master bears: large states read, many watchers, pollers beside launches, and tens of
-//! thousands of agents.
+//! `api`: measures a master under load: large states, many watchers, pollers during launches, and
+//! tens of thousands of agents.
 //!
-//! The master is a process of its own and real; so are the frameworks and the protocol. The agents are
-//! simulated (`mezzo-agent-simulated`), in another process: nothing is executed, a task runs from its
-//! launch for as long as its command says. Only `guarded` has real ones.
+//! The master process, the frameworks and the protocol are real. The agents are simulated in
+//! another process (`mezzo-agent-simulated`): they execute nothing, and a task lasts as long as its
+//! command specifies. Only `guarded` uses real agents.
 //!
-//! - `stage`: a master with simulated agents.
-//! - `load`: frameworks that launch tasks at a rate, or so many.
-//! - `http`: reading an answer to its last byte; events as they come.
-//! - `state`, `watchers`, `pollers`, `scale`, `secured`, `guarded`: one question each.
+//! - `fixture`: a master with simulated agents.
+//! - `load`: frameworks that launch tasks.
+//! - `http`: a minimal HTTP client.
+//! - `state`, `watchers`, `pollers`, `scale`, `secured`, `guarded`: one benchmark each.
 
+mod fixture;
 mod guarded;
 mod http;
 mod load;
 mod pollers;
 mod scale;
 mod secured;
-mod stage;
 mod state;
 mod watchers;
 
@@ -27,7 +27,7 @@ use anyhow::{Context, Result};
 use crate::launch;
 use crate::result::Measurement;
 
-/// How much of everything there is.
+/// The sizes of all API benchmarks.
 struct Sizes {
     state: state::Size,
     watchers: watchers::Size,
@@ -37,7 +37,7 @@ struct Sizes {
     guarded: guarded::Size,
 }
 
-/// What the docs quote, and a part of it that takes minutes.
+/// Selects the full sizes that the docs quote, or the quick sizes, which take minutes.
 fn sizes(sizes: &launch::Sizes) -> &'static Sizes {
     if sizes.quick { &QUICK } else { &FULL }
 }
@@ -76,51 +76,51 @@ static QUICK: Sizes = Sizes {
     guarded: guarded::Size { rounds: 9, tasks: 100 },
 };
 
-/// What the bench says with each figure.
-type Tell<'a> = &'a mut dyn FnMut(Measurement);
+/// The callback that receives each measurement.
+type Report<'a> = &'a mut dyn FnMut(Measurement);
 
 /// `api/state`.
 ///
 /// # Errors
-/// As all of these: when master or agents cannot be started, or do not do what was asked.
-pub fn state(all: &launch::Sizes, tell: Tell<'_>) -> Result<()> {
-    run("state", state::measure(&sizes(all).state), tell)
+/// Like all benchmarks here, fails if the master or the agents cannot start or misbehave.
+pub fn state(all: &launch::Sizes, report: Report<'_>) -> Result<()> {
+    run("state", state::measure(&sizes(all).state), report)
 }
 
 /// `api/watchers`.
-pub fn watchers(all: &launch::Sizes, tell: Tell<'_>) -> Result<()> {
-    run("watchers", watchers::measure(&sizes(all).watchers), tell)
+pub fn watchers(all: &launch::Sizes, report: Report<'_>) -> Result<()> {
+    run("watchers", watchers::measure(&sizes(all).watchers), report)
 }
 
 /// `api/pollers`.
-pub fn pollers(all: &launch::Sizes, tell: Tell<'_>) -> Result<()> {
-    run("pollers", pollers::measure(&sizes(all).pollers), tell)
+pub fn pollers(all: &launch::Sizes, report: Report<'_>) -> Result<()> {
+    run("pollers", pollers::measure(&sizes(all).pollers), report)
 }
 
 /// `api/scale`.
-pub fn scale(all: &launch::Sizes, tell: Tell<'_>) -> Result<()> {
-    run("scale", scale::measure(&sizes(all).scale), tell)
+pub fn scale(all: &launch::Sizes, report: Report<'_>) -> Result<()> {
+    run("scale", scale::measure(&sizes(all).scale), report)
 }
 
 /// `api/secured`.
-pub fn secured(all: &launch::Sizes, tell: Tell<'_>) -> Result<()> {
-    run("secured", secured::measure(&sizes(all).secured), tell)
+pub fn secured(all: &launch::Sizes, report: Report<'_>) -> Result<()> {
+    run("secured", secured::measure(&sizes(all).secured), report)
 }
 
 /// `api/guarded`.
-pub fn guarded(all: &launch::Sizes, tell: Tell<'_>) -> Result<()> {
-    run("guarded", guarded::measure(&sizes(all).guarded), tell)
+pub fn guarded(all: &launch::Sizes, report: Report<'_>) -> Result<()> {
+    run("guarded", guarded::measure(&sizes(all).guarded), report)
 }
 
 fn run(
     name: &str,
     work: impl Future<Output = Result<Vec<Measurement>>>,
-    tell: Tell<'_>,
+    report: Report<'_>,
 ) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.context("cannot start the runtime")?;
     let measured = runtime.block_on(work).with_context(|| format!("bench `api/{name}` failed"))?;
-    measured.into_iter().for_each(tell);
+    measured.into_iter().for_each(report);
     Ok(())
 }
 
@@ -128,7 +128,7 @@ fn run(
 mod tests {
     use super::*;
 
-    /// Each question is asked of a small cluster: no time is judged, but every answer is checked.
+    /// Runs a benchmark on a small cluster. Checks the responses but not the timings.
     fn small<F: Future<Output = Result<Vec<Measurement>>>>(work: F) -> Vec<&'static str> {
         let mut names = Vec::new();
         run("small", work, &mut |measurement| names.push(measurement.name)).expect("measured");
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_is_read_whole() {
+    fn state_bench_reads_complete_state() {
         let size = state::Size { agents: 20, tasks_per_agent: 3, frameworks: 2, reads: 2 };
         let names = small(state::measure(&size));
         for name in ["api/state", "api/state-json", "api/legacy-state", "api/legacy-tasks"] {
@@ -145,25 +145,25 @@ mod tests {
     }
 
     #[test]
-    fn pollers_and_launches_go_on_beside_each_other() {
+    fn pollers_bench_runs() {
         let size = pollers::Size { agents: 20, pollers: 3, rounds: 2, tasks: 20 };
         assert_eq!(small(pollers::measure(&size)).len(), 2);
     }
 
     #[test]
-    fn open_and_closed_masters_are_compared() {
+    fn secured_bench_runs() {
         let size = secured::Size { agents: 5, rounds: 2, tasks: 20, calls: 3 };
         assert_eq!(small(secured::measure(&size)).len(), 3);
     }
 
     #[test]
-    fn open_and_closed_agents_are_compared() {
+    fn guarded_bench_runs() {
         let size = guarded::Size { rounds: 2, tasks: 5 };
         assert_eq!(small(guarded::measure(&size)), ["api/guarded-launches"]);
     }
 
     #[test]
-    fn simulated_agents_run_what_many_frameworks_launch() {
+    fn scale_bench_runs() {
         let size = scale::Size {
             agents: 20,
             frameworks: 3,

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
+use super::fixture::Fixture;
 use super::http::{self, Encoding};
 use super::load::{Load, Runs};
-use super::stage::Stage;
 use crate::conditions::Conditions;
 use crate::result::{Baseline, Goal, Measurement, median};
 
@@ -16,31 +16,30 @@ pub struct Size {
     pub agents: u32,
     pub pollers: usize,
     pub rounds: usize,
-    /// Launched in each round.
+    /// Number of tasks per round.
     pub tasks: usize,
 }
 
 const CALL: &str = r#"{"type":"GET_STATE"}"#;
-/// As a person's browser or a monitoring system asks.
+/// The polling interval of a browser or a monitoring system.
 const CALM: Duration = Duration::from_secs(1);
 const FRAMEWORKS: usize = 10;
 
 pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
-    let mut stage = Stage::set()?;
-    let measured = on(&mut stage, size).await;
-    measured.with_context(|| format!("logs: {}", stage.logs()))
+    let mut fixture = Fixture::start()?;
+    let measured = on(&mut fixture, size).await;
+    measured.with_context(|| format!("logs: {}", fixture.logs()))
 }
 
-async fn on(stage: &mut Stage, size: &Size) -> Result<Vec<Measurement>> {
-    let mut load = Load::subscribe(stage.address(), FRAMEWORKS, Runs::Nothing).await?;
-    stage.join(size.agents, "cpus:16;mem:16384")?;
-    // The first batch fills what the master remembers of ended tasks.
+async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
+    let mut load = Load::subscribe(fixture.address(), FRAMEWORKS, Runs::Nothing).await?;
+    fixture.join(size.agents, "cpus:16;mem:16384")?;
+    // The first batch fills the master's history of completed tasks.
     batch(&mut load, size.tasks).await?;
     let mut rows = Vec::new();
     for (name, pause, goal, how) in [
         ("api/pollers", CALM, Some(Goal::AtMost(1.05)), "each once a second"),
-        // These and the launches divide the processors among themselves: no answer is so cheap that a client could
-        // not ask for more.
+        // No goal: unthrottled pollers compete with launches for CPU, however cheap a response is.
         ("api/pollers-eager", Duration::ZERO, None, "each again as soon as it has its answer"),
     ] {
         eprintln!("  {} pollers, {how}", size.pollers);
@@ -49,7 +48,7 @@ async fn on(stage: &mut Stage, size: &Size) -> Result<Vec<Measurement>> {
         let mut polls = 0;
         for _ in 0..size.rounds {
             without.push(batch(&mut load, size.tasks).await?.as_secs_f64());
-            let pollers = Pollers::start(stage.address(), size.pollers, pause);
+            let pollers = Pollers::start(fixture.address(), size.pollers, pause);
             let took = batch(&mut load, size.tasks).await;
             polls += pollers.end()?;
             with.push(took?.as_secs_f64());
@@ -80,7 +79,7 @@ async fn on(stage: &mut Stage, size: &Size) -> Result<Vec<Measurement>> {
     Ok(rows)
 }
 
-/// So many tasks from their launch to their end.
+/// Runs `tasks` tasks to completion and returns the elapsed time.
 pub async fn batch(load: &mut Load, tasks: usize) -> Result<Duration> {
     let aim = load.counts().ended + tasks as u64;
     let begin = Instant::now();
@@ -101,7 +100,7 @@ impl Pollers {
         let threads = (0..count).map(|number| {
             let (stop, polls, address) =
                 (Arc::clone(&stop), Arc::clone(&polls), address.to_owned());
-            // Not all in one moment: they do not know of each other.
+            // Stagger the pollers, like independent clients.
             let phase =
                 pause * u32::try_from(number).unwrap_or(0) / u32::try_from(count).unwrap_or(1);
             std::thread::spawn(move || {
@@ -117,7 +116,7 @@ impl Pollers {
         Pollers { threads: threads.collect(), stop, polls }
     }
 
-    /// How many answers they got.
+    /// Stops the pollers and returns the number of responses.
     fn end(self) -> Result<u64> {
         self.stop.store(true, Ordering::Relaxed);
         for thread in self.threads {

@@ -1,15 +1,15 @@
-//! The load of the paper on Mesos (NSDI 2011, §6.5): tens of thousands of agents with two tasks at most,
-//! tasks of about 30 s, two hundred frameworks that launch as tasks end.
+//! The workload of the Mesos paper (NSDI 2011, §6.5): tens of thousands of agents with up to two
+//! tasks each, tasks of about 30 s, and 200 frameworks.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use mezzo_sdk::v1::TaskState;
-use mezzo_sdk::{Event, Framework, Room, Scheduler, Task};
+use mezzo_sdk::{Event, Framework, OfferCapacity, Scheduler, Task};
 use tokio::task::JoinSet;
 
+use super::fixture::Fixture;
 use super::load::{Load, Runs};
-use super::stage::Stage;
 use crate::conditions::Conditions;
 use crate::counters;
 use crate::result::{Goal, Measurement, Times};
@@ -18,33 +18,33 @@ pub struct Size {
     pub agents: u32,
     pub frameworks: usize,
     pub launches_per_second: u32,
-    /// A rate that is measured first, at which the machine is not full.
+    /// A lower rate that does not saturate the machine. Measured first.
     pub calm_per_second: u32,
-    /// Of a task; the deviation is a third of it.
+    /// Mean run time of a task. The standard deviation is a third of the mean.
     pub mean_s: f64,
     pub warm_up_s: u32,
     pub seconds: u32,
 }
 
-/// New frameworks that come in the midst of it, each with one task.
+/// Number of frameworks that subscribe under load and run one task each.
 const NEWCOMERS: u32 = 5;
-/// What their task runs, at most: as in the paper, where there is time for it.
+/// Run time of their task, as in the paper. Short benchmark runs reduce it.
 const NEWCOMER_RUNS: Duration = Duration::from_secs(10);
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const MIB: f64 = 1024.0;
 
 pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
-    let mut stage = Stage::set()?;
-    let measured = on(&mut stage, size).await;
-    measured.with_context(|| format!("logs: {}", stage.logs()))
+    let mut fixture = Fixture::start()?;
+    let measured = on(&mut fixture, size).await;
+    measured.with_context(|| format!("logs: {}", fixture.logs()))
 }
 
-async fn on(stage: &mut Stage, size: &Size) -> Result<Vec<Measurement>> {
+async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
     let mut load =
-        Load::subscribe(stage.address(), size.frameworks, Runs::About(size.mean_s)).await?;
+        Load::subscribe(fixture.address(), size.frameworks, Runs::About(size.mean_s)).await?;
     eprintln!("  {} agents", size.agents);
-    stage.join(size.agents, "cpus:2;mem:2048")?;
-    let (master, simulators) = (stage.master()?, stage.simulators()?);
+    fixture.join(size.agents, "cpus:2;mem:2048")?;
+    let (master, simulators) = (fixture.master()?, fixture.simulators()?);
     let idle = [counters::resident_kib(master)?, counters::resident_kib(simulators)?];
     let (calm_rate, calm) = calmly(&mut load, size).await?;
     eprintln!("  {} launches/s", size.launches_per_second);
@@ -56,7 +56,7 @@ async fn on(stage: &mut Stage, size: &Size) -> Result<Vec<Measurement>> {
     let mut newcomers = JoinSet::new();
     let time = Duration::from_secs(size.seconds.into());
     for number in 0..NEWCOMERS {
-        let (address, wait) = (stage.address().to_owned(), time / NEWCOMERS / 2 * number);
+        let (address, wait) = (fixture.address().to_owned(), time / NEWCOMERS / 2 * number);
         newcomers.spawn(newcomer(address, wait, NEWCOMER_RUNS.min(time / 4)));
     }
     let begin = Instant::now();
@@ -168,7 +168,7 @@ async fn on(stage: &mut Stage, size: &Size) -> Result<Vec<Measurement>> {
         ),
         row(
             "api/scale-memory-agent",
-            (idle[0] - stage.empty_kib) / f64::from(agents),
+            (idle[0] - fixture.empty_kib) / f64::from(agents),
             "KiB/agent",
             Some(Goal::AtMost(20.0)),
             format!(
@@ -179,18 +179,19 @@ async fn on(stage: &mut Stage, size: &Size) -> Result<Vec<Measurement>> {
         ),
         row(
             "api/scale-join",
-            f64::from(agents) / stage.joined().as_secs_f64(),
+            f64::from(agents) / fixture.joined().as_secs_f64(),
             "agents/s",
             None,
             format!(
                 "from the start of the simulators until all {agents} agents were registered: {:.1} s",
-                stage.joined().as_secs_f64(),
+                fixture.joined().as_secs_f64(),
             ),
         ),
     ])
 }
 
-/// Tasks started a second at the calm rate, and the times from ACCEPT to TASK_RUNNING.
+/// Runs at the lower rate. Returns the tasks started per second and the times from ACCEPT to
+/// TASK_RUNNING.
 async fn calmly(load: &mut Load, size: &Size) -> Result<(f64, Times)> {
     let rate = size.calm_per_second;
     eprintln!("  {rate} launches/s");
@@ -210,7 +211,7 @@ fn times(micros: Vec<u64>) -> Times {
     Times::from_iter(micros.into_iter().map(Duration::from_micros))
 }
 
-/// A framework with one task: what it takes beyond the task's own time.
+/// Runs a new framework with one task. Returns the total time minus the task's run time.
 async fn newcomer(master: String, wait: Duration, runs: Duration) -> Result<Duration> {
     tokio::time::sleep(wait).await;
     let begin = Instant::now();
@@ -220,14 +221,18 @@ async fn newcomer(master: String, wait: Duration, runs: Duration) -> Result<Dura
     let task = task.shell(format!("sleep {}", runs.as_secs_f64()));
     let mut launched = false;
     loop {
-        let event = tokio::time::timeout(PATIENCE, events.next()).await;
-        match event.context("the master tells a newcomer nothing")?.context("it ended")? {
+        let event = tokio::time::timeout(TIMEOUT, events.next()).await;
+        match event
+            .context("a new framework timed out waiting for an event")?
+            .context("it ended")?
+        {
             Event::Offers(offers) => {
                 for offer in offers {
-                    let placed = Room::of(&offer).fit(&task).filter(|_| !launched);
+                    let placed = OfferCapacity::of(&offer).fit(&task).filter(|_| !launched);
                     if placed.is_some() {
                         launched = true;
-                        // Having the least, it would go on being offered all that becomes free.
+                        // With the smallest share, this framework would keep receiving all freed
+                        // resources.
                         calls.suppress(Vec::new()).await?;
                     }
                     calls.launch(&offer, placed.into_iter().collect()).await?;
@@ -238,6 +243,6 @@ async fn newcomer(master: String, wait: Duration, runs: Duration) -> Result<Dura
         }
     }
     let took = begin.elapsed().saturating_sub(runs);
-    calls.teardown().await.context("a newcomer cannot leave")?;
+    calls.teardown().await.context("cannot tear down a new framework")?;
     Ok(took)
 }

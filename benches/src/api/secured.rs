@@ -1,5 +1,5 @@
-//! What it costs that callers prove who they are, may do what they do, and are heard by nobody else: two masters side by side, one
-//! open, and one with certificates for everybody and access control lists.
+//! Measures the cost of authentication, authorization and TLS. Compares an open master with a
+//! master that uses client certificates and ACLs.
 
 use std::process::Command;
 use std::time::Instant;
@@ -9,23 +9,23 @@ use mezzo_sdk::{Identity, IdentityFlags, Master, Transport};
 use mezzo_tests::binary;
 use tempfile::TempDir;
 
+use super::fixture::Fixture;
 use super::load::{Load, Runs};
 use super::pollers::batch;
-use super::stage::Stage;
 use crate::conditions::Conditions;
 use crate::result::{Baseline, Goal, Measurement};
 
 pub struct Size {
     pub agents: u32,
     pub rounds: usize,
-    /// Launched in each round.
+    /// Number of tasks per round.
     pub tasks: usize,
-    /// Connections made, and calls on one of them, in each round.
+    /// Number of new connections per round, and of calls on a single connection.
     pub calls: usize,
 }
 
 const FRAMEWORKS: usize = 10;
-/// The last rule is the one that counts.
+/// Only the last `run_tasks` rule matches, so all rules are evaluated.
 const ACLS: &str = r#"{
     "permissive": false,
     "register_frameworks": [{"principals": {"values": ["bench"]}, "roles": {"type": "ANY"}}],
@@ -38,29 +38,29 @@ const ACLS: &str = r#"{
     "view_roles": [{"principals": {"values": ["bench"]}, "roles": {"type": "ANY"}}]
 }"#;
 
-/// One of the two masters, and how it is spoken to.
+/// One of the two masters, with its client identity and load.
 struct Side {
-    stage: Stage,
+    fixture: Fixture,
     identity: Identity,
     load: Load,
 }
 
 impl Side {
-    async fn new(stage: Stage, identity: Identity, size: &Size) -> Result<Side> {
+    async fn new(fixture: Fixture, identity: Identity, size: &Size) -> Result<Side> {
         let frameworks =
-            Load::subscribe_as(identity.clone(), stage.address(), FRAMEWORKS, Runs::Nothing);
-        let mut side = Side { load: frameworks.await?, stage, identity };
-        side.stage.join(size.agents, "cpus:16;mem:16384")?;
+            Load::subscribe_as(identity.clone(), fixture.address(), FRAMEWORKS, Runs::Nothing);
+        let mut side = Side { load: frameworks.await?, fixture, identity };
+        side.fixture.join(size.agents, "cpus:16;mem:16384")?;
         batch(&mut side.load, size.tasks).await?;
         Ok(side)
     }
 
     async fn connect(&self) -> Result<Master> {
         let identity = self.identity.clone();
-        Ok(Master::connect_as(identity, Transport::Grpc, self.stage.address()).await?)
+        Ok(Master::connect_as(identity, Transport::Grpc, self.fixture.address()).await?)
     }
 
-    /// Seconds for so many connections, each with a call; and for as many calls on one of them.
+    /// Returns the seconds for `calls` calls on new connections, and on a single connection.
     async fn ask(&self, calls: usize) -> Result<[f64; 2]> {
         let begin = Instant::now();
         for _ in 0..calls {
@@ -78,15 +78,15 @@ impl Side {
 
 pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
     let keys = Keys::make()?;
-    let mut open = Side::new(Stage::set()?, Identity::default(), size).await?;
-    let stage = Stage::set_with(keys.of_master(), keys.of_agent())?;
-    let mut closed = Side::new(stage, keys.identity()?, size).await?;
+    let mut open = Side::new(Fixture::start()?, Identity::default(), size).await?;
+    let fixture = Fixture::start_with(keys.of_master(), keys.of_agent())?;
+    let mut closed = Side::new(fixture, keys.identity()?, size).await?;
 
     let conditions = Conditions::now()?;
     let mut rounds: [[Vec<f64>; 2]; 3] = Default::default();
     for round in 0..size.rounds {
         let mut sides = [(&mut closed, 0), (&mut open, 1)];
-        // Whoever comes second finds the machine warmer.
+        // Alternate the order, because the second run benefits from warm caches.
         sides.rotate_left(round % 2);
         for (side, of) in sides {
             rounds[0][of].push(batch(&mut side.load, size.tasks).await?.as_secs_f64());
@@ -128,7 +128,7 @@ pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
     Ok(rounds.into_iter().zip(rows).map(row).collect())
 }
 
-/// Certificates for everybody on loopback, and access control lists.
+/// An ACL file, and one loopback certificate that all processes share.
 pub struct Keys {
     directory: TempDir,
 }
@@ -142,7 +142,7 @@ impl Keys {
             .arg(directory.path());
         let made = mezzo.output().context("cannot run mezzo certs")?;
         ensure!(made.status.success(), "mezzo certs: {}", String::from_utf8_lossy(&made.stderr));
-        std::fs::write(directory.path().join("acls"), ACLS).context("cannot write the lists")?;
+        std::fs::write(directory.path().join("acls"), ACLS).context("cannot write the ACLs")?;
         Ok(Keys { directory })
     }
 

@@ -1,4 +1,4 @@
-//! GET_STATE of a large cluster, read whole.
+//! Measures GET_STATE on a large cluster.
 
 use std::time::Duration;
 
@@ -6,9 +6,9 @@ use anyhow::{Context, Result, ensure};
 use mezzo_sdk::v1::master::Response;
 use prost::Message;
 
+use super::fixture::Fixture;
 use super::http::{self, Encoding};
 use super::load::{Load, Runs};
-use super::stage::Stage;
 use crate::conditions::Conditions;
 use crate::counters;
 use crate::result::{Baseline, Goal, Measurement, Times, median};
@@ -20,7 +20,7 @@ pub struct Size {
     pub reads: usize,
 }
 
-/// What tools ask for beside the whole state, from the dearest to the cheapest.
+/// The legacy endpoints to measure, most expensive first.
 const PATHS: [(&str, &str); 5] = [
     ("/state", "api/legacy-state"),
     ("/frameworks", "api/legacy-frameworks"),
@@ -32,25 +32,25 @@ const PATHS: [(&str, &str); 5] = [
 const CALL: &str = r#"{"type":"GET_STATE"}"#;
 
 pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
-    let mut stage = Stage::set()?;
-    let measured = on(&mut stage, size).await;
-    measured.with_context(|| format!("logs: {}", stage.logs()))
+    let mut fixture = Fixture::start()?;
+    let measured = on(&mut fixture, size).await;
+    measured.with_context(|| format!("logs: {}", fixture.logs()))
 }
 
-async fn on(stage: &mut Stage, size: &Size) -> Result<Vec<Measurement>> {
-    let mut load = Load::subscribe(stage.address(), size.frameworks, Runs::Forever).await?;
+async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
+    let mut load = Load::subscribe(fixture.address(), size.frameworks, Runs::Forever).await?;
     eprintln!("  {} agents", size.agents);
     let slots = size.tasks_per_agent;
-    stage.join(size.agents, &format!("cpus:{slots};mem:{}", slots * 1024))?;
+    fixture.join(size.agents, &format!("cpus:{slots};mem:{}", slots * 1024))?;
     let tasks = u64::from(size.agents * size.tasks_per_agent);
     eprintln!("  {tasks} tasks");
     load.order(usize::try_from(tasks)?);
     load.until("all tasks to run", |counts| counts.started >= tasks).await?;
-    let (master, simulators) = (stage.master()?, stage.simulators()?);
-    // Before anything is read: answers leave their mark on the heap.
+    let (master, simulators) = (fixture.master()?, fixture.simulators()?);
+    // Measure before the reads, because responses grow the heap.
     let memory = [counters::resident_kib(master)?, counters::resident_kib(simulators)?];
     eprintln!("  reads");
-    let address = stage.address().to_owned();
+    let address = fixture.address().to_owned();
     let (agents, reads) = (size.agents as usize, size.reads);
     let read = move || -> Result<Vec<Measurement>> {
         check(&address, agents, usize::try_from(tasks)?)?;
@@ -82,7 +82,7 @@ async fn on(stage: &mut Stage, size: &Size) -> Result<Vec<Measurement>> {
     let mut rows = tokio::task::spawn_blocking(read).await.context("reads ended early")??;
     rows.push(Measurement {
         name: "api/state-memory",
-        value: (memory[0] - stage.empty_kib) / tasks as f64,
+        value: (memory[0] - fixture.empty_kib) / tasks as f64,
         unit: "KiB/task",
         goal: None,
         baseline: None,
@@ -94,11 +94,11 @@ async fn on(stage: &mut Stage, size: &Size) -> Result<Vec<Measurement>> {
             memory[1] / tasks as f64,
         ),
     });
-    // 400,000 tasks are not torn down one by one: the cluster goes with all of them.
+    // Skip the teardown of up to 400,000 tasks; the whole cluster is dropped.
     Ok(rows)
 }
 
-/// An endpoint of Mesos before its v1 API.
+/// Measures a legacy endpoint, from before Mesos' v1 API.
 fn path_row(
     address: &str,
     path: &str,
@@ -127,12 +127,12 @@ fn path_row(
     })
 }
 
-/// What is read is the whole state.
+/// Verifies that the response contains all agents and tasks.
 fn check(address: &str, agents: usize, tasks: usize) -> Result<()> {
     let (mut chunks, mut body) = (http::Chunks::default(), Vec::new());
     let mut framed = Vec::new();
     http::read(address, CALL, Encoding::Protobuf, |piece| framed.extend_from_slice(piece))?;
-    // With a length the body comes as it is.
+    // A body with Content-Length has no chunk framing.
     let response = match Response::decode(framed.as_slice()) {
         Ok(response) => response,
         Err(_) => {
@@ -162,7 +162,7 @@ struct Read<'a> {
 impl Read<'_> {
     fn measure(&self, conditions: &Conditions) -> Result<Vec<Measurement>> {
         let Read { address, encoding, reads, tasks, names, master } = *self;
-        // The first one finds caches cold, the master's and the processor's.
+        // Warm up the master's caches and the CPU caches.
         let warm = http::read(address, CALL, encoding, |_| {})?;
         http::floor(warm.bytes)?;
         let (mut whole, mut first) = (Vec::new(), Vec::new());

@@ -1,4 +1,4 @@
-//! Watchers of the operators' event stream, and how far behind they are.
+//! Measures the lag of subscribers to the operator event stream.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,9 +13,9 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use super::fixture::Fixture;
 use super::http::{self, Chunks, Encoding};
 use super::load::{Load, Runs};
-use super::stage::Stage;
 use crate::conditions::Conditions;
 use crate::counters;
 use crate::result::{Goal, Measurement, Times};
@@ -23,7 +23,7 @@ use crate::result::{Goal, Measurement, Times};
 pub struct Size {
     pub agents: u32,
     pub watchers: usize,
-    /// Each is an event to each watcher.
+    /// Each update causes one event per watcher.
     pub updates_per_second: u32,
     pub seconds: u32,
 }
@@ -31,15 +31,15 @@ pub struct Size {
 const CALL: &str = r#"{"type":"SUBSCRIBE"}"#;
 /// TASK_STARTING, TASK_RUNNING and TASK_FINISHED.
 const UPDATES_PER_TASK: u32 = 3;
-/// One of so many watchers decodes what it gets; the others count the bytes, or this process would measure
-/// itself.
+/// Only every nth watcher decodes events. The rest count bytes, so that this process is not the
+/// bottleneck.
 const DECODES: usize = 50;
 const FRAMEWORKS: usize = 10;
-/// How long tasks run: long enough that their start is acknowledged when they end.
+/// Mean run time of tasks: long enough for TASK_RUNNING to be acknowledged before they end.
 const RUNS_S: f64 = 2.0;
 const WARM_UP: Duration = Duration::from_secs(5);
 
-/// What the watchers have seen.
+/// Statistics shared by all watchers.
 #[derive(Default)]
 struct Seen {
     recording: AtomicBool,
@@ -50,21 +50,21 @@ struct Seen {
 }
 
 pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
-    let mut stage = Stage::set()?;
-    let measured = on(&mut stage, size).await;
-    measured.with_context(|| format!("logs: {}", stage.logs()))
+    let mut fixture = Fixture::start()?;
+    let measured = on(&mut fixture, size).await;
+    measured.with_context(|| format!("logs: {}", fixture.logs()))
 }
 
-async fn on(stage: &mut Stage, size: &Size) -> Result<Vec<Measurement>> {
-    let mut load = Load::subscribe(stage.address(), FRAMEWORKS, Runs::About(RUNS_S)).await?;
-    stage.join(size.agents, "cpus:16;mem:16384")?;
+async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
+    let mut load = Load::subscribe(fixture.address(), FRAMEWORKS, Runs::About(RUNS_S)).await?;
+    fixture.join(size.agents, "cpus:16;mem:16384")?;
     eprintln!("  {} watchers", size.watchers);
     let seen = Arc::new(Seen::default());
     let (subscribed, mut ready) = watch::channel(0);
     let mut watching = JoinSet::new();
     for number in 0..size.watchers {
         let decodes = number % DECODES == 0;
-        let address = stage.address().to_owned();
+        let address = fixture.address().to_owned();
         watching.spawn(watch_events(address, decodes, Arc::clone(&seen), subscribed.clone()));
     }
     drop(subscribed);
@@ -79,11 +79,11 @@ async fn on(stage: &mut Stage, size: &Size) -> Result<Vec<Measurement>> {
     eprintln!("  {} updates/s", per_second * UPDATES_PER_TASK);
     load.order_for(per_second, WARM_UP).await?;
     let conditions = Conditions::now()?;
-    let (before, spent) = (load.counts(), counters::cpu_seconds(stage.master()?, false)?);
+    let (before, spent) = (load.counts(), counters::cpu_seconds(fixture.master()?, false)?);
     seen.recording.store(true, Ordering::Relaxed);
     load.order_for(per_second, Duration::from_secs(size.seconds.into())).await?;
     seen.recording.store(false, Ordering::Relaxed);
-    let spent = counters::cpu_seconds(stage.master()?, false)? - spent;
+    let spent = counters::cpu_seconds(fixture.master()?, false)? - spent;
     let (after, seconds) = (load.counts(), f64::from(size.seconds));
     if let Some(ended) = watching.try_join_next() {
         ended.context("a watcher ended early")??;
@@ -149,7 +149,7 @@ async fn watch_events(
         if seen.recording.load(Ordering::Relaxed) {
             seen.bytes.fetch_add(body.len() as u64, Ordering::Relaxed);
         }
-        // All read to the end of the first event; then most only count.
+        // Every watcher decodes the first event. After that, most only count bytes.
         if subscribed.is_none() && !decodes {
             continue;
         }
@@ -180,7 +180,7 @@ fn note(seen: &Seen, event: &Event, now: Duration) {
     lock(&seen.lags).push((lag * 1e6) as u64);
 }
 
-/// RecordIO in chunks: records as they become whole.
+/// An incremental decoder for RecordIO in a chunked body.
 #[derive(Default)]
 struct Records {
     chunks: Chunks,
@@ -194,9 +194,10 @@ impl Records {
         while let Some(rest) = self.content.get(at..)
             && let Some(end) = rest.iter().position(|byte| *byte == b'\n')
         {
-            let length = std::str::from_utf8(&rest[..end]).context("a length is no text")?;
+            let length =
+                std::str::from_utf8(&rest[..end]).context("the record length is not UTF-8")?;
             let length: usize =
-                length.parse().with_context(|| format!("a record's length is `{length}`"))?;
+                length.parse().with_context(|| format!("invalid record length `{length}`"))?;
             let Some(record) = rest.get(end + 1..end + 1 + length) else { break };
             records.push(record.to_vec());
             at += end + 1 + length;
@@ -206,7 +207,7 @@ impl Records {
     }
 }
 
-/// Nothing is left half done where a panic could happen under it.
+/// Locks and ignores poisoning: no critical section leaves the data half updated.
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -216,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_come_whole_however_they_are_cut() {
+    fn decodes_records_at_any_split() {
         let wire = b"7\r\n5\nhello\r\n6\r\n3\nbye2\r\n4\r\n\nok0\r\n";
         for cut in 1..wire.len() {
             let mut records = Records::default();

@@ -1,10 +1,11 @@
-//! What it costs that the kernel keeps the books.
+//! `ebpf`: measures the overhead of eBPF accounting.
 //!
-//! The load is the worst case, nothing but packets, or nothing but switches, and then something like a server, on one processor. It
-//! runs without the programs and with them, in turns; processor time is compared, which does not depend on who else is busy. What the
-//! kernel itself says that the programs take stands in the notes.
+//! The workloads run on one CPU: two worst cases (only packets, only context switches) and a
+//! server-like mix. Each runs alternately with and without the eBPF programs. The comparison uses
+//! CPU time, which does not depend on other load. The notes add the kernel's own run-time
+//! statistics.
 
-mod place;
+mod fixture;
 mod work;
 
 use std::path::Path;
@@ -16,45 +17,45 @@ use mezzo_agent_accounting::{Accounting, Grant, Options, TaskId};
 use mezzo_agent_sys::{bpf_open, bpf_run_time_statistics};
 use nix::sys::resource::{UsageWho, getrusage};
 
-use self::place::Place;
+use self::fixture::Fixture;
 use self::work::Work;
 pub use self::work::serve;
 use crate::conditions::Conditions;
 use crate::launch::Sizes;
 use crate::result::{Baseline, Goal, Measurement, median};
 
-/// Datagrams, or round trips, of one measurement: some 60 ms.
+/// Datagrams or round trips per measurement, which takes about 60 ms.
 const EVENTS: u32 = 20_000;
 
-/// Requests of one measurement: some 300 ms.
+/// Requests per measurement, which takes about 300 ms.
 const REQUESTS: u32 = 1500;
 
 /// # Errors
-/// When this is not root, or the programs do not load.
-pub fn run(sizes: &Sizes, tell: &mut dyn FnMut(Measurement)) -> Result<()> {
-    let place = Place::make()?;
-    packets(&place, sizes, tell)?;
-    switches(&place, sizes, tell)?;
-    requests(&place, sizes, tell)?;
-    snapshot(&place, sizes, tell)
+/// The benchmark does not run as root, or the programs do not load.
+pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+    let fixture = Fixture::make()?;
+    packets(&fixture, sizes, report)?;
+    switches(&fixture, sizes, report)?;
+    requests(&fixture, sizes, report)?;
+    snapshot(&fixture, sizes, report)
 }
 
-fn packets(place: &Place, sizes: &Sizes, tell: &mut dyn FnMut(Measurement)) -> Result<()> {
+fn packets(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let conditions = Conditions::now()?;
-    let mut work = Work::start("datagrams", &place.task)?;
+    let mut work = Work::start("datagrams", &fixture.task)?;
     let (mut without, mut with) = (Vec::new(), Vec::new());
     for _ in 0..sizes.batches {
         without.push(work.nanoseconds(EVENTS)?);
-        let books = open(place, false)?;
+        let accounting = open(fixture, false)?;
         with.push(work.nanoseconds(EVENTS)?);
-        books.discard()?;
+        accounting.discard()?;
     }
     // Each datagram is sent and received.
     let costs =
         Vec::from_iter(with.iter().zip(&without).map(|(with, without)| (with - without) / 2.0));
-    let said = by_kernel(place, &mut work, false, &["egress", "ingress"])?;
+    let said = by_kernel(fixture, &mut work, false, &["egress", "ingress"])?;
     let spread = spread(&costs);
-    tell(Measurement {
+    report(Measurement {
         name: "ebpf/packet",
         value: median(&costs),
         unit: "ns",
@@ -72,25 +73,25 @@ fn packets(place: &Place, sizes: &Sizes, tell: &mut dyn FnMut(Measurement)) -> R
     Ok(())
 }
 
-fn switches(place: &Place, sizes: &Sizes, tell: &mut dyn FnMut(Measurement)) -> Result<()> {
+fn switches(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     for (name, delays, goal) in
         [("ebpf/switch", false, 200.0), ("ebpf/switch-with-histogram", true, 350.0)]
     {
         let conditions = Conditions::now()?;
-        let mut work = Work::start("switches", &place.task)?;
+        let mut work = Work::start("switches", &fixture.task)?;
         let (mut without, mut with) = (Vec::new(), Vec::new());
         for _ in 0..sizes.batches {
             without.push(work.nanoseconds(EVENTS)?);
-            let books = open(place, delays)?;
+            let accounting = open(fixture, delays)?;
             with.push(work.nanoseconds(EVENTS)?);
-            books.discard()?;
+            accounting.discard()?;
         }
-        // There and back are two.
+        // A round trip is two context switches.
         let costs =
             Vec::from_iter(with.iter().zip(&without).map(|(with, without)| (with - without) / 2.0));
-        let said = by_kernel(place, &mut work, delays, &["sched_switch"])?;
+        let said = by_kernel(fixture, &mut work, delays, &["sched_switch"])?;
         let spread = spread(&costs);
-        tell(Measurement {
+        report(Measurement {
             name,
             value: median(&costs),
             unit: "ns",
@@ -109,19 +110,20 @@ fn switches(place: &Place, sizes: &Sizes, tell: &mut dyn FnMut(Measurement)) -> 
     Ok(())
 }
 
-/// What a server pays that computes, talks, writes and starts processes, with everything on.
-fn requests(place: &Place, sizes: &Sizes, tell: &mut dyn FnMut(Measurement)) -> Result<()> {
+/// Measures the overhead of all features on a server that computes, uses TCP, writes files and
+/// starts processes.
+fn requests(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let conditions = Conditions::now()?;
-    let mut work = Work::start("requests", &place.task)?;
-    // The first ones warm caches up.
+    let mut work = Work::start("requests", &fixture.task)?;
+    // Warm up the caches.
     work.nanoseconds(REQUESTS)?;
     let (mut without, mut with) = (Vec::new(), Vec::new());
     for round in 0..sizes.batches * 2 {
-        // Which comes first makes a difference on a machine that is not quiet.
+        // Alternate the order, which matters on a busy machine.
         let measure = |work: &mut Work, with: &mut Vec<f64>| -> Result<()> {
-            let books = open(place, true)?;
+            let accounting = open(fixture, true)?;
             with.push(work.nanoseconds(REQUESTS)?);
-            books.discard()?;
+            accounting.discard()?;
             Ok(())
         };
         if round % 2 == 0 {
@@ -136,7 +138,7 @@ fn requests(place: &Place, sizes: &Sizes, tell: &mut dyn FnMut(Measurement)) -> 
         with.iter().zip(&without).map(|(with, without)| (with / without - 1.0) * 100.0),
     );
     let spread = spread(&shares);
-    tell(Measurement {
+    report(Measurement {
         name: "ebpf/mixed",
         value: median(&shares),
         unit: "%",
@@ -155,20 +157,20 @@ fn requests(place: &Place, sizes: &Sizes, tell: &mut dyn FnMut(Measurement)) -> 
     Ok(())
 }
 
-/// All tasks at once, beside the files of each task that come nearest.
-fn snapshot(place: &Place, sizes: &Sizes, tell: &mut dyn FnMut(Measurement)) -> Result<()> {
+/// Compares a snapshot of all tasks with reading the closest equivalent cgroup files of each task.
+fn snapshot(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let conditions = Conditions::now()?;
-    let groups = place.crowd(sizes.crowd)?;
-    let books = open(place, false)?;
+    let groups = fixture.crowd(sizes.crowd)?;
+    let accounting = open(fixture, false)?;
     for group in &groups {
-        books.admit(TaskId::of(group)?, &Grant::default())?;
+        accounting.admit(TaskId::of(group)?, &Grant::default())?;
     }
     let (mut ours, mut theirs, mut times) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..sizes.batches {
         let (begin, before) = (Instant::now(), own_nanoseconds()?);
-        // A single one is below the resolution of the clock.
+        // A single snapshot is faster than the clock's resolution.
         for _ in 0..REPEATS {
-            let all = books.snapshot()?;
+            let all = accounting.snapshot()?;
             anyhow::ensure!(all.len() > sizes.crowd, "the snapshot lacks tasks");
         }
         ours.push((own_nanoseconds()? - before) / REPEATS as f64 / 1e6);
@@ -179,9 +181,9 @@ fn snapshot(place: &Place, sizes: &Sizes, tell: &mut dyn FnMut(Measurement)) -> 
         }
         theirs.push((own_nanoseconds()? - before) / 1e6);
     }
-    books.discard()?;
+    accounting.discard()?;
     let baseline = Baseline::paired(&ours, &theirs);
-    tell(Measurement {
+    report(Measurement {
         name: "ebpf/snapshot",
         value: median(&times),
         unit: "ms",
@@ -202,7 +204,7 @@ fn snapshot(place: &Place, sizes: &Sizes, tell: &mut dyn FnMut(Measurement)) -> 
 
 const REPEATS: u32 = 20;
 
-/// Processor time, waits for processors and for devices, and child groups.
+/// Cgroup files for CPU time, CPU and I/O pressure, and descendant counts.
 const FILES: [&str; 4] = ["cpu.stat", "cpu.pressure", "io.pressure", "cgroup.stat"];
 
 fn read_files(group: &Path) -> Result<()> {
@@ -212,23 +214,24 @@ fn read_files(group: &Path) -> Result<()> {
     Ok(())
 }
 
-fn open(place: &Place, delays: bool) -> Result<Accounting> {
-    let options = Options { delays, ..Options::new(&place.root, place.pins()) };
-    let books = Accounting::open(&options, &[(place.id()?, Grant::default())])?;
-    let complaints = books.state().complaints();
+fn open(fixture: &Fixture, delays: bool) -> Result<Accounting> {
+    let options = Options { delays, ..Options::new(&fixture.root, fixture.pins()) };
+    let accounting = Accounting::open(&options, &[(fixture.id()?, Grant::default())])?;
+    let complaints = accounting.state().complaints();
     anyhow::ensure!(complaints.is_empty(), "{}", complaints.join("; "));
-    Ok(books)
+    Ok(accounting)
 }
 
-/// The kernel's own figures for some programs: nanoseconds per run, its clock included.
-fn by_kernel(place: &Place, work: &mut Work, delays: bool, names: &[&str]) -> Result<String> {
-    let books = open(place, delays)?;
+/// Formats the kernel's statistics for the programs `names`: nanoseconds per run, including the
+/// timing overhead.
+fn by_kernel(fixture: &Fixture, work: &mut Work, delays: bool, names: &[&str]) -> Result<String> {
+    let accounting = open(fixture, delays)?;
     let statistics = bpf_run_time_statistics().context("no run-time statistics")?;
     work.nanoseconds(EVENTS)?;
     drop(statistics);
     let mut said = Vec::new();
     for name in names {
-        let path = place.layout()?.join(format!("link_{name}"));
+        let path = fixture.layout()?.join(format!("link_{name}"));
         let link = bpf_open(&path).with_context(|| format!("cannot open {path:?}"))?;
         let id = LinkInfo::from_fd(std::os::fd::AsFd::as_fd(&link))?.prog_id;
         let program = ProgInfoIter::default().find(|program| program.id == id);
@@ -236,7 +239,7 @@ fn by_kernel(place: &Place, work: &mut Work, delays: bool, names: &[&str]) -> Re
         let each = program.run_time_ns as f64 / program.run_cnt.max(1) as f64;
         said.push(format!("{name} {each:.0} ns"));
     }
-    books.discard()?;
+    accounting.discard()?;
     Ok(format!("the kernel's own clock says {}", said.join(", ")))
 }
 

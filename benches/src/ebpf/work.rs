@@ -1,4 +1,4 @@
-//! Work that is nothing but one kind of event, or like that of a server, in a process of its own, which is in the task's cgroup.
+//! The workloads. Each runs in a child process inside the task's cgroup.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream, UdpSocket};
@@ -16,7 +16,7 @@ const PAYLOAD: [u8; 64] = [0; 64];
 
 pub struct Work {
     child: Child,
-    orders: Option<ChildStdin>,
+    commands: Option<ChildStdin>,
     answers: BufReader<ChildStdout>,
 }
 
@@ -26,53 +26,54 @@ impl Work {
     /// # Errors
     /// When the process cannot be started.
     pub fn start(name: &str, cgroup: &Path) -> Result<Work> {
-        let own = std::env::current_exe().context("cannot tell where this program is")?;
+        let own = std::env::current_exe().context("cannot find the path of this executable")?;
         let mut shell = Command::new("sh");
         shell.args(["-c", "echo $$ > \"$0/cgroup.procs\" && exec \"$@\""]).arg(cgroup).arg(own);
         shell.args(["ebpf-work", name]).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = shell.spawn().with_context(|| format!("cannot start `{name}`"))?;
-        let answers = child.stdout.take().context("the work has no output")?;
-        let orders = child.stdin.take();
-        Ok(Work { child, orders, answers: BufReader::new(answers) })
+        let answers = child.stdout.take().context("the workload has no stdout")?;
+        let commands = child.stdin.take();
+        Ok(Work { child, commands, answers: BufReader::new(answers) })
     }
 
-    /// Processor time of one of so many events.
+    /// Runs `events` events and returns the CPU time per event.
     ///
     /// # Errors
-    /// When the work failed.
+    /// The workload failed.
     pub fn nanoseconds(&mut self, events: u32) -> Result<f64> {
-        let orders = self.orders.as_mut().context("the work has ended")?;
-        writeln!(orders, "{events}").context("the work does not listen")?;
+        let commands = self.commands.as_mut().context("the workload has ended")?;
+        writeln!(commands, "{events}").context("cannot write to the workload")?;
         let mut line = String::new();
-        self.answers.read_line(&mut line).context("cannot read what the work says")?;
-        line.trim().parse().with_context(|| format!("the work failed; it said {line:?}"))
+        self.answers.read_line(&mut line).context("cannot read from the workload")?;
+        line.trim().parse().with_context(|| format!("the workload failed with output {line:?}"))
     }
 }
 
 impl Drop for Work {
     fn drop(&mut self) {
-        // The end of its orders is its end.
-        self.orders = None;
+        // Closing stdin makes the child exit.
+        self.commands = None;
         let _ = self.child.wait();
     }
 }
 
-/// The process' own side: does as many events as each line of its input says, and says what one has taken.
+/// The child's main loop: reads an event count per line from stdin, and prints the CPU time per
+/// event.
 ///
 /// # Errors
-/// When the name is unknown, or a system call fails.
+/// The name is unknown, or a system call fails.
 pub fn serve(name: &str) -> Result<()> {
     let mut processors = CpuSet::new();
     processors.set(0).context("no processor 0")?;
-    sched_setaffinity(Pid::from_raw(0), &processors).context("cannot stay on one processor")?;
+    sched_setaffinity(Pid::from_raw(0), &processors).context("cannot set the CPU affinity")?;
     let mut event: Box<dyn FnMut() -> Result<()>> = match name {
         "datagrams" => datagrams()?,
         "switches" => switches()?,
         "requests" => requests()?,
-        _ => bail!("there is no work `{name}`"),
+        _ => bail!("unknown workload `{name}`"),
     };
     for line in std::io::stdin().lock().lines() {
-        let count: u32 = line?.trim().parse().context("an order is a number")?;
+        let count: u32 = line?.trim().parse().context("invalid event count")?;
         let before = own_nanoseconds()?;
         for _ in 0..count {
             event()?;
@@ -83,7 +84,7 @@ pub fn serve(name: &str) -> Result<()> {
     Ok(())
 }
 
-/// Sends and receives one.
+/// Each event sends and receives one datagram.
 fn datagrams() -> Result<Box<dyn FnMut() -> Result<()>>> {
     let (here, there) = (UdpSocket::bind("127.0.0.1:0")?, UdpSocket::bind("127.0.0.1:0")?);
     here.connect(there.local_addr()?)?;
@@ -95,7 +96,7 @@ fn datagrams() -> Result<Box<dyn FnMut() -> Result<()>>> {
     }))
 }
 
-/// There and back between two threads, which have one processor together.
+/// Each event is a round trip between two threads on the same CPU.
 fn switches() -> Result<Box<dyn FnMut() -> Result<()>>> {
     let (mut here, mut there) = UnixStream::pair()?;
     std::thread::spawn(move || {
@@ -113,13 +114,14 @@ fn switches() -> Result<Box<dyn FnMut() -> Result<()>>> {
 /// Bytes of a request and of its answer.
 const REQUEST: usize = 512;
 const ANSWER: usize = 4096;
-/// Numbers that are sorted for each request: some 100 us.
+/// Number of values to sort per request, which takes about 100 us.
 const NUMBERS: usize = 4096;
-/// One request in so many is written down; in so many, is handed to a process.
+/// Every `WRITE_EACH`th request writes to a file; every `SPAWN_EACH`th starts a process.
 const WRITE_EACH: u32 = 8;
 const SPAWN_EACH: u32 = 64;
 
-/// A request over TCP between two threads: it is computed, some are written to a file, few start a process.
+/// Each event is a TCP request to another thread, which computes a response and sometimes writes a
+/// file or starts a process.
 fn requests() -> Result<Box<dyn FnMut() -> Result<()>>> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let mut client = TcpStream::connect(listener.local_addr()?)?;
@@ -136,7 +138,7 @@ fn requests() -> Result<Box<dyn FnMut() -> Result<()>>> {
     }))
 }
 
-/// Until the other end has gone.
+/// Serves requests until the client disconnects.
 fn answer(mut server: TcpStream) -> Result<()> {
     let mut file = tempfile::tempfile().context("no file to write to")?;
     let mut request = [0; REQUEST];
@@ -144,7 +146,7 @@ fn answer(mut server: TcpStream) -> Result<()> {
     for number in 1.. {
         server.read_exact(&mut request)?;
         let mut numbers = Vec::from_iter((0..NUMBERS).map(|_| {
-            // Knuth's generator; what matters is that the order is none.
+            // Knuth's linear congruential generator. The numbers only need to be unsorted.
             state = state
                 .wrapping_mul(6_364_136_223_846_793_005)
                 .wrapping_add(1_442_695_040_888_963_407);

@@ -1,10 +1,10 @@
-//! `failover`: how long a cluster is without its leader, as clients see it, with a large state in it.
+//! `failover`: measures the downtime that clients see when the leader of a large cluster fails.
 //!
-//! Three masters, frameworks and tasks are real; agents are simulated, and nothing is executed. All of them share this
-//! machine, whose processors the agents get last: in a cluster they have their own.
+//! The three masters and the frameworks are real. The agents are simulated and execute nothing.
+//! They run at the lowest CPU priority, because real agents would have their own machines.
 //!
 //! - `tenants`: frameworks whose tasks fill the cluster.
-//! - `probe`: a framework that notes when it is offered something by the next leader.
+//! - `probe`: a framework that records its first offer from each new leader.
 
 mod probe;
 mod tenants;
@@ -21,14 +21,14 @@ use self::tenants::Tenants;
 use crate::conditions::Conditions;
 use crate::launch;
 use crate::result::{Goal, Measurement, Times};
-use crate::simulators::{self, Crowd, Simulators};
+use crate::simulators::{self, SimulatorOptions, Simulators};
 
 struct Size {
     agents: u32,
     tasks_per_agent: u32,
     frameworks: usize,
     kills: usize,
-    /// How often a leader's machine hangs.
+    /// Number of simulated hangs of the leader (SIGSTOP).
     stops: usize,
 }
 
@@ -36,28 +36,28 @@ const FULL: Size =
     Size { agents: 40_000, tasks_per_agent: 10, frameworks: 20, kills: 25, stops: 4 };
 const QUICK: Size = Size { agents: 1_000, tasks_per_agent: 10, frameworks: 5, kills: 10, stops: 2 };
 
-/// For a new leader, and for all agents to be with it.
-const PATIENCE: Duration = Duration::from_secs(300);
-/// A call that is not answered by then is made anew: whoever was asked may believe in a leader that hangs.
+/// Timeout for an election, and for all agents to reregister.
+const TIMEOUT: Duration = Duration::from_secs(300);
+/// Timeout after which a call is retried, because it may have been redirected to a hung leader.
 const CALL: Duration = Duration::from_millis(300);
 
 /// # Errors
-/// When masters or agents cannot be started, or no leader follows another.
-pub fn run(all: &launch::Sizes, tell: &mut dyn FnMut(Measurement)) -> Result<()> {
+/// Masters or agents cannot be started, or no new leader is elected.
+pub fn run(all: &launch::Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let size = if all.quick { &QUICK } else { &FULL };
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let measured = runtime.context("cannot start the runtime")?.block_on(measure(size));
-    measured.context("bench `failover` failed")?.into_iter().for_each(tell);
+    measured.context("bench `failover` failed")?.into_iter().for_each(report);
     Ok(())
 }
 
 async fn measure(size: &Size) -> Result<Vec<Measurement>> {
-    let mut stage = Stage::set(size).await?;
-    let measured = stage.measure(size).await;
-    measured.with_context(|| format!("logs: {}{}", stage.masters.logs(), stage.simulated_log()))
+    let mut fixture = Fixture::start(size).await?;
+    let measured = fixture.measure(size).await;
+    measured.with_context(|| format!("logs: {}{}", fixture.masters.logs(), fixture.simulated_log()))
 }
 
-struct Stage {
+struct Fixture {
     masters: Masters,
     agents: u32,
     tasks: u32,
@@ -68,18 +68,18 @@ struct Stage {
     writes: u32,
 }
 
-/// What one failure cost, from the moment in which the leader was struck.
+/// Recovery times, measured from the moment the leader was killed.
 struct Gap {
-    /// Until a write that was asked for in that moment was committed and answered.
+    /// Time until a write issued at that moment succeeded.
     commit: Duration,
-    /// Until a framework that was connected had an offer.
+    /// Time until a previously connected framework received an offer.
     offer: Duration,
-    /// Until every agent was registered again.
+    /// Time until all agents had reregistered.
     whole: Duration,
 }
 
-impl Stage {
-    async fn set(size: &Size) -> Result<Stage> {
+impl Fixture {
+    async fn start(size: &Size) -> Result<Fixture> {
         let mut masters = Masters::prepare(3)?;
         let (name, value) = simulators::LARGE_PAGES;
         masters.set_variable(name, value);
@@ -89,15 +89,20 @@ impl Stage {
         let mut tenants = Tenants::subscribe(&list, size.frameworks).await?;
         let (agents, tasks) = (size.agents, size.tasks_per_agent);
         eprintln!("  {agents} agents with {tasks} tasks each");
-        // What is reserved for the probe is free for ever, and offered to nobody else.
+        // The probe's reservation is never used, so it can always be offered to the probe.
         let resources = format!("cpus:{tasks};mem:{tasks};cpus({ROLE}):1;mem({ROLE}):32");
-        let crowd = Crowd { agents, resources: &resources, niceness: 19, ..Crowd::default() };
+        let crowd = SimulatorOptions {
+            agents,
+            resources: &resources,
+            niceness: 19,
+            ..SimulatorOptions::default()
+        };
         let simulators = Simulators::start(&list, &crowd, directory.path())?;
         tenants.fill(agents as usize, tasks as usize).await?;
         let probe = Probe::subscribe(&list).await?;
         let (_simulators, _tenants) = (simulators, tenants);
         let tasks = agents * tasks;
-        Ok(Stage { masters, agents, tasks, _simulators, _tenants, probe, directory, writes: 0 })
+        Ok(Fixture { masters, agents, tasks, _simulators, _tenants, probe, directory, writes: 0 })
     }
 
     fn simulated_log(&self) -> String {
@@ -105,7 +110,7 @@ impl Stage {
     }
 
     async fn measure(&mut self, size: &Size) -> Result<Vec<Measurement>> {
-        self.probe.offered_since(Instant::now() - PATIENCE).await?;
+        self.probe.offered_since(Instant::now() - TIMEOUT).await?;
         self.settled()?;
         let conditions = Conditions::now()?;
         eprintln!("  {} leaders killed", size.kills);
@@ -181,13 +186,13 @@ impl Stage {
 
     async fn kill(&mut self) -> Result<Gap> {
         let leader = self.masters.leader()?;
-        let struck = Instant::now();
+        let failed_at = Instant::now();
         let writing = self.write(leader);
         self.masters.end(leader, Signal::SIGKILL)?;
-        let commit = writing.await.context("a writer ended")??.duration_since(struck);
-        let offer = self.probe.offered_since(struck).await?.duration_since(struck);
+        let commit = writing.await.context("a writer ended")??.duration_since(failed_at);
+        let offer = self.probe.offered_since(failed_at).await?.duration_since(failed_at);
         self.all_agents()?;
-        let whole = struck.elapsed();
+        let whole = failed_at.elapsed();
         self.masters.start_founder(leader)?;
         self.settled()?;
         Ok(Gap { commit, offer, whole })
@@ -195,46 +200,46 @@ impl Stage {
 
     async fn stop(&mut self) -> Result<Duration> {
         let leader = self.masters.leader()?;
-        let struck = Instant::now();
+        let failed_at = Instant::now();
         self.masters.signal(leader, Signal::SIGSTOP)?;
         let written = self.write(leader).await.context("a writer ended")?;
-        // Whether it finds its way back is another question.
+        // Restart the stopped master. Resuming it is not part of this benchmark.
         self.masters.end(leader, Signal::SIGKILL)?;
         self.masters.start_founder(leader)?;
         self.all_agents()?;
         self.settled()?;
-        Ok(written?.duration_since(struck))
+        Ok(written?.duration_since(failed_at))
     }
 
-    /// Begins to write at masters other than `dead`, until one has committed it; when that was.
+    /// Retries a write at the masters other than `dead`. The task returns the time of success.
     fn write(&mut self, dead: usize) -> tokio::task::JoinHandle<Result<Instant>> {
         self.writes += 1;
         let weight = f64::from(self.writes) + 0.5;
         let others = [1, 2].map(|next| self.masters.address((dead + next) % 3).to_owned());
         tokio::spawn(async move {
-            let end = Instant::now() + PATIENCE;
+            let end = Instant::now() + TIMEOUT;
             for address in others.iter().cycle() {
                 let written = tokio::time::timeout(CALL, write(address, weight)).await;
                 if matches!(written, Ok(Ok(()))) {
                     return Ok(Instant::now());
                 }
                 if Instant::now() > end {
-                    bail!("nothing was committed for {} s: {written:?}", PATIENCE.as_secs());
+                    bail!("nothing was committed for {} s: {written:?}", TIMEOUT.as_secs());
                 }
             }
             bail!("there are no other masters")
         })
     }
 
-    /// Waits until the leader has every agent.
+    /// Waits until all agents are active on the leader.
     fn all_agents(&mut self) -> Result<()> {
         self.leader_has("master/slaves_active", f64::from(self.agents))
     }
 
     fn leader_has(&mut self, metric: &str, value: f64) -> Result<()> {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         while Instant::now() < end {
-            let has = self.masters.wait("the leader to have everything", |masters| {
+            let has = self.masters.wait("the leader's metric to reach its target", |masters| {
                 let leads = |index: &usize| masters.metric(*index, "master/elected") == Some(1.0);
                 let leader = (0..3).find(leads)?;
                 (masters.metric(leader, metric) == Some(value)).then_some(())
@@ -243,10 +248,10 @@ impl Stage {
                 return Ok(());
             }
         }
-        bail!("{metric} did not come to {value} within {} s", PATIENCE.as_secs())
+        bail!("{metric} did not reach {value} within {} s", TIMEOUT.as_secs())
     }
 
-    /// Waits until the leader knows how every task is, and every master has all of the log.
+    /// Waits until the leader reports all tasks as running, and all masters have recovered the log.
     fn settled(&mut self) -> Result<()> {
         self.leader_has("master/tasks_running", f64::from(self.tasks))?;
         self.masters.wait("all masters to have the log", |masters| {

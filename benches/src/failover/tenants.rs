@@ -1,18 +1,19 @@
-//! Frameworks whose tasks fill the cluster and stay.
+//! Frameworks that fill the cluster with long-running tasks.
 
 use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use mezzo_sdk::v1::TaskState;
-use mezzo_sdk::{Calls, Event, Events, Framework, Room, Scheduler, Task};
+use mezzo_sdk::{Calls, Event, Events, Framework, OfferCapacity, Scheduler, Task};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-/// For all tasks to run.
-const PATIENCE: Duration = Duration::from_secs(1200);
+/// Timeout for all tasks to start.
+const TIMEOUT: Duration = Duration::from_secs(1200);
 
-/// Tasks of one framework that are launched and do not run yet: whoever launches more does not hear of them in time.
+/// Maximum number of starting tasks per framework. With more, the framework falls behind on its
+/// updates.
 const STARTING: usize = 500;
 
 pub struct Tenants {
@@ -25,25 +26,25 @@ impl Tenants {
         let mut subscribed = Vec::new();
         for number in 0..count {
             let framework = Framework::new(format!("tenant-{number}"), "nobody");
-            let framework = framework.failover_timeout(PATIENCE);
+            let framework = framework.failover_timeout(TIMEOUT);
             let scheduler = Scheduler::new(masters, framework).event_queue(65_536);
             subscribed.push(scheduler.start().await.context("cannot subscribe")?);
         }
         Ok(Tenants { subscribed, living: JoinSet::new() })
     }
 
-    /// Puts so many tasks on each of so many agents; returns when all of them run.
+    /// Launches `tasks` tasks on each of `agents` agents, and waits until all are running.
     pub async fn fill(&mut self, agents: usize, tasks: usize) -> Result<()> {
         let (count, mut running) = watch::channel(0);
         let wanted = agents * tasks;
         for (number, (calls, events)) in self.subscribed.drain(..).enumerate() {
             self.living.spawn(live(number, calls, events, tasks, count.clone()));
         }
-        let all = tokio::time::timeout(PATIENCE, running.wait_for(|running| *running >= wanted));
+        let all = tokio::time::timeout(TIMEOUT, running.wait_for(|running| *running >= wanted));
         let ended = async { self.living.join_next().await };
         tokio::select! {
             all = all => {
-                all.context("not all tasks came to run")?.context("the tenants have ended")?;
+                all.context("timed out waiting for all tasks to start")?.context("the tenants have ended")?;
                 Ok(())
             }
             ended = ended => bail!("a tenant ended early: {ended:?}"),
@@ -65,7 +66,7 @@ async fn live(
     loop {
         match events.next().await? {
             Event::Offers(more) => offers.extend(more),
-            // It may be told twice.
+            // An update may arrive twice.
             Event::Update(status)
                 if status.state() == TaskState::TaskRunning
                     && starting.remove(&status.task_id.value) =>
@@ -77,12 +78,12 @@ async fn live(
         while starting.len() < STARTING
             && let Some(offer) = offers.pop_front()
         {
-            let mut room = Room::of(&offer);
+            let mut capacity = OfferCapacity::of(&offer);
             let task = |n: usize| {
                 let task = Task::command(format!("{number}.{n}"), "tenant");
                 task.cpus(1.0).mem(1.0).shell("sleep infinity")
             };
-            let placed = (launched..launched + tasks).map_while(|n| room.fit(&task(n)));
+            let placed = (launched..launched + tasks).map_while(|n| capacity.fit(&task(n)));
             let placed = Vec::from_iter(placed);
             starting.extend((launched..launched + placed.len()).map(|n| format!("{number}.{n}")));
             launched += placed.len();

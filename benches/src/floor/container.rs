@@ -1,8 +1,8 @@
-//! The hand-written container: the system calls that isolation takes, in a row, and nothing else.
+//! A minimal hand-written container that makes only the system calls needed for isolation.
 //!
-//! Control groups with limits in each hierarchy, pid, mount, uts, ipc and cgroup namespaces, a root
-//! of its own, `/proc`, exec, wait, and the removal of the groups. No sandbox, no records, nobody
-//! to tell: what it takes is the kernel's.
+//! It creates cgroups with limits, the pid, mount, uts, ipc and cgroup namespaces, a new root and
+//! `/proc`. It then runs the program and removes the cgroups. There is no sandbox, checkpoint or
+//! status update, so it measures the kernel's cost alone.
 
 use std::fs;
 use std::io::Read;
@@ -24,7 +24,7 @@ use super::{PROGRAM, Round};
 const MOUNT_POINT: &str = "/sys/fs/cgroup";
 /// Hierarchies of a v1 or hybrid machine.
 const HIERARCHIES: [&str; 6] = ["cpu", "cpuacct", "memory", "pids", "blkio", "unified"];
-/// Limits, written where the file exists: v1's and v2's names.
+/// Limit files of cgroup v1 and v2. Each is written where it exists.
 const LIMITS: [(&str, &str); 5] = [
     ("memory.limit_in_bytes", "67108864"),
     ("memory.max", "67108864"),
@@ -34,9 +34,9 @@ const LIMITS: [(&str, &str); 5] = [
 ];
 
 pub(super) struct Floor {
-    /// Where the root of the container is put together.
+    /// Mount point for the container's root.
     root: TempDir,
-    /// One per hierarchy, below its mount point.
+    /// The parent cgroup in each hierarchy.
     parents: Vec<PathBuf>,
     count: u64,
 }
@@ -54,7 +54,7 @@ impl Floor {
         for parent in &mut parents {
             parent.push(format!("mezzo-floor-{}", std::process::id()));
             fs::create_dir(&parent).with_context(|| format!("cannot make {}", parent.display()))?;
-            // On v2 the children have the controllers that this file says; v1 has no such file.
+            // On cgroup v2, enable the controllers for child groups. v1 has no such file.
             let control = parent.join("cgroup.subtree_control");
             let _ = fs::write(control, "+cpu +memory +pids");
         }
@@ -95,9 +95,9 @@ impl Floor {
             write_existing(&group.join("cgroup.procs"), &pid.to_string())
                 .with_context(|| format!("cannot enter {}", group.display()))?;
         }
-        write(&go, b"x").context("cannot open the gate")?;
+        write(&go, b"x").context("cannot signal the child to continue")?;
         drop(say);
-        // Its copy of the writing end is closed by the exec, or by its end after a word.
+        // The child's write end closes on exec, or when the child exits after reporting an error.
         let mut word = String::new();
         fs::File::from(said).read_to_string(&mut word).context("cannot listen")?;
         let exec = begin.elapsed();
@@ -121,7 +121,7 @@ impl Drop for Floor {
     }
 }
 
-/// In the child: everything between fork and exec. The error is the step that failed.
+/// Runs in the child between fork and exec. The error names the step that failed.
 fn contain(root: &Path, gate: &OwnedFd) -> Result<std::convert::Infallible, String> {
     let at = |step: &'static str| move |errno: nix::Error| format!("{step}: {errno}");
     let none = None::<&str>;
@@ -141,7 +141,7 @@ fn contain(root: &Path, gate: &OwnedFd) -> Result<std::convert::Infallible, Stri
     execve(&program, &[&program], &[] as &[&std::ffi::CStr]).map_err(at("exec"))
 }
 
-/// Writing end, reading end.
+/// Returns the write end and the read end of a new pipe.
 fn pipe() -> Result<(OwnedFd, OwnedFd)> {
     let (reader, writer) = pipe2(OFlag::O_CLOEXEC).context("cannot make a pipe")?;
     Ok((writer, reader))

@@ -1,4 +1,4 @@
-//! The rival: `crun run`, with the namespaces and limits that a task of ours gets.
+//! The rival: `crun run`, with the same namespaces and limits as a Mezzo task.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -12,9 +12,9 @@ use tempfile::TempDir;
 
 use super::PROGRAM;
 
-/// Runs the bundle `$1` as many times as each line says, and answers with the number that worked.
-/// crun refuses machines that have cgroup v1 and v2 mounted, so v2 is hidden from it, in a mount
-/// namespace of its own.
+/// Reads a count per line, runs the bundle `$1` that many times, and prints the number of
+/// successes. crun rejects hybrid cgroup setups, so the script unmounts v2 in its own mount
+/// namespace.
 const SCRIPT: &str = r#"
 if mountpoint -q /sys/fs/cgroup/unified; then umount /sys/fs/cgroup/unified; fi
 while read count; do
@@ -29,7 +29,7 @@ done
 /// A shell that runs containers whenever it is asked to.
 pub struct Crun {
     child: Child,
-    orders: Option<ChildStdin>,
+    commands: Option<ChildStdin>,
     answers: BufReader<ChildStdout>,
     _bundle: TempDir,
 }
@@ -54,20 +54,20 @@ impl Crun {
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().context("cannot start a shell for crun")?;
         let answers = child.stdout.take().context("the shell has no output")?;
-        let orders = child.stdin.take();
-        Ok(Crun { child, orders, answers: BufReader::new(answers), _bundle: bundle })
+        let commands = child.stdin.take();
+        Ok(Crun { child, commands, answers: BufReader::new(answers), _bundle: bundle })
     }
 
-    /// So many containers, one after the other: the time for all of them.
+    /// Runs `count` containers sequentially and returns the total time.
     ///
     /// # Errors
-    /// When any of them did not work.
+    /// A container failed.
     pub fn run(&mut self, count: usize) -> Result<Duration> {
-        let orders = self.orders.as_mut().context("crun's shell has ended")?;
+        let commands = self.commands.as_mut().context("crun's shell has ended")?;
         let begin = Instant::now();
-        writeln!(orders, "{count}").context("crun's shell does not listen")?;
+        writeln!(commands, "{count}").context("cannot write to crun's shell")?;
         let mut line = String::new();
-        self.answers.read_line(&mut line).context("cannot read what crun's shell says")?;
+        self.answers.read_line(&mut line).context("cannot read from crun's shell")?;
         let time = begin.elapsed();
         ensure!(line.trim() == count.to_string(), "{line:?} of {count} runs of crun worked");
         Ok(time)
@@ -76,7 +76,7 @@ impl Crun {
 
 impl Drop for Crun {
     fn drop(&mut self) {
-        self.orders = None;
+        self.commands = None;
         let _ = self.child.wait();
     }
 }

@@ -7,13 +7,13 @@ use anyhow::{Context, Result, ensure};
 
 use super::{PROGRAM, Round};
 
-/// One child, isolated from nothing. The C library's `posix_spawn` is vfork and exec, and the
-/// standard library uses it for a command as plain as this one.
+/// Runs one child without isolation. For such a simple command the standard library uses
+/// `posix_spawn`, which is vfork and exec.
 pub(super) fn round() -> Result<Round> {
     let mut command = Command::new(PROGRAM);
     command.stdin(Stdio::null());
     let begin = Instant::now();
-    // Returns when the child has left this process' memory: at its exec.
+    // With vfork, `spawn` returns when the child calls exec.
     let mut child = command.spawn().context("cannot spawn")?;
     let exec = begin.elapsed();
     let status = child.wait().context("cannot wait for a child")?;

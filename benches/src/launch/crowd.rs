@@ -1,5 +1,5 @@
-//! A thousand tasks on the host: how their endings are told, what they weigh, and how an agent that
-//! comes back finds them.
+//! Measurements with a thousand running tasks: exit latency, memory per task, idle CPU and agent
+//! recovery.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -16,7 +16,7 @@ use crate::conditions::Conditions;
 use crate::counters;
 use crate::result::{Baseline, Goal, Measurement, Times, median};
 
-/// Longer than any bench.
+/// A command that outlasts any benchmark.
 const FOREVER: [&str; 2] = ["sleep", "100000"];
 
 /// Pids of master, agent and launcher.
@@ -27,7 +27,7 @@ pub(super) fn daemons(cluster: &Cluster) -> Result<[i32; 3]> {
     Ok([master, agent, counters::process("mezzo-launcher", &directory)?])
 }
 
-/// Pid of the process that containers come from. There is one from the first of them on.
+/// Returns the pid of the zygote, which forks containers. It exists after the first launch.
 pub(super) fn zygote(cluster: &Cluster) -> Result<i32> {
     counters::process("mezzo-zygote", &cluster.directory().to_string_lossy())
 }
@@ -48,7 +48,7 @@ pub(super) async fn measure(
     Ok(measured)
 }
 
-/// User-space memory that a running task takes beside its own.
+/// Measures the user-space memory overhead per running task.
 fn memory(crowd: &[TaskStatus], launcher: i32, launcher_before: f64) -> Result<Measurement> {
     let conditions = Conditions::now()?;
     let slope = (counters::memory_kib(launcher)? - launcher_before) / crowd.len() as f64;
@@ -71,7 +71,8 @@ fn memory(crowd: &[TaskStatus], launcher: i32, launcher_before: f64) -> Result<M
     })
 }
 
-/// From SIGKILL of a task's command to its terminal update, and the same of a bare child.
+/// Measures the time from SIGKILL of a task's command to its terminal update. The baseline kills
+/// and reaps a plain child.
 async fn endings(
     driver: &mut Driver,
     cluster: &Cluster,
@@ -127,7 +128,7 @@ fn bare_ending() -> Result<Duration> {
     Ok(begin.elapsed())
 }
 
-/// What an agent does with nothing to do.
+/// Measures the CPU use of an idle agent.
 async fn idle(cluster: &Cluster, sizes: &Sizes) -> Result<Measurement> {
     let conditions = Conditions::now()?;
     let [master, agent, launcher] = daemons(cluster)?;
@@ -138,7 +139,7 @@ async fn idle(cluster: &Cluster, sizes: &Sizes) -> Result<Measurement> {
             counters::cpu_nanoseconds(launcher)?,
         ])
     };
-    // What the last ending left to do is over by then, and idle threads have gone.
+    // Wait for the last task's cleanup to finish and for idle threads to exit.
     tokio::time::sleep(Duration::from_secs(2)).await;
     let (begin, before) = (Instant::now(), all()?);
     tokio::time::sleep(Duration::from_secs(sizes.seconds.into())).await;
@@ -158,7 +159,7 @@ async fn idle(cluster: &Cluster, sizes: &Sizes) -> Result<Measurement> {
     })
 }
 
-/// `kill -9` of the agent, and a new one that finds every task.
+/// Measures how long the agent takes to recover all tasks after `kill -9`.
 fn recovery(cluster: &mut Cluster, sizes: &Sizes) -> Result<Measurement> {
     let conditions = Conditions::now()?;
     let (mut whole, mut inside) = (Vec::new(), Vec::new());
@@ -169,7 +170,11 @@ fn recovery(cluster: &mut Cluster, sizes: &Sizes) -> Result<Measurement> {
         let text = http_get(cluster.agent_address(), "/metrics/snapshot")?;
         let snapshot: serde_json::Value = serde_json::from_str(&text).context("no metrics")?;
         let running = snapshot["slave/tasks_running"].as_f64();
-        ensure!(running == Some(sizes.crowd as f64), "{running:?} of {} run", sizes.crowd);
+        ensure!(
+            running == Some(sizes.crowd as f64),
+            "{running:?} of {} tasks are running",
+            sizes.crowd
+        );
         let seconds = snapshot["slave/recovery_time_secs"].as_f64().context("no recovery time")?;
         inside.push(seconds * 1e3);
     }
@@ -196,7 +201,7 @@ fn init_of(status: &TaskStatus) -> Result<i32> {
     Ok(i32::try_from(pid.context("a running task without a pid")?)?)
 }
 
-/// The command beside its init, in the container's control group.
+/// Returns the pid of the task's command: the process in the container's cgroup that is not init.
 fn command_of(cluster: &Cluster, status: &TaskStatus) -> Result<i32> {
     let init = init_of(status)?;
     let id = status.container_status.as_ref().and_then(|status| status.container_id.as_ref());

@@ -1,21 +1,21 @@
-//! The framework that everything is measured with.
+//! The framework that drives the launch benchmarks.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use mezzo_sdk::v1::{Offer, TaskState, TaskStatus};
-use mezzo_sdk::{Calls, Event, Events, Framework, Room, Scheduler, Task, is_terminal};
+use mezzo_sdk::{Calls, Event, Events, Framework, OfferCapacity, Scheduler, Task, is_terminal};
 use tokio::task::JoinSet;
 
-/// For anything that is awaited: far beyond what it should take.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// A generous timeout for every wait.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Driver {
     calls: Calls,
     events: Events,
     offers: VecDeque<Offer>,
-    /// Answers to launches that nobody waits for at once.
+    /// Launch calls in flight. `next` checks their results.
     answers: JoinSet<Result<()>>,
     tasks: u64,
 }
@@ -32,12 +32,12 @@ impl Driver {
         self.calls.teardown().await.context("cannot tear down")
     }
 
-    /// Acknowledges what was heard last, so that nothing is left to do.
+    /// Acknowledges the last update, so that the cluster becomes idle.
     pub async fn settle(&mut self) -> Result<()> {
         self.events.settle().await.context("cannot acknowledge")
     }
 
-    /// A task with an id of its own.
+    /// Creates a task with a unique id.
     pub fn task(&mut self, argv: &[&str]) -> Task {
         self.tasks += 1;
         Task::command(format!("task.{}", self.tasks), "bench")
@@ -46,8 +46,7 @@ impl Driver {
             .argv(argv.iter().copied())
     }
 
-    /// Launches a task and waits until it runs: its last status, and the time from ACCEPT to its
-    /// arrival.
+    /// Launches a task and waits for TASK_RUNNING. Returns that status and the time since ACCEPT.
     pub async fn start(&mut self, task: &Task) -> Result<(TaskStatus, Duration)> {
         let offer = self.offer().await?;
         let begin = Instant::now();
@@ -56,7 +55,7 @@ impl Driver {
         Ok((status, begin.elapsed()))
     }
 
-    /// As many tasks of one kind as `count` says, running: their statuses.
+    /// Launches `count` identical tasks and returns their TASK_RUNNING statuses.
     pub async fn start_many(&mut self, argv: &[&str], count: usize) -> Result<Vec<TaskStatus>> {
         let mut waiting = VecDeque::from_iter((0..count).map(|_| self.task(argv)));
         let mut running = Vec::new();
@@ -71,7 +70,7 @@ impl Driver {
         Ok(running)
     }
 
-    /// Runs tasks from their launch, as many at once as offers hold, to their end: the time for all.
+    /// Runs `count` tasks to completion, as concurrently as offers allow. Returns the total time.
     pub async fn run_batch(&mut self, argv: &[&str], count: usize) -> Result<Duration> {
         let mut waiting = VecDeque::from_iter((0..count).map(|_| self.task(argv)));
         let first = self.offer().await?;
@@ -86,25 +85,26 @@ impl Driver {
         Ok(begin.elapsed())
     }
 
-    /// Puts what waits on the offers at hand.
+    /// Launches waiting tasks on the available offers.
     pub fn place(&mut self, waiting: &mut VecDeque<Task>) -> Result<()> {
         while !waiting.is_empty()
             && let Some(offer) = self.offers.pop_front()
         {
-            let mut room = Room::of(&offer);
-            let fitting = waiting.iter().take_while(|task| room.fit(task).is_some()).count();
+            let mut capacity = OfferCapacity::of(&offer);
+            let fitting = waiting.iter().take_while(|task| capacity.fit(task).is_some()).count();
             let tasks = Vec::from_iter(waiting.drain(..fitting));
-            // An offer with room for nothing is declined, and comes again when there is more.
+            // If no task fits, this declines the offer. It is repeated when more resources are
+            // free.
             self.launch(offer, &tasks)?;
         }
         Ok(())
     }
 
-    /// Sends the launch; a refusal is told by one of the next calls of `next`.
+    /// Sends the launch in the background. A later call of `next` reports a refusal.
     fn launch(&mut self, offer: Offer, tasks: &[Task]) -> Result<()> {
-        let mut room = Room::of(&offer);
-        let placed: Option<Vec<_>> = tasks.iter().map(|task| room.fit(task)).collect();
-        let placed = placed.context("an offer without room")?;
+        let mut capacity = OfferCapacity::of(&offer);
+        let placed: Option<Vec<_>> = tasks.iter().map(|task| capacity.fit(task)).collect();
+        let placed = placed.context("the tasks do not fit into the offer")?;
         let calls = self.calls.clone();
         self.answers.spawn(async move {
             calls.launch(&offer, placed).await.context("a launch was refused")
@@ -112,14 +112,14 @@ impl Driver {
         Ok(())
     }
 
-    /// The oldest offer at hand.
+    /// Returns the oldest offer, waiting if necessary.
     async fn offer(&mut self) -> Result<Offer> {
         loop {
             if let Some(offer) = self.offers.pop_front() {
                 return Ok(offer);
             }
             let other = self.next().await?;
-            ensure!(other.is_none(), "an update came that nobody waits for: {other:?}");
+            ensure!(other.is_none(), "unexpected status update: {other:?}");
         }
     }
 
@@ -141,13 +141,16 @@ impl Driver {
         }
     }
 
-    /// One event; the status if it is an update. Cancel-safe.
+    /// Handles one event, and returns its status if it is an update. Cancel-safe.
     pub async fn next(&mut self) -> Result<Option<TaskStatus>> {
         while let Some(answer) = self.answers.try_join_next() {
             answer.context("a launch was not sent")??;
         }
-        let event = tokio::time::timeout(PATIENCE, self.events.next()).await;
-        match event.context("the master says nothing")?.context("the subscription ended")? {
+        let event = tokio::time::timeout(TIMEOUT, self.events.next()).await;
+        match event
+            .context("timed out waiting for an event from the master")?
+            .context("the subscription ended")?
+        {
             Event::Offers(offers) => self.offers.extend(offers),
             Event::Rescinded(id) => self.offers.retain(|offer| offer.id != id),
             Event::Update(status) => return Ok(Some(status)),
@@ -158,12 +161,12 @@ impl Driver {
     }
 }
 
-/// Whether the task is over; an error if it ended otherwise than well.
+/// Returns whether the task has ended. Fails on any terminal state other than TASK_FINISHED.
 pub fn finished(status: &TaskStatus) -> Result<bool> {
     let state = status.state();
     ensure!(
         !is_terminal(state) || state == TaskState::TaskFinished,
-        "a task ended otherwise: {status:?}"
+        "a task did not finish successfully: {status:?}"
     );
     Ok(is_terminal(state))
 }

@@ -1,4 +1,4 @@
-//! From the request in the agent to the exec, beside the hand-written container.
+//! Measures the agent's time from launch request to exec, compared with the hand-written container.
 
 use anyhow::{Context, Result};
 use mezzo_sdk::is_terminal;
@@ -49,5 +49,5 @@ pub(super) async fn measure(
 fn latest(cluster: &Cluster) -> Result<f64> {
     let text = http_get(cluster.agent_address(), "/metrics/snapshot")?;
     let snapshot: serde_json::Value = serde_json::from_str(&text).context("no metrics")?;
-    snapshot[LATEST].as_f64().with_context(|| format!("the agent does not say {LATEST}"))
+    snapshot[LATEST].as_f64().with_context(|| format!("the agent does not report {LATEST}"))
 }

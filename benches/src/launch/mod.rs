@@ -1,17 +1,16 @@
-//! `launch`: a task's life through a real master and a real agent, as a framework sees it, and what
-//! it costs the machine.
+//! `launch`: measures the latency and cost of tasks on a real master and a real agent.
 //!
-//! - `driver`: the framework that everything here is measured with.
-//! - `start`: how long daemons take until they serve.
-//! - `rate`: whole lives a second, one batch after the other, beside floor and rival.
-//! - `economy`: processor time, system calls, switches and bytes that one life takes.
-//! - `open_loop`: tasks that start at a fixed rate whatever the system does: latency, and syncs.
-//! - `exec`: from the request in the agent to the exec, beside the hand-written container.
-//! - `crowd`: a thousand tasks on the host: endings, memory, idle time, recovery.
+//! - `driver`: the framework that drives these benchmarks.
+//! - `start`: startup time of the daemons.
+//! - `rate`: completed tasks per second, compared with the floors and crun.
+//! - `cost`: CPU time, system calls, context switches and bytes per task.
+//! - `open_loop`: latency and disk syncs at a fixed launch rate.
+//! - `exec`: the agent's time from launch request to exec.
+//! - `crowd`: exit latency, memory, idle CPU and recovery with a thousand running tasks.
 
+mod cost;
 mod crowd;
 mod driver;
-mod economy;
 mod exec;
 mod open_loop;
 mod rate;
@@ -25,30 +24,30 @@ use mezzo_tests::{Cluster, Options};
 use crate::result::Measurement;
 use driver::Driver;
 
-/// How much of everything is measured.
+/// Sample sizes of the benchmarks.
 pub struct Sizes {
-    /// Too few for the docs.
+    /// True for a quick run, whose samples are too small for the docs.
     pub quick: bool,
-    /// Rounds of things that are done one at a time.
+    /// Number of rounds for sequential measurements.
     pub rounds: usize,
-    /// Rounds of batches.
+    /// Number of batches.
     pub batches: usize,
     /// Tasks in a batch.
     pub batch: usize,
-    /// Runs of the rival beside each batch.
+    /// Number of crun containers after each batch.
     pub crun: usize,
     /// Starts of each daemon.
     pub starts: usize,
-    /// Tasks on the host for what is measured in a crowd.
+    /// Number of running tasks in the `crowd` measurements.
     pub crowd: usize,
-    /// Recoveries of the crowd.
+    /// Number of agent restarts with those tasks running.
     pub recoveries: usize,
     /// Length of an open loop, and of watching an idle agent, in seconds.
     pub seconds: u32,
 }
 
 impl Sizes {
-    /// What the docs quote.
+    /// The sizes for the figures in the docs.
     pub const FULL: Sizes = Sizes {
         quick: false,
         rounds: 300,
@@ -61,7 +60,7 @@ impl Sizes {
         seconds: 20,
     };
 
-    /// To see quickly whether a change helped: too few for the docs.
+    /// Small sizes, to check quickly whether a change helped.
     pub const QUICK: Sizes = Sizes {
         quick: true,
         rounds: 30,
@@ -75,34 +74,34 @@ impl Sizes {
     };
 }
 
-/// Measures everything; `tell` gets each figure as soon as there is one.
+/// Runs all launch benchmarks and reports each measurement as soon as it is ready.
 ///
 /// # Errors
-/// When the cluster cannot be started, or does not do what a task's life takes.
-pub fn run(sizes: &Sizes, tell: &mut dyn FnMut(Measurement)) -> Result<()> {
-    // Room for the crowd; the agent's own view of the machine would be smaller.
+/// The cluster cannot be started, or a task does not run as expected.
+pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+    // Advertise more resources than the machine has, so that all tasks fit.
     let resources = "cpus:4000;mem:4000000;disk:4000000".to_owned();
     let mut cluster = Cluster::start(Options { resources, ..Options::default() })?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.context("cannot start the runtime")?;
-    let measured = runtime.block_on(all(&mut cluster, sizes, tell));
+    let measured = runtime.block_on(all(&mut cluster, sizes, report));
     measured.with_context(|| format!("logs: {}\nbench `launch` failed", cluster.logs()))
 }
 
 async fn all(
     cluster: &mut Cluster,
     sizes: &Sizes,
-    tell: &mut dyn FnMut(Measurement),
+    report: &mut dyn FnMut(Measurement),
 ) -> Result<()> {
-    let mut tell = |measured: Vec<Measurement>| measured.into_iter().for_each(&mut *tell);
-    tell(step("start to serving", async { start::measure(sizes) }).await?);
+    let mut report = |measured: Vec<Measurement>| measured.into_iter().for_each(&mut *report);
+    report(step("start to serving", async { start::measure(sizes) }).await?);
     let mut driver = Driver::connect(cluster.address()).await?;
-    tell(step("open loop", open_loop::latency(&mut driver, sizes)).await?);
-    tell(step("request to exec", exec::measure(&mut driver, cluster, sizes)).await?);
-    tell(step("rate", rate::measure(&mut driver, sizes)).await?);
-    tell(step("economy", economy::measure(&mut driver, cluster, sizes)).await?);
-    tell(step("syncs", open_loop::syncs(&mut driver, cluster, sizes)).await?);
-    tell(step("a crowd", crowd::measure(&mut driver, cluster, sizes)).await?);
+    report(step("open loop", open_loop::latency(&mut driver, sizes)).await?);
+    report(step("request to exec", exec::measure(&mut driver, cluster, sizes)).await?);
+    report(step("rate", rate::measure(&mut driver, sizes)).await?);
+    report(step("cost", cost::measure(&mut driver, cluster, sizes)).await?);
+    report(step("syncs", open_loop::syncs(&mut driver, cluster, sizes)).await?);
+    report(step("a crowd", crowd::measure(&mut driver, cluster, sizes)).await?);
     driver.teardown().await
 }
 

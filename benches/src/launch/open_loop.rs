@@ -1,4 +1,4 @@
-//! Tasks that start at a fixed rate, whether the ones before have ended or not.
+//! Open-loop measurements: tasks start at a fixed rate, regardless of earlier tasks.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -16,7 +16,7 @@ use crate::tracepoints::{SYNCS, Tracefs};
 
 const STARTS_PER_SECOND: u32 = 50;
 const SYNCED_STARTS_PER_SECOND: u32 = 100;
-/// Tasks of one ACCEPT, in the second measurement of syncs.
+/// Tasks per ACCEPT in the batched measurement of syncs.
 const TOGETHER: usize = 10;
 
 pub(super) async fn latency(driver: &mut Driver, sizes: &Sizes) -> Result<Vec<Measurement>> {
@@ -93,9 +93,9 @@ pub(super) async fn syncs(
 }
 
 impl Driver {
-    /// Starts `count` tasks at a rate, `together` in one ACCEPT, and waits for their ends. The times are
-    /// from when a task was due and the generator had noticed, until TASK_RUNNING arrived: a wait for
-    /// an offer is the system's time, a late timer of the generator is not.
+    /// Starts `count` tasks at a fixed rate, `together` per ACCEPT, and waits for them to end.
+    /// Returns the times from the generator's tick to TASK_RUNNING. They include waiting for an
+    /// offer, but not the lateness of the generator's timer.
     pub async fn open_loop(
         &mut self,
         per_second: u32,
@@ -109,7 +109,7 @@ impl Driver {
         let (mut started, mut ended) = (0, 0);
         while ended < count {
             tokio::select! {
-                // Cancel-safe: a tick is taken or stays.
+                // Cancel-safe: no tick is lost.
                 _ = ticks.tick(), if started < count => {
                     for _ in 0..together.min(count - started) {
                         let task = self.task(&["true"]);

@@ -1,4 +1,4 @@
-//! Whole lives of isolated tasks a second, beside the bare floor and the rival.
+//! Measures completed tasks per second, compared with the floors and crun.
 
 use anyhow::Result;
 

@@ -1,4 +1,4 @@
-//! How long daemons take from their start until they serve.
+//! Measures the time from a daemon's start until it serves requests.
 
 use anyhow::Result;
 use mezzo_tests::{Cluster, Options};
@@ -8,7 +8,7 @@ use super::Sizes;
 use crate::conditions::Conditions;
 use crate::result::{Goal, Measurement, Times};
 
-/// Of starts in an empty work directory and of starts again, as many of each.
+/// Measures equal numbers of fresh starts, with an empty work directory, and restarts.
 pub(super) fn measure(sizes: &Sizes) -> Result<Vec<Measurement>> {
     let conditions = Conditions::now()?;
     let mut first = [Times::default(), Times::default()];

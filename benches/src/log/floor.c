@@ -1,8 +1,8 @@
-/* The least that a log can cost: a record is appended to a file and synced; or to three files in three processes, over
- * loopback, and it counts as soon as a majority has it. No index, no framing, no checksum, no recovery.
+/* The minimum cost of a log. `raw` appends a record to a file and syncs it. `group` does so in three processes over
+ * loopback, and waits for a majority. There is no index, framing, checksum or recovery.
  *
- * Usage: floor DIRECTORY BYTES. Orders on stdin, one a line: `raw COUNT` or `group COUNT`, one record after the other.
- * For each record, one line on stdout: the nanoseconds that it took. */
+ * Usage: floor DIRECTORY BYTES. Reads one command per line from stdin: `raw COUNT` or `group COUNT`. Writes the records
+ * sequentially, and prints one line for each with its latency in nanoseconds. */
 #include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -35,11 +35,11 @@ static void write_all(int fd, const void *from, size_t bytes) {
     }
 }
 
-/* Whether there was something to read. */
+/* Returns 0 at end of file, otherwise 1. */
 static int read_all(int fd, void *to, size_t bytes) {
     for (char *at = to; bytes > 0;) {
         ssize_t got = read(fd, at, bytes);
-        /* The other end may go with something unread. */
+        /* A peer that exits with unread data resets the connection. */
         if (got == 0 || (got < 0 && errno == ECONNRESET)) return 0;
         if (got < 0) die("read");
         at += got;

@@ -1,4 +1,4 @@
-//! The floors, in C: one file, and three over loopback.
+//! Runs the floors in `floor.c`: one local file, or three replicas over loopback.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -12,15 +12,15 @@ const SOURCE: &str = include_str!("floor.c");
 /// The program, compiled when the bench begins.
 pub struct Floor {
     child: Child,
-    orders: Option<ChildStdin>,
+    commands: Option<ChildStdin>,
     answers: BufReader<ChildStdout>,
 }
 
 impl Floor {
-    /// Keeps its files in `dir`; its records are of `bytes` bytes.
+    /// Compiles and starts the floor, with its files in `dir` and records of `bytes` bytes.
     ///
     /// # Errors
-    /// Without a C compiler, or when the program does not start.
+    /// There is no C compiler, or the program does not start.
     pub fn start(dir: &Path, bytes: usize) -> Result<Floor> {
         let (source, program) = (dir.join("floor.c"), dir.join("floor"));
         std::fs::write(&source, SOURCE).context("cannot write the floor's source")?;
@@ -32,33 +32,33 @@ impl Floor {
         command.arg(dir).arg(bytes.to_string()).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().context("cannot start the floor")?;
         let answers = child.stdout.take().context("the floor has no output")?;
-        let orders = child.stdin.take();
-        Ok(Floor { child, orders, answers: BufReader::new(answers) })
+        let commands = child.stdin.take();
+        Ok(Floor { child, commands, answers: BufReader::new(answers) })
     }
 
-    /// Appends so many records to one file, each synced before the next.
+    /// Appends `count` records to one file, and syncs after each record.
     ///
     /// # Errors
-    /// When the floor fails; it says why on stderr.
+    /// The floor failed. It prints the reason to stderr.
     pub fn raw(&mut self, count: usize) -> Result<Vec<Duration>> {
         self.order("raw", count)
     }
 
-    /// As [`Floor::raw`], to three files, of which two must have each record.
+    /// Like [`Floor::raw`], but replicates to three files and waits for two of them.
     ///
     /// # Errors
-    /// As before.
+    /// See [`Floor::raw`].
     pub fn group(&mut self, count: usize) -> Result<Vec<Duration>> {
         self.order("group", count)
     }
 
     fn order(&mut self, kind: &str, count: usize) -> Result<Vec<Duration>> {
-        let orders = self.orders.as_mut().context("the floor has ended")?;
-        writeln!(orders, "{kind} {count}").context("the floor does not listen")?;
+        let commands = self.commands.as_mut().context("the floor has ended")?;
+        writeln!(commands, "{kind} {count}").context("cannot write to the floor")?;
         let mut line = String::new();
         let mut answer = || {
             line.clear();
-            self.answers.read_line(&mut line).context("cannot read what the floor says")?;
+            self.answers.read_line(&mut line).context("cannot read from the floor")?;
             let took = line.trim().parse().context("the floor failed")?;
             Ok(Duration::from_nanos(took))
         };
@@ -68,8 +68,8 @@ impl Floor {
 
 impl Drop for Floor {
     fn drop(&mut self) {
-        // The end of its orders is its end, and that of its connections its followers'.
-        self.orders = None;
+        // Closing stdin makes the child exit. Its followers exit when their connections close.
+        self.commands = None;
         let _ = self.child.wait();
     }
 }

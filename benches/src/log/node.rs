@@ -1,9 +1,11 @@
-//! A node of the log, in a process of its own.
+//! A log node that runs as a child process.
 //!
-//! Orders come on stdin, one a line, and answers go to stdout: `leads` once this node leads; for `one COUNT BYTES` the
-//! nanoseconds from propose to commit of each of so many entries, one after the other, on one line; for `many WINDOW BYTES MS`
-//! the number of entries committed with so many under way, and the nanoseconds that they took; for `place WINDOW MS` the same
-//! of entries that place tasks.
+//! It prints `leads` when it becomes the leader. It reads one command per line from stdin, and
+//! prints one line of results for each:
+//! - `one COUNT BYTES`: the commit latencies of COUNT sequential entries, in nanoseconds.
+//! - `many WINDOW BYTES MS`: the number of commits with WINDOW entries in flight, and the elapsed
+//!   nanoseconds.
+//! - `place WINDOW MS`: like `many`, with entries that hold task placements.
 
 use std::io::{BufRead, Write};
 use std::net::SocketAddr;
@@ -22,10 +24,10 @@ use super::placements::Placements;
 
 const STATE: &str = "state";
 
-/// Events that are applied together.
+/// Maximum number of events to apply in one batch.
 const APPLIED_AT_ONCE: usize = 1024;
 
-/// What is being measured.
+/// The measurement in progress.
 enum Run {
     One { left: usize, payload: Vec<u8>, begun: Instant, took: Vec<Duration> },
     Many { entries: Entries, begun: Instant, time: Duration, under_way: u64, committed: u64 },
@@ -42,7 +44,7 @@ type Running = Arc<Mutex<Option<Run>>>;
 /// When the log cannot be started, or fails.
 pub fn serve(arguments: &[String]) -> Result<()> {
     let [id, dir, addresses @ ..] = arguments else { bail!("log-node ID DIRECTORY ADDRESS…") };
-    let id: u64 = id.parse().context("the number of the node is none")?;
+    let id: u64 = id.parse().context("invalid node id")?;
     let addresses = addresses.iter().map(|address| address.parse());
     let addresses = addresses.collect::<Result<Vec<SocketAddr>, _>>().context("no address")?;
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
@@ -52,7 +54,7 @@ pub fn serve(arguments: &[String]) -> Result<()> {
     let store = Store::open(Path::new(dir), &store)?;
     let state = StateFamilies { families: vec![STATE], applied: (STATE, b"applied") };
     let founders = (1..=addresses.len() as u64).collect();
-    // A disk that hesitates for a second is no reason to elect another leader here.
+    // Use a long election timeout, so that a disk stall does not change the leader.
     let config = Config { founders, state: Some(state), election_ticks: 5_000, ..Config::new(id) };
     let handle = runtime.handle().clone();
     let (log, events) = Log::start_with(store.clone(), &config, 0, |inbox| {
@@ -70,14 +72,14 @@ pub fn serve(arguments: &[String]) -> Result<()> {
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
     runtime.spawn(server.serve_with_incoming(incoming));
     let running = Running::default();
-    let orders = (log.clone(), Arc::clone(&running));
-    // It ends with the process.
-    std::thread::spawn(move || listen(&orders.0, &orders.1));
+    let commands = (log.clone(), Arc::clone(&running));
+    // This thread runs until the process exits.
+    std::thread::spawn(move || listen(&commands.0, &commands.1));
     let consuming = tokio::runtime::Builder::new_current_thread().build()?;
     consuming.block_on(consume(&store, &log, events, &running))
 }
 
-/// Takes orders until there are no more, which is the end of the process.
+/// Executes commands from stdin, and exits the process at end of input.
 fn listen(log: &Log, running: &Running) {
     for order in std::io::stdin().lock().lines().map_while(Result::ok) {
         let begun = begin(&order, log, running);
@@ -106,9 +108,9 @@ fn begin(order: &str, log: &Log, running: &Running) -> Result<()> {
             let mut placements = Placements::new()?;
             (Box::new(move || placements.accept()), window, ms)
         }
-        _ => bail!("no such order"),
+        _ => bail!("unknown command"),
     };
-    // Commits wait until all of the window is under way.
+    // Hold the lock, so that commits are handled only after the whole window is proposed.
     let mut running = running.lock().unwrap_or_else(PoisonError::into_inner);
     let begun = Instant::now();
     for _ in 0..window {
@@ -120,7 +122,7 @@ fn begin(order: &str, log: &Log, running: &Running) -> Result<()> {
 }
 
 fn propose(log: &Log, payload: Vec<u8>) {
-    // A log that has ended says so with its last event.
+    // A failed log reports the error in its last event.
     let _ = log.propose(1, payload);
 }
 
@@ -151,7 +153,7 @@ async fn consume(store: &Store, log: &Log, mut events: Events, running: &Running
     Ok(())
 }
 
-/// One more is committed: another is proposed, or the outcome told.
+/// Handles a commit: proposes the next entry, or prints the result.
 fn committed(log: &Log, running: &Running) -> Result<()> {
     let mut running = running.lock().unwrap_or_else(PoisonError::into_inner);
     match &mut *running {
@@ -186,6 +188,6 @@ fn committed(log: &Log, running: &Running) -> Result<()> {
 
 fn say(line: &str) {
     let mut output = std::io::stdout().lock();
-    // Nobody reads any more: the orders end as well.
+    // If the parent is gone, stdin closes too and the process exits.
     let _ = writeln!(output, "{line}").and_then(|()| output.flush());
 }

@@ -1,6 +1,6 @@
-//! What a master's log has to keep of tasks that are accepted: the master's core decides, and makes the entries.
+//! Generates realistic log entries by passing ACCEPT calls to the master's core.
 //!
-//! Its agents and its framework are in the core alone: nothing is sent to them, and no task ends.
+//! The agents and the framework exist only in the core. Nothing is sent to them, and no task ends.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -16,25 +16,26 @@ use mezzo_proto::v1::scheduler::{Call, call};
 use mezzo_types::{Now, Resources};
 use prost::Message;
 
-/// Tasks of one ACCEPT, which is one entry.
+/// Number of tasks per ACCEPT. Each ACCEPT is one log entry.
 pub const TASKS: usize = 100;
 
-/// What is left of an offer is offered again after a moment: others must be there until then.
+/// Enough agents to always have an offer, because unused resources are offered again only after a
+/// delay.
 const AGENTS: u64 = 500;
-/// Of each agent: room for more tasks than a bench can place.
-const ROOM: &str = "cpus:100000;mem:10000000";
+/// Resources per agent: enough for more tasks than a benchmark can place.
+const AGENT_RESOURCES: &str = "cpus:100000;mem:10000000";
 const NEEDED: &str = "cpus:0.01;mem:1";
 
 const STREAM: StreamId = StreamId(1);
 
-/// See the module.
+/// A generator of placement entries.
 pub struct Placements {
     core: Master,
     begun: Instant,
     framework: v1::FrameworkId,
     offers: VecDeque<v1::Offer>,
     needed: Vec<v1::Resource>,
-    /// What the core has decided since the last entry.
+    /// Commands that the core has emitted since the last entry.
     decided: CommandBatch,
     accepted: u64,
 }
@@ -76,7 +77,7 @@ impl Placements {
         for number in 0..AGENTS {
             let agent_info = v1::AgentInfo {
                 hostname: format!("agent-{number}"),
-                resources: resources(ROOM)?,
+                resources: resources(AGENT_RESOURCES)?,
                 ..v1::AgentInfo::default()
             };
             let register = Register {
@@ -95,10 +96,10 @@ impl Placements {
         Ok(placements)
     }
 
-    /// The entry that places the tasks of one more ACCEPT.
+    /// Sends the next ACCEPT and returns the resulting log entry.
     ///
     /// # Errors
-    /// The core refuses it, or makes no offers any more.
+    /// The core refuses the call, or makes no more offers.
     pub fn accept(&mut self) -> Result<Vec<u8>> {
         let offer = self.offer()?;
         let tasks = (0..TASKS as u64).map(|task| self.task(task, &offer.agent_id)).collect();
@@ -154,7 +155,7 @@ impl Placements {
             if let Some(offer) = self.offers.pop_front() {
                 return Ok(offer);
             }
-            let due = due.context("the master's core waits for nothing and offers nothing")?;
+            let due = due.context("the master's core has no offer and no pending timeout")?;
             std::thread::sleep(Duration::from_nanos(due.saturating_sub(now.mono_ns)));
         }
     }

@@ -1,4 +1,4 @@
-//! A cgroup and a bpffs of the bench's own.
+//! A temporary cgroup and bpffs for the benchmark.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,27 +7,28 @@ use anyhow::{Context, Result};
 use mezzo_agent_accounting::{TaskId, mount_bpffs};
 use nix::mount::{MntFlags, umount2};
 
-pub struct Place {
+pub struct Fixture {
     /// The agent's cgroup.
     pub root: PathBuf,
-    /// The one task's.
+    /// The cgroup of the measured task.
     pub task: PathBuf,
     directory: tempfile::TempDir,
 }
 
-impl Place {
+impl Fixture {
     /// # Errors
-    /// When there is no v2 tree, or this is not root.
-    pub fn make() -> Result<Place> {
+    /// There is no cgroup v2 hierarchy, or the benchmark does not run as root.
+    pub fn make() -> Result<Fixture> {
         let mounts = fs::read_to_string("/proc/self/mountinfo").context("cannot read mounts")?;
         let tree = mounts.lines().find(|line| line.contains(" - cgroup2 "));
         let tree = tree.and_then(|line| line.split(' ').nth(4)).context("no cgroup v2 tree")?;
         let root = Path::new(tree).join(format!("mezzo-bench-ebpf-{}", std::process::id()));
         let task = root.join("task");
         fs::create_dir_all(&task).with_context(|| format!("cannot make {task:?}"))?;
-        let place = Place { root, task, directory: tempfile::tempdir().context("no directory")? };
-        mount_bpffs(place.directory.path()).context("cannot mount a bpffs")?;
-        Ok(place)
+        let fixture =
+            Fixture { root, task, directory: tempfile::tempdir().context("no directory")? };
+        mount_bpffs(fixture.directory.path()).context("cannot mount a bpffs")?;
+        Ok(fixture)
     }
 
     pub fn pins(&self) -> PathBuf {
@@ -44,7 +45,7 @@ impl Place {
         TaskId::of(&self.task).context("the task's cgroup is gone")
     }
 
-    /// Cgroups of so many tasks.
+    /// Creates the cgroups of `count` more tasks.
     pub fn crowd(&self, count: usize) -> Result<Vec<PathBuf>> {
         let make = |number| {
             let path = self.root.join(format!("crowd{number}"));
@@ -55,7 +56,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Fixture {
     fn drop(&mut self) {
         for entry in fs::read_dir(&self.root).into_iter().flatten().flatten() {
             if entry.path().is_dir() {

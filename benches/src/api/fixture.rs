@@ -6,25 +6,25 @@ use anyhow::{Context, Result};
 use mezzo_tests::{Cluster, Options};
 
 use crate::counters;
-use crate::simulators::{self, Crowd, LARGE_PAGES, Simulators};
+use crate::simulators::{self, LARGE_PAGES, SimulatorOptions, Simulators};
 
-pub struct Stage {
+pub struct Fixture {
     cluster: Cluster,
     simulators: Option<Simulators>,
-    /// What the master had used before anybody came.
+    /// Resident memory of the empty master.
     pub empty_kib: f64,
-    /// By which agents are known.
+    /// Extra flags for the agents, such as their certificates.
     agent_flags: Vec<String>,
 }
 
-impl Stage {
-    /// A master, and nobody else.
-    pub fn set() -> Result<Stage> {
-        Stage::set_with(Vec::new(), Vec::new())
+impl Fixture {
+    /// Starts a master without agents.
+    pub fn start() -> Result<Fixture> {
+        Fixture::start_with(Vec::new(), Vec::new())
     }
 
-    /// The same with flags for it, and for the agents that come.
-    pub fn set_with(master_flags: Vec<String>, agent_flags: Vec<String>) -> Result<Stage> {
+    /// Starts a master with extra flags, and stores the flags for later agents.
+    pub fn start_with(master_flags: Vec<String>, agent_flags: Vec<String>) -> Result<Fixture> {
         let (name, value) = LARGE_PAGES;
         let environment = vec![(name.to_owned(), value.to_owned())];
         let mut cluster =
@@ -32,18 +32,18 @@ impl Stage {
         cluster.start_master()?;
         let master = cluster.master_pid().context("the master has ended")?;
         let empty_kib = counters::resident_kib(master)?;
-        Ok(Stage { cluster, simulators: None, empty_kib, agent_flags })
+        Ok(Fixture { cluster, simulators: None, empty_kib, agent_flags })
     }
 
-    /// So many agents come; returns when every one is registered.
+    /// Starts the simulated agents and waits until all are registered.
     pub fn join(&mut self, agents: u32, resources: &str) -> Result<()> {
         let (master, directory) = (self.cluster.address(), self.cluster.directory());
-        let crowd = Crowd { agents, resources, niceness: 0, flags: &self.agent_flags };
+        let crowd = SimulatorOptions { agents, resources, niceness: 0, flags: &self.agent_flags };
         self.simulators = Some(Simulators::start(master, &crowd, directory)?);
         Ok(())
     }
 
-    /// From the start of the simulators until every agent was registered.
+    /// Time from the start of the simulator until all agents were registered.
     pub fn joined(&self) -> Duration {
         self.simulators.as_ref().map_or(Duration::ZERO, |simulators| simulators.joined)
     }

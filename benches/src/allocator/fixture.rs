@@ -1,4 +1,4 @@
-//! An allocator with a cluster in its books, and the clock it is told.
+//! The fixture for the allocator benchmarks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -9,35 +9,35 @@ use mezzo_master_allocator::{
 };
 use mezzo_types::{AgentId, FrameworkId, Now, Resources};
 
-/// What agents have in the benchmarks of Mesos' allocator.
+/// Resources per agent, as in Mesos' allocator benchmarks.
 pub const MACHINE: &str = "cpus:24;mem:4096;disk:4096;ports:[31000-32000]";
 
-/// See the module.
-pub struct Stage {
+/// An allocator with its agents, frameworks and a virtual clock.
+pub struct Fixture {
     pub allocator: HierarchicalAllocator,
     pub agents: Vec<AgentId>,
     pub frameworks: Vec<FrameworkId>,
     now: Now,
 }
 
-impl Stage {
-    /// With so many frameworks, each in the role that `role` names, and no agents.
+impl Fixture {
+    /// Creates a cluster without agents. Framework `i` has the role `role(i)`.
     pub fn new(frameworks: usize, role: impl Fn(usize) -> String) -> Self {
-        let mut stage = Stage {
+        let mut fixture = Fixture {
             allocator: HierarchicalAllocator::new(AllocatorConfig::default()),
             agents: Vec::new(),
             frameworks: (0..frameworks).map(|at| format!("cluster-{at:05}").into()).collect(),
             now: Now::default(),
         };
-        for (at, framework) in stage.frameworks.iter().enumerate() {
+        for (at, framework) in fixture.frameworks.iter().enumerate() {
             let roles = BTreeSet::from([role(at)]);
             let options = FrameworkOptions { roles, ..FrameworkOptions::default() };
-            stage.allocator.add_framework(stage.now, framework, options);
+            fixture.allocator.add_framework(fixture.now, framework, options);
         }
-        stage
+        fixture
     }
 
-    /// Adds agents, each with what `total` says.
+    /// Adds agents. Agent `i` has the resources `total(i)`.
     pub fn join(&mut self, agents: usize, total: impl Fn(usize) -> Resources) {
         for at in self.agents.len()..self.agents.len() + agents {
             let id = AgentId::from(format!("cluster-S{at}"));
@@ -47,13 +47,14 @@ impl Stage {
         }
     }
 
-    /// The agent comes anew, with nothing in use.
+    /// Adds the agent again, with all its resources free.
     pub fn replace(&mut self, agent: &AgentId, total: Resources) {
         let options = AgentOptions::default();
         self.allocator.add_agent(self.now, agent, total, BTreeMap::new(), options);
     }
 
-    /// Everything that is due, and the time that it takes; waits take none.
+    /// Runs all pending allocations and returns the offers and the time spent. Skips delays on the
+    /// virtual clock.
     pub fn cycle(&mut self) -> (Vec<Allocation>, Duration) {
         let (mut all, mut time) = (Vec::new(), Duration::ZERO);
         loop {
@@ -67,7 +68,7 @@ impl Stage {
         }
     }
 
-    /// The same without any wait.
+    /// Runs one allocation without advancing the clock.
     pub fn cycle_now(&mut self) -> (Vec<Allocation>, Duration) {
         let begin = Instant::now();
         let offers = self.allocator.allocate(self.now);
@@ -78,7 +79,7 @@ impl Stage {
         self.now = self.now.advanced(by);
     }
 
-    /// A framework has this again, which is free.
+    /// Allocates the free resources in `task` to its framework again.
     pub fn hold(&mut self, task: &Allocation) {
         self.allocator.charge(&task.framework, &task.agent, &task.resources);
     }
@@ -95,11 +96,11 @@ impl Stage {
     }
 }
 
-/// Refusals that end later than this are not waited for.
+/// `cycle` ignores timeouts, such as filter expiries, that are further away than this.
 const SOON_NS: u64 = 60_000_000_000;
 
 pub fn machine() -> Result<Resources> {
-    let machine = Resources::parse(MACHINE, "*").context("the machine is not understood")?;
+    let machine = Resources::parse(MACHINE, "*").context("cannot parse the machine's resources")?;
     ensure!(!machine.is_empty(), "the machine is empty");
     Ok(machine)
 }

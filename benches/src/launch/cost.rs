@@ -1,4 +1,4 @@
-//! What one task's life costs, in figures that do not depend on who else is busy.
+//! Measures the CPU time, system calls, context switches and network bytes per task.
 
 use anyhow::Result;
 use mezzo_tests::Cluster;
@@ -34,7 +34,7 @@ pub(super) async fn measure(
         Ok([
             counters::cpu_seconds(master, false)?,
             counters::cpu_seconds(agent, false)?,
-            // Everything in containers is waited for by the launcher.
+            // The launcher reaps the containers, so their CPU time counts as its children's.
             counters::cpu_seconds(launcher, true)? + counters::cpu_seconds(zygote, false)?,
         ])
     };
