@@ -73,8 +73,8 @@ fn keep(lines: &[String]) -> Result<()> {
     };
     let mut results = BTreeMap::new();
     for line in before.lines().chain(lines.iter().map(String::as_str)) {
-        let result: Value =
-            serde_json::from_str(line).with_context(|| format!("{KEPT} contains invalid JSON: {line}"))?;
+        let result: Value = serde_json::from_str(line)
+            .with_context(|| format!("{KEPT} contains invalid JSON: {line}"))?;
         results.insert(text(&result["name"]), result);
     }
     let all = results.values().map(|result| format!("{result}\n")).collect::<String>();

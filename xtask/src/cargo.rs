@@ -1,4 +1,4 @@
-//! Child `cargo` commands, in the environment that a `cargo` typed by hand has.
+//! Runs child commands. `cargo` gets the same environment as when it is run from a shell.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -23,7 +23,7 @@ pub fn command<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Command {
         let name_is = |test: fn(&str) -> bool| name.to_str().is_some_and(test);
         let is_library = name_is(|name| name.starts_with("ROCKSDB_"))
             && Path::new(&value).starts_with(root().join("target"));
-        if is_library || name_is(is_of_a_crate) {
+        if is_library || name_is(is_crate_variable) {
             command.env_remove(name);
         }
     }
@@ -37,13 +37,13 @@ pub fn release_command<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Comm
     command
 }
 
-/// Whether cargo sets the variable for the program that it runs, to tell of its crate.
-fn is_of_a_crate(name: &str) -> bool {
+/// Returns whether `cargo run` sets this variable to describe the crate.
+fn is_crate_variable(name: &str) -> bool {
     let of_package = ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|part| name.starts_with(part));
     of_package || matches!(name, "CARGO_CRATE_NAME" | "CARGO_BIN_NAME" | "OUT_DIR")
 }
 
-/// Runs to the end, output passed through.
+/// Prints and runs a command, with inherited output.
 ///
 /// # Errors
 /// When the command cannot be started or does not succeed; the message names it.
@@ -57,7 +57,7 @@ pub fn run(mut command: Command) -> Result<()> {
     Ok(())
 }
 
-/// Runs to the end and returns what it wrote to its standard output.
+/// Runs a command and returns its stdout.
 ///
 /// # Errors
 /// When the command cannot be started, does not succeed, or writes no UTF-8.
@@ -68,19 +68,19 @@ pub fn read(mut command: Command) -> Result<String> {
         let said = String::from_utf8_lossy(&output.stderr);
         bail!("`{shown}` ended with {}: {}", output.status, said.trim());
     }
-    String::from_utf8(output.stdout).with_context(|| format!("`{shown}` wrote no UTF-8"))
+    String::from_utf8(output.stdout).with_context(|| format!("`{shown}` printed invalid UTF-8"))
 }
 
-/// Where built executables are: beside this one, which the same `cargo` has built.
+/// Returns the directory of development binaries, which is the directory of this executable.
 ///
 /// # Errors
 /// When the path of this executable is unknown.
 pub fn binaries() -> Result<PathBuf> {
-    let own = std::env::current_exe().context("cannot tell where this executable is")?;
+    let own = std::env::current_exe().context("cannot find the path of this executable")?;
     own.parent().map(Path::to_path_buf).context("this executable has no directory")
 }
 
-/// Where executables of the profile `release` are, in the same target directory.
+/// Returns the directory of release binaries.
 ///
 /// # Errors
 /// As [`binaries`].
@@ -97,7 +97,7 @@ pub fn target() -> Result<PathBuf> {
     Ok(built.parent().context("this executable is in no target directory")?.to_owned())
 }
 
-/// As it would be typed.
+/// Formats a command line for messages.
 pub fn show(command: &Command) -> String {
     let program = Path::new(command.get_program()).file_name().unwrap_or(command.get_program());
     let mut shown = program.to_string_lossy().into_owned();

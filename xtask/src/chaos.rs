@@ -1,4 +1,4 @@
-//! Programs that strike a cluster under load, called the same way: `cargo xtask kills` and `cargo xtask outages`.
+//! Flags shared by the chaos tests, `cargo xtask kills` and `cargo xtask outages`.
 
 use std::path::{Path, PathBuf};
 
@@ -6,23 +6,23 @@ use anyhow::Result;
 
 use crate::cargo;
 
-/// What both are told.
+/// Flags that are passed to either harness.
 #[derive(Debug, Default, clap::Args)]
 pub struct Options {
-    /// Of the schedule and the load [default: a fresh one, printed]
+    /// Seed of the fault schedule and the workload [default: random, and printed]
     #[arg(long)]
     pub seed: Option<u64>,
-    /// Print each strike
+    /// Print each injected fault
     #[arg(long)]
     pub verbose: bool,
-    /// Keep logs, journal and witness after a failure, in this directory
+    /// Directory in which to keep logs, journal and witness file after a failure
     #[arg(long, value_name = "DIRECTORY")]
     pub keep: Option<PathBuf>,
 }
 
 impl Options {
     /// # Errors
-    /// When `program` cannot be started, or a promise was broken.
+    /// When `program` cannot be started, or the harness finds a violation.
     pub fn run(&self, program: &Path, arguments: &[String]) -> Result<()> {
         let mut command = std::process::Command::new(program);
         command.args(arguments);

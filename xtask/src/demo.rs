@@ -1,11 +1,11 @@
-//! `cargo xtask demo`: a cluster of one machine, put through its paces.
+//! `cargo xtask demo`: demonstrates isolation and recovery on a single-machine cluster.
 //!
-//! Everything runs below one temporary directory, on loopback, in control groups of one name, so
-//! that all of it can be found again and removed: at the end, on failure and on Ctrl-C.
+//! The cluster uses one temporary directory, loopback and one cgroup root. It is removed at the end, on failure and on
+//! Ctrl-C.
 //!
-//! - `cluster`: the master and the agent as processes, and their removal.
-//! - `acts`: what is shown, each act with a measurement of its own.
-//! - `processes`: what the kernel says about processes, independent of what Mezzo says.
+//! - `cluster`: starts and removes the master and the agent.
+//! - `acts`: the scenarios.
+//! - `processes`: reads `/proc` to check Mezzo's reports.
 
 mod acts;
 mod cluster;
@@ -26,10 +26,10 @@ struct Act {
 }
 
 /// # Errors
-/// When the cluster does not come up, or something does not do what it should.
+/// When the cluster does not start, or a scenario fails.
 pub fn run() -> Result<()> {
     if !nix::unistd::geteuid().is_root() {
-        bail!("the demo isolates tasks in control groups and namespaces, which takes root");
+        bail!("the demo must run as root, because it creates cgroups and namespaces");
     }
     host::prepare_to_build()?;
     let arguments = ["build", "--package", "mezzo", "--package", "mezzo-agent-launcher"];
@@ -53,8 +53,8 @@ fn play(cluster: &mut Cluster) -> Result<()> {
 
     type Play = fn(&mut Cluster) -> Result<String>;
     let program: [(&'static str, Play); 4] = [
-        ("a CPU burner is held to its share", acts::burner),
-        ("a memory hog is ended and reported", acts::hog),
+        ("a CPU burner is limited to its share", acts::burner),
+        ("a memory hog is killed and reported", acts::hog),
         ("a task survives kill -9 of the agent", acts::survivor),
         ("a batch of 200 short tasks", acts::batch),
     ];
@@ -65,20 +65,20 @@ fn play(cluster: &mut Cluster) -> Result<()> {
         let outcome = act(cluster);
         let seconds = begin.elapsed().as_secs_f64();
         acts.push(Act { shown, outcome, seconds });
-        // What was interrupted is no finding about Mezzo, and nothing more is to be shown.
+        // Stop here after Ctrl-C: an interrupted scenario is not a failure of Mezzo.
         cluster.interrupted()?;
     }
     print_table(&acts);
     let failed = acts.iter().filter(|act| act.outcome.is_err()).count();
     if failed > 0 {
-        bail!("{failed} of {} acts failed", acts.len());
+        bail!("{failed} of {} scenarios failed", acts.len());
     }
     Ok(())
 }
 
 fn print_table(acts: &[Act]) {
     let width = acts.iter().map(|act| act.shown.len()).max().unwrap_or(0);
-    println!("\n{:<width$}  {:<6}  {:>6}  what was seen", "what was shown", "result", "s");
+    println!("\n{:<width$}  {:<6}  {:>6}  measurement", "scenario", "result", "s");
     println!("{:-<width$}  {:-<6}  {:->6}  {:-<40}", "", "", "", "");
     for act in acts {
         let (result, seen) = match &act.outcome {

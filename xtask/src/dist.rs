@@ -90,8 +90,10 @@ impl Project {
     fn read(profile: &str) -> Result<Self> {
         let metadata =
             cargo::read(cargo::command(["metadata", "--no-deps", "--format-version=1"]))?;
-        let metadata: Value = serde_json::from_str(&metadata).context("cargo printed invalid JSON")?;
-        let target = metadata["target_directory"].as_str().context("cargo metadata has no target")?;
+        let metadata: Value =
+            serde_json::from_str(&metadata).context("cargo printed invalid JSON")?;
+        let target =
+            metadata["target_directory"].as_str().context("cargo metadata has no target")?;
         let packages = metadata["packages"].as_array().context("cargo metadata has no packages")?;
         let mezzo = packages.iter().find(|package| package["name"] == "mezzo");
         let version = mezzo.and_then(|package| package["version"].as_str());

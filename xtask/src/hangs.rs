@@ -37,15 +37,15 @@ fn run(mut command: Command, silence: Duration) -> Result<()> {
     let mut cargo = command.stdout(Stdio::piped()).spawn().context("cannot start cargo")?;
     let pid = i32::try_from(cargo.id())?;
     let stdout = cargo.stdout.take().context("cargo's output is not piped")?;
-    let (tell, heard) = mpsc::channel();
-    let tell_end = tell.clone();
-    std::thread::spawn(move || pass_on(BufReader::new(stdout), &tell));
+    let (sender, events) = mpsc::channel();
+    let sender_end = sender.clone();
+    std::thread::spawn(move || forward(BufReader::new(stdout), &sender));
     // Sending fails only after `run` has returned.
-    std::thread::spawn(move || tell_end.send(Event::End(cargo.wait())).ok());
+    std::thread::spawn(move || sender_end.send(Event::End(cargo.wait())).ok());
     let (mut slow, mut hung) = (Slow::default(), Vec::new());
     let mut failures = Failures::default();
     let status = loop {
-        match heard.recv_timeout(silence) {
+        match events.recv_timeout(silence) {
             Ok(Event::Line(line)) => {
                 slow.parse_line(&line);
                 failures.parse_line(&line);
@@ -53,14 +53,17 @@ fn run(mut command: Command, silence: Duration) -> Result<()> {
             Ok(Event::End(status)) => break status?,
             Err(_) => {
                 hung.extend(std::mem::take(&mut slow.tests));
-                eprintln!("error: no output for {} s; these tests hang: {hung:?}", silence.as_secs());
-                children(pid).into_iter().for_each(end_family);
+                eprintln!(
+                    "error: no output for {} s; these tests hang: {hung:?}",
+                    silence.as_secs()
+                );
+                children(pid).into_iter().for_each(kill_tree);
             }
         }
     };
     // Read the remaining output with a timeout: a leaked process may keep the pipe open forever.
     while let Ok(event) = events.recv_timeout(DRAIN_TIMEOUT) {
-        if let Event::Line(line) = heard {
+        if let Event::Line(line) = event {
             failures.parse_line(&line);
         }
     }
@@ -77,12 +80,12 @@ fn run(mut command: Command, silence: Duration) -> Result<()> {
 }
 
 /// Copies each line to stdout, even if it is not UTF-8, and sends it to the channel.
-fn pass_on(mut from: impl BufRead, tell: &mpsc::Sender<Event>) {
+fn forward(mut from: impl BufRead, sender: &mpsc::Sender<Event>) {
     let mut line = Vec::new();
     while from.read_until(b'\n', &mut line).is_ok_and(|length| length > 0) {
         // Keep going if stdout is closed: the exit status still reports the result.
         let _ = std::io::stdout().write_all(&line);
-        let _ = tell.send(Event::Line(String::from_utf8_lossy(&line).into_owned()));
+        let _ = sender.send(Event::Line(String::from_utf8_lossy(&line).into_owned()));
         line.clear();
     }
 }
@@ -105,11 +108,11 @@ impl Slow {
 }
 
 /// Kills a process and its descendants. Misses processes that were already orphaned.
-fn end_family(pid: i32) {
+fn kill_tree(pid: i32) {
     let children = children(pid);
     // The process may have exited by itself.
     let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
-    children.into_iter().for_each(end_family);
+    children.into_iter().for_each(kill_tree);
 }
 
 fn children(pid: i32) -> Vec<i32> {
@@ -126,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slow_test_hangs_until_it_has_a_result() {
+    fn tracks_slow_test_until_it_finishes() {
         let mut slow = Slow::default();
         for line in [
             "test a::b has been running for over 60 seconds",
@@ -146,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_test_that_hangs_is_ended_and_named() {
+    fn kills_and_names_hanging_test() {
         let hangs =
             script("echo 'test a::b has been running for over 60 seconds'; sleep 1000; true");
         let error = run(hangs, Duration::from_millis(300)).expect_err("it hung");
@@ -154,14 +157,14 @@ mod tests {
     }
 
     #[test]
-    fn any_output_is_passed_on_and_the_end_is_that_of_the_command() {
+    fn accepts_binary_output_and_reports_exit_status() {
         run(script(r"printf '\377\n'; echo more; sleep 3 &"), SILENCE).expect("it ended well");
         let error = run(script("exit 3"), SILENCE).expect_err("it failed");
         assert!(error.to_string().contains("exit status: 3"), "{error}");
     }
 
     #[test]
-    fn a_family_is_ended_to_the_last() {
+    fn kills_process_tree() {
         let mut shell = Command::new("sh");
         shell.args(["-c", "sleep 1000 & echo $!; wait"]);
         let mut shell = shell.stdout(Stdio::piped()).spawn().expect("starts");
@@ -171,7 +174,7 @@ mod tests {
         let sleeper: i32 = line.trim().parse().expect("a pid");
         let own = i32::try_from(shell.id()).expect("a pid");
         assert_eq!(children(own), [sleeper]);
-        end_family(own);
+        kill_tree(own);
         assert!(!shell.wait().expect("ended").success());
     }
 }

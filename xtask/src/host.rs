@@ -1,7 +1,6 @@
-//! What the machine must have, installed when missing.
+//! Installs missing Debian packages.
 //!
-//! Rust itself is there, or this would not run. The rest are Debian packages; each is asked for by
-//! what it brings, so that a machine that has it by other means is left alone.
+//! Each check looks for a program or file instead of asking dpkg, so tools that were installed by other means count.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -17,7 +16,7 @@ struct Need {
 }
 
 const TO_BUILD: &[Need] = &[
-    Need { package: "g++", reason: "has the library of C++", present: || on_path("c++") },
+    Need { package: "g++", reason: "provides the C++ library", present: || on_path("c++") },
     Need { package: "clang", reason: "compiles RocksDB", present: || on_path("clang++") },
     Need {
         package: "ccache",
@@ -32,27 +31,27 @@ const TO_BUILD: &[Need] = &[
     Need { package: "make", reason: "compiles libbpf for tests", present: || on_path("make") },
     Need {
         package: "libjemalloc-dev",
-        reason: "is the allocator of daemons, compiled already",
+        reason: "provides a prebuilt memory allocator",
         present: || jemalloc().exists(),
     },
     Need {
         package: "pkg-config",
-        reason: "tells where libbpf's libraries are",
+        reason: "finds libbpf's dependencies",
         present: || on_path("pkg-config"),
     },
     Need {
         package: "libelf-dev",
-        reason: "is what libbpf reads objects with",
+        reason: "lets libbpf read objects",
         present: || Path::new("/usr/include/libelf.h").exists(),
     },
     Need {
         package: "zlib1g-dev",
-        reason: "is what libbpf reads compressed objects with",
+        reason: "lets libbpf read compressed objects",
         present: || Path::new("/usr/include/zlib.h").exists(),
     },
     Need {
         package: "libseccomp-dev",
-        reason: "makes filters of system calls",
+        reason: "compiles seccomp filters",
         present: || Path::new("/usr/include/seccomp.h").exists(),
     },
     Need {
@@ -65,7 +64,7 @@ const TO_BUILD: &[Need] = &[
 const TO_TEST: &[Need] = &[
     Need {
         package: "python3-venv",
-        reason: "runs pymesos, the client that the tests did not write",
+        reason: "runs pymesos, an independent Mesos client",
         present: || succeeds("python3", &["-c", "import venv, ensurepip"]),
     },
     Need {
@@ -73,29 +72,17 @@ const TO_TEST: &[Need] = &[
         reason: "starts the packaged daemons, in a container of its own",
         present: || Path::new("/lib/systemd/systemd").exists() && on_path("systemd-analyze"),
     },
-    Need {
-        package: "curl",
-        reason: "is a client of the API that the tests did not write",
-        present: || on_path("curl"),
-    },
+    Need { package: "curl", reason: "calls the HTTP API", present: || on_path("curl") },
     Need {
         package: "chromium",
-        reason: "is the browser whose pages attack a cluster",
+        reason: "tests cross-site requests",
         present: || on_path("chromium"),
     },
-    Need {
-        package: "openssl",
-        reason: "looks at what is encrypted",
-        present: || on_path("openssl"),
-    },
-    Need {
-        package: "iproute2",
-        reason: "makes the wires between hosts that tests cut and count on",
-        present: || on_path("ip"),
-    },
+    Need { package: "openssl", reason: "inspects TLS connections", present: || on_path("openssl") },
+    Need { package: "iproute2", reason: "sets up network namespaces", present: || on_path("ip") },
     Need {
         package: "nftables",
-        reason: "cuts single ways between hosts",
+        reason: "simulates one-way network partitions",
         present: || on_path("nft"),
     },
     Need {
@@ -110,7 +97,7 @@ const TO_TEST: &[Need] = &[
     },
     Need {
         package: "zookeeper",
-        reason: "is where masters announce themselves to Mesos' clients",
+        reason: "tests master discovery",
         present: || Path::new("/usr/share/java/zookeeper.jar").exists() && on_path("java"),
     },
     Need {
@@ -120,10 +107,16 @@ const TO_TEST: &[Need] = &[
     },
 ];
 
+const TUTORIAL: &[Need] = &[
+    Need { package: "curl", reason: "calls the sample server", present: || on_path("curl") },
+    Need { package: "python3", reason: "runs the sample server", present: || on_path("python3") },
+    Need { package: "iproute2", reason: "sets up network namespaces", present: || on_path("ip") },
+];
+
 const TO_PACKAGE: &[Need] = &[
     Need {
         package: "dpkg-dev",
-        reason: "says which packages the binaries' libraries are in",
+        reason: "computes the package's dependencies",
         present: || on_path("dpkg-shlibdeps"),
     },
     Need { package: "binutils", reason: "strips the binaries", present: || on_path("strip") },
@@ -131,45 +124,45 @@ const TO_PACKAGE: &[Need] = &[
 
 const TO_BENCH: &[Need] = &[Need {
     package: "crun",
-    reason: "is the rival that launches are compared with",
+    reason: "is the baseline of the launch benchmarks",
     present: || on_path("crun"),
 }];
 
-/// Of the virtual machine that tests run in.
+/// Packages for the virtual machine.
 const MACHINE: &[Need] = &[
     Need {
         package: "qemu-system-x86",
-        reason: "is the virtual machine",
+        reason: "runs the virtual machine",
         present: || on_path("qemu-system-x86_64"),
     },
     Need {
         package: "qemu-system-common",
-        reason: "serves it this machine's files",
+        reason: "shares the host's files with the virtual machine",
         present: || vm::file_server().is_some(),
     },
     Need {
         package: "seabios",
-        reason: "starts it",
+        reason: "boots the virtual machine",
         present: || Path::new("/usr/share/seabios/bios-256k.bin").exists(),
     },
     Need {
         package: "busybox-static",
-        reason: "is its first program",
+        reason: "runs the virtual machine's init script",
         present: || Path::new("/bin/busybox").exists(),
     },
     Need {
         package: "kmod",
-        reason: "says which drivers its kernel needs",
+        reason: "resolves kernel module dependencies",
         present: || Path::new("/sbin/modprobe").exists(),
     },
     Need {
         package: "e2fsprogs",
-        reason: "makes its disk",
+        reason: "formats the virtual machine's disk",
         present: || Path::new("/sbin/mkfs.ext4").exists(),
     },
 ];
 
-/// Asked for where no compiler has its sources.
+/// Packages to install if no compiler has its library sources.
 const RUSTC_WITH_SOURCES: &[Need] = &[
     Need {
         package: "rustc-web",
@@ -185,7 +178,7 @@ const RUSTC_WITH_SOURCES: &[Need] = &[
 
 const LLVM: &[Need] = &[Need {
     package: "llvm-22-dev",
-    reason: "is what the linker of eBPF programs is built with",
+    reason: "is needed to build the eBPF linker",
     present: || Path::new("/usr/lib/llvm-22/bin/llvm-config").exists(),
 }];
 
@@ -196,7 +189,7 @@ const PYTHON_HEADER: &str =
 /// Installs what building needs, and chooses the environment of all builds.
 ///
 /// # Errors
-/// When something is missing and cannot be installed; says what and how to install it by hand.
+/// When a missing package cannot be installed. The error shows the command to run by hand.
 pub fn prepare_to_build() -> Result<()> {
     prepare(TO_BUILD)?;
     environment::prepare()
@@ -230,13 +223,21 @@ pub fn prepare_to_bench() -> Result<()> {
     prepare(TO_BENCH)
 }
 
+/// Installs the programs that the test of `docs/get-started.md` needs.
+///
+/// # Errors
+/// As [`prepare_to_build`].
+pub fn prepare_tutorial() -> Result<()> {
+    prepare(TUTORIAL)
+}
+
 /// Installs what the virtual machine needs.
 ///
 /// # Errors
-/// As [`prepare_to_build`]; and on another processor than x86-64, whose kernel is not Debian's cloud kernel of it.
+/// As [`prepare_to_build`], and on processors other than x86-64.
 pub fn prepare_machine() -> Result<()> {
     if !cfg!(target_arch = "x86_64") {
-        bail!("the virtual machine is one with an x86-64 processor, and so are the programs in it");
+        bail!("the virtual machine requires an x86-64 host");
     }
     prepare(MACHINE)
 }
@@ -273,7 +274,7 @@ fn prepare(needs: &[Need]) -> Result<()> {
     let packages = Vec::from_iter(missing.iter().map(|need| need.package));
     let by_hand = format!("apt-get install {}", packages.join(" "));
     if !on_path("apt-get") {
-        bail!("this system has no apt-get; install by its own means what `{by_hand}` would");
+        bail!("apt-get not found; run your system's equivalent of `{by_hand}`");
     }
     // Package lists may be older than the packages: a fresh image often has none at all.
     apt(&["update"]).with_context(|| format!("cannot install; try `{by_hand}` as root"))?;
@@ -281,7 +282,7 @@ fn prepare(needs: &[Need]) -> Result<()> {
     install.extend(&packages);
     apt(&install).with_context(|| format!("cannot install; try `{by_hand}` as root"))?;
     if let Some(still) = missing.iter().find(|need| !(need.present)()) {
-        bail!("installed {}, but what it brings is still not found", still.package);
+        bail!("installed {}, but its files are still missing", still.package);
     }
     Ok(())
 }
@@ -305,7 +306,7 @@ pub fn on_path(program: &str) -> bool {
     find(program).is_some()
 }
 
-/// The program that `PATH` has under this name.
+/// Returns the path of a program on `PATH`.
 pub fn find(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path)
@@ -313,7 +314,7 @@ pub fn find(program: &str) -> Option<PathBuf> {
         .find(|path| path.is_file())
 }
 
-/// Where clang-sys looks, in short: its variable, Debian's LLVM directories, the library path.
+/// Searches the main locations that clang-sys uses: `LIBCLANG_PATH`, Debian's LLVM directories and the library path.
 fn has_libclang() -> bool {
     if let Some(directory) = std::env::var_os("LIBCLANG_PATH") {
         return holds_libclang(&PathBuf::from(directory));
@@ -331,8 +332,8 @@ fn holds_libclang(directory: &Path) -> bool {
     entries.map(|entry| entry.file_name()).any(|name| is_libclang(&name.to_string_lossy()))
 }
 
-/// The C interface, `libclang.so`, `libclang-14.so.1` and the like. The C++ one beside it,
-/// `libclang-cpp.so.14`, comes with tools that need no `libclang` and is of no use to bindgen.
+/// Matches the C library, such as `libclang.so` or `libclang-14.so.1`. bindgen cannot use the C++ library
+/// `libclang-cpp.so.14`, which other tools install.
 fn is_libclang(name: &str) -> bool {
     let versioned = name.starts_with("libclang-") && !name.starts_with("libclang-cpp");
     name.starts_with("libclang.so") || (versioned && name.contains(".so"))
@@ -349,7 +350,7 @@ mod tests {
     use super::is_libclang;
 
     #[test]
-    fn tells_the_c_interface_from_the_other_libraries_of_clang() {
+    fn matches_only_the_c_library_of_clang() {
         for name in ["libclang.so", "libclang.so.1", "libclang-14.so", "libclang-14.so.13"] {
             assert!(is_libclang(name), "{name}");
         }

@@ -1,31 +1,31 @@
-//! `cargo xtask kills`: builds everything, fault points included, and lets the harness loose.
+//! `cargo xtask kills`: builds the daemons with fault points and runs the crash test.
 
 use anyhow::Result;
 
-use crate::{cargo, host, ordeal};
+use crate::{cargo, chaos, host};
 
-/// What the harness needs of the optimised programs; it brings their fault points.
+/// Packages to build for `--release`. The harness package enables the fault points.
 const RELEASED: &[&str] = &["mezzo-tests-kills", "mezzo", "mezzo-agent-launcher"];
 
-/// Who is killed how often.
+/// Flags of `cargo xtask kills`.
 #[derive(Debug, Default, clap::Args)]
 pub struct Options {
     #[command(flatten)]
-    pub ordeal: ordeal::Options,
-    /// So many processes are killed
+    pub chaos: chaos::Options,
+    /// Number of processes to kill
     #[arg(long, default_value_t = 1000)]
     pub kills: u32,
-    /// Of the programs as they are packaged, not of those that the tests have built
+    /// Test the optimised binaries instead of the development build
     #[arg(long)]
     pub release: bool,
 }
 
 /// # Errors
-/// When building fails, or a promise was broken.
+/// When building fails, or the harness finds a violation.
 pub fn run(options: &Options) -> Result<()> {
     host::prepare_to_test()?;
-    // The whole workspace: only so do the daemons get their fault points. As `cargo xtask test` builds it,
-    // which leaves nothing to do here.
+    // The harness package must be part of the build, because it enables the fault points. The workspace build is shared
+    // with `cargo xtask test`.
     let binaries = if options.release {
         let mut build = cargo::release_command(["build", "--locked", "--release"]);
         build.args(RELEASED.iter().flat_map(|package| ["--package", package]));
@@ -36,5 +36,5 @@ pub fn run(options: &Options) -> Result<()> {
         cargo::binaries()?
     };
     let arguments = ["--kills".to_owned(), options.kills.to_string()];
-    options.ordeal.run(&binaries.join("mezzo-kills"), &arguments)
+    options.chaos.run(&binaries.join("mezzo-kills"), &arguments)
 }

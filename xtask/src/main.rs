@@ -1,26 +1,28 @@
 //! `cargo xtask …`: the project's own commands.
 //!
-//! - `host`: what the machine must have, installed when missing.
-//! - `environment`: the variables that all builds have, also those of a plain `cargo build`.
-//! - `prebuilt`: RocksDB from conda-forge, so that it need not be compiled.
-//! - `cargo`: child `cargo` commands.
-//! - `ebpf`: the eBPF object, and whether the committed one is what its sources make.
-//! - `law`: which crate may know which, checked from the dependency graph.
-//! - `verify`: everything that reads the sources and runs none of them.
-//! - `test`: what CI runs.
-//! - `hangs`: what becomes of a test that hangs.
-//! - `vm`: a virtual machine with Debian's stock kernel, and the tests that run in it.
-//! - `demo`: a cluster of one machine, put through its paces.
-//! - `sim`: the simulation, by seed.
-//! - `kills`: `kill -9` of everything under load.
-//! - `outages`: what befalls three masters, under load; `ordeal`: what both are told.
-//! - `dist`: the Debian package.
-//! - `bench`: the benches, and the page that is generated from what they say.
+//! - `host`: installs missing packages.
+//! - `environment`: sets the variables of all builds, including a plain `cargo build`.
+//! - `prebuilt`: installs RocksDB and mdBook from conda-forge.
+//! - `cargo`: runs child commands.
+//! - `ebpf`: builds and checks the eBPF object.
+//! - `law`: checks the dependency rules between crates.
+//! - `verify`: runs the static checks.
+//! - `test`: runs all checks of CI.
+//! - `hangs`: kills tests that hang.
+//! - `vm`: runs tests on Debian's stock kernel.
+//! - `demo`: demonstrates a single-machine cluster.
+//! - `docs`: builds and checks the documentation site.
+//! - `sim`: runs the simulation.
+//! - `kills`, `outages`: run the chaos tests; `chaos` has their shared flags.
+//! - `dist`: builds the Debian package.
+//! - `bench`: runs the benchmarks and generates their page.
 
 mod bench;
 mod cargo;
+mod chaos;
 mod demo;
 mod dist;
+mod docs;
 mod ebpf;
 mod environment;
 mod failures;
@@ -28,7 +30,6 @@ mod hangs;
 mod host;
 mod kills;
 mod law;
-mod ordeal;
 mod outages;
 mod prebuilt;
 mod sim;
@@ -43,7 +44,7 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 
 #[derive(Parser)]
-#[command(bin_name = "cargo xtask", about = "Build, test, measure and show Mezzo")]
+#[command(bin_name = "cargo xtask", about = "Development commands for Mezzo")]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -51,47 +52,47 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Start a master and an agent, show the main job on real tasks, clean up
+    /// Start a master and an agent, run sample tasks, and clean up (needs root)
     Demo,
-    /// Everything that CI runs: verify, build, all tests
+    /// Run all checks and tests of CI (needs root)
     Test {
-        /// And the suite of the virtual machine (docs/vm.md), and ten times as many outages (docs/outages.md)
+        /// Also run the virtual machine suite (docs/vm.md) and ten times as many outages (docs/outages.md)
         #[arg(long)]
         full: bool,
     },
-    /// Boot Debian's stock kernel with pure cgroup v2, on this machine's files; run the suite, or a command (docs/vm.md)
+    /// Run tests or a command in a virtual machine with Debian's kernel and cgroup v2 (docs/vm.md)
     Vm {
-        /// Run this, in the current directory, instead of the suite; ends with its code
+        /// Command to run in the current directory instead of the test suite
         #[arg(last = true, value_name = "COMMAND")]
         command: Vec<String>,
     },
-    /// Formatting, lints, dependency law and documentation; changes nothing
+    /// Check formatting, lints, dependency rules and rustdoc without changing files
     Verify,
-    /// Apply formatting and the lints that can be applied by machine
+    /// Format the code and apply automatic lint fixes
     Fix,
-    /// Check the dependency law only
+    /// Check the dependency rules between crates
     Law,
-    /// Run the simulation: one seed, or many on all processors
+    /// Run the deterministic simulation (docs/simulation.md)
     Sim {
         /// 1: the cores of masters and agents; 2: groups of masters with their replicated log
         #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=2))]
         tier: u64,
-        /// The seed, or the first of them
+        /// First seed to run
         #[arg(long, default_value_t = 0)]
         seed: u64,
-        /// How many seeds, from the first on
+        /// Number of consecutive seeds to run
         #[arg(long, default_value_t = 1)]
         count: u64,
-        /// How many faults happen in each run
+        /// Number of faults in each run
         #[arg(long)]
         steps: Option<u64>,
-        /// Tell the whole story of the seed
+        /// Print the full trace of the run
         #[arg(long, conflicts_with = "count")]
         trace: bool,
     },
-    /// Kill every process of a cluster, again and again, under load (root; docs/kills.md)
+    /// Repeatedly kill the processes of a cluster under load (needs root; docs/kills.md)
     Kills(kills::Options),
-    /// Kill, stop, cut off and starve the masters of a cluster of three, under load (root; docs/outages.md)
+    /// Inject process, network and disk faults into three masters under load (needs root; docs/outages.md)
     Outages(outages::Options),
     /// Build the eBPF object that ordinary builds embed
     BuildEbpf {
@@ -99,16 +100,18 @@ enum Command {
         #[arg(long)]
         check: bool,
     },
+    /// Build the documentation site, check its links and run its tutorial
+    Docs(docs::Options),
     /// Build the Debian package
     Dist(dist::Options),
-    /// Run benches and write docs/benchmarks.md
+    /// Run benchmarks and write docs/benchmarks.md
     Bench {
-        /// Which benches; all of them when none is named
+        /// Benchmarks to run [default: all]
         names: Vec<String>,
-        /// Fewer rounds, and leave docs/benchmarks.md alone: to see whether a change helped
+        /// Run fewer rounds and do not update docs/benchmarks.md
         #[arg(long)]
         quick: bool,
-        /// Also write one JSON object a line to this file
+        /// Also write the results to this file as JSON Lines
         #[arg(long, value_name = "FILE")]
         json: Option<PathBuf>,
     },
@@ -132,6 +135,7 @@ fn main() -> ExitCode {
         Command::Outages(options) => outages::run(&options),
         Command::BuildEbpf { check: false } => ebpf::build(),
         Command::BuildEbpf { check: true } => ebpf::check(),
+        Command::Docs(options) => docs::run(&options),
         Command::Dist(options) => dist::run(&options),
         Command::Bench { names, quick, json } => bench::run(&names, quick, json.as_deref()),
     };

@@ -1,26 +1,26 @@
-//! `cargo xtask outages`: builds everything and has outages befall three masters.
+//! `cargo xtask outages`: builds the workspace and injects faults into a cluster of three masters.
 
 use anyhow::Result;
 
-use crate::{cargo, host, ordeal};
+use crate::{cargo, chaos, host};
 
-/// What befalls them, how often.
+/// Flags of `cargo xtask outages`.
 #[derive(Debug, Default, clap::Args)]
 pub struct Options {
     #[command(flatten)]
-    pub ordeal: ordeal::Options,
-    /// So many outages [default: 44, a round that has all kinds]
+    pub chaos: chaos::Options,
+    /// Number of outages [default: 44, which covers every kind]
     #[arg(long)]
     pub count: Option<u32>,
 }
 
 /// # Errors
-/// When building fails, or a promise was broken.
+/// When building fails, or the harness finds a violation.
 pub fn run(options: &Options) -> Result<()> {
     host::prepare_to_test()?;
-    // As `cargo xtask test` builds it, which leaves nothing to do here.
+    // Reuses the build of `cargo xtask test`.
     cargo::run(cargo::command(["build", "--workspace", "--all-targets"]))?;
     let count = options.count.map(|count| ["--count".to_owned(), count.to_string()]);
     let arguments: Vec<String> = count.into_iter().flatten().collect();
-    options.ordeal.run(&cargo::binaries()?.join("mezzo-outages"), &arguments)
+    options.chaos.run(&cargo::binaries()?.join("mezzo-outages"), &arguments)
 }

@@ -1,4 +1,4 @@
-//! RocksDB as a shared library from conda-forge, for builds that never leave this machine.
+//! Prebuilt packages from conda-forge: mdBook, and RocksDB as a shared library for development builds.
 //!
 //! Programs find the library by its absolute path. A search path in the environment would do as well, but every task that an
 //! agent starts would inherit it.
@@ -14,6 +14,7 @@ use crate::{cargo, host};
 const MANAGERS: [&str; 3] = ["micromamba", "mamba", "conda"];
 /// The crate whose version names that of the library, as in `0.19.0+11.8.1`.
 const CRATE: &str = "librocksdb-sys";
+const MDBOOK_VERSION: &str = "0.5.2";
 
 /// Installs the library below `target` if it is missing, and returns its directory, with `lib` and `include` in it. Returns
 /// `None` if the library has to be compiled: without a package manager, or if that fails.
@@ -29,10 +30,10 @@ pub fn rocksdb() -> Result<Option<PathBuf>> {
     if directory.exists() {
         return Ok(Some(directory));
     }
-    let Some(manager) = MANAGERS.into_iter().find(|manager| host::on_path(manager)) else {
+    let Some(manager) = manager() else {
         return Ok(None);
     };
-    match install(manager, version, &directory) {
+    match install_rocksdb(manager, version, &directory) {
         Ok(()) => Ok(Some(directory)),
         Err(error) => {
             eprintln!("warning: cannot install RocksDB {version} with {manager}: {error:#}");
@@ -44,16 +45,51 @@ pub fn rocksdb() -> Result<Option<PathBuf>> {
     }
 }
 
-fn install(manager: &str, version: &str, directory: &Path) -> Result<()> {
+/// Installs mdBook in the target directory if it is missing, and returns the path of the program. Compiles mdBook if
+/// conda-forge is not available.
+///
+/// # Errors
+/// When mdBook can be neither installed nor compiled.
+pub fn mdbook() -> Result<PathBuf> {
+    let target = cargo::target()?;
+    let directory = target.join(format!("mdbook-{MDBOOK_VERSION}"));
+    if !directory.exists() {
+        let staging = tempfile::Builder::new().prefix("mdbook-").tempdir_in(target)?;
+        let new = staging.path().join("installed");
+        let installed = manager()
+            .context("micromamba, mamba and conda are not on the PATH")
+            .and_then(|manager| create(manager, &new, &[&format!("mdbook={MDBOOK_VERSION}")]));
+        if let Err(error) = installed {
+            eprintln!("warning: compiling mdBook, because it cannot be installed: {error:#}");
+            let mut install = cargo::command(["install", "mdbook", "--locked", "--debug"]);
+            install.args(["--no-default-features", "--features", "search"]);
+            install.args(["--version", MDBOOK_VERSION, "--root"]).arg(&new);
+            cargo::run(install)?;
+        }
+        std::fs::rename(&new, &directory).context("cannot move the installation")?;
+    }
+    Ok(directory.join("bin/mdbook"))
+}
+
+fn manager() -> Option<&'static str> {
+    MANAGERS.into_iter().find(|manager| host::on_path(manager))
+}
+
+/// Installs packages from conda-forge into the new directory `prefix`.
+fn create(manager: &str, prefix: &Path, packages: &[&str]) -> Result<()> {
+    let mut create = Command::new(manager);
+    create.args(["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge"]);
+    create.arg("--prefix").arg(prefix).args(packages);
+    cargo::run(create)
+}
+
+fn install_rocksdb(manager: &str, version: &str, directory: &Path) -> Result<()> {
     // Renamed into its place when it is complete: an interrupted installation is never used.
     let target = cargo::root().join("target");
     std::fs::create_dir_all(&target)?;
     let staging = tempfile::Builder::new().prefix("rocksdb-").tempdir_in(target)?;
     let new = staging.path().join("installed");
-    let mut create = Command::new(manager);
-    create.args(["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge"]);
-    create.arg("--prefix").arg(&new).arg(format!("rocksdb={version}")).arg("patchelf");
-    cargo::run(create)?;
+    create(manager, &new, &[&format!("rocksdb={version}"), "patchelf"])?;
 
     // The linker copies this name into programs, and the loader opens a name with a slash as a path.
     let name = format!("lib/librocksdb.so.{version}");

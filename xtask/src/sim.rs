@@ -9,7 +9,7 @@ use crate::cargo;
 /// # Errors
 /// When building fails, or a run breaks an invariant.
 pub fn run(tier: u64, seed: u64, count: u64, steps: Option<u64>, trace: bool) -> Result<()> {
-    // Of the whole workspace, so that it shares what the tests have built.
+    // `--workspace` selects the same features as the tests, so that their build is reused.
     let arguments = ["build", "--quiet", "--workspace", "--bin", "mezzo-sim", "--locked"];
     cargo::run(cargo::command(arguments))?;
     let mut program = Command::new(cargo::binaries()?.join("mezzo-sim"));

@@ -4,15 +4,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-/// Runs steps one after the other and remembers how each went.
+/// Runs steps in order and records their results.
 #[derive(Default)]
 pub struct Steps {
     done: Vec<(&'static str, Duration, Result<()>)>,
 }
 
 impl Steps {
-    /// Runs a step whatever the earlier ones did: a badly formatted file hides no failing test.
-    /// Whether it succeeded.
+    /// Runs a step, even if earlier steps failed, and returns whether it succeeded.
     pub fn run(&mut self, name: &'static str, step: impl FnOnce() -> Result<()>) -> bool {
         println!("\n== {name}");
         let begin = Instant::now();

@@ -3,12 +3,12 @@
 use anyhow::Result;
 
 use crate::steps::Steps;
-use crate::{cargo, ebpf, hangs, host, kills, ordeal, outages, verify, vm};
+use crate::{cargo, chaos, docs, ebpf, hangs, host, kills, outages, verify, vm};
 
 /// Ten rounds: 200 leaders killed, 100 masters stopped, ten times each other kind.
 const ALL_OUTAGES: u32 = 440;
 
-/// `full`: and the suite of the virtual machine, and all outages instead of one round.
+/// Runs all steps. `full` adds the virtual machine suite and runs ten rounds of outages.
 ///
 /// # Errors
 /// When a step fails.
@@ -23,30 +23,31 @@ pub fn run(full: bool) -> Result<()> {
         cargo::run(cargo::command(["build", "--workspace", "--all-targets", "--locked"]))
     });
     if built {
-        // All test programs run even if one fails: one round says everything.
+        // Continue after a failure, so that a single run reports all failing tests.
         let arguments = ["test", "--workspace", "--locked", "--no-fail-fast"];
         steps.run("tests", || hangs::run_tests(cargo::command(arguments)));
+        steps.run("docs", || docs::build(&cargo::binaries()?));
         if full {
             steps.run("virtual machine", vm::suite);
         }
-        // A schedule that is always the same, and one that never was before.
+        // Run a fixed schedule, then a random schedule.
         steps.run("kills", || {
-            let always = ordeal::Options { seed: Some(1), ..ordeal::Options::default() };
-            kills::run(&kills::Options { ordeal: always, kills: 60, release: false })?;
+            let always = chaos::Options { seed: Some(1), ..chaos::Options::default() };
+            kills::run(&kills::Options { chaos: always, kills: 60, release: false })?;
             kills::run(&kills::Options { kills: 40, ..kills::Options::default() })
         });
         steps.run("outages", || {
             let count = full.then_some(ALL_OUTAGES);
             outages::run(&outages::Options { count, ..outages::Options::default() })
         });
-        // Apart, so that nothing else is ever built with the mistakes in it.
+        // Built separately, so that no other binary contains the deliberate bugs.
         let feature = ["--features", "mezzo-tests-sim/deliberate-bugs"];
         let arguments = ["test", "--workspace", "--locked", "--test", "deliberate_bugs"];
         steps.run("deliberate bugs", || {
             cargo::run(cargo::command(arguments.into_iter().chain(feature)))
         });
     }
-    // Last, for it has a compiler of its own to find or install.
+    // This step comes last because it may have to install a compiler.
     steps.run("ebpf object", ebpf::check);
     steps.finish()
 }

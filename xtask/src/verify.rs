@@ -1,4 +1,4 @@
-//! Everything that reads the sources and runs none of them.
+//! Static checks: formatting, dependency rules, lints and rustdoc.
 
 use anyhow::Result;
 
@@ -16,7 +16,7 @@ pub fn run() -> Result<()> {
     steps.finish()
 }
 
-/// The cheap ones first.
+/// Runs all static checks, the fastest first.
 pub fn all(steps: &mut Steps) {
     steps.run("format", || {
         cargo::run(cargo::command(["fmt", "--all", "--check"]))?;
@@ -29,14 +29,14 @@ pub fn all(steps: &mut Steps) {
         let arguments = ["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"];
         cargo::run(cargo::command(arguments))
     });
-    steps.run("documentation", || {
+    steps.run("rustdoc", || {
         let mut doc = cargo::command(["doc", "--workspace", "--no-deps", "--quiet"]);
         doc.env("RUSTDOCFLAGS", "-D warnings");
         cargo::run(doc)
     });
 }
 
-/// `cargo xtask fix`: what `verify` would complain about and a machine can mend.
+/// `cargo xtask fix`: applies automatic lint fixes and formats the code.
 ///
 /// # Errors
 /// When one of the tools fails.

@@ -1,12 +1,12 @@
-//! `cargo xtask vm`: a virtual machine with Debian's stock kernel and nothing but cgroup v2, on this machine's files.
+//! `cargo xtask vm`: runs commands in a virtual machine with Debian's stock kernel and only cgroup v2.
 //!
-//! - `kernel`: Debian's package, unpacked below `target/vm`; nothing is installed.
-//! - `archive`: what the kernel starts with: busybox, drivers, [`archive::INIT`].
-//! - `machine`: QEMU and the daemon that serves it this machine's files, and their end.
-//! - `suite`: the tests that run in it.
+//! - `kernel`: unpacks Debian's kernel package below `target/vm`.
+//! - `archive`: builds the initramfs from busybox, drivers and [`archive::INIT`].
+//! - `machine`: starts and stops QEMU and virtiofsd.
+//! - `suite`: selects the tests to run.
 //!
-//! The machine sees the root file system as it is, read-only; what it writes goes to memory and is gone with it. So a
-//! program that was built here runs there without a copy.
+//! The guest mounts the host's root file system read-only, with an overlay in memory for writes. Programs built on the
+//! host therefore run without being copied.
 
 mod archive;
 mod kernel;
@@ -25,13 +25,13 @@ use crate::host;
 pub use self::machine::file_server;
 pub use self::suite::run as suite;
 
-/// Most that a command of somebody's own may take: a forgotten machine must end.
+/// Time limit of a user's command, so that a forgotten machine stops.
 const COMMAND_LIMIT: Duration = Duration::from_secs(3600);
 
-/// Boots, runs a command, and ends with its code; without a command runs the suite.
+/// Runs a command in the virtual machine and returns its exit code. Runs the test suite if `command` is empty.
 ///
 /// # Errors
-/// When the machine cannot be prepared or does not come to an end of its own; when a test fails.
+/// When the machine fails to start or times out, or a test fails.
 pub fn run(command: &[String]) -> Result<ExitCode> {
     if command.is_empty() {
         return suite().map(|()| ExitCode::SUCCESS);
@@ -42,7 +42,7 @@ pub fn run(command: &[String]) -> Result<ExitCode> {
     Ok(ExitCode::from(code))
 }
 
-/// A word as the shell takes it for itself.
+/// Quotes a word for the shell.
 fn quoted(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
 }
@@ -52,7 +52,7 @@ mod tests {
     use super::quoted;
 
     #[test]
-    fn a_word_stays_one() {
+    fn quotes_spaces_and_special_characters() {
         assert_eq!(quoted("a b"), "'a b'");
         assert_eq!(quoted("it's $x"), r"'it'\''s $x'");
     }

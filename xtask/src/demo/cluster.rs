@@ -19,14 +19,14 @@ use tempfile::TempDir;
 use super::processes;
 use crate::cargo;
 
-/// Between two looks at something that has no other way of telling.
-const LOOK: Duration = Duration::from_millis(20);
-/// For a daemon to be up, an agent to be back, a group to be empty.
-pub const PATIENCE: Duration = Duration::from_secs(30);
-/// How much of a log is shown when something failed.
+/// Interval between checks of a condition.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Time limit for a condition, such as a daemon being ready or a cgroup being empty.
+pub const TIMEOUT: Duration = Duration::from_secs(30);
+/// Number of log lines to print after a failure.
 const LOG_LINES: usize = 30;
 
-/// A master and an agent of this demonstration, and all that they leave.
+/// The demo's master and agent, with their files and cgroups.
 pub struct Cluster {
     directory: TempDir,
     mezzo: PathBuf,
@@ -47,7 +47,7 @@ impl Cluster {
         let mezzo = cargo::binaries()?.join("mezzo");
         let directory = tempfile::Builder::new().prefix("mezzo-demo-").tempdir();
         Ok(Cluster {
-            directory: directory.context("cannot make a temporary directory")?,
+            directory: directory.context("cannot create a temporary directory")?,
             mezzo,
             master_port: free_port()?,
             agent_port: free_port()?,
@@ -62,7 +62,7 @@ impl Cluster {
     }
 
     /// # Errors
-    /// Once Ctrl-C was pressed, or the demo was told to end.
+    /// After SIGINT, SIGTERM or SIGHUP.
     pub fn interrupted(&self) -> Result<()> {
         if self.interrupted.load(Ordering::Relaxed) {
             bail!("interrupted");
@@ -109,7 +109,7 @@ impl Cluster {
         self.start("agent", &arguments)
     }
 
-    /// Until the master has exactly one agent, active.
+    /// Waits until the master has exactly one active agent.
     pub fn wait_for_agent(&mut self) -> Result<()> {
         self.wait("the agent to be registered", |cluster| {
             let agents = cluster.list("agents");
@@ -118,8 +118,8 @@ impl Cluster {
         })
     }
 
-    /// What `kill -9` does to the agent.
-    pub fn murder_agent(&mut self) -> Result<()> {
+    /// Kills the agent with SIGKILL.
+    pub fn kill_agent(&mut self) -> Result<()> {
         let at = self.daemons.iter().position(|(name, _)| *name == "agent");
         let (_, mut agent) = self.daemons.remove(at.context("no agent runs")?);
         agent.kill().context("cannot kill the agent")?;
@@ -127,11 +127,11 @@ impl Cluster {
         Ok(())
     }
 
-    /// `mezzo …` against this master, not started yet.
+    /// Builds a `mezzo` command for this cluster.
     pub fn mezzo<'a>(&self, arguments: impl IntoIterator<Item = &'a str>) -> Command {
         use std::os::unix::process::CommandExt;
         let mut command = Command::new(&self.mezzo);
-        // Ctrl-C is for the demo, which then ends all of this in order.
+        // A separate process group keeps Ctrl-C from the child, so that the demo can clean up in order.
         command.args(arguments).env("MEZZO_MASTER", self.address()).process_group(0);
         command.stdin(Stdio::null());
         command
@@ -143,10 +143,10 @@ impl Cluster {
         let mut child = command.spawn().context("cannot start mezzo")?;
         let ended = self.wait_child(&mut child, limit);
         if ended.is_err() {
-            // Its output ends with it; without this the read below might never.
+            // Otherwise reading the child's output could block forever.
             let _ = child.kill();
         }
-        let output = child.wait_with_output().context("cannot read what mezzo says")?;
+        let output = child.wait_with_output().context("cannot read the output of mezzo")?;
         ended.map(|_| output)
     }
 
@@ -157,39 +157,39 @@ impl Cluster {
                 return Ok(status);
             }
             self.alive()?;
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
         bail!("mezzo did not end within {} s", limit.as_secs())
     }
 
-    /// Looks until there is something to see.
+    /// Polls `look` until it returns a value.
     pub fn wait<T>(
         &mut self,
         what: &str,
         mut look: impl FnMut(&mut Cluster) -> Result<Option<T>>,
     ) -> Result<T> {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         while Instant::now() < end {
             if let Some(seen) = look(self)? {
                 return Ok(seen);
             }
             self.alive()?;
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
-        bail!("waited {} s for {what}", PATIENCE.as_secs())
+        bail!("waited {} s for {what}", TIMEOUT.as_secs())
     }
 
-    /// Lets time pass, for measurements.
+    /// Sleeps for `time`, but fails early if a daemon exits or the demo is interrupted.
     pub fn pass(&mut self, time: Duration) -> Result<()> {
         let end = Instant::now() + time;
         while Instant::now() < end {
             self.alive()?;
-            std::thread::sleep(LOOK.min(end.saturating_duration_since(Instant::now())));
+            std::thread::sleep(POLL_INTERVAL.min(end.saturating_duration_since(Instant::now())));
         }
         Ok(())
     }
 
-    /// `mezzo ps|agents|frameworks` as JSON; nothing while the master does not answer.
+    /// Returns the JSON rows of `mezzo ps`, `agents` or `frameworks`. The list is empty if the command fails.
     pub fn list(&mut self, what: &str) -> Vec<Value> {
         let mut command = self.mezzo([what, "--output", "json"]);
         let Ok(output) = command.stderr(Stdio::null()).output() else { return Vec::new() };
@@ -210,12 +210,12 @@ impl Cluster {
     /// Ends every process, unmounts, removes the control groups and the files.
     ///
     /// # Errors
-    /// What could not be removed.
+    /// When a process, mount, cgroup or file cannot be removed.
     pub fn clean_up(mut self) -> Result<()> {
         let swept = self.sweep();
         let directory = self.directory.path().display().to_string();
-        // Before `Drop` does it silently.
-        let empty = TempDir::new().context("cannot make a temporary directory")?;
+        // Remove the directory explicitly, because `Drop` would ignore errors.
+        let empty = TempDir::new().context("cannot create a temporary directory")?;
         let own = std::mem::replace(&mut self.directory, empty);
         own.close().with_context(|| format!("cannot remove {directory}"))?;
         swept
@@ -224,19 +224,19 @@ impl Cluster {
     fn sweep(&mut self) -> Result<()> {
         let daemons = std::mem::take(&mut self.daemons);
         for (_, daemon) in &daemons {
-            // It may have ended already.
+            // The process may have exited already.
             let _ = kill(pid(daemon), Signal::SIGTERM);
         }
         let end = Instant::now() + Duration::from_secs(5);
         for (_, mut daemon) in daemons {
             while Instant::now() < end && matches!(daemon.try_wait(), Ok(None)) {
-                std::thread::sleep(LOOK);
+                std::thread::sleep(POLL_INTERVAL);
             }
             let _ = daemon.kill();
             let _ = daemon.wait();
         }
         // Tasks and their launcher outlive the agent by design, so they are ended by hand.
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         loop {
             let mut left = processes::in_cgroup(&self.cgroup);
             left.extend(processes::with_path_below(self.directory.path()));
@@ -249,7 +249,7 @@ impl Cluster {
             for pid in left {
                 let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
         self.unmount()?;
         for group in self.cgroups() {
@@ -275,7 +275,7 @@ impl Cluster {
         path.starts_with(self.directory.path())
     }
 
-    /// This demonstration's group in every hierarchy, of whichever version.
+    /// Returns the demo's cgroup in every v1 and v2 hierarchy.
     fn cgroups(&self) -> Vec<PathBuf> {
         let base = Path::new("/sys/fs/cgroup");
         let below = std::fs::read_dir(base).into_iter().flatten().flatten();
@@ -290,8 +290,12 @@ impl Cluster {
 
     fn start(&mut self, name: &'static str, arguments: &[&str]) -> Result<()> {
         let log = self.log(name);
-        let log = File::options().create(true).append(true).open(log).context("cannot log")?;
-        let again = log.try_clone().context("cannot log")?;
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(log)
+            .context("cannot open the log file")?;
+        let again = log.try_clone().context("cannot open the log file")?;
         let mut command = self.mezzo(arguments.iter().copied());
         command.stdout(log).stderr(again);
         let child =
@@ -301,7 +305,7 @@ impl Cluster {
     }
 
     /// # Errors
-    /// When a daemon ended by itself, or the demo is to end.
+    /// When a daemon has exited, or the demo was interrupted.
     fn alive(&mut self) -> Result<()> {
         self.interrupted()?;
         for (name, daemon) in &mut self.daemons {
@@ -334,11 +338,11 @@ impl Drop for Cluster {
     }
 }
 
-/// All that a child has written, when it has ended.
+/// Reads a child's output to the end.
 pub fn read_all(from: &mut Option<impl Read>) -> String {
     let mut text = String::new();
     if let Some(from) = from {
-        // What is no text is of no interest here.
+        // Output that is not UTF-8 is ignored.
         let _ = from.read_to_string(&mut text);
     }
     text
@@ -359,7 +363,7 @@ fn remove_cgroup(group: &Path) -> Result<()> {
             Err(error) if Instant::now() > end => {
                 return Err(error).with_context(|| format!("cannot remove {}", group.display()));
             }
-            Err(_) => std::thread::sleep(LOOK),
+            Err(_) => std::thread::sleep(POLL_INTERVAL),
         }
     }
 }

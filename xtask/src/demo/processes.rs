@@ -1,20 +1,20 @@
-//! What the kernel says about processes, independent of what Mezzo says.
+//! Process information from `/proc`, independent of Mezzo's reports.
 
 use std::path::Path;
 use std::time::Duration;
 
-/// A process, told apart from a later one with the same number.
+/// A process, identified by its pid and start time because pids are reused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Process {
     pub pid: i32,
-    /// Clock ticks since boot.
+    /// Start time, in clock ticks since boot.
     pub started: u64,
     /// CPU time so far, in clock ticks.
     cpu_ticks: u64,
 }
 
 impl Process {
-    /// `None` when there is no such process (any more), or only its zombie.
+    /// Returns `None` if the process does not exist or is a zombie.
     pub fn of(pid: i32) -> Option<Process> {
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
         // The name, in parentheses, may itself contain spaces and parentheses.
@@ -37,7 +37,7 @@ impl Process {
     }
 }
 
-/// The processes whose argument list has exactly this argument, and which `sh` runs.
+/// Returns the shell processes that have this argument.
 pub fn shells_with_argument(argument: &str) -> Vec<Process> {
     let is_it = |pid: i32| {
         let command = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_process_is_seen_as_itself() {
+    fn finds_own_process() {
         let pid = i32::try_from(std::process::id()).unwrap();
         let process = Process::of(pid).unwrap();
         assert!(process.is_same(&Process::of(pid).unwrap()));

@@ -1,4 +1,4 @@
-//! What the kernel unpacks into memory and starts: an archive in cpio's "newc" format.
+//! The initramfs: an archive in cpio's "newc" format.
 
 use std::path::Path;
 
@@ -6,14 +6,14 @@ use anyhow::{Context, Result};
 
 use super::kernel::Kernel;
 
-/// The first program: builds the file system and the control groups, runs `/command`, tells its code, turns off.
+/// The init script. Mounts file systems and cgroups, runs `/command`, reports its exit code and powers off.
 pub const INIT: &str = include_str!("init.sh");
 
 const BUSYBOX: &str = "/bin/busybox";
 const DIRECTORY: u32 = 0o040_755;
 const PROGRAM: u32 = 0o100_755;
 
-/// Everything: busybox, the drivers, [`INIT`] and the command, a shell script.
+/// Builds the archive from busybox, the drivers, [`INIT`] and the shell script `command`.
 ///
 /// # Errors
 /// When a file cannot be read.

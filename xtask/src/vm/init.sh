@@ -12,10 +12,10 @@ die() {
 }
 
 for driver in /drivers/*; do
-    insmod "$driver" || die "the driver $driver does not go in"
+    insmod "$driver" || die "cannot load the driver $driver"
 done
 
-# This machine's files, and above them what is written here.
+# The host's files, with a writable overlay.
 mount -t virtiofs -o ro host /host || die "no virtiofs"
 mount -t tmpfs -o size=60% changes /changes
 mkdir /changes/files /changes/work
@@ -38,14 +38,14 @@ mount -t bpf -o mode=700 bpf /root/sys/fs/bpf || die "no bpffs"
 release=$(uname -r)
 mkdir -p "/root/lib/modules/$release"
 mount --bind "/host$(cat /modules)" "/root/lib/modules/$release"
-# A disk of its own: direct I/O and overlays have no place above the other machine's files.
+# A separate disk, because direct I/O and further overlays do not work on the shared root.
 mkdir /root/run/disk
 mount -t ext4 /root/dev/vda /root/run/disk || die "no disk"
 chmod 1777 /root/run/disk
 ip link set lo up
 hostname mezzo-vm
 
-# Names of ports come after their driver.
+# Port names appear a moment after the driver has loaded.
 port() {
     tries=0
     while [ $tries -lt 500 ]; do

@@ -7,24 +7,24 @@ use anyhow::{Context, Result, bail};
 
 use crate::cargo;
 
-/// Depends on the newest kernel for virtual machines, which has their drivers and few others.
+/// Metapackage that depends on the newest kernel for virtual machines.
 const NEWEST: &str = "linux-image-cloud-amd64";
-/// What the machine needs before it has its root file system, from its module or within the kernel.
+/// Drivers that are needed before the root file system is mounted. Each may be a module or built in.
 const DRIVERS: [&str; 5] = ["virtio_pci", "virtio_console", "virtio_blk", "virtiofs", "overlay"];
 
 /// An unpacked kernel.
 pub struct Kernel {
-    /// Such as "6.1.0-56-cloud-amd64".
+    /// Kernel release, such as "6.1.0-56-cloud-amd64".
     pub release: String,
     pub image: PathBuf,
-    /// Its `lib/modules/RELEASE`.
+    /// The directory `lib/modules/RELEASE`.
     pub modules: PathBuf,
-    /// [`DRIVERS`] and what they need, in the order in which they can be inserted.
+    /// Module files of [`DRIVERS`] and their dependencies, in load order.
     pub drivers: Vec<PathBuf>,
 }
 
 impl Kernel {
-    /// The kernel below `target/vm/kernel`; one that is there is taken, so that the network is needed once.
+    /// Returns the kernel in `target/vm/kernel`, and downloads it on first use.
     ///
     /// # Errors
     /// When it cannot be downloaded or unpacked.
@@ -54,11 +54,11 @@ impl Kernel {
 }
 
 fn unpack(root: &Path) -> Result<()> {
-    // What an earlier attempt left, if any.
+    // Remove the remains of an interrupted attempt.
     if root.exists() {
         std::fs::remove_dir_all(root).with_context(|| format!("cannot remove {root:?}"))?;
     }
-    std::fs::create_dir_all(root).with_context(|| format!("cannot make {root:?}"))?;
+    std::fs::create_dir_all(root).with_context(|| format!("cannot create {root:?}"))?;
     let mut depends = Command::new("apt-cache");
     depends.args(["depends", NEWEST]);
     let depends = cargo::read(depends)?;
@@ -67,7 +67,7 @@ fn unpack(root: &Path) -> Result<()> {
         format!("the package lists have no {NEWEST}; run `apt-get update`, and see that the sources are Debian's")
     })?;
     let mut download = Command::new("apt-get");
-    // Not as another user, who may not write below `target`.
+    // apt's sandbox user cannot write below `target`.
     download.args(["--quiet", "-o", "APT::Sandbox::User=root", "download", package]);
     cargo::run({
         download.current_dir(root);
@@ -85,7 +85,7 @@ fn unpack(root: &Path) -> Result<()> {
     for entry in
         std::fs::read_dir(&modules).with_context(|| format!("cannot list {modules:?}"))?.flatten()
     {
-        // What installing would do: which module needs which.
+        // Compute the module dependencies, as an installation would.
         let mut depmod = Command::new("/sbin/depmod");
         depmod.arg("-b").arg(root).arg(entry.file_name());
         cargo::run(depmod)?;
@@ -94,7 +94,7 @@ fn unpack(root: &Path) -> Result<()> {
     std::fs::write(root.join("complete"), package).context("cannot write below target/vm")
 }
 
-/// The module's file, after those that it needs; none for what is within the kernel.
+/// Returns the files of a module and its dependencies, in load order. Built-in modules have no file.
 fn inserted(root: &Path, release: &str, name: &str) -> Result<Vec<PathBuf>> {
     let mut modprobe = Command::new("/sbin/modprobe");
     modprobe.arg("-d").arg(root).args(["-S", release, "--show-depends", name]);

@@ -1,4 +1,4 @@
-//! QEMU, the daemon that serves it files, and their end.
+//! Starts and stops QEMU and virtiofsd.
 
 use std::fmt::Write as _;
 use std::fs::File;
@@ -18,17 +18,17 @@ use super::kernel::Kernel;
 use super::{archive, quoted};
 use crate::cargo;
 
-/// Enough for the suite and what it writes; the host's files are cached in it too.
+/// Guest memory. It also holds the writable overlay and the cache of the host's files.
 const MEMORY: &str = "3072M";
 const PROCESSORS: &str = "2";
-/// Of the disk, a sparse file.
+/// Size of the guest's disk, a sparse file.
 const DISK_BYTES: u64 = 8 << 30;
-/// Where QEMU's package has the daemon, and where the package of that name has it.
+/// Paths of virtiofsd in the QEMU package and in the `virtiofsd` package.
 const FILE_SERVERS: [&str; 2] = ["/usr/lib/qemu/virtiofsd", "/usr/libexec/virtiofsd"];
-/// The daemon's socket is there at once, or not at all.
+/// Time limit for virtiofsd to create its socket.
 const SERVER_START: Duration = Duration::from_secs(20);
-const LOOK: Duration = Duration::from_millis(20);
-/// Variables of the caller that a command finds.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Environment variables that are passed to the guest.
 const KEPT: [&str; 7] =
     ["PATH", "HOME", "CARGO_HOME", "RUSTUP_HOME", "RUST_LOG", "RUST_BACKTRACE", "LANG"];
 
@@ -42,8 +42,8 @@ impl Machine {
         Machine { kernel }
     }
 
-    /// Boots, runs a line for the shell in the caller's directory, and turns off. What it writes goes to standard output
-    /// as it comes; the result is its code.
+    /// Boots the machine, runs a shell command in the current directory and powers off. Streams the command's output to
+    /// stdout and returns its exit code.
     ///
     /// # Errors
     /// When the machine does not start, ends without a code (the error has the end of its console), or takes longer
@@ -55,9 +55,9 @@ impl Machine {
                 .context("cannot watch for signals")?;
         }
         let work = cargo::root().join("target/vm");
-        std::fs::create_dir_all(&work).with_context(|| format!("cannot make {work:?}"))?;
+        std::fs::create_dir_all(&work).with_context(|| format!("cannot create {work:?}"))?;
         let work = tempfile::Builder::new().prefix("run-").tempdir_in(&work);
-        let work = work.context("cannot make a directory below target/vm")?;
+        let work = work.context("cannot create a directory below target/vm")?;
         let path = work.path();
         let boot = path.join("boot.cpio");
         std::fs::write(&boot, archive::build(&self.kernel, &script(line)?)?)
@@ -76,7 +76,7 @@ impl Machine {
         let copier = std::thread::spawn(move || copy(written));
         let ended = until_ended(&mut qemu.0, limit, &interrupted);
         drop(qemu);
-        // Ends with the pipe, which QEMU had.
+        // The thread ends when QEMU's pipe closes.
         let _ = copier.join();
         let status = ended.with_context(|| format!("the machine was ended{}", console(path)))?;
         let code = std::fs::read_to_string(path.join("code")).unwrap_or_default();
@@ -99,7 +99,7 @@ impl Machine {
         qemu.args(accelerator.arguments());
         qemu.args(["-display", "none", "-vga", "none", "-net", "none", "-no-reboot"]);
         qemu.args(["-monitor", "none"]);
-        // The daemon reads and writes the machine's memory.
+        // virtiofsd needs shared access to the guest's memory.
         qemu.args([
             "-object",
             &format!("memory-backend-memfd,id=memory,size={MEMORY},share=on"),
@@ -117,7 +117,7 @@ impl Machine {
             "virtio-blk-pci,drive=disk",
         ]);
         qemu.args(["-serial", &format!("file:{}", path("console"))]);
-        // What the command writes goes to a pipe, its code to a file.
+        // The command's output goes to a pipe, and its exit code to a file.
         qemu.args([
             "-device",
             "virtio-serial-pci",
@@ -137,17 +137,17 @@ impl Machine {
     }
 }
 
-/// How the processor is had.
+/// QEMU's method of running guest code.
 enum Accelerator {
-    /// By the real one.
+    /// Hardware virtualization.
     Kvm,
-    /// By translation, some ten to fifty times slower.
+    /// Emulation (TCG), ten to fifty times slower.
     Translation,
 }
 
 impl Accelerator {
-    /// KVM where the processor's own extension drives it. On a machine that is itself a guest `/dev/kvm` may open and
-    /// a stock kernel hang all the same.
+    /// Selects KVM only if the Intel or AMD module is loaded. In a nested guest, `/dev/kvm` may open although a stock
+    /// kernel hangs on it.
     fn probe() -> Self {
         let driver = ["kvm_intel", "kvm_amd"]
             .iter()
@@ -159,7 +159,7 @@ impl Accelerator {
     fn description(&self) -> &'static str {
         match self {
             Accelerator::Kvm => "KVM",
-            Accelerator::Translation => "translated, as there is no KVM that boots it",
+            Accelerator::Translation => "emulated, because KVM is not usable",
         }
     }
 
@@ -184,13 +184,13 @@ fn until_ended(qemu: &mut Child, limit: Duration, interrupted: &AtomicBool) -> R
             bail!("interrupted");
         }
         if begin.elapsed() > limit {
-            bail!("it took longer than {} s", limit.as_secs());
+            bail!("timed out after {} s", limit.as_secs());
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
-/// Passes on what comes, as it comes.
+/// Copies QEMU's output to stdout without buffering.
 fn copy(mut from: ChildStdout) -> std::io::Result<()> {
     let mut buffer = [0; 8192];
     loop {
@@ -204,12 +204,12 @@ fn copy(mut from: ChildStdout) -> std::io::Result<()> {
     }
 }
 
-/// A child that ends with this value.
+/// A child process that is killed on drop.
 struct Running(Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The process may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -232,14 +232,14 @@ fn script(line: &str) -> Result<String> {
 }
 
 fn disk(path: &Path) -> Result<()> {
-    let file = File::create(path).with_context(|| format!("cannot make {path:?}"))?;
-    file.set_len(DISK_BYTES).with_context(|| format!("cannot make {path:?}"))?;
+    let file = File::create(path).with_context(|| format!("cannot create {path:?}"))?;
+    file.set_len(DISK_BYTES).with_context(|| format!("cannot create {path:?}"))?;
     let mut format = Command::new("/sbin/mkfs.ext4");
     format.args(["-q", "-E", "lazy_itable_init=1,lazy_journal_init=1"]).arg(path);
     cargo::read(format).map(drop)
 }
 
-/// The program that serves files, if this machine has it.
+/// Returns the path of virtiofsd, if it is installed.
 pub fn file_server() -> Option<&'static str> {
     FILE_SERVERS.into_iter().find(|path| Path::new(path).exists())
 }
@@ -249,7 +249,7 @@ fn serve_files(work: &Path) -> Result<Running> {
     let program =
         file_server().context("there is no virtiofsd; install Debian's qemu-system-common")?;
     let (socket, log) = (work.join("files.socket"), work.join("files.log"));
-    let output = File::create(&log).with_context(|| format!("cannot make {log:?}"))?;
+    let output = File::create(&log).with_context(|| format!("cannot create {log:?}"))?;
     let mut server = Command::new(program);
     server.arg(format!("--socket-path={}", socket.display()));
     for option in ["source=/", "sandbox=chroot", "cache=always", "no_posix_lock"] {
@@ -262,14 +262,14 @@ fn serve_files(work: &Path) -> Result<Running> {
         let ended = server.0.try_wait().context("cannot wait for virtiofsd")?;
         if ended.is_some() || begin.elapsed() > SERVER_START {
             let said = std::fs::read_to_string(&log).unwrap_or_default();
-            bail!("virtiofsd does not serve: {}", said.trim());
+            bail!("virtiofsd did not start: {}", said.trim());
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
     Ok(server)
 }
 
-/// The end of what the kernel wrote.
+/// Returns the last lines of the guest's console, for an error message.
 fn console(work: &Path) -> String {
     let bytes = std::fs::read(work.join("console")).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);

@@ -1,4 +1,4 @@
-//! The tests that run in the machine: with the programs that were built here.
+//! The tests that run in the virtual machine, using binaries built on the host.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -13,24 +13,24 @@ use super::machine::Machine;
 use super::quoted;
 use crate::{cargo, host};
 
-/// Most that the whole suite may take, boot included.
+/// Time limit of the whole suite, including the boot.
 const LIMIT: Duration = Duration::from_secs(1500);
-/// Most that one test program may take in it.
+/// Time limit of one test binary.
 const PROGRAM_LIMIT_S: u32 = 900;
-/// By how much the patience of the tests is stretched where the processor is translated.
+/// Factor for the tests' timeouts, because the processor may be emulated.
 const TIME_SCALE: &str = "5";
 
 /// Tests of one program.
 struct Part {
     package: &'static str,
-    /// Of the target: a test, or the library.
+    /// Name of the cargo target: an integration test or the library.
     target: &'static str,
-    /// Which of its tests; all without one.
+    /// Test name filters. An empty list selects all tests.
     names: &'static [&'static str],
 }
 
 const PARTS: &[Part] = &[
-    // All that the accounting does with the kernel.
+    // The eBPF programs.
     Part { package: "mezzo-agent-accounting", target: "kernel", names: &[] },
     // Limits, kills and usage where all controllers are in the v2 tree.
     Part {
@@ -38,7 +38,7 @@ const PARTS: &[Part] = &[
         target: "mezzo_agent_containerizer",
         names: &["accounts::", "cgroups::", "isolators::", "kernel_tests::", "launch::"],
     },
-    // The whole, as processes; not the crowds, which take minutes where the processor is translated.
+    // End-to-end tests, except those with many tasks, which take minutes under emulation.
     Part {
         package: "mezzo-tests",
         target: "e2e",
@@ -54,7 +54,7 @@ const PARTS: &[Part] = &[
     },
 ];
 
-/// Builds what is missing, boots once, runs it all.
+/// Builds the tests and runs them in a single boot.
 ///
 /// # Errors
 /// When building or the machine fails, or a test does.
@@ -86,29 +86,29 @@ pub fn run() -> Result<()> {
     }
 }
 
-/// Whether each name stands for some test: one that was renamed must not be left out in silence.
+/// Checks that each filter matches a test, so that a renamed test is not silently skipped.
 fn check_names(program: &Path, names: &[&str]) -> Result<()> {
     let mut list = Command::new(program);
     list.arg("--list");
     let tests = cargo::read(list)?;
     for name in names {
         if !tests.lines().any(|line| line.ends_with(": test") && line.contains(name)) {
-            bail!("{program:?} has no test '{name}'; mend the list in xtask/src/vm/suite.rs");
+            bail!("{program:?} has no test '{name}'; update the list in xtask/src/vm/suite.rs");
         }
     }
     Ok(())
 }
 
-/// Each test program by package and target: where it is, and the package's directory, which `cargo test` runs it in.
+/// Returns the path and working directory of each test binary, by package and target.
 fn programs() -> Result<BTreeMap<(String, String), (PathBuf, PathBuf)>> {
-    // The whole workspace, examples and binaries too: as `cargo xtask test` builds it, which leaves nothing to do here.
+    // The tests also need the examples and binaries. Reuses the build of `cargo xtask test`.
     cargo::run(cargo::command(["build", "--workspace", "--all-targets", "--locked"]))?;
     let arguments =
         ["test", "--workspace", "--locked", "--no-run", "--quiet", "--message-format=json"];
     let mut programs = BTreeMap::new();
     for line in cargo::read(cargo::command(arguments))?.lines() {
         let message: serde_json::Value =
-            serde_json::from_str(line).context("cargo wrote something that is no JSON")?;
+            serde_json::from_str(line).context("cargo printed invalid JSON")?;
         let text = |value: &serde_json::Value| value.as_str().map(str::to_owned);
         let Some(executable) = text(&message["executable"]) else { continue };
         if message["profile"]["test"] != true {
@@ -125,8 +125,8 @@ fn programs() -> Result<BTreeMap<(String, String), (PathBuf, PathBuf)>> {
     Ok(programs)
 }
 
-/// Of an id such as `path+file:///m/agent#mezzo-agent@0.1.0`, or `path+file:///m/mezzo-agent#0.1.0`, where the
-/// directory has the package's name.
+/// Returns the package name in an id such as `path+file:///m/agent#mezzo-agent@0.1.0` or
+/// `path+file:///m/mezzo-agent#0.1.0`.
 fn package_name(id: &str) -> Option<String> {
     let (path, version) = id.rsplit_once('#')?;
     let name = match version.split_once('@') {
@@ -141,7 +141,7 @@ mod tests {
     use super::package_name;
 
     #[test]
-    fn both_kinds_of_ids_have_the_name() {
+    fn parses_both_package_id_formats() {
         let name = |id| package_name(id).expect("a name");
         assert_eq!(name("path+file:///m/agent#mezzo-agent@0.1.0"), "mezzo-agent");
         assert_eq!(name("path+file:///m/xtask#0.1.0"), "xtask");

@@ -1,0 +1,159 @@
+//! `cargo xtask docs`: builds the documentation site and checks it.
+//!
+//! The site has the layout of the repository, so the same relative links work in both.
+//!
+//! - `tutorial`: runs the commands of `docs/get-started.md`.
+//! - `reference`: generates the reference pages from the code.
+//! - `links`: checks links and anchors in the built site.
+
+mod links;
+mod reference;
+mod tutorial;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::{cargo, host, prebuilt};
+
+const SUMMARY: &str = "docs/SUMMARY.md";
+
+/// Flags of `cargo xtask docs`.
+#[derive(Debug, clap::Args)]
+pub struct Options {
+    /// Use mezzo and mezzo-launcher from this directory instead of building them
+    #[arg(long, value_name = "DIR")]
+    binaries: Option<PathBuf>,
+}
+
+/// Builds the binaries if necessary, and then the site.
+///
+/// # Errors
+/// When the binaries do not compile, and as [`build`].
+pub fn run(options: &Options) -> Result<()> {
+    if let Some(binaries) = &options.binaries {
+        return build(&std::path::absolute(binaries)?);
+    }
+    host::prepare_to_build()?;
+    cargo::run(cargo::command(["build", "--locked"]))?;
+    build(&cargo::binaries()?)
+}
+
+/// Builds the site in `target/docs/book`, using the `mezzo` in the directory `binaries`.
+///
+/// # Errors
+/// When a page is not listed, a link is broken, or the tutorial or the alert rules do not match the binaries.
+pub fn build(binaries: &Path) -> Result<()> {
+    // The summary's links are relative to `docs/`; mdBook needs them relative to the repository's root.
+    let summary = read_source(SUMMARY)?.replace("](", "](docs/").replace("](docs/../", "](");
+    let pages = Vec::from_iter(between(&summary, "](", ")").map(Path::new));
+    check_listed(Path::new("docs"), &pages)?;
+    let generated = generate(binaries)?;
+
+    let directory = cargo::target()?.join("docs");
+    if directory.exists() {
+        std::fs::remove_dir_all(&directory)
+            .with_context(|| format!("cannot remove {directory:?}"))?;
+    }
+    write(&directory.join("book.toml"), read_source("docs/book.toml")?)?;
+    write(&directory.join("src/SUMMARY.md"), &summary)?;
+    for page in &pages {
+        let appendix = generated.get(*page).map_or("", String::as_str);
+        write(&directory.join("src").join(page), read_source(page)? + appendix)?;
+    }
+    let mut mdbook = Command::new(prebuilt::mdbook()?);
+    mdbook.arg("build").arg(&directory);
+    cargo::run(mdbook)?;
+
+    let site = directory.join("book");
+    for file in links::check(cargo::root(), &site, &pages)? {
+        let content = std::fs::read(cargo::root().join(&file));
+        write(&site.join(&file), content.with_context(|| format!("cannot read {file:?}"))?)?;
+    }
+    println!("{} pages: {}", pages.len(), site.join("index.html").display());
+    Ok(())
+}
+
+/// Returns the text to append to each reference page. Runs the tutorial, whose cluster provides the metrics.
+fn generate(binaries: &Path) -> Result<BTreeMap<PathBuf, String>> {
+    let mut pages = vec![
+        ("commands", reference::commands(&binaries.join("mezzo"), &[])?),
+        ("calls", reference::calls()?),
+        ("reasons", reference::reasons()?),
+        ("permissions", reference::permissions()?),
+    ];
+    if nix::unistd::geteuid().is_root() {
+        host::prepare_tutorial()?;
+        let scrapes = tutorial::run(binaries).context("docs/get-started.md does not work")?;
+        let metrics = reference::metrics(&scrapes);
+        check_alerts(&read_source("docs/alerts.md")?, &metrics)?;
+        pages.push(("metrics", metrics));
+    } else {
+        eprintln!("warning: skipping the tutorial and the list of metrics, which need root");
+    }
+    let path = |name| PathBuf::from(format!("docs/reference/{name}.md"));
+    Ok(pages.into_iter().map(|(name, text)| (path(name), text)).collect())
+}
+
+/// Checks that every metric in the page `alerts` appears in the generated list `metrics`.
+fn check_alerts(alerts: &str, metrics: &str) -> Result<()> {
+    let words = alerts.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    for name in words.filter(|word| word.starts_with("mezzo_")) {
+        ensure!(metrics.contains(&format!("`{name}`")), "docs/alerts.md: unknown metric {name}");
+    }
+    Ok(())
+}
+
+/// Checks that `pages` contains every Markdown file below `directory`.
+fn check_listed(directory: &Path, pages: &[&Path]) -> Result<()> {
+    let entries = std::fs::read_dir(cargo::root().join(directory));
+    for entry in entries.with_context(|| format!("cannot list {directory:?}"))? {
+        let entry = entry?;
+        let path = directory.join(entry.file_name());
+        if entry.file_type()?.is_dir() {
+            check_listed(&path, pages)?;
+        } else if path.extension().is_some_and(|it| it == "md") && path != Path::new(SUMMARY) {
+            ensure!(pages.contains(&path.as_path()), "{path:?} is not listed; add it to {SUMMARY}");
+        }
+    }
+    Ok(())
+}
+
+/// Returns the text between each `open` and the following `close`.
+fn between<'a>(text: &'a str, open: &'a str, close: &'a str) -> impl Iterator<Item = &'a str> {
+    text.split(open).skip(1).filter_map(move |rest| Some(rest.split_once(close)?.0))
+}
+
+/// Reads a file, given its path in the repository.
+fn read_source(path: impl AsRef<Path>) -> Result<String> {
+    let path = cargo::root().join(path);
+    std::fs::read_to_string(&path).with_context(|| format!("cannot read {path:?}"))
+}
+
+/// Writes a file and creates its parent directories.
+fn write(path: &Path, content: impl AsRef<[u8]>) -> Result<()> {
+    path.parent()
+        .map_or(Ok(()), std::fs::create_dir_all)
+        .and_then(|()| std::fs::write(path, content))
+        .with_context(|| format!("cannot write {path:?}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rejects_alert_on_unknown_metric() {
+        let metrics = "| `mezzo_failed_total` | counter |";
+        check_alerts("rate(mezzo_failed_total[1m])", metrics).unwrap();
+        check_alerts("rate(mezzo_failed[1m])", metrics).unwrap_err();
+    }
+
+    #[test]
+    fn rejects_unlisted_page() {
+        let error = check_listed(Path::new("docs"), &[]).unwrap_err();
+        assert!(error.to_string().contains("is not listed"), "{error}");
+    }
+}

@@ -1,0 +1,165 @@
+//! Generates the Markdown that is appended to the pages in `docs/reference/`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+use super::read_source;
+use super::tutorial::Scrapes;
+use crate::cargo;
+
+/// Title of each API, and its files in `proto/mezzo/v1`.
+const APIS: [(&str, &[&str]); 4] = [
+    ("Scheduler API", &["scheduler_service", "scheduler"]),
+    ("Executor API", &["executor_service", "executor"]),
+    ("Master operator API", &["master_service", "master", "masters_service", "allocation_service"]),
+    ("Agent operator API", &["agent_service", "agent"]),
+];
+
+/// Returns the `--help` of the subcommand `path` and of all subcommands below it.
+pub fn commands(mezzo: &Path, path: &[&str]) -> Result<String> {
+    let mut command = Command::new(mezzo);
+    // The help shows the current values of environment variables, which must not end up on the site.
+    command.args(path).arg("--help").env_clear();
+    let help = cargo::read(command)?;
+    let title = [&["mezzo"], path].concat().join(" ");
+    let mut text = format!("\n## {title}\n```text\n{help}```\n");
+    let names = subcommands(&help);
+    ensure!(!path.is_empty() || !names.is_empty(), "`mezzo --help` has no section 'Commands:'");
+    for name in names {
+        text += &commands(mezzo, &[path, &[name]].concat())?;
+    }
+    Ok(text)
+}
+
+fn subcommands(help: &str) -> Vec<&str> {
+    let lines = help.lines().skip_while(|line| *line != "Commands:");
+    let lines = lines.take_while(|line| !line.is_empty());
+    // The continuation of a description is indented further, and yields an empty name.
+    let names = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    names.filter(|name| !matches!(*name, "" | "help")).collect()
+}
+
+/// Returns the protobuf definitions of all services, calls, responses and events.
+pub fn calls() -> Result<String> {
+    let mut text = String::new();
+    for (title, files) in APIS {
+        text += &format!("\n## {title}\n");
+        for file in files {
+            let source = read_source(format!("proto/mezzo/v1/{file}.proto"))?;
+            text += &format!("\n### {file}.proto\n```protobuf\n{source}```\n");
+        }
+    }
+    Ok(text)
+}
+
+/// Returns the tables of task states and status reasons.
+pub fn reasons() -> Result<String> {
+    let source = read_source("proto/mezzo/v1/task.proto")?;
+    let (states, reasons) = (enum_table(&source, "TaskState")?, enum_table(&source, "Reason")?);
+    Ok(format!("\n## States\n{states}\n## Reasons\n{reasons}"))
+}
+
+/// Returns a table of the values of a protobuf enum, each with the comment above it.
+fn enum_table(source: &str, name: &str) -> Result<String> {
+    let mut table = String::from("| Name | Meaning |\n|---|---|\n");
+    let mut comment = Vec::new();
+    for line in block(source, &format!("enum {name} {{"))? {
+        if let Some(text) = line.strip_prefix("//") {
+            comment.push(text.trim());
+        } else if let Some((value, _)) = line.split_once(" = ") {
+            table += &format!("| `{value}` | {} |\n", comment.join(" "));
+            comment.clear();
+        }
+    }
+    Ok(table)
+}
+
+/// Returns the table of ACL actions.
+pub fn permissions() -> Result<String> {
+    let source = read_source("crates/authorization/src/action.rs")?;
+    let mut table = String::from("\n| Action | Object field |\n|---|---|\n");
+    for line in block(&source, "\nactions! {")? {
+        if let [_, action, _, object, _] = Vec::from_iter(line.split('"'))[..] {
+            table += &format!("| `{action}` | `{object}` |\n");
+        }
+    }
+    Ok(table)
+}
+
+/// Returns the trimmed lines between `opening` and the next line that is a closing brace.
+fn block<'a>(source: &'a str, opening: &str) -> Result<Vec<&'a str>> {
+    let (_, rest) =
+        source.split_once(opening).with_context(|| format!("cannot find {opening:?}"))?;
+    Ok(rest.lines().map(str::trim).take_while(|line| *line != "}").collect())
+}
+
+/// Returns the tables of the master's and the agent's metrics.
+pub fn metrics(scrapes: &Scrapes) -> String {
+    let (master, agent) = (metric_table(&scrapes.master), metric_table(&scrapes.agent));
+    format!("\n## Master\n{master}\n## Agent\n{agent}")
+}
+
+#[derive(Default)]
+struct Metric<'a> {
+    kind: &'a str,
+    mesos_name: &'a str,
+    labels: BTreeSet<&'a str>,
+}
+
+/// Returns a table of the metrics in concatenated responses of `/metrics`.
+fn metric_table(scrapes: &str) -> String {
+    let mut metrics = BTreeMap::<&str, Metric<'_>>::new();
+    let mut current = "";
+    for line in scrapes.lines() {
+        match Vec::from_iter(line.split(' '))[..] {
+            // The help text of a metric without labels is its name in Mesos.
+            ["#", "HELP", name, help] if help.contains('/') => {
+                metrics.entry(name).or_default().mesos_name = help;
+            }
+            ["#", "TYPE", name, kind] => {
+                metrics.entry(name).or_default().kind = kind;
+                current = name;
+            }
+            _ => {
+                let Some((_, labels)) = line.split_once('{') else { continue };
+                let names = labels.split("\",").filter_map(|label| Some(label.split_once('=')?.0));
+                metrics.entry(current).or_default().labels.extend(names);
+            }
+        }
+    }
+    let mut table =
+        String::from("| Name | Type | Labels | In `/metrics/snapshot` |\n|---|---|---|---|\n");
+    for (name, Metric { kind, mesos_name, labels }) in metrics {
+        let suffix = if kind == "counter" { "_total" } else { "" };
+        let labels = Vec::from_iter(labels).join(", ");
+        table += &format!("| `{name}{suffix}` | {kind} | {labels} | {mesos_name} |\n");
+    }
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finds_subcommands_with_wrapped_descriptions() {
+        let help = "Commands:\n  run   Run a\n        task\n  ps\n  help  Help\n\nOptions:\n  -h\n";
+        assert_eq!(subcommands(help), ["run", "ps"]);
+    }
+
+    #[test]
+    fn lists_enum_values_with_their_comments() {
+        let table = enum_table("enum E {\n // a = b\n // c\n A = 1;\n B = 2;\n}\nC = 3;", "E");
+        assert!(table.unwrap().ends_with("|\n| `A` | a = b c |\n| `B` |  |\n"));
+    }
+
+    #[test]
+    fn lists_each_metric_once_with_its_labels() {
+        let scrape = "# HELP a m/a\n# TYPE a counter\na_total{y=\"1 2\",x=\"3\"} 4\n# EOF\n";
+        let table = metric_table(&scrape.repeat(2));
+        assert!(table.ends_with("---|\n| `a_total` | counter | x, y | m/a |\n"), "{table}");
+    }
+}

@@ -1,0 +1,179 @@
+//! Runs the commands of `docs/get-started.md` and compares their output with the page.
+//!
+//! In a `console` block, a line that starts with `$ ` is a command. Each following line must appear in the command's
+//! output, where `…` matches any text. The first command must be `mezzo dev`.
+
+use std::fs::File;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use nix::sched::{CloneFlags, unshare};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use super::{between, read_source};
+use crate::cargo;
+
+/// Time limit for one command to print the expected output.
+const TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Commands that change the cluster. All other commands are repeated until their output matches.
+const NOT_REPEATED: [&str; 2] = ["mezzo run", "mezzo kill"];
+
+/// The responses of `/metrics` after each command, concatenated. Some metrics exist only while a task runs.
+#[derive(Default)]
+pub struct Scrapes {
+    pub master: String,
+    pub agent: String,
+}
+
+/// Runs the tutorial with the `mezzo` in the directory `binaries`. Needs root.
+///
+/// # Errors
+/// When a command fails or prints unexpected output.
+pub fn run(binaries: &Path) -> Result<Scrapes> {
+    let page = read_source("docs/get-started.md")?;
+    // In a new network namespace the default ports are free. Only this thread and its children enter the namespace.
+    let isolated = || {
+        unshare(CloneFlags::CLONE_NEWNET).context("cannot create a network namespace")?;
+        shell(binaries, "ip link set lo up")?;
+        run_steps(binaries, &steps(&page))
+    };
+    std::thread::scope(|scope| scope.spawn(isolated).join())
+        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+fn run_steps(binaries: &Path, steps: &[Step<'_>]) -> Result<Scrapes> {
+    let (start, steps) = steps.split_first().context("the page has no commands")?;
+    ensure!(start.command == "mezzo dev", "the first command must be `mezzo dev`");
+    let directory = tempfile::Builder::new().prefix("mezzo-docs-").tempdir()?;
+    let stdout = directory.path().join("stdout");
+    let mut dev = command(binaries, "mezzo");
+    dev.args(["dev", "--data-dir"]).arg(directory.path()).stdout(File::create(&stdout)?);
+    let _cluster = DevCluster(dev.spawn().context("cannot start `mezzo dev`")?);
+    retry(|| start.check(&std::fs::read_to_string(&stdout)?))?;
+
+    let scrape = |port: u16| {
+        let accept = "Accept: application/openmetrics-text";
+        shell(binaries, &format!("curl -fsS -H '{accept}' 127.0.0.1:{port}/metrics"))
+    };
+    let mut scrapes = Scrapes::default();
+    for step in steps {
+        println!("$ {}", step.command);
+        let attempt = || step.check(&shell(binaries, step.command)?);
+        if NOT_REPEATED.iter().any(|prefix| step.command.starts_with(prefix)) {
+            attempt()?;
+        } else {
+            retry(attempt)?;
+        }
+        scrapes.master += &scrape(5050)?;
+        scrapes.agent += &scrape(5051)?;
+    }
+    Ok(scrapes)
+}
+
+/// A command of the page and the output that the page shows.
+struct Step<'a> {
+    command: &'a str,
+    expected: &'a str,
+}
+
+impl Step<'_> {
+    fn check(&self, output: &str) -> Result<()> {
+        for expected in self.expected.lines() {
+            let found = output.lines().any(|line| matches(expected, line));
+            ensure!(found, "`{}` did not print `{expected}`, but:\n{output}", self.command);
+        }
+        Ok(())
+    }
+}
+
+fn steps(page: &str) -> Vec<Step<'_>> {
+    let texts = between(page, "```console", "```").flat_map(|block| block.split("\n$ ").skip(1));
+    let steps = texts.map(|text| {
+        // A backslash continues the command on the next line.
+        let mut ends = text.match_indices('\n').map(|(at, _)| at);
+        let end = ends.find(|at| !text[..*at].ends_with('\\')).unwrap_or(text.len());
+        Step { command: &text[..end], expected: text[end..].trim() }
+    });
+    steps.collect()
+}
+
+/// Returns whether `line` matches `pattern`. Runs of spaces count as one space, and `…` matches any text.
+fn matches(pattern: &str, line: &str) -> bool {
+    // The line breaks anchor the pattern at both ends.
+    let normalize =
+        |text: &str| format!("\n{}\n", Vec::from_iter(text.split_whitespace()).join(" "));
+    let (pattern, line) = (normalize(pattern), normalize(line));
+    pattern
+        .split('…')
+        .try_fold(line.as_str(), |rest, part| Some(rest.split_once(part)?.1))
+        .is_some()
+}
+
+/// Repeats `attempt` until it succeeds or [`TIMEOUT`] has passed.
+fn retry(mut attempt: impl FnMut() -> Result<()>) -> Result<()> {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        match attempt() {
+            Err(_) if Instant::now() < deadline => std::thread::sleep(POLL_INTERVAL),
+            result => return result,
+        }
+    }
+}
+
+/// Builds a command without the caller's environment, which may select another cluster or a proxy.
+fn command(binaries: &Path, program: &str) -> Command {
+    let mut path = binaries.as_os_str().to_owned();
+    path.push(":");
+    path.push(std::env::var_os("PATH").unwrap_or_default());
+    let mut command = Command::new(program);
+    command.env_clear().env("PATH", path).stdin(Stdio::null());
+    command
+}
+
+/// Runs a shell command and returns its stdout, followed by its stderr.
+fn shell(binaries: &Path, line: &str) -> Result<String> {
+    let mut shell = command(binaries, "timeout");
+    shell.args(["--signal=KILL", &TIMEOUT.as_secs().to_string(), "sh", "-c", line]);
+    let output =
+        shell.output().with_context(|| format!("cannot start `{}`", cargo::show(&shell)))?;
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    ensure!(output.status.success(), "`{line}` ended with {}:\n{text}", output.status);
+    Ok(text)
+}
+
+/// The process of `mezzo dev`. Dropping it sends SIGINT, which stops the tasks and removes their cgroups.
+struct DevCluster(Child);
+
+impl Drop for DevCluster {
+    fn drop(&mut self) {
+        let _ = kill(Pid::from_raw(self.0.id().cast_signed()), Signal::SIGINT);
+        if retry(|| self.0.try_wait()?.map(drop).context("still running")).is_err() {
+            eprintln!("warning: killing `mezzo dev`, which did not stop; its tasks may remain");
+            let _ = self.0.kill();
+            let _ = self.0.wait();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_only_console_blocks() {
+        let steps = steps("```sh\n$ no\n```\n```console\n$ a \\\n  b\nout\n$ c\n$ d\n```\n$ no\n");
+        let steps = Vec::from_iter(steps.iter().map(|step| (step.command, step.expected)));
+        assert_eq!(steps, [("a \\\n  b", "out"), ("c", ""), ("d", "")]);
+    }
+
+    #[test]
+    fn matches_whole_lines_with_wildcards() {
+        assert!(matches("web  …  healthy …", "web running  healthy 3s"));
+        assert!(!matches("web  …  healthy …", "web running unhealthy 3s"));
+        assert!(!matches("hello", "hello world"));
+    }
+}
