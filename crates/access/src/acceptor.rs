@@ -12,17 +12,17 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 use x509_parser::parse_x509_certificate;
 
-use crate::doors::Principal;
+use crate::authenticator::Principal;
 use crate::tls::Tls;
 use crate::{Credential, Identity};
 
-/// What a client begins an encrypted connection with (RFC 8446, 5.1).
+/// First byte of a TLS handshake (RFC 8446, 5.1).
 const HANDSHAKE: u8 = 22;
 
-/// Told to one who speaks plainly.
+/// Response to a client that does not use TLS.
 const PLAIN: &[u8] = b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\
     Content-Type: text/plain; charset=utf-8\r\nContent-Length: 55\r\n\r\n\
-    this port is encrypted: say https://, or --tls-ca FILE\n";
+    this port is encrypted: use https://, or --tls-ca FILE\n";
 
 /// Accepts connections with the certificate of this process.
 #[derive(Debug, Clone)]
@@ -35,32 +35,33 @@ pub struct Acceptor {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Plaintext {
     Nobody,
-    /// Callers on this machine: what they say goes over no wire.
+    /// Callers on this machine, whose traffic never reaches the network.
     Local,
     Everybody,
 }
 
-/// A connection that is not encrypted, or one that is.
+/// A plaintext or TLS connection.
 pub type Accepted<S> = Either<S, Box<TlsStream<S>>>;
 
 impl Acceptor {
-    /// `None`: this process has no certificate to show, and its port is not encrypted.
+    /// Returns `None` if this process has no certificate, and therefore does not serve TLS.
     pub fn new(identity: &Identity) -> Option<Self> {
         let tls = identity.tls()?;
         tls.current().server.as_ref()?;
         Some(Self { tls: tls.clone(), plaintext: Plaintext::Nobody })
     }
 
-    /// Also takes connections that are not encrypted.
+    /// Also accepts plaintext connections from these callers.
     pub fn allowing(self, plaintext: Plaintext) -> Self {
         Self { plaintext, ..self }
     }
 
-    /// The connection, and whom the client's certificate names, if it has shown one. Whoever calls sets a limit to the time. All that
-    /// is read goes through what `wrap` makes of the socket.
+    /// Performs the TLS handshake. Returns the connection and the principal of the client certificate, if any.
+    ///
+    /// The caller must apply a timeout. All reads go through the stream that `wrap` returns.
     ///
     /// # Errors
-    /// The client speaks plainly, shows a certificate of an authority that is not believed, or does not believe this one.
+    /// The client does not use TLS, has a certificate from an untrusted CA, or does not trust this server.
     pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         stream: TcpStream,
@@ -76,9 +77,9 @@ impl Acceptor {
             if is_allowed {
                 return Ok((Either::Left(wrap(stream)), None));
             }
-            // As much as its socket takes at once.
+            // Best effort: do not wait for the socket.
             let _ = stream.try_write(PLAIN);
-            return Err(io::Error::other("the client does not encrypt what it says"));
+            return Err(io::Error::other("the client does not use TLS"));
         }
         let material = self.tls.current();
         let server = material.server.clone().ok_or(io::ErrorKind::NotFound)?;
@@ -90,7 +91,8 @@ impl Acceptor {
 }
 
 impl Identity {
-    /// Who this process is to a server that knows its certificate's authority, and credentials or none.
+    /// Returns the principal as which a server authenticates this process: the credential's principal if the
+    /// server checks credentials (`knows_credentials`), otherwise the certificate's.
     pub fn principal(&self, knows_credentials: bool) -> Option<Principal> {
         let credential = self.introduction().header().as_ref().and_then(Credential::shown);
         if let Some(credential) = credential.filter(|_| knows_credentials) {
@@ -102,7 +104,7 @@ impl Identity {
     }
 }
 
-/// Whom a certificate was given to: the common name of its subject.
+/// Returns the common name of the certificate's subject.
 fn common_name(certificate: &CertificateDer<'_>) -> Option<Principal> {
     let (_, certificate) = parse_x509_certificate(certificate).ok()?;
     let name = certificate.subject().iter_common_name().next()?.as_str().ok()?;

@@ -1,6 +1,6 @@
-//! Tokens by which callers prove to one agent who they are: JWTs that the leading master issues.
+//! Tokens that authenticate callers to a single agent: JWTs that the leading master issues.
 //!
-//! An attacker who controls an agent learns everything that its callers send. So callers do not send their secrets, but a
+//! An attacker who controls an agent learns everything that its callers send. Instead of secrets, callers send a
 //! token that no other server accepts. The master signs it with a key that it shares with this agent only.
 
 use std::fmt;
@@ -12,12 +12,13 @@ use jsonwebtoken::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::doors::Principal;
+use crate::authenticator::Principal;
 
-/// Callers use a token at once. The minutes allow for clocks that differ.
+/// Token lifetime. Callers use a token immediately; the margin allows for clock skew.
 const LIFETIME_S: u64 = 300;
 
-/// Length of the digest that signs. A master of an older release sends no key; an empty one would accept forged tokens.
+/// Key length, equal to the HMAC digest length. Older masters send no key, and an empty key would accept forged
+/// tokens.
 const KEY_BYTES: usize = 32;
 
 #[derive(Serialize, Deserialize)]
@@ -69,12 +70,12 @@ impl AgentKey {
     }
 }
 
-/// The agent's own key: that of its latest registration. Clones share it.
+/// The key from this agent's latest registration, shared by all clones.
 #[derive(Debug, Clone, Default)]
 pub struct OwnAgentKey(Arc<RwLock<Option<AgentKey>>>);
 
 impl OwnAgentKey {
-    /// Replaces the key. Without one, the agent accepts no tokens of masters.
+    /// Replaces the key. Without a key, the agent rejects all tokens issued by masters.
     pub fn replace(&self, key: Option<AgentKey>) {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = key;
     }
@@ -122,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_master_gives_no_key() {
+    fn rejects_empty_key_from_older_master() {
         assert_eq!(AgentKey::new("a", &[]), None);
     }
 }

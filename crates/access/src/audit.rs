@@ -1,19 +1,20 @@
-//! Who ordered what, and what became of it: one line for each order, under the target `mezzo::audit`.
+//! Audit log: one line per operator request with its principal and outcome, under the target `mezzo::audit`.
 
 use std::fmt::Display;
 
 use crate::Caller;
 
-/// Characters that are logged of an order, a reason or a principal: callers choose them.
+/// Maximum logged length of a request, reason or principal. Callers control these texts.
 const CHARACTERS_MAX: usize = 1000;
 
-/// Returns the beginning of a text.
-pub(crate) fn beginning(text: &str) -> &str {
+/// Truncates a text to [`CHARACTERS_MAX`] characters.
+pub(crate) fn truncated(text: &str) -> &str {
     let end = text.char_indices().nth(CHARACTERS_MAX).map_or(text.len(), |(at, _)| at);
     &text[..end]
 }
 
-/// An order that is being carried out. If its caller hangs up or the lead is lost before the end, that is noted.
+/// An audited request in progress. If dropped early (the caller disconnects or leadership is lost), logs that
+/// the outcome is unknown.
 #[derive(Debug)]
 #[must_use = "it is noted as ordered only"]
 pub struct Audited {
@@ -23,28 +24,28 @@ pub struct Audited {
 }
 
 impl Audited {
-    /// `order` as it is to be read; of a long one the beginning.
+    /// Starts auditing a request. `order` is its description for the log, and is truncated if too long.
     pub fn new(caller: &Caller, order: String) -> Self {
         Self::by(caller.name(), order)
     }
 
-    /// The same, of a principal that sent no request.
+    /// Like [`new`](Self::new), for a principal without an HTTP request.
     pub fn by(principal: Option<&str>, mut order: String) -> Self {
-        order.truncate(beginning(&order).len());
-        let principal = beginning(principal.unwrap_or("-")).to_owned();
+        order.truncate(truncated(&order).len());
+        let principal = truncated(principal.unwrap_or("-")).to_owned();
         Self { principal, order, is_noted: false }
     }
 
-    /// Notes what became of it.
+    /// Logs the outcome.
     pub fn ended<T, E: Display>(mut self, outcome: &Result<T, E>) {
         self.is_noted = true;
         let Self { principal, order, .. } = &self;
         match outcome {
             Ok(_) => tracing::info!(target: "mezzo::audit", principal, order, "carried out"),
             Err(reason) => {
-                // As a text, which is quoted: callers have a say in it, and must not begin a line of their own.
+                // Log a string, which is quoted, so that callers cannot inject log lines.
                 let reason = reason.to_string();
-                let reason = beginning(&reason).to_owned();
+                let reason = truncated(&reason).to_owned();
                 tracing::warn!(target: "mezzo::audit", principal, order, reason, "refused");
             }
         }
@@ -55,7 +56,7 @@ impl Drop for Audited {
     fn drop(&mut self) {
         let Self { principal, order, is_noted } = self;
         if !*is_noted {
-            tracing::info!(target: "mezzo::audit", principal, order, "ordered, and it is not known what became of it");
+            tracing::info!(target: "mezzo::audit", principal, order, "requested, outcome unknown");
         }
     }
 }

@@ -1,11 +1,12 @@
-//! Tells the server on which connections a caller has authenticated. If it has too many connections, it closes the others first.
+//! Tracks which connections are authenticated. At its connection limit, the server closes unauthenticated
+//! connections first.
 
 use std::sync::{Arc, OnceLock};
 
 use http::Extensions;
 
-/// The first caller that has authenticated on a connection, if any has. The server puts it among the extensions of each
-/// request.
+/// The first principal that authenticated on a connection, if any. The server adds this to each request's
+/// extensions.
 #[derive(Debug, Clone, Default)]
 pub struct Authenticated(Arc<OnceLock<Arc<str>>>);
 

@@ -1,4 +1,4 @@
-//! Who sent a request, and what it may see and do.
+//! The sender of a request and its permissions.
 
 use std::sync::Arc;
 
@@ -10,22 +10,24 @@ use mezzo_authorization::{Acls, Action, Denied};
 
 use crate::{Lists, Principal};
 
-/// Goes with every request, among its extensions.
+/// The sender of a request. Stored in the extensions of every request.
 #[derive(Debug, Clone)]
 pub struct Caller {
-    /// As it was proven, if it had to be.
+    /// The authenticated principal, if any.
     principal: Option<Principal>,
     acls: Arc<Acls>,
 }
 
 impl Caller {
-    /// Somebody, by the lists that count here.
+    /// Creates a caller that is authorized against `acls`.
     pub fn new(principal: Option<Principal>, acls: Arc<Acls>) -> Caller {
         Caller { principal, acls }
     }
 
-    /// Has everything that `router` answers know its caller, by the lists that count when it calls. `get_endpoints` guards those of
-    /// `guarded`; `endpoint` tells which one a path without a slash at the end means.
+    /// Adds middleware to `router` that attaches a `Caller` with the current ACLs to every request.
+    ///
+    /// The endpoints in `guarded` require the `get_endpoints` permission. `endpoint` maps a path without a
+    /// trailing slash to its endpoint.
     pub fn before(
         router: Router,
         lists: Lists,
@@ -46,17 +48,17 @@ impl Caller {
         router.layer(map_request(introduce))
     }
 
-    /// Who sent a request that came this way.
+    /// Returns the caller that the middleware attached, or else a caller without permissions.
     pub fn of(extensions: &http::Extensions) -> Caller {
         extensions.get().cloned().unwrap_or_else(Caller::stranger)
     }
 
-    /// One who may do nothing.
+    /// Returns a caller without permissions.
     fn stranger() -> Caller {
         Caller::new(None, Arc::new(Acls::closed()))
     }
 
-    /// The lists that it is judged by.
+    /// Returns the ACLs that apply to this caller.
     pub fn acls(&self) -> &Acls {
         &self.acls
     }
@@ -69,20 +71,20 @@ impl Caller {
         self.principal.as_ref().map(|principal| &*principal.0)
     }
 
-    /// Whether it may do that to `object`, or to all there are.
+    /// Returns whether the caller may perform `action` on `object`. `None` means all objects.
     pub fn may(&self, action: Action, object: Option<&str>) -> bool {
         self.acls.allow(self.name(), action, object)
     }
 
-    /// Whether nothing has to be hidden from it that this action is about.
+    /// Returns whether the caller may perform `action` on every object, so that responses need no filtering.
     pub fn may_all(&self, action: Action) -> bool {
         self.acls.allow_all(self.name(), action)
     }
 
-    /// As [`may`](Self::may), with the sentence that says why not.
+    /// Like [`may`](Self::may), but explains a denial.
     ///
     /// # Errors
-    /// It may not.
+    /// The ACLs deny the action.
     pub fn check(&self, action: Action, object: Option<&str>) -> Result<(), Denied> {
         self.acls.check(self.name(), action, object)
     }

@@ -1,4 +1,4 @@
-//! Certificates that clients show.
+//! Verification of client certificates.
 
 use std::sync::Arc;
 
@@ -7,11 +7,11 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use tokio_rustls::rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
-/// Maximum number of certificates of intermediate authorities. Anybody can show certificates that might have signed each other in any
-/// order, and the search for a path to the authority tries all orders: with ten, one handshake takes 0.2 s of a processor.
+/// Maximum number of intermediate CA certificates. An attacker can send certificates that could have signed
+/// each other in any order, and path building tries every order: with ten, a handshake takes 0.2 s of CPU time.
 const INTERMEDIATES_MAX: usize = 3;
 
-/// Checks certificates as `inner` does, but refuses long chains before that.
+/// Rejects long certificate chains before calling the wrapped verifier.
 #[derive(Debug)]
 pub(crate) struct ShortChains(pub(crate) Arc<dyn ClientCertVerifier>);
 
@@ -24,7 +24,7 @@ impl ClientCertVerifier for ShortChains {
     ) -> Result<ClientCertVerified, Error> {
         if intermediates.len() > INTERMEDIATES_MAX {
             return Err(Error::General(format!(
-                "the client shows {} certificates of intermediate authorities, {INTERMEDIATES_MAX} are allowed",
+                "the client sent {} certificates of intermediate CAs; the limit is {INTERMEDIATES_MAX}",
                 intermediates.len()
             )));
         }
@@ -92,7 +92,7 @@ mod tests {
         let inner = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
         let verifier = ShortChains(inner.build().expect("a verifier"));
 
-        // Each of them could have signed each other one.
+        // Any of these CAs could have signed any other.
         let others = Vec::from_iter((0..10).map(|_| authority("loop")));
         let client = KeyPair::generate().expect("a key");
         let of = |issuer| {
@@ -104,7 +104,7 @@ mod tests {
             verifier.verify_client_cert(&certificate, chain, UnixTime::now()).map(drop)
         };
         let error = check(of(&*others[0]), &chain).expect_err("too many");
-        assert!(error.to_string().contains("shows 10 certificates"), "{error}");
+        assert!(error.to_string().contains("sent 10 certificates"), "{error}");
         check(of(&*root), &chain[..INTERMEDIATES_MAX]).expect("signed by the authority");
     }
 }

@@ -1,4 +1,4 @@
-//! What a client shows of itself.
+//! A client's credential for HTTP basic authentication.
 
 use std::fmt;
 use std::path::Path;
@@ -27,15 +27,16 @@ impl fmt::Debug for Credential {
 }
 
 impl Credential {
-    /// A principal with a colon in it is nobody's: the first one ends it on the wire.
+    /// Creates a credential. The principal must not contain a colon, which separates it from the secret on the
+    /// wire.
     pub fn new(principal: impl Into<String>, secret: impl Into<String>) -> Self {
         Self { principal: principal.into(), secret: secret.into() }
     }
 
-    /// Reads a file as Mesos' `--credential` has it: `{"principal": "ops", "secret": "…"}`.
+    /// Reads a file in the format of Mesos' `--credential`: `{"principal": "ops", "secret": "…"}`.
     ///
     /// # Errors
-    /// There is no such file, or something else is in it.
+    /// The file cannot be read or is invalid.
     pub fn read(path: &Path) -> Result<Self, SecretFileError> {
         let credential: Self = secret_file::read(path, EXAMPLE)?;
         match credential.problem() {
@@ -51,24 +52,24 @@ impl Credential {
         match self {
             Self { principal, .. } if principal.is_empty() => Some("the principal is empty"),
             Self { principal, .. } if principal.contains(':') => {
-                Some("HTTP ends the principal at its first colon")
+                Some("the principal must not contain a colon")
             }
             Self { secret, .. } if secret.is_empty() => Some("the secret is empty"),
             _ => None,
         }
     }
 
-    /// The header `Authorization` (RFC 7617).
+    /// Returns the value of the `Authorization` header (RFC 7617).
     pub fn authorization(&self) -> HeaderValue {
         let Self { principal, secret } = self;
         let shown = format!("Basic {}", BASE64_STANDARD.encode(format!("{principal}:{secret}")));
-        // Base64 is made for headers.
+        // Base64 is always a valid header value.
         let mut value = HeaderValue::try_from(shown).unwrap_or(HeaderValue::from_static("Basic"));
         value.set_sensitive(true);
         value
     }
 
-    /// What the header shows, if it is of this kind.
+    /// Parses an `Authorization` header. Returns `None` unless it is valid basic authentication.
     #[cfg(feature = "server")]
     pub(crate) fn shown(value: &HeaderValue) -> Option<Self> {
         let (scheme, encoded) = value.to_str().ok()?.split_once(' ')?;
@@ -92,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_read_and_its_secret_told_to_nobody() {
+    fn reads_file_without_leaking_secret() {
         let read_well = read(r#"{"principal":"ops","secret":"hunter2"}"#).expect("valid");
         assert_eq!(read_well, Credential::new("ops", "hunter2"));
         assert_eq!(
@@ -102,7 +103,7 @@ mod tests {
         for (bad, part) in [
             ("ops hunter2", "not JSON"),
             (r#"{"principal":"ops","secret":"hunter2","x":1}"#, "not JSON"),
-            (r#"{"principal":"o:s","secret":"hunter2"}"#, "first colon"),
+            (r#"{"principal":"o:s","secret":"hunter2"}"#, "contain a colon"),
             (r#"{"principal":"","secret":"hunter2"}"#, "is empty"),
             (r#"{"principal":"ops","secret":""}"#, "secret is empty"),
         ] {
@@ -113,14 +114,14 @@ mod tests {
 
     /// The example of RFC 7617.
     #[test]
-    fn it_is_shown_as_http_has_it() {
+    fn encodes_basic_authorization_header() {
         let credential = Credential::new("Aladdin", "open sesame");
         assert_eq!(credential.authorization(), "Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ==");
     }
 
     #[cfg(feature = "server")]
     #[test]
-    fn what_is_shown_is_understood_or_is_nothing() {
+    fn parses_only_valid_authorization_headers() {
         let credential = Credential::new("ops", "a:b");
         assert_eq!(Credential::shown(&credential.authorization()), Some(credential));
         for bad in ["", "Basic", "Basic !", "Bearer b3BzOmE=", "Basic b3Bz", "Basic /w=="] {

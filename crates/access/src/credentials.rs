@@ -1,4 +1,4 @@
-//! Whom a server knows.
+//! The credentials that a server accepts.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -14,15 +14,15 @@ use serde::Deserialize;
 use subtle::ConstantTimeEq;
 use tokio::sync::oneshot;
 
+use crate::authenticator::Principal;
 use crate::credential::Credential;
-use crate::doors::Principal;
 use crate::guesses::{Guesses, digest};
 use crate::secret_file::{self, SecretFileError};
 
 const EXAMPLE: &str = r#"{"credentials": [{"principal": "ops", "secret": "…"}]}"#;
 
-/// Maximum number of threads that compute hashes, and at most half of the processors: each hash takes 19 MiB and tens of
-/// milliseconds, and everybody who connects can ask for one.
+/// Maximum number of hashing threads; also limited to half of the CPUs. Each hash takes 19 MiB and tens of
+/// milliseconds, and any client can trigger hashing.
 const THREADS_MAX: usize = 2;
 
 /// Principals and their secrets. Cheap to clone.
@@ -36,7 +36,7 @@ struct Shared {
     checks: Mutex<Checks>,
 }
 
-/// Secrets that are not known to be right, and the work on them.
+/// The queue of unverified secrets and the number of threads that check them.
 #[derive(Default)]
 struct Checks {
     /// A caller whose channel is dropped is refused.
@@ -44,12 +44,12 @@ struct Checks {
     threads: usize,
 }
 
-/// Why a secret does not prove who the caller is.
+/// Reason why authentication with a secret failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Unproven {
+pub(crate) enum AuthFailure {
     Wrong,
     /// Too many other secrets for the same principal wait to be checked.
-    Crowded,
+    QueueFull,
 }
 
 impl fmt::Debug for Credentials {
@@ -58,11 +58,11 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// What is known of a secret.
+/// The stored form of a secret.
 struct Known {
-    /// It was written down as a hash that is slow on purpose.
+    /// The Argon2 hash, if the file contains the secret in hashed form.
     hash: Option<String>,
-    /// Once it is known itself: written down as it is, or shown and found to be right.
+    /// Fast digest of the secret. Set if the file contains the plain secret, or after the first successful login.
     digest: OnceLock<[u8; 32]>,
 }
 
@@ -73,11 +73,11 @@ struct File {
 }
 
 impl Credentials {
-    /// Reads a file as Mesos' `--credentials` has it: `{"credentials": [{"principal": "ops", "secret": "…"}]}`. A secret
-    /// may be what [`hash_secret`] makes of it.
+    /// Reads a file in the format of Mesos' `--credentials`: `{"credentials": [{"principal": "ops", "secret":
+    /// "…"}]}`. A secret may be a hash from [`hash_secret`].
     ///
     /// # Errors
-    /// There is no such file, or something else is in it; or a principal is there twice, or cannot be one.
+    /// The file cannot be read or parsed, or contains a duplicate or invalid entry.
     pub fn read(path: &Path) -> Result<Self, SecretFileError> {
         let File { credentials } = secret_file::read(path, EXAMPLE)?;
         let entry = |principal, problem| SecretFileError::Entry {
@@ -94,10 +94,13 @@ impl Credentials {
                 None => Known::of(secret),
             };
             let Some(secret) = secret else {
-                return Err(entry(principal, "the secret begins with $argon2 and is no such hash"));
+                return Err(entry(
+                    principal,
+                    "the secret begins with $argon2 but is not a valid hash",
+                ));
             };
             if known.insert(principal.clone(), secret).is_some() {
-                return Err(entry(principal, "it is there twice"));
+                return Err(entry(principal, "the principal is listed twice"));
             }
         }
         Ok(Self { shared: Arc::new(Shared { known, checks: Mutex::default() }) })
@@ -107,16 +110,16 @@ impl Credentials {
         self.shared.known.contains_key(&*principal.0)
     }
 
-    /// Checks a secret that a caller at `address` shows. One that was right before is right at once; every other takes a turn
-    /// and a hash, so nobody can try secrets faster than that.
+    /// Verifies a secret from a caller at `address`. A previously verified secret is accepted immediately. Any
+    /// other secret is queued and hashed, which limits the rate of guessing.
     ///
     /// # Errors
-    /// The principal does not exist, or has another secret; or too many secrets wait.
+    /// The principal is unknown, the secret is wrong, or the queue is full.
     pub(crate) async fn confirm(
         &self,
         shown: &Credential,
         address: Option<IpAddr>,
-    ) -> Result<(), Unproven> {
+    ) -> Result<(), AuthFailure> {
         let Credential { principal, secret } = shown;
         let known = self.shared.known.get(principal);
         if known.is_some_and(|known| known.was_confirmed(secret)) {
@@ -125,7 +128,7 @@ impl Credentials {
         let (answer, checked) = oneshot::channel();
         {
             let mut checks = self.shared.checks();
-            // Dropping the guess that has no place refuses its callers.
+            // Dropping a guess that does not fit in the queue rejects its callers.
             drop(checks.guesses.push(known.map(|_| &**principal), secret, address, answer));
             let processors = available_parallelism().map_or(1, usize::from);
             if checks.threads < (processors / 2).clamp(1, THREADS_MAX) {
@@ -136,14 +139,14 @@ impl Credentials {
         }
         match checked.await {
             Ok(true) => Ok(()),
-            Ok(false) => Err(Unproven::Wrong),
-            Err(_) => Err(Unproven::Crowded),
+            Ok(false) => Err(AuthFailure::Wrong),
+            Err(_) => Err(AuthFailure::QueueFull),
         }
     }
 }
 
 impl Shared {
-    /// Checks secrets until none waits.
+    /// Checks secrets until the queue is empty.
     fn check_all(&self) {
         loop {
             let (principal, guess) = {
@@ -160,23 +163,23 @@ impl Shared {
             let known = principal.and_then(|principal| self.known.get(&principal));
             let is_right = match known {
                 Some(known) => known.check(&guess.secret),
-                None => waste_a_hash(&guess.secret),
+                None => dummy_hash(&guess.secret),
             };
             for caller in guess.callers {
-                // It may have hung up.
+                // The caller may have disconnected.
                 let _ = caller.send(is_right);
             }
         }
     }
 
     fn checks(&self) -> MutexGuard<'_, Checks> {
-        // Nothing is left half done where a panic could happen under this lock.
+        // A panic under this lock cannot leave the state inconsistent.
         self.checks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Known {
-    /// `None`: it looks like a hash and is none.
+    /// Returns `None` if the secret is a malformed Argon2 hash.
     fn of(secret: String) -> Option<Self> {
         if !secret.starts_with("$argon2") {
             return Some(Self { hash: None, digest: OnceLock::from(digest(&secret)) });
@@ -190,11 +193,11 @@ impl Known {
     }
 
     fn check(&self, secret: &str) -> bool {
-        // Another caller may have shown it meanwhile.
+        // The secret may have been verified for another caller in the meantime.
         if self.was_confirmed(secret) {
             return true;
         }
-        let Some(hash) = &self.hash else { return waste_a_hash(secret) };
+        let Some(hash) = &self.hash else { return dummy_hash(secret) };
         let is_right = is_hash_of(hash, secret);
         if is_right {
             self.digest.get_or_init(|| digest(secret));
@@ -203,8 +206,8 @@ impl Known {
     }
 }
 
-/// Takes as long as [`is_hash_of`], so that wrong secrets cannot be told apart by the time that their refusal takes.
-fn waste_a_hash(secret: &str) -> bool {
+/// Takes as long as [`is_hash_of`], so that timing does not reveal why a secret was rejected.
+fn dummy_hash(secret: &str) -> bool {
     let _ = hash_secret(secret);
     false
 }
@@ -214,11 +217,10 @@ fn is_hash_of(hash: &str, secret: &str) -> bool {
     Argon2::default().verify_password(secret.as_bytes(), &hash).is_ok()
 }
 
-/// A hash from which the secret cannot be told (Argon2id, with the parameters that OWASP advises), to be written down in
-/// its place.
+/// Hashes a secret for a credentials file, using Argon2id with the parameters that OWASP recommends.
 ///
 /// # Errors
-/// The system gives no random numbers.
+/// The system's random number generator failed.
 pub fn hash_secret(secret: &str) -> Result<String, argon2::password_hash::Error> {
     let hash: PasswordHash = Argon2::default().hash_password(secret.as_bytes())?;
     Ok(hash.to_string())
@@ -238,7 +240,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn secrets_are_confirmed_however_they_are_written() {
+    async fn verifies_plain_and_hashed_secrets() {
         let hash = hash_secret("s3cret").expect("random numbers");
         assert!(hash.starts_with("$argon2id$") && !hash.contains("s3cret"));
         let text = format!(
@@ -264,7 +266,7 @@ mod tests {
         assert!(!format!("{credentials:?}").contains("plain"));
     }
 
-    /// Shows `a` 300 wrong secrets, and then the right one of `b`.
+    /// Sends 300 wrong secrets for `a`, then the correct secret for `b`.
     #[tokio::test]
     async fn guesses_do_not_delay_the_first_login_of_another_principal() {
         let hash = hash_secret("right").expect("random numbers");
@@ -280,10 +282,10 @@ mod tests {
                 begun.fetch_add(1, Ordering::Relaxed);
                 let shown = Credential::new("a", number.to_string());
                 let refused = credentials.confirm(&shown, None).await.expect_err("it is wrong");
-                checked.fetch_add(usize::from(refused == Unproven::Wrong), Ordering::Relaxed);
+                checked.fetch_add(usize::from(refused == AuthFailure::Wrong), Ordering::Relaxed);
             });
         }
-        // All of them are on their way before `b` comes.
+        // All guesses are submitted before `b` logs in.
         while begun.load(Ordering::Relaxed) < 300 {
             tokio::task::yield_now().await;
         }
@@ -294,14 +296,14 @@ mod tests {
     }
 
     #[test]
-    fn files_that_cannot_be_meant_are_refused() {
+    fn rejects_invalid_files() {
         let of = |entries: &str| {
             read(&format!(r#"{{"credentials":[{entries}]}}"#)).expect_err(entries).to_string()
         };
         let twice = r#"{"principal":"a","secret":"x"},{"principal":"a","secret":"y"}"#;
-        assert!(of(twice).contains("'a' what cannot be: it is there twice"));
-        assert!(of(r#"{"principal":"a:b","secret":"x"}"#).contains("first colon"));
-        assert!(of(r#"{"principal":"a","secret":"$argon2id$v=19$"}"#).contains("no such hash"));
+        assert!(of(twice).contains("invalid entry for 'a': the principal is listed twice"));
+        assert!(of(r#"{"principal":"a:b","secret":"x"}"#).contains("contain a colon"));
+        assert!(of(r#"{"principal":"a","secret":"$argon2id$v=19$"}"#).contains("not a valid hash"));
         assert!(of(r#"{"principal":"a"}"#).contains("not JSON such as"));
     }
 }

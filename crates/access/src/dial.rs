@@ -1,7 +1,8 @@
-//! TCP connections to servers whose names have several addresses.
+//! TCP connections to servers whose names resolve to several addresses.
 //!
-//! A server may listen on one address of its name only, and another user's program on the same port of the other: `localhost` is `::1`
-//! and 127.0.0.1. Such a program takes connections and says nothing. So each attempt begins with another address.
+//! `localhost`, for example, is both `::1` and 127.0.0.1. The server may listen on only one address, while
+//! another user's program accepts connections on the other and never responds. Each attempt therefore starts at
+//! a random address.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io;
@@ -14,18 +15,18 @@ use tokio::time::timeout;
 use crate::identity::Secrecy;
 use crate::local_server;
 
-/// Time for an address to answer if the server has another one. Browsers do the same (RFC 8305).
+/// Connect timeout for every address except the last. Browsers do the same (RFC 8305).
 const ADDRESS_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// Connects to `host:port`, at the first address that takes the connection.
+/// Connects to the first address of `host:port` that accepts the connection.
 ///
 /// # Errors
-/// The host has no address, or the last one that was tried refuses.
+/// The host has no address, or all addresses failed. The error is from the last address.
 pub async fn dial(server: &str) -> io::Result<TcpStream> {
     dial_for(server, Secrecy::Needless).await
 }
 
-/// Connects as [`dial`] does, but leaves out addresses where somebody may listen who must not hear the caller.
+/// Like [`dial`], but skips addresses whose listener is not trusted according to `secrecy`.
 pub(crate) async fn dial_for(server: &str, secrecy: Secrecy) -> io::Result<TcpStream> {
     let mut addresses: Vec<SocketAddr> = lookup_host(server).await?.collect();
     if addresses.len() > 1 {
@@ -80,7 +81,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn finds_the_server_behind_an_address_that_another_one_took() {
+    async fn reaches_server_when_another_program_holds_its_other_address() {
         let server = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let port = server.local_addr().expect("an address").port();
         let name = format!("localhost:{port}");

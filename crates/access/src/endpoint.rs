@@ -1,7 +1,7 @@
 //! Names of endpoints in paths.
 
-/// Finds the one of `endpoints` that a path asks for. Libprocess, the HTTP server of Mesos, took the longest path that it knew and
-/// ignored the rest, so some clients ask for `/slaves/ID`. Old tools add `.json`.
+/// Returns the entry of `endpoints` that matches a path. Libprocess, Mesos' HTTP server, matched the longest
+/// known prefix and ignored the rest, so some clients request `/slaves/ID`. Old tools append `.json`.
 pub fn known_endpoint(endpoints: &[&'static str], path: &str) -> Option<&'static str> {
     let is_asked = |endpoint: &&&str| {
         let rest = path.strip_prefix(**endpoint);
@@ -16,7 +16,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whole_names_are_found() {
+    fn matches_whole_path_segments() {
         let find =
             |path| known_endpoint(&["/state", "/state-summary", "/monitor/statistics"], path);
         for path in ["/state", "/state.json", "/state/x/y", "/state.json/x"] {

@@ -1,5 +1,5 @@
-//! What an executor shows to its agent: a token as Mesos' agents mint them (`docs/authentication.md`), a JWT signed with
-//! HS256.
+//! Tokens that authenticate executors to their agent: JWTs signed with HS256, as in Mesos
+//! (`docs/authentication.md`).
 
 use std::fmt;
 
@@ -7,18 +7,19 @@ use http::HeaderValue;
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation, decode, encode};
 use serde::{Deserialize, Serialize};
 
-/// Whose token it is, by the names of Mesos' claims.
+/// Identifies the executor that owns a token. The claim names are the same as in Mesos.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExecutorClaims {
     /// The framework's id.
     pub fid: String,
-    /// The executor's.
+    /// The executor's id.
     pub eid: String,
-    /// The container's.
+    /// The container's id.
     pub cid: String,
 }
 
-/// Mints tokens and knows them again. They are good for as long as the secret is the same: executors outlive agents.
+/// Issues and verifies tokens. Tokens stay valid until the secret changes, because executors outlive the agent
+/// process.
 #[derive(Clone)]
 pub struct ExecutorTokens {
     signs: EncodingKey,
@@ -36,17 +37,18 @@ impl ExecutorTokens {
         Self { signs: EncodingKey::from_secret(secret), checks: DecodingKey::from_secret(secret) }
     }
 
-    /// The token of one executor.
+    /// Issues a token for an executor.
     pub fn mint(&self, claims: &ExecutorClaims) -> String {
-        // Three texts can always be written as JSON, and HMAC takes a key of any length.
+        // Three strings always serialize to JSON, and HMAC accepts a key of any length.
         encode(&Header::new(Algorithm::HS256), claims, &self.signs).unwrap_or_default()
     }
 
-    /// Whose token a request's `Authorization` shows; `None` if it is none that was minted with this secret.
+    /// Returns the claims of the token in an `Authorization` header, or `None` unless it is signed with this
+    /// secret.
     pub fn shown(&self, authorization: &HeaderValue) -> Option<ExecutorClaims> {
         let token = authorization.to_str().ok()?.strip_prefix("Bearer ")?;
         let mut rules = Validation::new(Algorithm::HS256);
-        // They end with the executor.
+        // Tokens have no expiry time: they last as long as the executor.
         rules.required_spec_claims.clear();
         rules.validate_exp = false;
         Some(decode(token, &self.checks, &rules).ok()?.claims)
@@ -58,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_good_for_the_secret_that_it_was_minted_with() {
+    fn accepts_only_tokens_signed_with_own_secret() {
         let tokens = ExecutorTokens::new(b"secret");
         let claims = ExecutorClaims { fid: "f".into(), eid: "e".into(), cid: "c".into() };
         let token = tokens.mint(&claims);
@@ -68,7 +70,7 @@ mod tests {
         assert_eq!(shown(&tokens, &format!("Bearer {token}")), Some(claims));
         assert_eq!(shown(&ExecutorTokens::new(b"other"), &format!("Bearer {token}")), None);
         let (signed, _) = token.rsplit_once('.').expect("three parts");
-        // `{"alg":"none"}`, and what somebody would like to be.
+        // An unsigned token (`{"alg":"none"}`) with forged claims.
         let unsigned = "eyJhbGciOiJub25lIn0.eyJmaWQiOiJmIiwiZWlkIjoiZSIsImNpZCI6ImMifQ.";
         for bad in
             [token.as_str(), &format!("Bearer {signed}."), &format!("Bearer {unsigned}"), "Bearer "]

@@ -1,4 +1,4 @@
-//! Flags whose value is a document.
+//! Parsers for flags whose value is a JSON document, a file or a plugin socket.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use mezzo_authorization::{Acls, AclsError};
 
-/// Reads the value of a flag that is a JSON object, or the path of a file that holds one. `file://` may precede the path.
+/// Parses a flag value that is a JSON object or the path of a JSON file, optionally prefixed with `file://`.
 ///
 /// # Errors
-/// The sentence of `parse`, with the file it is about.
+/// The file cannot be read, or `parse` fails. The message names the file.
 pub fn json_or_file<T>(
     text: &str,
     parse: impl FnOnce(&str) -> Result<T, String>,
@@ -23,11 +23,11 @@ pub fn json_or_file<T>(
     parse(&text).map_err(|error| format!("in the file '{path}': {error}"))
 }
 
-/// What `--acls` says: the lists, or who knows them.
+/// The value of `--acls`: the ACLs themselves, or a plugin that provides them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AclsFlag {
     Given(Arc<Acls>),
-    /// A plugin, by its socket.
+    /// The socket of an authorizer plugin.
     Authorizer(PathBuf),
 }
 
@@ -40,18 +40,18 @@ impl fmt::Display for AclsFlag {
     }
 }
 
-/// What the address of a plugin begins with.
+/// Prefix of a plugin's address.
 const SOCKET: &str = "unix://";
 
-/// The socket that the value of a flag names, as `unix:///path`, if it names a plugin.
+/// Returns the socket path if a flag value names a plugin (`unix:///path`).
 pub fn plugin_socket(value: &Path) -> Option<PathBuf> {
     value.to_str()?.strip_prefix(SOCKET).map(PathBuf::from)
 }
 
-/// Reads a flag that names a file, a directory or a plugin.
+/// Parses a flag that names a file, a directory or a plugin.
 ///
 /// # Errors
-/// It is a plugin's socket whose directory cannot be its own: tasks do not get to see that directory.
+/// A plugin socket is not an absolute path in a dedicated directory. That directory is hidden from tasks.
 pub fn place_flag(text: &str) -> Result<PathBuf, String> {
     let place = PathBuf::from(text);
     match plugin_socket(&place) {
@@ -62,10 +62,10 @@ pub fn place_flag(text: &str) -> Result<PathBuf, String> {
     }
 }
 
-/// Reads `--acls`.
+/// Parses `--acls`.
 ///
 /// # Errors
-/// It is neither access control lists, nor a file that holds some, nor a plugin's socket.
+/// The value is not valid ACLs, a file with valid ACLs, or a plugin socket.
 pub fn acls_flag(text: &str) -> Result<AclsFlag, String> {
     if let Some(socket) = plugin_socket(&place_flag(text)?) {
         return Ok(AclsFlag::Authorizer(socket));
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn plugins_have_a_directory_of_their_own() {
+    fn plugin_socket_requires_dedicated_directory() {
         let socket = PathBuf::from("/run/plugins/acls");
         assert_eq!(acls_flag("unix:///run/plugins/acls"), Ok(AclsFlag::Authorizer(socket)));
         for bad in ["unix:///run/acls", "unix://run/plugins/acls", "unix://"] {

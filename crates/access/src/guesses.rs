@@ -1,8 +1,9 @@
-//! Secrets that wait to be checked. A check takes a slow hash, and everybody who connects can ask for one.
+//! A fair queue of secrets to verify. Each check needs a slow hash, and any client can trigger a check.
 //!
-//! Principals take turns, so many wrong secrets for one principal delay the others by one hash. All principals that do not
-//! exist share one turn: made-up names gain nothing, and an answer takes as long as for a real one. Callers that show the same
-//! secret share its check: a thousand agents that start at once need one.
+//! Principals are served round-robin, so a flood of guesses for one principal delays other principals by only
+//! one hash. All unknown principals share one turn: made-up names gain nothing, and take as long to reject as
+//! real names. Callers with the same secret share a check, so a thousand agents that start together need one
+//! hash.
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -10,10 +11,11 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
-/// Different secrets of one principal that may wait. Honest callers all show the same one, or two while it is replaced.
+/// Maximum number of distinct queued secrets per principal. Legitimate callers use one secret, or two during
+/// rotation.
 pub(crate) const WAITING_MAX: usize = 16;
 
-/// The waiting secrets. `C` is a way to answer a caller.
+/// The queued secrets. `C` is the reply channel of a caller.
 #[derive(Debug)]
 pub(crate) struct Guesses<C> {
     /// Principals with waiting secrets, the next one first.
@@ -45,8 +47,8 @@ impl<C> Default for Guesses<C> {
 }
 
 impl<C> Guesses<C> {
-    /// Adds a caller. `principal` is `None` if it does not exist. If too many secrets of the principal wait, returns the last
-    /// one from a network that sent many: its callers must be refused.
+    /// Queues a caller's secret. `principal` is `None` if unknown. If the principal's queue overflows, returns
+    /// the latest guess from the busiest network; its callers must be rejected.
     pub(crate) fn push(
         &mut self,
         principal: Option<&str>,
@@ -85,12 +87,12 @@ impl<C> Guesses<C> {
     }
 }
 
-/// Fast, and of one length whatever the secret's is: kept in memory only, and compared in constant time.
+/// Returns a fast, fixed-length digest. Digests are kept only in memory and compared in constant time.
 pub(crate) fn digest(secret: &str) -> [u8; 32] {
     Sha256::digest(secret).into()
 }
 
-/// Returns the addresses that one caller can choose from, as one address: all of loopback, and 64 bits of IPv6.
+/// Maps all addresses that one caller can choose from to one address: the loopback range, or an IPv6 /64.
 fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         address if address.is_loopback() => Ipv4Addr::LOCALHOST.into(),
@@ -106,7 +108,7 @@ mod tests {
     const NEAR: Option<IpAddr> = Some(IpAddr::V4(Ipv4Addr::LOCALHOST));
     const FAR: Option<IpAddr> = Some(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)));
 
-    /// Takes so many secrets.
+    /// Pops up to `count` secrets.
     fn taken(guesses: &mut Guesses<()>, count: usize) -> Vec<String> {
         let mut next = || guesses.pop().map(|(_, guess)| guess.secret);
         (0..count).filter_map(|_| next()).collect()

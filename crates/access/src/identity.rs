@@ -1,4 +1,4 @@
-//! What a process shows of itself, and whom it believes.
+//! The credentials and certificates of a process, and the CAs that it trusts.
 
 use std::fmt::{self, Display};
 use std::io;
@@ -19,17 +19,17 @@ use crate::secret_file::SecretFileError;
 use crate::tls::{Tls, TlsError};
 use crate::{Credential, Introduced, Introduction};
 
-/// The name that `mezzo certs master` gives to certificates beside those of the machines.
+/// The name that `mezzo certs master` adds to a certificate's host names.
 pub const MASTER_NAME: &str = "master.mezzo";
 
-/// The files that operators name, the same for every program.
+/// Authentication and TLS flags, shared by all programs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, clap::Args)]
 pub struct IdentityFlags {
-    /// What masters are shown: a file with a principal and its secret, {"principal": "...", "secret": "..."}.
+    /// File with the credential for authenticating to masters: {"principal": "...", "secret": "..."}.
     #[arg(long, value_name = "FILE", global = true, env = "MEZZO_CREDENTIAL")]
     pub credential: Option<PathBuf>,
 
-    /// A token to show instead, a JWT: the file that it is in, which may be replaced at any time.
+    /// File with a token (JWT) to use instead of a credential; it may be replaced at any time.
     #[arg(
         long,
         value_name = "FILE",
@@ -39,20 +39,20 @@ pub struct IdentityFlags {
     )]
     pub token: Option<PathBuf>,
 
-    /// Whom to believe: certificates of authorities, PEM. With it all connections to and between masters are encrypted.
+    /// File with the trusted CA certificates (PEM). Enables TLS for all connections to and between masters.
     #[arg(long, alias = "tls_ca", value_name = "FILE", global = true, env = "MEZZO_TLS_CA")]
     pub tls_ca: Option<PathBuf>,
 
-    /// The certificate to show, and those that lead from it to the authority, PEM. Masters need one.
+    /// File with the TLS certificate and its intermediate CAs (PEM). Required on masters that use TLS.
     #[arg(long, alias = "tls_cert", value_name = "FILE", global = true, env = "MEZZO_TLS_CERT")]
     pub tls_cert: Option<PathBuf>,
 
-    /// Its private key, PEM.
+    /// File with the private key for --tls-cert (PEM).
     #[arg(long, alias = "tls_key", value_name = "FILE", global = true, env = "MEZZO_TLS_KEY")]
     pub tls_key: Option<PathBuf>,
 
-    /// The name that certificates of masters have beside those of their machines, "master.mezzo" by default. Agents and
-    /// frameworks that have a certificate of the same authority cannot pretend to be masters.
+    /// Name that a master's certificate must contain, "master.mezzo" by default. Prevents agents and frameworks
+    /// with a certificate from the same CA from impersonating a master.
     #[arg(
         long,
         alias = "tls_master_name",
@@ -64,7 +64,7 @@ pub struct IdentityFlags {
 }
 
 impl IdentityFlags {
-    /// Names and values of those that are set.
+    /// Returns the names and values of the flags that are set.
     pub fn told(&self) -> impl Iterator<Item = (&'static str, String)> {
         let set = [
             ("credential", &self.credential),
@@ -99,7 +99,7 @@ impl Display for ServerKind {
     }
 }
 
-/// Why a process cannot say who it is.
+/// Failure to load an [`Identity`].
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     #[error(transparent)]
@@ -108,7 +108,7 @@ pub enum IdentityError {
     Tls(#[from] TlsError),
 }
 
-/// See the module. By default nothing is shown, and nothing encrypted. Cheap to clone.
+/// The credential, token and TLS settings of a process. The default is anonymous and unencrypted. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct Identity {
     introduction: Introduction,
@@ -116,7 +116,7 @@ pub struct Identity {
     allows_plaintext: bool,
 }
 
-/// Shows a credential, or another proof, and encrypts nothing.
+/// Authenticates with a credential or token, without TLS.
 impl From<Introduction> for Identity {
     fn from(introduction: Introduction) -> Self {
         Self { introduction, ..Self::default() }
@@ -130,10 +130,10 @@ impl From<Credential> for Identity {
 }
 
 impl Identity {
-    /// Reads the files.
+    /// Reads the files named by `flags`.
     ///
     /// # Errors
-    /// One cannot be read, or is not what it should be.
+    /// A file cannot be read or is invalid.
     pub fn read(flags: &IdentityFlags) -> Result<Self, IdentityError> {
         let credential = flags.credential.as_deref().map(Credential::read).transpose()?;
         let tls = Tls::read(
@@ -153,7 +153,7 @@ impl Identity {
         &self.introduction
     }
 
-    /// Shows `introduction` instead, with the same certificates.
+    /// Returns an identity with the same certificates that authenticates with `introduction`.
     pub fn with_introduction(&self, introduction: Introduction) -> Self {
         Self { introduction, ..self.clone() }
     }
@@ -168,15 +168,15 @@ impl Identity {
         self.tls.as_ref()
     }
 
-    /// Whether connections are encrypted, so that servers prove who they are by certificates.
+    /// Returns whether connections use TLS, so that servers are authenticated by certificate.
     pub fn is_encrypted(&self) -> bool {
         self.tls.is_some()
     }
 
-    /// Where to dial a server at `host:port`.
+    /// Returns the gRPC endpoint for a server at `host:port`.
     ///
     /// # Errors
-    /// That is no address.
+    /// The address is invalid.
     pub fn endpoint(
         &self,
         server: ServerKind,
@@ -188,8 +188,8 @@ impl Identity {
         }
     }
 
-    /// The same for the `attempt`th time, counted from 0. If plaintext is allowed, every second attempt does without encryption: the
-    /// server may not have certificates yet.
+    /// Returns the endpoint for connection attempt number `attempt`, counted from 0. If plaintext is allowed,
+    /// every second attempt is unencrypted, because the server may not have certificates yet.
     ///
     /// # Errors
     /// See [`endpoint`](Self::endpoint).
@@ -205,25 +205,27 @@ impl Identity {
         }
     }
 
-    /// Connects. Each time, also when the channel dials again, a server on this machine must belong to a trusted user if
-    /// it is to see a credential without encryption; [`is_distrust`](crate::is_distrust) tells such a failure.
+    /// Connects to `endpoint`. Before a credential is sent unencrypted to a local server, the server must
+    /// belong to a trusted user. This is checked on every reconnect; [`is_distrust`](crate::is_distrust)
+    /// recognises the failure.
     ///
     /// # Errors
-    /// Nothing answers there, or the server is not trusted.
+    /// The server is unreachable or not trusted.
     pub async fn connect(&self, endpoint: Endpoint) -> Result<Channel, tonic::transport::Error> {
         let is_silent = self.introduction.is_empty();
         connect(endpoint, if is_silent { Secrecy::Needless } else { Secrecy::Local }).await
     }
 
-    /// A channel on which the caller says who it is.
+    /// Wraps a channel so that every call carries the credential or token.
     pub fn on(&self, channel: Channel) -> Introduced {
         self.introduction.on(channel)
     }
 
-    /// Makes a connection of HTTP/1.1 to a server at `host:port` safe for what the caller shows.
+    /// Prepares an HTTP/1.1 connection to `host:port` for sending credentials: performs the TLS handshake, or
+    /// checks the owner of a local server.
     ///
     /// # Errors
-    /// The server does not prove who it is, or is not trusted as for [`connect`](Self::connect).
+    /// The handshake fails, or the server is not trusted (see [`connect`](Self::connect)).
     pub async fn secure(
         &self,
         server: ServerKind,
@@ -240,9 +242,9 @@ impl Identity {
     }
 }
 
-/// Connects a master to another one. As [`Identity::connect`], but a server on this machine must belong to a trusted user also if no
-/// credential is shown: masters tell each other all that the cluster knows. On other machines nobody can see who listens, so without
-/// encryption the caller has to trust the network.
+/// Connects a master to another master. Like [`Identity::connect`], but a local server must belong to a trusted
+/// user even if no credential is sent, because masters exchange the whole cluster state. The owner of a remote
+/// server cannot be checked, so unencrypted remote connections require `trusts_network`.
 ///
 /// # Errors
 /// See [`Identity::connect`]. The cause of a refusal is an [`io::Error`] of the kind `PermissionDenied`.

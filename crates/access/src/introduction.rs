@@ -1,4 +1,4 @@
-//! Shows a credential with every gRPC call.
+//! Adds the `Authorization` header to every gRPC call.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,25 +13,25 @@ use tonic::{Request, Status};
 use crate::Credential;
 use crate::secret_file::{self, SecretFileError};
 
-/// A channel on which the caller says who it is.
+/// A channel that sends the caller's credential or token with every call.
 pub type Introduced = InterceptedService<Channel, Introduction>;
 
-/// What a caller says of itself; by default nothing.
+/// The source of a caller's `Authorization` header. The default sends no header.
 #[derive(Debug, Clone, Default)]
 pub struct Introduction {
     shown: Option<HeaderValue>,
     token: Option<Arc<Token>>,
 }
 
-/// Tokens end: whoever issues them puts the next one in the place of the one before.
+/// A token file. Tokens expire, so the issuer replaces the file from time to time.
 #[derive(Debug)]
 struct Token {
     file: PathBuf,
-    /// For the moment in which there is none.
+    /// The last token read; used while the file is missing or empty.
     latest: Mutex<HeaderValue>,
 }
 
-/// Any other proof, such as an executor's token.
+/// Uses a fixed header, such as an executor's token.
 impl From<Option<HeaderValue>> for Introduction {
     fn from(header: Option<HeaderValue>) -> Self {
         Self { shown: header, token: None }
@@ -43,18 +43,18 @@ impl Introduction {
         credential.map(Credential::authorization).into()
     }
 
-    /// Shows the token that is in this file at the time.
+    /// Uses the token in this file, which is read again for each call.
     pub(crate) fn token(path: &Path) -> Result<Self, SecretFileError> {
         let latest = Mutex::new(secret_file::read_token(path)?);
         Ok(Self { shown: None, token: Some(Arc::new(Token { file: path.to_owned(), latest })) })
     }
 
-    /// Whether callers show nothing.
+    /// Returns whether the caller is anonymous.
     pub(crate) fn is_empty(&self) -> bool {
         self.shown.is_none() && self.token.is_none()
     }
 
-    /// The header `Authorization`, for HTTP.
+    /// Returns the current value of the `Authorization` header.
     pub fn header(&self) -> Option<HeaderValue> {
         let Some(token) = &self.token else { return self.shown.clone() };
         let newer = secret_file::newer_token(&token.file);
@@ -65,7 +65,7 @@ impl Introduction {
         Some(latest.clone())
     }
 
-    /// Says it on this channel.
+    /// Wraps a channel so that every call carries the header.
     pub(crate) fn on(&self, channel: Channel) -> Introduced {
         InterceptedService::new(channel, self.clone())
     }
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_token_that_is_shown_is_the_one_in_the_file() {
+    fn sends_current_token_from_file() {
         let directory = tempfile::tempdir().expect("a directory");
         let file = directory.path().join("token");
         std::fs::write(&file, "first\n").expect("written");
@@ -94,7 +94,7 @@ mod tests {
         assert_eq!(shown(), "Bearer first");
         std::fs::write(&file, "second\n").expect("written");
         assert_eq!(shown(), "Bearer second");
-        // While it is being replaced.
+        // The file is empty while it is being replaced.
         std::fs::write(&file, "").expect("written");
         assert_eq!(shown(), "Bearer second");
     }

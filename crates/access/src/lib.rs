@@ -1,31 +1,31 @@
-//! Who talks to whom.
+//! Authentication and TLS for clients and servers.
 //!
-//! A process has an [`Identity`]: a [`Credential`], which is a principal and its secret, shown by HTTP basic
-//! authentication as clients of Mesos do it, and gRPC with the same header; or a certificate, whose subject is the
-//! principal; or both. A server knows [`Credentials`] and authorities, checks what it is shown, and hands the [`Principal`]
-//! on with the request. Which parts of its port need that is the server's to say, by Mesos' realms.
+//! A process has an [`Identity`]: a [`Credential`], a certificate, or both. A credential is a principal and its
+//! secret, sent by HTTP basic authentication as in Mesos; gRPC uses the same header. A certificate's subject is
+//! the principal. A server verifies these against its [`Credentials`] and trusted CAs, and attaches the
+//! [`Principal`] to the request. Realms, as in Mesos, define which endpoints require authentication.
 //!
-//! | module | what lives there |
+//! | Module | Contents |
 //! |---|---|
-//! | `identity` | what a process shows, and whom it believes, from the files that operators name |
+//! | `identity` | the credential, certificate and trusted CAs of a process |
 //! | `credential` | a principal and its secret |
-//! | `introduction` | shows it with every gRPC call |
-//! | `tls` | certificates and keys, read again when they change |
-//! | `acceptor` | the server's end of an encrypted connection |
-//! | `secret_file` | reading either from a file that others must not read |
-//! | `credentials` | whom a server knows |
-//! | `guesses` | secrets that wait to be checked, in fair turns |
-//! | `token_keys` | whose tokens a server believes |
-//! | `agent_tokens` | what callers show to one agent |
-//! | `executor_tokens` | what executors show to their agent |
-//! | `authenticated` | on which connections callers have authenticated |
-//! | `doors` | what stands before a router and lets in those who may |
-//! | `caller` | who sent a request, and what it may see and do |
-//! | `flag` | flags whose value is a document |
-//! | `lists` | the access control lists that count now |
-//! | `audit` | who ordered what |
-//! | `local_server` | keeps credentials from programs that have taken a server's port |
-//! | `socket_owner` | which local user has the other end of a connection |
+//! | `introduction` | the `Authorization` header of gRPC calls |
+//! | `tls` | certificates and keys, reloaded when they change |
+//! | `acceptor` | the server side of a TLS connection |
+//! | `secret_file` | reading private files with credentials, tokens or keys |
+//! | `credentials` | the credentials that a server accepts |
+//! | `guesses` | a fair queue of secrets to verify |
+//! | `token_keys` | keys of trusted token issuers |
+//! | `agent_tokens` | tokens that authenticate callers to one agent |
+//! | `executor_tokens` | tokens that authenticate executors to their agent |
+//! | `authenticated` | tracking of authenticated connections |
+//! | `authenticator` | authentication middleware |
+//! | `caller` | the sender of a request and its permissions |
+//! | `flag` | flags whose value is a JSON document |
+//! | `lists` | the current ACLs |
+//! | `audit` | the audit log |
+//! | `local_server` | protection against programs that have taken a server's port |
+//! | `socket_owner` | the local user at the other end of a connection |
 
 #[cfg(feature = "server")]
 mod acceptor;
@@ -36,14 +36,14 @@ mod audit;
 #[cfg(feature = "server")]
 mod authenticated;
 #[cfg(feature = "server")]
+mod authenticator;
+#[cfg(feature = "server")]
 mod caller;
 mod client_certificates;
 mod credential;
 #[cfg(feature = "server")]
 mod credentials;
 mod dial;
-#[cfg(feature = "server")]
-mod doors;
 #[cfg(feature = "server")]
 mod endpoint;
 mod executor_tokens;
@@ -71,13 +71,13 @@ pub use audit::Audited;
 #[cfg(feature = "server")]
 pub use authenticated::Authenticated;
 #[cfg(feature = "server")]
+pub use authenticator::{Authenticator, HEALTH_CHECK, Known, Principal, Realm, discard, is_grpc};
+#[cfg(feature = "server")]
 pub use caller::Caller;
 pub use credential::Credential;
 #[cfg(feature = "server")]
 pub use credentials::{Credentials, hash_secret};
 pub use dial::dial;
-#[cfg(feature = "server")]
-pub use doors::{Authenticator, HEALTH_CHECK, Known, Principal, Realm, discard, is_grpc};
 pub use endpoint::known_endpoint;
 #[cfg(feature = "server")]
 pub use executor_tokens::{ExecutorClaims, ExecutorTokens};

@@ -1,22 +1,22 @@
-//! The access control lists that count now.
+//! The current access control lists (ACLs).
 
 use std::sync::Arc;
 
 use mezzo_authorization::Acls;
 use tokio::sync::watch;
 
-/// Lists that may be replaced by others at any time. Cheap to clone; each clone has its own idea of what is news.
+/// ACLs that may be replaced at any time. Cheap to clone; each clone tracks changes separately.
 #[derive(Debug, Clone)]
 pub struct Lists(watch::Receiver<Arc<Acls>>);
 
-/// Everybody may do everything.
+/// Allows everything.
 impl Default for Lists {
     fn default() -> Self {
         Self::from(Arc::default())
     }
 }
 
-/// Those that never change.
+/// Creates ACLs that never change.
 impl From<Arc<Acls>> for Lists {
     fn from(acls: Arc<Acls>) -> Self {
         Self(watch::channel(acls).1)
@@ -34,14 +34,14 @@ impl Lists {
         Arc::clone(&self.0.borrow())
     }
 
-    /// The lists, if they were replaced since this was asked last.
+    /// Returns the ACLs if they changed since the last call.
     pub fn news(&mut self) -> Option<Arc<Acls>> {
-        // An error: nobody is there who could replace them.
+        // An error means that the sender is gone, so the ACLs cannot change.
         let is_new = self.0.has_changed().unwrap_or(false);
         is_new.then(|| Arc::clone(&self.0.borrow_and_update()))
     }
 
-    /// Waits until they are replaced; for ever if they never are.
+    /// Waits until the ACLs change. Never returns if they are fixed.
     pub async fn changed(&mut self) {
         if self.0.changed().await.is_err() {
             std::future::pending().await

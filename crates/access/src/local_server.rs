@@ -1,7 +1,8 @@
-//! Keeps credentials from programs that have taken the port of a server on this machine.
+//! Protects credentials from programs that have taken the port of a local server.
 //!
-//! While a master restarts, a task or another local user can bind its port. Without encryption a client cannot tell such a
-//! program from the master, and would show it a secret or a token. So a client looks first which user runs the server.
+//! While a master restarts, a task or another local user can bind its port. Without TLS a client cannot
+//! distinguish such a program from the master, and would send it a secret or token. The client therefore first
+//! checks which user runs the server.
 
 use std::error::Error;
 use std::io;
@@ -14,7 +15,7 @@ use tokio::net::TcpStream;
 
 use crate::socket_owner::{Ends, Owner, TrustedUsers};
 
-/// Names the user that runs the master, as it does for agents.
+/// Environment variable that names the master's user. Agents read the same variable.
 const MASTER_USER: &str = "MEZZO_MASTER_USER";
 
 /// The user of a master that was installed as a package. Agents of the package run no tasks as this user.
@@ -23,11 +24,11 @@ const PACKAGED_USER: &str = "mezzo";
 /// Time for the server to accept the connection.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Why a server on this machine is not shown a credential.
+/// A local server runs as an untrusted user, so no credential is sent to it.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the process at {peer} runs as user {user}, who is not known to run servers, so it may have taken the server's port: \
-     end it, or set {MASTER_USER}={user} if that user runs your server"
+    "the process at {peer} runs as user {user}, who is not trusted to run servers, and may have taken \
+     the server's port: stop it, or set {MASTER_USER}={user} if that user runs your server"
 )]
 struct Untrusted {
     peer: SocketAddr,
@@ -42,7 +43,7 @@ pub fn is_distrust(error: &(dyn Error + 'static)) -> bool {
 
 /// Fails if the server is on this machine and no trusted user runs it.
 pub(crate) async fn check(stream: &TcpStream) -> io::Result<()> {
-    // Other systems do not tell who has a socket.
+    // Only Linux reports the owner of a socket.
     if !Path::new("/proc/net/tcp").exists() {
         return Ok(());
     }

@@ -1,4 +1,4 @@
-//! Files with secrets in them.
+//! Reading files that contain secrets.
 
 use std::io;
 use std::os::unix::fs::PermissionsExt;
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use http::HeaderValue;
 use serde::de::DeserializeOwned;
 
-/// Why a file with credentials is of no use. No message has a part of its content.
+/// Failure to load a credentials file. The messages never contain a secret.
 #[derive(Debug, thiserror::Error)]
 pub enum SecretFileError {
     #[error("cannot read the credentials in {path}")]
@@ -18,19 +18,19 @@ pub enum SecretFileError {
     },
     #[error("{path} is not JSON such as {example} (line {line}, column {column})")]
     Form { path: PathBuf, example: &'static str, line: usize, column: usize },
-    #[error("{path} is no token: it is empty, or holds characters that no header can")]
+    #[error("invalid token in {path}: it is empty or contains characters not allowed in a header")]
     Token { path: PathBuf },
-    #[error("{path} says of '{principal}' what cannot be: {problem}")]
+    #[error("{path} has an invalid entry for '{principal}': {problem}")]
     Entry { path: PathBuf, principal: String, problem: &'static str },
 }
 
-/// Reads a token as it is shown.
+/// Reads a token and returns it as an `Authorization` header.
 pub(crate) fn read_token(path: &Path) -> Result<HeaderValue, SecretFileError> {
     let (path, text) = open(path)?;
     bearer(&text).ok_or_else(|| SecretFileError::Token { path: path.to_owned() })
 }
 
-/// Reads it once more, if it is there.
+/// Reads a token again. Returns `None` if the file is missing or invalid.
 pub(crate) fn newer_token(path: &Path) -> Option<HeaderValue> {
     bearer(&std::fs::read(without_scheme(path)).ok()?)
 }
@@ -44,7 +44,7 @@ fn without_scheme(path: &Path) -> &Path {
     path.to_str().and_then(|path| path.strip_prefix("file://")).map_or(path, Path::new)
 }
 
-/// The content, and the path without `file://`.
+/// Returns the path without `file://`, and the file's content.
 fn open(path: &Path) -> Result<(&Path, Vec<u8>), SecretFileError> {
     let path = without_scheme(path);
     let failed = |source| SecretFileError::Read { path: path.to_owned(), source };
@@ -52,17 +52,17 @@ fn open(path: &Path) -> Result<(&Path, Vec<u8>), SecretFileError> {
     Ok((path, text))
 }
 
-/// Reads a file that is for its owner only, and complains if others may read it.
+/// Reads a private file. Warns if other users have access to it.
 pub(crate) fn read_secret(path: &Path) -> io::Result<Vec<u8>> {
     let text = std::fs::read(path)?;
     if std::fs::metadata(path)?.permissions().mode() & 0o077 != 0 {
         let path = path.display();
-        tracing::warn!("others may read the secrets in {path}: chmod 600 {path}");
+        tracing::warn!("other users can read the secrets in {path}; run: chmod 600 {path}");
     }
     Ok(text)
 }
 
-/// Reads what looks like `example`. Mesos takes `file:///path`, too.
+/// Reads a JSON file; errors show `example` as the expected format. Accepts `file:///path`, as Mesos does.
 pub(crate) fn read<T: DeserializeOwned>(
     path: &Path,
     example: &'static str,

@@ -1,10 +1,10 @@
-//! Finds the user who has the other end of a TCP connection, if that is on this machine.
+//! Finds the user that owns the other end of a local TCP connection.
 //!
-//! Without certificates and credentials a port number is all that tells a daemon from an impostor, and a task may bind
-//! any port that is free. The kernel knows better: `/proc/net/tcp` lists the user of each socket.
+//! Without certificates or credentials, only the port number identifies a daemon, and a task can bind any free
+//! port. However, `/proc/net/tcp` lists the owner of each socket.
 //!
-//! A connection that its server has not accepted yet is listed with user 0, and so is one that was closed. Both have
-//! inode 0, so a socket counts as owned only if it has an inode.
+//! Connections that are closed or not yet accepted are listed with user 0 and inode 0, so a socket counts as
+//! owned only if it has an inode.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader};
@@ -15,7 +15,7 @@ use nix::unistd::geteuid;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 
-/// First pause before another look at a server that has not accepted yet. Each pause is twice as long as the last.
+/// Initial delay between checks while the server has not accepted the connection. Doubles after each check.
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// Addresses of both ends of a connection.
@@ -43,8 +43,8 @@ impl Ends {
         Ok(Self { own: stream.local_addr()?, peer: stream.peer_addr()? })
     }
 
-    /// Finds the user of the process that has the other end. A server that has not accepted the connection yet gets
-    /// `patience` to do so; clients need none.
+    /// Finds the user that owns the other end. Waits up to `patience` for a server to accept the connection;
+    /// use zero if the peer is a client.
     ///
     /// # Errors
     /// `/proc/net/tcp` cannot be read.
@@ -61,7 +61,8 @@ impl Ends {
         }
     }
 
-    /// As [`peer_owner`](Self::peer_owner) at the client's end of `stream`, but a server that closes the connection is not waited for.
+    /// Like [`peer_owner`](Self::peer_owner) for the client side of `stream`, but stops waiting if the server
+    /// closes the connection.
     ///
     /// # Errors
     /// The server has closed the connection, or `/proc/net/tcp` cannot be read.
@@ -69,7 +70,7 @@ impl Ends {
         let closed = async {
             match stream.peek(&mut [0]).await {
                 Ok(0) => io::ErrorKind::ConnectionReset.into(),
-                // It speaks first.
+                // The server sent data first.
                 Ok(_) => std::future::pending().await,
                 Err(error) => error,
             }
@@ -86,7 +87,7 @@ impl Ends {
         let mut files = Vec::with_capacity(2);
         if let (IpAddr::V4(own_ip), IpAddr::V4(peer_ip)) = (own.ip(), peer.ip()) {
             files.push(("/proc/net/tcp", own, peer));
-            // A socket that also takes IPv6 is listed there, with mapped addresses.
+            // Dual-stack sockets are listed in `tcp6`, with IPv4-mapped addresses.
             let mapped = |ip: Ipv4Addr, port| SocketAddr::new(ip.to_ipv6_mapped().into(), port);
             let (own, peer) = (mapped(own_ip, own.port()), mapped(peer_ip, peer.port()));
             files.push(("/proc/net/tcp6", own, peer));
@@ -112,7 +113,7 @@ impl Ends {
     }
 }
 
-/// An IPv4 address that is written as one of IPv6, as itself.
+/// Converts an IPv4-mapped IPv6 address to IPv4.
 fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
@@ -136,14 +137,14 @@ fn find(table: impl BufRead, own: SocketAddr, peer: SocketAddr) -> io::Result<Op
         let user = fields.next().and_then(|user| user.parse().ok());
         let inode = fields.nth(1).and_then(|inode| inode.parse().ok());
         let (Some(user), Some(inode)) = (user, inode) else {
-            return Err(io::Error::other(format!("'{line}' is no line of a table of sockets")));
+            return Err(io::Error::other(format!("invalid line in socket table: '{line}'")));
         };
         return Ok(Some(Socket { user, inode }));
     }
     Ok(None)
 }
 
-/// As the kernel writes addresses: words of 32 bits in the byte order of the machine.
+/// Formats an address as in `/proc/net/tcp`: 32-bit words in native byte order.
 fn shown(address: SocketAddr) -> String {
     let word = |bytes: [u8; 4]| format!("{:08X}", u32::from_ne_bytes(bytes));
     let ip = match address.ip() {
@@ -156,8 +157,8 @@ fn shown(address: SocketAddr) -> String {
     format!("{ip}:{:04X}", address.port())
 }
 
-/// The users whose daemons and tools are trusted on this machine where neither certificates nor credentials tell who
-/// calls: root, the user of this process, and one that an operator names.
+/// Local users that are trusted without certificates or credentials: root, the user of this process, and
+/// optionally a user named by the operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TrustedUsers {
     own: u32,
@@ -180,7 +181,7 @@ mod tests {
 
     use super::*;
 
-    /// A connection and what was looked up at its client's end, before the server accepted and after.
+    /// Opens a connection and returns the owner that the client sees before and after the server accepts.
     async fn looked_up(listen: &str, dial: &str) -> (Owner, Owner) {
         let listener = TcpListener::bind((listen, 0)).await.expect("listens");
         let port = listener.local_addr().expect("an address").port();
@@ -204,7 +205,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_closed_connection_belongs_to_nobody() {
+    async fn closed_connection_has_no_owner() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("listens");
         let address = listener.local_addr().expect("an address");
         let client = TcpStream::connect(address).await.expect("connects");
@@ -214,9 +215,9 @@ mod tests {
         assert_eq!(ends.look().expect("reads"), Owner::Nobody);
     }
 
-    /// A master that looked for the owner of a server that had just ended was deaf to it for four seconds.
+    /// Regression test: a master waited four seconds for the owner of a server that had just exited.
     #[tokio::test]
-    async fn a_server_that_ends_is_not_waited_for() {
+    async fn stops_waiting_when_server_exits() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("listens");
         let address = listener.local_addr().expect("an address");
         let client = TcpStream::connect(address).await.expect("connects");

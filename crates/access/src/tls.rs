@@ -1,4 +1,4 @@
-//! Certificates and keys, read again when their files change: a connection that is opened afterwards shows the new ones.
+//! Certificates and keys. They are reloaded when their files change, and apply to new connections.
 
 use std::fmt;
 use std::io;
@@ -20,11 +20,12 @@ use crate::client_certificates::ShortChains;
 use crate::identity::ServerKind;
 use crate::secret_file::read_secret;
 
-/// Why files do not make an identity.
+/// Failure to load the TLS files.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     #[error(
-        "--tls-cert and --tls-key go together, and with --tls-ca: `mezzo certs` makes all three"
+        "--tls-cert and --tls-key must be used together and require --tls-ca; `mezzo certs` creates \
+         all three files"
     )]
     Incomplete,
     #[error("cannot read {path}")]
@@ -33,9 +34,9 @@ pub enum TlsError {
         #[source]
         source: io::Error,
     },
-    #[error("there is no {what} in {path}, which should be PEM")]
+    #[error("found no {what} in {path}; the file must be in PEM format")]
     Empty { what: &'static str, path: PathBuf },
-    #[error("the certificate in {path} is of no use")]
+    #[error("invalid certificate in {path}")]
     Unusable {
         path: PathBuf,
         #[source]
@@ -43,7 +44,7 @@ pub enum TlsError {
     },
 }
 
-/// See the module. Cheap to clone.
+/// TLS configuration that reloads its files when they change. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Tls {
     files: Arc<Files>,
@@ -65,24 +66,24 @@ struct Files {
     own: Option<(PathBuf, PathBuf)>,
 }
 
-/// When each file was written, by which a new one is told.
+/// Modification times of the files, used to detect changes.
 type Stamps = Vec<Option<SystemTime>>;
 
-/// What was in the files.
+/// The loaded contents of the files.
 pub(crate) struct Material {
     ca_pem: Vec<u8>,
     pub(crate) own_pem: Option<(Vec<u8>, Vec<u8>)>,
     client: Arc<ClientConfig>,
-    /// None without a certificate to show.
+    /// The server configuration; `None` without a certificate.
     #[cfg_attr(
         not(feature = "server"),
-        expect(dead_code, reason = "clients only show themselves")
+        expect(dead_code, reason = "clients need no server configuration")
     )]
     pub(crate) server: Option<Arc<ServerConfig>>,
 }
 
 impl Tls {
-    /// `None` if nothing is named.
+    /// Loads the files. Returns `None` if no file is given.
     pub(crate) fn read(
         ca: Option<&Path>,
         cert: Option<&Path>,
@@ -98,25 +99,25 @@ impl Tls {
             return if own.is_none() { Ok(None) } else { Err(TlsError::Incomplete) };
         };
         let files = Files { ca: ca.to_owned(), master_name: master_name.to_owned(), own };
-        // First the times: what changes meanwhile is read again.
+        // Read the times first, so that a concurrent change triggers a reload.
         let (stamps, material) = (files.stamps(), Arc::new(files.material()?));
         Ok(Some(Self { files: Arc::new(files), current: Arc::new(Mutex::new((stamps, material))) }))
     }
 
-    /// What is in the files now; what was, as long as that is of no use.
+    /// Returns the current certificates and keys. Keeps the previous contents while the files are invalid.
     pub(crate) fn current(&self) -> Arc<Material> {
         let stamps = self.files.stamps();
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         if current.0 != stamps {
             match self.files.material() {
                 Ok(material) => {
-                    tracing::info!(files = ?self.files, "certificates were read again");
+                    tracing::info!(files = ?self.files, "reloaded the certificates");
                     *current = (stamps, Arc::new(material));
                 }
                 Err(error) => {
                     let source = std::error::Error::source(&error).map(ToString::to_string);
-                    tracing::error!(%error, source, "new certificates are of no use; the old ones stay");
-                    // Complained about once.
+                    tracing::error!(%error, source, "could not reload the certificates; keeping the old ones");
+                    // Log the error only once.
                     current.0 = stamps;
                 }
             }
@@ -124,7 +125,7 @@ impl Tls {
         Arc::clone(&current.1)
     }
 
-    /// The name that the certificate of a server has to be for.
+    /// Returns the name that the server's certificate must contain.
     fn name<'a>(&'a self, server: ServerKind, address: &'a str) -> &'a str {
         match server {
             ServerKind::Master => &self.files.master_name,
@@ -159,7 +160,7 @@ impl Tls {
     }
 }
 
-/// As certificates name it: without port and brackets.
+/// Returns the host without port and brackets, as it appears in certificates.
 fn host(address: &str) -> &str {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
@@ -199,7 +200,7 @@ impl Files {
         let unusable = |source| TlsError::Unusable { path: cert.clone(), source };
         let client =
             client.with_client_auth_cert(chain.clone(), private.clone_key()).map_err(unusable)?;
-        // Who shows no certificate may prove by other means who it is.
+        // A client without a certificate can authenticate in another way.
         let verifier =
             WebPkiClientVerifier::builder_with_provider(authorities, Arc::clone(&provider))
                 .allow_unauthenticated()
@@ -238,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn servers_are_named_without_their_port() {
+    fn strips_port_from_server_name() {
         for (address, name) in
             [("m1:5050", "m1"), ("10.0.0.1:1", "10.0.0.1"), ("[::1]:5050", "::1")]
         {
@@ -248,12 +249,12 @@ mod tests {
     }
 
     #[test]
-    fn files_that_belong_together_are_asked_for() {
+    fn rejects_incomplete_set_of_files() {
         let path = Path::new("/none");
         let read = |ca, cert, key| Tls::read(ca, cert, key, "master.mezzo");
         for files in [(None, Some(path), Some(path)), (Some(path), Some(path), None)] {
             let error = read(files.0, files.1, files.2).map(drop).expect_err("incomplete");
-            assert!(error.to_string().contains("go together"), "{error}");
+            assert!(error.to_string().contains("used together"), "{error}");
         }
         assert!(read(None, None, None).expect("nothing").is_none());
         assert!(read(Some(path), None, None).is_err());

@@ -1,4 +1,4 @@
-//! Tokens of callers: JWTs (RFC 7519) of whoever issues them, whose keys are in a file.
+//! Verifies JWTs (RFC 7519) from external issuers, using keys from a file.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -12,31 +12,34 @@ use jsonwebtoken::{
 };
 use serde_json::{Map, Value};
 
-use crate::doors::Principal;
+use crate::authenticator::Principal;
 use crate::secret_file::{self, SecretFileError};
 
 const EXAMPLE: &str = r#"{"keys": [{"kty": "RSA", "kid": "1", "n": "…", "e": "AQAB"}]}"#;
 
-/// For whom a token may be that says so.
+/// The required audience, if a token has an `aud` claim.
 const AUDIENCE: &str = "mezzo";
 
-/// What is taken. HS256 with a key of `kty` oct, RS256 with RSA, ES256 with EC.
+/// Accepted algorithms: HS256 for keys with `kty` oct, RS256 for RSA, ES256 for EC.
 const ALGORITHMS: [Algorithm; 3] = [Algorithm::HS256, Algorithm::RS256, Algorithm::ES256];
 
-/// Those who issue tokens, as a JWK set (RFC 7517). Cheap to clone.
+/// The keys of trusted token issuers, as a JWK set (RFC 7517). Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct TokenKeys(Arc<JwkSet>);
 
 impl TokenKeys {
+    /// Reads a JWK set.
+    ///
     /// # Errors
-    /// There is no such file, or something else is in it.
+    /// The file cannot be read or is invalid.
     pub fn read(path: &Path) -> Result<Self, SecretFileError> {
         secret_file::read(path, EXAMPLE).map(|keys| Self(Arc::new(keys)))
     }
 
-    /// The `sub` of the token that a request's `Authorization` shows. It must have an end, `exp`, that has not come. If it
-    /// names a beginning (`nbf`), a key or an audience, the beginning must have come and the others must be right. No
-    /// extension is supported, so a token whose header has critical ones (`crit`) is refused, as RFC 7515 demands.
+    /// Verifies the token in an `Authorization` header and returns its subject (`sub`).
+    ///
+    /// `exp` is required and must be in the future. `nbf`, `kid` and `aud` are checked if present. No
+    /// extensions are supported, so a token with a `crit` header is rejected, as RFC 7515 requires.
     pub fn principal(&self, authorization: &HeaderValue) -> Option<Principal> {
         let token = authorization.to_str().ok()?.strip_prefix("Bearer ")?;
         let header = decode_header(token).ok()?;
@@ -47,7 +50,7 @@ impl TokenKeys {
         rules.set_audience(&[AUDIENCE]);
         let is_named = |kid: &Option<String>| header.kid.is_none() || *kid == header.kid;
         let keys = self.0.keys.iter().filter(|key| is_named(&key.common.key_id));
-        // A key of another kind than the algorithm's is refused by the library.
+        // The library rejects keys whose type does not match the algorithm.
         let mut claims = keys.filter_map(|key| {
             let key = DecodingKey::from_jwk(key).ok()?;
             Some(decode::<Map<String, Value>>(token, &key, &rules).ok()?.claims)
@@ -55,7 +58,7 @@ impl TokenKeys {
         let claims = claims.next()?;
         let sub = claims.get("sub")?.as_str().filter(|sub| !sub.is_empty())?;
         let now = (get_current_timestamp() + rules.leeway) as f64;
-        // The library ignores both claims if they have a type that they must not have.
+        // The library ignores `nbf` and `aud` if they have the wrong JSON type.
         let has_begun = |nbf: &Value| nbf.as_f64().is_some_and(|nbf| nbf <= now);
         let is_audience = |aud: &Value| match aud {
             Value::Array(several) => several.iter().all(Value::is_string),

@@ -1,4 +1,4 @@
-//! Connections that are encrypted: who is believed, what is said when somebody is not, and new certificates.
+//! Tests of TLS connections: trust, error messages and certificate reloading.
 
 #![cfg(feature = "server")]
 
@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-/// An authority, and a directory for what it certifies.
+/// A CA and a directory for the certificates that it issues.
 struct Authority {
     issuer: Issuer<'static, KeyPair>,
     directory: TempDir,
@@ -32,7 +32,7 @@ impl Authority {
         self.directory.path().join(name)
     }
 
-    /// Certifies `principal` as the owner of `host`, or again.
+    /// Issues or replaces the certificate of `principal` for `host`.
     fn certify(&self, principal: &str, host: &str, last_year: i32) -> IdentityFlags {
         let key = KeyPair::generate().expect("a key");
         let mut about = CertificateParams::new(vec![host.to_owned()]).expect("sound");
@@ -50,7 +50,7 @@ impl Authority {
         }
     }
 
-    /// Who believes this authority, and shows nothing.
+    /// Returns the flags of a client that trusts this CA and has no certificate.
     fn nobody(&self) -> IdentityFlags {
         IdentityFlags { tls_ca: Some(self.path("ca.pem")), ..IdentityFlags::default() }
     }
@@ -60,12 +60,12 @@ fn identity(flags: &IdentityFlags) -> Identity {
     Identity::read(flags).expect("sound")
 }
 
-/// A connection from one to the other: whom the server takes the client for, or what the client is told.
+/// Connects the client to the server. Returns the principal that the server sees, or the error.
 async fn meet(server: &Acceptor, client: &Identity) -> Result<Option<Principal>, String> {
     meet_as(ServerKind::Agent, server, client).await
 }
 
-/// The same where the client wants to talk to a server of that kind.
+/// Like `meet`, with a client that expects a server of this kind.
 async fn meet_as(
     kind: ServerKind,
     server: &Acceptor,
@@ -104,7 +104,7 @@ async fn an_agent_cannot_pretend_to_be_a_master() {
     let said = meet_as(ServerKind::Master, &impostor, &client).await.expect_err("it is no master");
     assert!(said.contains(MASTER_NAME), "{said}");
 
-    // A master is one wherever it is.
+    // A master's certificate is valid at any address.
     let master = identity(&ours.certify("master", MASTER_NAME, 4000));
     let master = Acceptor::new(&master).expect("it has a certificate");
     meet_as(ServerKind::Master, &master, &client).await.expect("it is a master");
@@ -116,7 +116,7 @@ async fn an_agent_cannot_pretend_to_be_a_master() {
 }
 
 #[tokio::test]
-async fn both_sides_know_each_other_or_say_why_not() {
+async fn mutual_authentication_succeeds_or_reports_reason() {
     let (ours, others) = (Authority::new("ours"), Authority::new("others"));
     let server = identity(&ours.certify("master", "127.0.0.1", 4000));
     assert_eq!(server.principal(true), Some(Principal("master".into())));
@@ -134,14 +134,14 @@ async fn both_sides_know_each_other_or_say_why_not() {
     let old = Acceptor::new(&identity(&ours.certify("old", "127.0.0.1", 2001))).expect("a server");
     let said = meet(&old, &agent).await.expect_err("too old");
     assert!(said.contains("expired"), "{said}");
-    // What a client shows is refused by the server, of which a client of TLS 1.3 hears later.
+    // The server rejects the client certificate. In TLS 1.3 the client learns this after the handshake.
     let mut forged = others.certify("agent", "127.0.0.1", 4000);
     forged.tls_ca = Some(ours.path("ca.pem"));
     meet(&server, &identity(&forged)).await.expect_err("signed by others");
 }
 
 #[tokio::test]
-async fn new_certificates_are_shown_at_once_and_broken_ones_never() {
+async fn reloads_valid_certificates_and_ignores_invalid_ones() {
     let authority = Authority::new("ours");
     let server = Acceptor::new(&identity(&authority.certify("master", "old.test", 4000)));
     let (server, client) = (server.expect("a server"), identity(&authority.nobody()));
@@ -154,7 +154,7 @@ async fn new_certificates_are_shown_at_once_and_broken_ones_never() {
 }
 
 #[tokio::test]
-async fn who_speaks_plainly_is_told_so() {
+async fn plaintext_client_gets_http_error() {
     let server =
         Acceptor::new(&identity(&Authority::new("ours").certify("master", "127.0.0.1", 4000)));
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
@@ -177,7 +177,7 @@ async fn who_speaks_plainly_is_told_so() {
 }
 
 #[test]
-fn files_that_are_of_no_use_are_named() {
+fn errors_name_the_invalid_file() {
     let authority = Authority::new("ours");
     let flags = authority.certify("master", "127.0.0.1", 4000);
     let read = |path: &Path, flags: &IdentityFlags| {

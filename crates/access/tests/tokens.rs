@@ -1,4 +1,4 @@
-//! Tokens of callers, signed by programs that know nothing of this one.
+//! Tests with tokens signed by independent implementations.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -27,7 +27,7 @@ fn in_an_hour() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_secs() + 3600
 }
 
-/// What is to be signed.
+/// Returns the signing input: the encoded header and claims.
 fn unsigned(algorithm: &str, claims: &Value) -> String {
     let header = json!({ "alg": algorithm, "typ": "JWT" });
     format!("{}.{}", BASE64.encode(header.to_string()), BASE64.encode(claims.to_string()))
@@ -80,7 +80,7 @@ fn issuers() -> Issuers {
 }
 
 #[test]
-fn a_token_says_who_calls_if_a_known_key_signed_it() {
+fn accepts_only_valid_tokens_signed_by_known_key() {
     let Issuers { keys, rsa, ec, _directory } = issuers();
     let shown = |token: &str| {
         let header = HeaderValue::from_str(&format!("Bearer {token}")).expect("a header");
@@ -98,10 +98,10 @@ fn a_token_says_who_calls_if_a_known_key_signed_it() {
     let for_us = json!({ "sub": "ops", "exp": in_an_hour(), "aud": "mezzo" });
     assert_eq!(shown(&hs256(&for_us)), ops);
     for (what, claims) in [
-        ("one that is over", json!({ "sub": "ops", "exp": 1_000_000_000 })),
-        ("one without an end", json!({ "sub": "ops" })),
-        ("one of nobody", json!({ "sub": "", "exp": in_an_hour() })),
-        ("one for others", json!({ "sub": "ops", "exp": in_an_hour(), "aud": "shop" })),
+        ("an expired token", json!({ "sub": "ops", "exp": 1_000_000_000 })),
+        ("a token without expiry", json!({ "sub": "ops" })),
+        ("an empty subject", json!({ "sub": "", "exp": in_an_hour() })),
+        ("another audience", json!({ "sub": "ops", "exp": in_an_hour(), "aud": "shop" })),
     ] {
         assert_eq!(shown(&hs256(&claims)), None, "{what}");
     }
@@ -113,7 +113,7 @@ fn a_token_says_who_calls_if_a_known_key_signed_it() {
     assert_eq!(shown(signed), None);
     assert_eq!(shown(&format!("{signed}.{}", BASE64.encode([0; 32]))), None);
     assert_eq!(shown(&format!("{}.", unsigned("none", &claims))), None);
-    // The public key, which everybody has, taken for a secret.
+    // Algorithm confusion: the public RSA key is used as an HMAC secret.
     let public = openssl(&["rsa", "-in", &rsa.display().to_string(), "-pubout"], b"");
     let forged =
         encode(&Header::new(Algorithm::HS256), &claims, &EncodingKey::from_secret(&public));

@@ -1,4 +1,4 @@
-//! What stands before a router and lets in those who may.
+//! Authentication middleware for a router.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -16,17 +16,18 @@ use http::{HeaderMap, HeaderValue, StatusCode};
 use http_body_util::BodyExt;
 use tonic::Status;
 
-use crate::audit::beginning;
-use crate::credentials::Unproven;
+use crate::audit::truncated;
+use crate::credentials::AuthFailure;
 use crate::{
     Authenticated, Credential, Credentials, Ends, OwnAgentKey, SecretFileError, TokenKeys,
 };
 
-/// The only gRPC method of masters and agents that needs no proof. Streams, also those of health checks and reflection, take
-/// memory without end.
+/// The only gRPC method of masters and agents that needs no authentication. Streaming methods, including health
+/// watches and reflection, would let anonymous clients hold memory indefinitely.
 pub const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
 
-/// Who sent a request, as proven: among the request's extensions. The server puts there whom a certificate names.
+/// The authenticated sender of a request, stored in the request's extensions. The server initialises it from
+/// the client certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Principal(pub Arc<str>);
 
@@ -36,59 +37,59 @@ impl fmt::Display for Principal {
     }
 }
 
-/// A part of a port that is open to all, or closed to those who do not prove who they are.
+/// The authentication requirement of a group of endpoints.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Realm {
     Open,
-    /// Whoever answers there asks for a proof of its own.
+    /// The handler authenticates callers itself.
     Elsewhere,
-    /// By its name, which clients may show to their users.
+    /// Requires authentication. Holds the realm's name, which clients may show to their users.
     Closed(&'static str),
-    /// Only for this server's own principal: its peers have the same.
+    /// Requires this server's own principal, which its peers share.
     Peers,
 }
 
-/// By what a server knows its callers, beside certificates.
+/// The credentials and keys with which a server authenticates callers, in addition to certificates.
 #[derive(Debug, Clone, Default)]
 pub struct Known {
     pub credentials: Option<Credentials>,
-    /// Of those who issue tokens.
+    /// Keys of trusted token issuers.
     pub keys: Option<TokenKeys>,
     /// Checks the tokens that masters issue to the callers of an agent.
     pub agent_key: OwnAgentKey,
 }
 
 impl Known {
-    /// Reads the files that there are.
+    /// Reads the given files.
     ///
     /// # Errors
-    /// One cannot be read, or is not what it should be.
+    /// A file cannot be read or is invalid.
     pub fn read(credentials: Option<&Path>, keys: Option<&Path>) -> Result<Self, SecretFileError> {
         let credentials = credentials.map(Credentials::read).transpose()?;
         let keys = keys.map(TokenKeys::read).transpose()?;
         Ok(Self { credentials, keys, ..Self::default() })
     }
 
-    /// Whom a proof names. `None`: nothing here looks at such a one.
-    async fn look_at(
+    /// Verifies an `Authorization` header. Returns `None` if no configured method applies to it.
+    async fn verify(
         &self,
         path: &str,
         shown: &HeaderValue,
         address: Option<IpAddr>,
-    ) -> Option<Result<Principal, Unproven>> {
+    ) -> Option<Result<Principal, AuthFailure>> {
         if let Some(principal) = self.agent_key.principal(shown) {
-            return self.lets_in(&principal).then_some(Ok(principal));
+            return self.accepts(&principal).then_some(Ok(principal));
         }
         match (is_token(shown), &self.credentials, &self.keys) {
-            (true, _, Some(keys)) => Some(keys.principal(shown).ok_or(Unproven::Wrong)),
+            (true, _, Some(keys)) => Some(keys.principal(shown).ok_or(AuthFailure::Wrong)),
             (false, Some(known), _) => Some(confirm(path, shown, known, address).await),
             _ => None,
         }
     }
 
-    /// Returns whether a principal that the masters vouch for may pass. The masters may know more principals than this agent
-    /// wants to let in, so its own credentials decide, unless it also trusts issuers of tokens.
-    fn lets_in(&self, principal: &Principal) -> bool {
+    /// Returns whether a principal with a master-issued token is accepted. The masters may know more principals
+    /// than this agent should accept, so the agent's credentials decide, unless it also trusts token issuers.
+    fn accepts(&self, principal: &Principal) -> bool {
         match (&self.credentials, &self.keys) {
             (Some(known), None) => known.has(principal),
             _ => true,
@@ -100,11 +101,11 @@ fn is_token(shown: &HeaderValue) -> bool {
     shown.as_bytes().starts_with(b"Bearer ")
 }
 
-/// Whom a server lets in, and where.
+/// Authenticates requests according to the realm of their path.
 #[derive(Clone)]
 pub struct Authenticator {
     known: Known,
-    /// What the server itself is known as.
+    /// The server's own principal.
     own: Option<Principal>,
     realm_of: Arc<dyn Fn(&str) -> Realm + Send + Sync>,
 }
@@ -116,8 +117,8 @@ impl fmt::Debug for Authenticator {
 }
 
 impl Authenticator {
-    /// `own` is what the server shows to its peers; `realm_of` tells the realm of a path. Beside what is `known`
-    /// certificates prove something.
+    /// Creates an authenticator that accepts `known` and client certificates. `own` is the principal that the
+    /// server uses with its peers; `realm_of` maps a path to its realm.
     pub fn new(
         known: Known,
         own: Option<Principal>,
@@ -126,12 +127,12 @@ impl Authenticator {
         Self { known, own, realm_of: Arc::new(realm_of) }
     }
 
-    /// Puts them before everything that the router answers.
+    /// Adds authentication to all routes of `router`.
     pub fn before(self, router: Router) -> Router {
         router.layer(from_fn_with_state(self, pass))
     }
 
-    /// Who sent this from `address`; `None` for one who says nothing of itself where nobody has to.
+    /// Authenticates a request from `address`. Returns `None` for an anonymous caller in a realm that allows it.
     async fn admit(
         &self,
         path: &str,
@@ -144,25 +145,29 @@ impl Authenticator {
             return Ok(certified);
         }
         let shown = headers.get(AUTHORIZATION);
-        // Masters show each other no tokens. Whoever issues those may let people choose their names.
+        // Masters never use tokens with each other, and a token issuer may let users choose their names.
         if realm == Realm::Peers && shown.is_some_and(is_token) {
             return Err(Refusal::NoPeer);
         }
         let proof = match shown {
-            Some(shown) => self.known.look_at(path, shown, address).await,
+            Some(shown) => self.known.verify(path, shown, address).await,
             None => None,
         };
         let principal = match proof {
             Some(Ok(principal)) => Some(principal),
-            // Also where nobody has to: whoever says who it is wants to be that.
-            Some(Err(Unproven::Wrong)) => return Err(Refusal::Unknown(realm)),
-            Some(Err(Unproven::Crowded)) => return Err(Refusal::Crowded),
+            // Wrong credentials fail even in an open realm: the caller did not intend to be anonymous.
+            Some(Err(AuthFailure::Wrong)) => return Err(Refusal::Unknown(realm)),
+            Some(Err(AuthFailure::QueueFull)) => return Err(Refusal::QueueFull),
             None => certified,
         };
         match (realm, &principal) {
             (Realm::Closed(_) | Realm::Peers, None) => Err(Refusal::Unknown(realm)),
             (Realm::Peers, caller) if *caller != self.own => {
-                tracing::warn!(?caller, path, "a caller is none of this server's peers");
+                tracing::warn!(
+                    ?caller,
+                    path,
+                    "rejected a caller that is not a peer of this server"
+                );
                 Err(Refusal::NoPeer)
             }
             _ => Ok(principal),
@@ -175,21 +180,25 @@ async fn confirm(
     shown: &HeaderValue,
     known: &Credentials,
     address: Option<IpAddr>,
-) -> Result<Principal, Unproven> {
-    let shown = Credential::shown(shown).ok_or(Unproven::Wrong)?;
+) -> Result<Principal, AuthFailure> {
+    let shown = Credential::shown(shown).ok_or(AuthFailure::Wrong)?;
     let confirmed = known.confirm(&shown, address).await;
-    if confirmed == Err(Unproven::Wrong) {
-        // Callers without any rights choose both, and must not fill the disk with them.
-        let (principal, path) = (beginning(&shown.principal), beginning(path));
-        tracing::warn!(principal, path, "a caller did not prove who it is");
+    if confirmed == Err(AuthFailure::Wrong) {
+        // Unauthenticated callers control both values and must not fill the disk with them.
+        let (principal, path) = (truncated(&shown.principal), truncated(path));
+        tracing::warn!(principal, path, "authentication failed");
     }
     confirmed.map(|()| Principal(shown.principal.into()))
 }
 
-async fn pass(State(doors): State<Authenticator>, mut request: Request, next: Next) -> Response {
+async fn pass(
+    State(authenticator): State<Authenticator>,
+    mut request: Request,
+    next: Next,
+) -> Response {
     let certified = request.extensions_mut().remove::<Principal>();
     let address = request.extensions().get::<Ends>().map(|ends| ends.peer.ip());
-    match doors.admit(request.uri().path(), request.headers(), certified, address).await {
+    match authenticator.admit(request.uri().path(), request.headers(), certified, address).await {
         Ok(principal) => {
             if let Some(principal) = principal {
                 Authenticated::record(request.extensions(), &principal.0);
@@ -205,47 +214,49 @@ async fn pass(State(doors): State<Authenticator>, mut request: Request, next: Ne
     }
 }
 
-/// Most bytes of a refused request that are waited for, and how long.
+/// Size and time limits for draining the body of a rejected request.
 const DISCARDED: u64 = 64 << 10;
 const DISCARDING: Duration = Duration::from_secs(1);
 
-/// Reads what is left of a refused request, if it is short. A client that still sends may take an early answer for a
-/// broken connection: curl 7.88 does over HTTP/2.
+/// Drains the body of a rejected request, if it is short. A client that is still sending may mistake an early
+/// response for a broken connection, as curl 7.88 does over HTTP/2.
 pub async fn discard(mut body: Body) {
     if body.size_hint().upper().is_none_or(|length| length > DISCARDED) {
         return;
     }
     let read = async { while let Some(Ok(_)) = body.frame().await {} };
-    // Who is slower gets the answer early.
+    // A slower client gets the response early.
     let _ = tokio::time::timeout(DISCARDING, read).await;
 }
 
-/// Whether a request is one of gRPC, and its answer has to be.
+/// Returns whether a request uses gRPC, and therefore needs a gRPC response.
 pub fn is_grpc(asked: &HeaderMap) -> bool {
     asked.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
-/// Why a request was turned away.
+/// Reason why a request was rejected.
 #[derive(Debug, PartialEq, Eq)]
 enum Refusal {
     Unknown(Realm),
     NoPeer,
     /// Too many secrets are being tried for the same principal.
-    Crowded,
+    QueueFull,
 }
 
 impl Refusal {
     fn answer(self, asked: &HeaderMap) -> Response {
-        const UNKNOWN: &str = "callers have to prove who they are here: show a principal and its secret by HTTP basic \
-                               authentication (with mezzo: --credential FILE), a token (--token FILE), or a certificate";
-        const NO_PEER: &str = "only the other masters may call this: all are the same principal";
-        const CROWDED: &str = "too many different secrets are being tried for this principal: try again in a second, or show \
-                               a token or a certificate";
+        const UNKNOWN: &str = "authentication failed: credentials are missing or wrong; send a known principal and its \
+         secret by HTTP basic authentication (with mezzo: --credential FILE), a token (--token FILE), \
+         or a certificate";
+        const NO_PEER: &str =
+            "only the other masters may call this; all masters must use the same principal";
+        const CROWDED: &str = "too many different secrets are being tried for this principal: try again in a second, or use \
+         a token or a certificate";
         match (self, is_grpc(asked)) {
             (Self::Unknown(_), true) => Status::unauthenticated(UNKNOWN).into_http(),
             (Self::NoPeer, true) => Status::permission_denied(NO_PEER).into_http(),
-            // Clients of gRPC try again after this code.
-            (Self::Crowded, true) => Status::unavailable(CROWDED).into_http(),
+            // gRPC clients retry on this code.
+            (Self::QueueFull, true) => Status::unavailable(CROWDED).into_http(),
             (Self::Unknown(realm), false) => {
                 let name = match realm {
                     Realm::Closed(name) => name,
@@ -257,7 +268,7 @@ impl Refusal {
             (Self::NoPeer, false) => {
                 (StatusCode::FORBIDDEN, format!("{NO_PEER}\n")).into_response()
             }
-            (Self::Crowded, false) => {
+            (Self::QueueFull, false) => {
                 let later = [(RETRY_AFTER, "1")];
                 (StatusCode::TOO_MANY_REQUESTS, later, format!("{CROWDED}\n")).into_response()
             }
@@ -286,7 +297,7 @@ mod tests {
         Credentials::read(file.path()).expect("valid")
     }
 
-    fn doors() -> Authenticator {
+    fn authenticator() -> Authenticator {
         let own = Principal("m".into());
         let known = Known { credentials: Some(credentials()), ..Known::default() };
         Authenticator::new(known, Some(own), |path| match path {
@@ -308,11 +319,11 @@ mod tests {
                 request.header(AUTHORIZATION, Credential::new(principal, secret).authorization());
         }
         let request = request.body(Body::empty()).expect("a request");
-        doors().before(router).oneshot(request).await.expect("answered")
+        authenticator().before(router).oneshot(request).await.expect("answered")
     }
 
     #[tokio::test]
-    async fn agents_with_credentials_let_in_only_the_principals_among_them() {
+    async fn agent_with_credentials_accepts_only_listed_principals() {
         let key = AgentKey::new("S0", &[1; 32]).expect("a key");
         let (open, listed) =
             (Known::default(), Known { credentials: Some(credentials()), ..Known::default() });
@@ -322,13 +333,13 @@ mod tests {
             known.agent_key.replace(Some(key.clone()));
             let token = format!("Bearer {}", key.issue(principal));
             let proof =
-                known.look_at("/", &HeaderValue::try_from(token).expect("a header"), None).await;
+                known.verify("/", &HeaderValue::try_from(token).expect("a header"), None).await;
             assert_eq!(matches!(proof, Some(Ok(_))), is_let_in, "{principal}");
         }
     }
 
     #[tokio::test]
-    async fn callers_get_as_far_as_they_may() {
+    async fn enforces_realm_of_each_path() {
         let (a, m, wrong) = (Some(("a", "x")), Some(("m", "y")), Some(("a", "y")));
         for (path, shown, expected) in [
             ("/open", None, "200 nobody"),
@@ -353,28 +364,28 @@ mod tests {
         }
     }
 
-    /// Whatever its issuer wrote into it.
+    /// The token's claims do not matter.
     #[tokio::test]
-    async fn no_token_is_that_of_a_peer() {
+    async fn rejects_tokens_in_peer_realm() {
         let request = Request::builder().uri("/peers").header(AUTHORIZATION, "Bearer x.y.z");
         let request = request.body(Body::empty()).expect("a request");
-        let router = doors().before(Router::new().fallback(get(|| async {})));
+        let router = authenticator().before(Router::new().fallback(get(|| async {})));
         let response = router.oneshot(request).await.expect("answered");
         assert_eq!(response.status(), StatusCode::FORBIDDEN);
     }
 
     #[tokio::test]
-    async fn what_comes_with_a_refused_request_is_awaited_if_it_is_little() {
+    async fn drains_only_short_bodies_of_rejected_requests() {
         for (length, expected) in [(10, true), (DISCARDED + 1, false)] {
             let is_read = Arc::new(AtomicBool::new(false));
             let reader = Arc::clone(&is_read);
             let body = Full::new(Bytes::from(vec![7; length as usize])).with_trailers(async move {
-                // They come after the last piece.
+                // Trailers are polled after the last chunk.
                 reader.store(true, Ordering::Relaxed);
                 None
             });
             let request = Request::builder().uri("/closed").body(Body::new(body));
-            let router = doors().before(Router::new());
+            let router = authenticator().before(Router::new());
             let answer = router.oneshot(request.expect("a request")).await.expect("answered");
             assert_eq!(answer.status(), StatusCode::UNAUTHORIZED);
             assert_eq!(is_read.load(Ordering::Relaxed), expected, "{length} bytes");
@@ -392,7 +403,7 @@ mod tests {
         );
         let response = ask("/peers", "application/grpc+proto", Some(("a", "x"))).await;
         assert_eq!(response.headers()["grpc-status"], "7");
-        let later = Refusal::Crowded.answer(&HeaderMap::new());
+        let later = Refusal::QueueFull.answer(&HeaderMap::new());
         assert_eq!(
             (later.status().as_u16(), &later.headers()[RETRY_AFTER]),
             (429, &"1".parse().unwrap())
