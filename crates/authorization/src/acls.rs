@@ -1,4 +1,4 @@
-//! The lists, and what they say.
+//! Parsing and evaluation of access control lists (ACLs).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,16 +9,16 @@ use serde_json::{Map, Value};
 
 use crate::action::{Action, UnknownAction};
 use crate::names::Names;
-use crate::unrepeated::Unrepeated;
+use crate::unique_keys::UniqueKeys;
 
-/// Access control lists. By default there are none, and all is allowed.
+/// Access control lists. The default has no rules and allows everything.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Acls {
     permissive: bool,
-    /// May do everything.
+    /// Principals that may do everything.
     administrators: Names,
     lists: BTreeMap<Action, Vec<Rule>>,
-    /// As they were given.
+    /// The original JSON.
     given: Value,
 }
 
@@ -28,18 +28,18 @@ struct Rule {
     objects: Names,
 }
 
-/// Why a text is no access control lists.
+/// Failure to parse ACLs.
 #[derive(Debug, thiserror::Error)]
 pub enum AclsError {
-    #[error("the ACLs are not as they should be: {0}")]
+    #[error("invalid ACLs: {0}")]
     Json(serde_json::Error),
-    #[error("the ACLs have permissive {0}: it is true or false")]
+    #[error("invalid ACLs: permissive must be true or false, not {0}")]
     Permissive(Value),
     #[error(transparent)]
     Action(#[from] UnknownAction),
     #[error(r#"the ACLs' administrators must look like {{"values": ["ops"]}}: {0}"#)]
     Administrators(serde_json::Error),
-    #[error("the ACLs' {action} is no list of rules: {reason}")]
+    #[error("invalid ACLs: {action} must be a list of rules: {reason}")]
     Rules { action: Action, reason: serde_json::Error },
     #[error("rule {number} of the ACLs' {action} must have `principals` and `{}`, and nothing else", action.objects())]
     Fields { action: Action, number: usize },
@@ -59,9 +59,9 @@ impl Default for Acls {
 impl FromStr for Acls {
     type Err = AclsError;
 
-    /// Mesos ignores what it does not know; here a slip of the pen must not open a door.
+    /// Rejects unknown fields, unlike Mesos, so that a typo cannot grant access.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        serde_json::from_str::<Unrepeated>(text).map_err(AclsError::Json)?;
+        serde_json::from_str::<UniqueKeys>(text).map_err(AclsError::Json)?;
         let fields: Map<String, Value> = serde_json::from_str(text).map_err(AclsError::Json)?;
         let mut acls = Acls { given: Value::Object(fields.clone()), ..Acls::default() };
         for (name, value) in fields {
@@ -102,7 +102,7 @@ fn rules(action: Action, list: Value) -> Result<Vec<Rule>, AclsError> {
     rules.into_iter().enumerate().map(rule).collect()
 }
 
-/// What the lists say of a wish.
+/// The result of an authorization check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Verdict {
     pub is_allowed: bool,
@@ -110,14 +110,14 @@ pub struct Verdict {
     pub reason: Reason,
 }
 
-/// Part of the lists that decided.
+/// The part of the ACLs that decided a check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reason {
     /// The principal is one of the `administrators`.
     Administrator,
     /// This rule of the action's list, counted from 1.
     Rule(usize),
-    /// `permissive`: no rule is about it.
+    /// No rule matched, so `permissive` decided.
     Default,
 }
 
@@ -127,18 +127,15 @@ impl fmt::Display for Verdict {
         let verdict = if *is_allowed { "yes" } else { "no" };
         match reason {
             Reason::Administrator => write!(f, "{verdict}: administrators may do everything"),
-            Reason::Rule(rule) => write!(f, "{verdict}: rule {rule} of {action} says so"),
+            Reason::Rule(rule) => write!(f, "{verdict}: rule {rule} of {action} matches"),
             Reason::Default => {
-                write!(
-                    f,
-                    "{verdict}: no rule of {action} is about it, and permissive is {is_allowed}"
-                )
+                write!(f, "{verdict}: no rule of {action} matches, and permissive is {is_allowed}")
             }
         }
     }
 }
 
-/// Somebody wants what it may not do. The sentence says which rule is in the way.
+/// A denied action. The message names the rule that denied it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Denied {
     pub principal: Option<String>,
@@ -154,7 +151,7 @@ impl fmt::Display for Denied {
         f.write_str("Not authorized: ")?;
         match principal {
             Some(principal) => write!(f, "'{principal}'")?,
-            None => f.write_str("a caller that does not prove who it is")?,
+            None => f.write_str("an unauthenticated caller")?,
         }
         write!(f, " may not {action}")?;
         match object {
@@ -171,16 +168,16 @@ impl fmt::Display for Denied {
 }
 
 impl Acls {
-    /// Those that allow nothing.
+    /// Returns ACLs that deny everything.
     pub fn closed() -> Self {
         let given = serde_json::json!({ "permissive": false });
         Acls { permissive: false, given, ..Acls::default() }
     }
 
-    /// As [`allow`](Self::allow), for those who have to say why not.
+    /// Like [`allow`](Self::allow), but explains a denial.
     ///
     /// # Errors
-    /// It is not allowed.
+    /// The ACLs deny the action.
     pub fn check(
         &self,
         principal: Option<&str>,
@@ -198,20 +195,20 @@ impl Acls {
         }
     }
 
-    /// Whether `principal` may do it to `object`. Without a principal nobody knows who asks; without an object, all there are
-    /// are meant.
+    /// Returns whether `principal` may perform `action` on `object`. A missing principal means an anonymous
+    /// caller; a missing object means all objects.
     pub fn allow(&self, principal: Option<&str>, action: Action, object: Option<&str>) -> bool {
         self.judge(principal, action, object).is_allowed
     }
 
-    /// As [`allow`](Self::allow), with what decided.
+    /// Like [`allow`](Self::allow), but also returns the reason.
     pub fn judge(&self, principal: Option<&str>, action: Action, object: Option<&str>) -> Verdict {
         if self.is_administrator(principal) {
             return Verdict { is_allowed: true, action, reason: Reason::Administrator };
         }
-        let is_about =
-            |rule: &&Rule| rule.principals.are_about(principal) && rule.objects.are_about(object);
-        let found = self.rules(action).iter().enumerate().find(|(_, rule)| is_about(rule));
+        let is_match =
+            |rule: &&Rule| rule.principals.matches(principal) && rule.objects.matches(object);
+        let found = self.rules(action).iter().enumerate().find(|(_, rule)| is_match(rule));
         match found {
             Some((at, Rule { principals, objects })) => Verdict {
                 is_allowed: principals.allow() && objects.allow(),
@@ -222,19 +219,18 @@ impl Acls {
         }
     }
 
-    /// Whether `principal` may do it to whatever there is, so that nobody has to ask for each thing.
+    /// Returns whether `principal` may perform `action` on every object, so that per-object checks can be skipped.
     pub fn allow_all(&self, principal: Option<&str>, action: Action) -> bool {
         if self.is_administrator(principal) {
             return true;
         }
-        let mut about =
-            self.rules(action).iter().filter(|rule| rule.principals.are_about(principal));
+        let mut about = self.rules(action).iter().filter(|rule| rule.principals.matches(principal));
         about.all(|rule| rule.principals.allow() && rule.objects.allow())
             && self.allow(principal, action, None)
     }
 
     fn is_administrator(&self, principal: Option<&str>) -> bool {
-        self.administrators.are_about(principal) && self.administrators.allow()
+        self.administrators.matches(principal) && self.administrators.allow()
     }
 
     fn rules(&self, action: Action) -> &[Rule] {
@@ -251,8 +247,8 @@ mod tests {
     }
 
     #[test]
-    fn the_first_rule_that_is_about_it_decides() {
-        // The example of Mesos' documentation of run_tasks, and those after it.
+    fn first_matching_rule_decides() {
+        // Based on the `run_tasks` examples in Mesos' documentation.
         let acls = acls(
             r#"{
             "run_tasks": [
@@ -273,7 +269,7 @@ mod tests {
         assert_eq!(judge(Some("baz"), Some("root")), (false, Reason::Rule(4)));
         assert_eq!(judge(None, Some("root")), (false, Reason::Rule(4)));
         assert_eq!(judge(Some("baz"), Some("alice")), (true, Reason::Default));
-        // All users at once: only rules about all are about that.
+        // A request for all users matches only `ANY` and `NONE` rules.
         assert_eq!(judge(Some("foo"), None), (false, Reason::Rule(2)));
         assert_eq!(judge(Some("bar"), None), (true, Reason::Default));
         assert!(acls.allow(None, Action::GetQuotas, None));
@@ -297,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn roles_may_be_named_with_those_below_them() {
+    fn role_wildcard_matches_descendants() {
         let acls = acls(
             r#"{"permissive": false,
                 "update_quotas": [{"principals": {"values": ["a"]}, "roles": {"values": ["eng", "eng/%"]}},
@@ -311,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn all_is_allowed_only_where_no_rule_could_forbid() {
+    fn allows_all_only_if_no_rule_could_deny() {
         let acls = acls(
             r#"{"view_tasks": [
                 {"principals": {"values": ["ops"]}, "users": {"type": "ANY"}},
@@ -326,15 +322,15 @@ mod tests {
     }
 
     #[test]
-    fn a_slip_of_the_pen_is_refused_in_words() {
+    fn rejects_malformed_acls_with_reason() {
         for (text, said) in [
             ("[]", "expected a map"),
-            (r#"{"run_tasks": [], "run_tasks": []}"#, "'run_tasks' is there twice"),
+            (r#"{"run_tasks": [], "run_tasks": []}"#, "duplicate key 'run_tasks'"),
             (r#"{"permissive": "no"}"#, "true or false"),
             (r#"{"administrators": ["ops"]}"#, r#"must look like {"values": ["ops"]}"#),
-            (r#"{"run_task": []}"#, "no action 'run_task'"),
-            (r#"{"run_tasks": {}}"#, "run_tasks is no list"),
-            (r#"{"run_tasks": [{"principals": {"type": "ALL"}}]}"#, "run_tasks is no list"),
+            (r#"{"run_task": []}"#, "unknown action 'run_task'"),
+            (r#"{"run_tasks": {}}"#, "run_tasks must be a list"),
+            (r#"{"run_tasks": [{"principals": {"type": "ALL"}}]}"#, "run_tasks must be a list"),
             (r#"{"run_tasks": [{"principals": {}}]}"#, "must have `principals` and `users`"),
             (
                 r#"{"run_tasks": [{"principals": {}, "users": {}, "roles": {}}]}"#,
@@ -347,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_says_which_rule_is_in_the_way() {
+    fn denial_names_the_deciding_rule() {
         let acls = acls(
             r#"{"permissive": false,
                 "run_tasks": [{"principals": {"values": ["a"]}, "users": {"type": "NONE"}}]}"#,
@@ -361,8 +357,8 @@ mod tests {
         );
         assert_eq!(
             denied(None, None),
-            "Not authorized: a caller that does not prove who it is may not run_tasks with all users, as no rule of --acls \
-             allows it"
+            "Not authorized: an unauthenticated caller may not run_tasks with all users, as no rule \
+             of --acls allows it"
         );
     }
 

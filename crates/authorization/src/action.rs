@@ -1,18 +1,18 @@
-//! What somebody may want to do.
+//! The actions that ACLs control.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// An action, the name of its list, and the name that a rule has for what the action is done to.
+/// Defines each action with the name of its ACL and the name of the object field in its rules.
 macro_rules! actions {
     ($($action:ident $list:literal $objects:literal,)*) => {
-        /// What somebody may want to do, by the names of Mesos' lists; and [`ManageMasters`](Action::ManageMasters), which Mesos
-        /// has no word for.
+        /// An action that needs authorization. All are named after Mesos' ACLs, except
+        /// [`ManageMasters`](Action::ManageMasters), which Mesos lacks.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Action { $($action,)* }
 
         impl Action {
-            /// All of them.
+            /// All actions.
             pub const ALL: &[Action] = &[$(Action::$action,)*];
 
             const fn names(self) -> (&'static str, &'static str) {
@@ -82,12 +82,12 @@ actions! {
 }
 
 impl Action {
-    /// The name of its list.
+    /// Returns the name of the action's ACL.
     pub const fn name(self) -> &'static str {
         self.names().0
     }
 
-    /// What a rule calls the things that the action is done to: `roles`, `users` …
+    /// Returns the name of the object field in the action's rules, such as `roles` or `users`.
     pub const fn objects(self) -> &'static str {
         self.names().1
     }
@@ -102,9 +102,14 @@ impl fmt::Display for Action {
 /// No action has this name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "there is no action '{0}': Mesos' documentation of its ACLs has them all, run_tasks for one"
+    "unknown action '{0}'; valid actions are: {valid}",
+    valid = valid_names()
 )]
 pub struct UnknownAction(pub String);
+
+fn valid_names() -> String {
+    Vec::from_iter(Action::ALL.iter().map(|action| action.name())).join(", ")
+}
 
 impl FromStr for Action {
     type Err = UnknownAction;

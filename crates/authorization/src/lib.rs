@@ -1,7 +1,7 @@
-//! Who may do what, by access control lists as Mesos has them (`include/mesos/authorizer/acls.proto`).
+//! Authorization with Mesos' access control lists (`include/mesos/authorizer/acls.proto`).
 //!
-//! A list is about one [`Action`]. Its rules are looked at in order: the first that is about both who asks and what it asks
-//! for decides, and if none is, `permissive` does.
+//! Each list controls one [`Action`]. The first rule that matches both the principal and the object decides. If
+//! no rule matches, `permissive` decides.
 //!
 //! ```
 //! use mezzo_authorization::{Acls, Action};
@@ -19,7 +19,7 @@
 mod acls;
 mod action;
 mod names;
-mod unrepeated;
+mod unique_keys;
 
 pub use acls::{Acls, AclsError, Denied, Reason, Verdict};
 pub use action::{Action, UnknownAction};

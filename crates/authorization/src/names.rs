@@ -1,8 +1,8 @@
-//! Whom or what a rule is about.
+//! The principals or objects that a rule matches.
 
 use serde::Deserialize;
 
-/// One side of a rule. As in Mesos, a rule that says `NONE` is about everybody, and forbids.
+/// The principals or the objects of a rule. As in Mesos, `NONE` matches everything and denies.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Names {
     Any,
@@ -41,8 +41,8 @@ impl<'de> Deserialize<'de> for Names {
 }
 
 impl Names {
-    /// Whether the rule is about `name`; `None` stands for all there are, or for somebody unknown.
-    pub(crate) fn are_about(&self, name: Option<&str>) -> bool {
+    /// Returns whether `name` matches. A missing name stands for all objects, or for an anonymous caller.
+    pub(crate) fn matches(&self, name: Option<&str>) -> bool {
         match self {
             Names::Any | Names::None => true,
             Names::Some(names) => {
@@ -51,13 +51,13 @@ impl Names {
         }
     }
 
-    /// Whether a rule that is about it lets it pass.
+    /// Returns whether a match allows the action.
     pub(crate) fn allow(&self) -> bool {
         *self != Names::None
     }
 }
 
-/// `a/%` is every role below `a`, but not `a`. Nothing but roles ends so.
+/// Matches a name against a pattern. `a/%` matches every role below `a`, but not `a`. Only roles use this suffix.
 fn is_covered(pattern: &str, name: &str) -> bool {
     match pattern.strip_suffix('%') {
         Some(above) if above.ends_with('/') => name.starts_with(above),

@@ -1,21 +1,21 @@
-//! JSON in which nothing is said twice: of two values of one name the first would go unheard.
+//! Detects duplicate keys in JSON. Otherwise the first value of a key would be ignored silently.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
-/// Read for what it refuses.
-pub(crate) struct Unrepeated;
+/// Deserializes from any JSON without duplicate keys, and discards the content.
+pub(crate) struct UniqueKeys;
 
-impl<'de> Deserialize<'de> for Unrepeated {
+impl<'de> Deserialize<'de> for UniqueKeys {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        from.deserialize_any(Unrepeated)
+        from.deserialize_any(UniqueKeys)
     }
 }
 
-impl<'de> Visitor<'de> for Unrepeated {
-    type Value = Unrepeated;
+impl<'de> Visitor<'de> for UniqueKeys {
+    type Value = UniqueKeys;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("JSON")
@@ -24,9 +24,9 @@ impl<'de> Visitor<'de> for Unrepeated {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self, A::Error> {
         let mut names = BTreeSet::new();
         while let Some(name) = map.next_key::<String>()? {
-            map.next_value::<Unrepeated>()?;
+            map.next_value::<UniqueKeys>()?;
             if names.contains(&name) {
-                return Err(A::Error::custom(format!("'{name}' is there twice")));
+                return Err(A::Error::custom(format!("duplicate key '{name}'")));
             }
             names.insert(name);
         }
@@ -34,7 +34,7 @@ impl<'de> Visitor<'de> for Unrepeated {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Self, A::Error> {
-        while list.next_element::<Unrepeated>()?.is_some() {}
+        while list.next_element::<UniqueKeys>()?.is_some() {}
         Ok(self)
     }
 
