@@ -1,4 +1,4 @@
-//! The armed form.
+//! The implementation used with the `armed` feature.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -26,26 +26,27 @@ enum Action {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Order {
+struct Trigger {
     action: Action,
-    /// None: every time.
+    /// The hit on which to act, counted from 1; `None` for every hit.
     at: Option<u32>,
 }
 
 #[derive(Debug)]
 struct Plan {
-    /// By point.
-    orders: Vec<Vec<Order>>,
+    /// The triggers of each point, indexed like [`POINTS`].
+    triggers: Vec<Vec<Trigger>>,
     passed: Vec<AtomicU32>,
     once: Option<PathBuf>,
-    /// Opened each time: a forked child has closed what its parent had open.
+    /// File that records the points reached. Reopened for each write, because a forked child closes inherited
+    /// files.
     seen: Option<PathBuf>,
 }
 
-/// Reads the variables. To be called once, at the start.
+/// Reads the environment variables. Call this once at startup.
 ///
 /// # Errors
-/// A sentence about what is wrong with them.
+/// A variable is invalid.
 pub fn arm() -> Result<(), String> {
     let text = std::env::var(ACTIONS).unwrap_or_default();
     let seen = std::env::var_os(SEEN).map(PathBuf::from);
@@ -56,7 +57,7 @@ pub fn arm() -> Result<(), String> {
         append(path, "").map_err(|error| format!("could not open {SEEN}={path:?}: {error}"))?;
     }
     let plan = Plan {
-        orders: parse(&text).map_err(|problem| format!("{ACTIONS}={text:?}: {problem}"))?,
+        triggers: parse(&text).map_err(|problem| format!("{ACTIONS}={text:?}: {problem}"))?,
         passed: POINTS.iter().map(|_| AtomicU32::new(0)).collect(),
         once: std::env::var_os(ONCE).map(PathBuf::from),
         seen,
@@ -67,12 +68,12 @@ pub fn arm() -> Result<(), String> {
     Ok(())
 }
 
-/// The variables to hand on to a daemon that this one starts with an empty environment.
+/// Returns the variables to pass to a child daemon that starts with an empty environment.
 pub fn variables() -> impl Iterator<Item = (&'static str, OsString)> {
     [ACTIONS, ONCE, SEEN].into_iter().filter_map(|name| Some((name, std::env::var_os(name)?)))
 }
 
-/// What a mark becomes.
+/// Runs the actions of a point. Called by `hit!`.
 #[inline]
 pub fn reached(point: usize) {
     if ARMED.load(Ordering::Relaxed) {
@@ -83,24 +84,24 @@ pub fn reached(point: usize) {
 #[cold]
 fn act(point: usize) {
     let Some(plan) = PLAN.get() else { return };
-    let (Some(passed), Some(orders)) = (plan.passed.get(point), plan.orders.get(point)) else {
+    let (Some(passed), Some(triggers)) = (plan.passed.get(point), plan.triggers.get(point)) else {
         return;
     };
     let time = passed.fetch_add(1, Ordering::Relaxed) + 1;
     if time == 1
         && let (Some(seen), Some(point)) = (&plan.seen, POINTS.get(point))
     {
-        // A test that misses the line says so.
+        // If the write fails, the test reports the missing line.
         let _ = append(seen, &format!("{}\n", point.name));
     }
-    for order in orders.iter().filter(|order| order.at.is_none_or(|at| at == time)) {
-        match order.action {
+    for trigger in triggers.iter().filter(|trigger| trigger.at.is_none_or(|at| at == time)) {
+        match trigger.action {
             Action::Sleep(time) => std::thread::sleep(time),
             Action::Kill => {
                 let chosen =
                     plan.once.as_ref().is_none_or(|once| std::fs::remove_file(once).is_ok());
                 if chosen {
-                    // The whole process ends, also where only this thread's mask could block it.
+                    // SIGKILL cannot be blocked and ends the whole process.
                     let _ = raise(Signal::SIGKILL);
                 }
             }
@@ -108,34 +109,34 @@ fn act(point: usize) {
     }
 }
 
-/// One write: many processes share the file.
+/// Appends a line with a single write, because many processes share the file.
 fn append(path: &Path, line: &str) -> io::Result<()> {
     File::options().create(true).append(true).open(path)?.write_all(line.as_bytes())
 }
 
-fn parse(text: &str) -> Result<Vec<Vec<Order>>, String> {
-    let mut orders = vec![Vec::new(); POINTS.len()];
+fn parse(text: &str) -> Result<Vec<Vec<Trigger>>, String> {
+    let mut triggers = vec![Vec::new(); POINTS.len()];
     for part in text.split(';').map(str::trim).filter(|part| !part.is_empty()) {
-        let (name, order) = part.split_once('=').ok_or_else(|| format!("'{part}' has no '='"))?;
+        let (name, trigger) = part.split_once('=').ok_or_else(|| format!("'{part}' has no '='"))?;
         let found = POINTS.iter().position(|point| point.name == name);
-        let found = found.and_then(|found| orders.get_mut(found));
-        let orders = found.ok_or_else(|| format!("there is no point '{name}'"))?;
-        let (action, at) = match order.split_once('@') {
+        let found = found.and_then(|found| triggers.get_mut(found));
+        let triggers = found.ok_or_else(|| format!("unknown fault point '{name}'"))?;
+        let (action, at) = match trigger.split_once('@') {
             Some((action, at)) => {
                 let at = at.parse().ok().filter(|at| *at > 0);
-                (action, Some(at.ok_or_else(|| format!("'{part}': a time is 1 or more"))?))
+                (action, Some(at.ok_or_else(|| format!("'{part}': the count must be at least 1"))?))
             }
-            None => (order, None),
+            None => (trigger, None),
         };
         let sleep = action.strip_prefix("sleep(").and_then(|rest| rest.strip_suffix(')'));
         let action = match (action, sleep.map(str::parse)) {
             ("kill", _) => Action::Kill,
             (_, Some(Ok(ms))) => Action::Sleep(Duration::from_millis(ms)),
-            _ => return Err(format!("'{part}': an action is kill or sleep(MILLISECONDS)")),
+            _ => return Err(format!("'{part}': the action must be kill or sleep(MILLISECONDS)")),
         };
-        orders.push(Order { action, at });
+        triggers.push(Trigger { action, at });
     }
-    Ok(orders)
+    Ok(triggers)
 }
 
 #[cfg(test)]
@@ -143,16 +144,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn orders_are_read() {
+    fn parses_triggers() {
         let (first, second) = (POINTS[0].name, POINTS[1].name);
-        let orders =
+        let triggers =
             parse(&format!("{first}=kill@3; {second}=sleep(50);{first}=sleep(1)@1")).unwrap();
         let sleep = |ms| Action::Sleep(Duration::from_millis(ms));
-        let expected =
-            [Order { action: Action::Kill, at: Some(3) }, Order { action: sleep(1), at: Some(1) }];
-        assert_eq!(orders[0], expected);
-        assert_eq!(orders[1], [Order { action: sleep(50), at: None }]);
-        assert!(orders[2..].iter().all(Vec::is_empty));
+        let expected = [
+            Trigger { action: Action::Kill, at: Some(3) },
+            Trigger { action: sleep(1), at: Some(1) },
+        ];
+        assert_eq!(triggers[0], expected);
+        assert_eq!(triggers[1], [Trigger { action: sleep(50), at: None }]);
+        assert!(triggers[2..].iter().all(Vec::is_empty));
         for wrong in ["x", "x=kill", "=kill"] {
             assert!(parse(wrong).is_err(), "{wrong}");
         }

@@ -1,20 +1,18 @@
-//! Fault points: named steps of the daemons at which a test can have the process killed or held up.
+//! Fault points: named steps at which a test can kill or delay a daemon.
 //!
-//! A step is marked with `mezzo_fault_points::hit!("agent.launch.asked")`. Names are those of [`POINTS`];
-//! one that is not there does not compile. Without the feature `armed`, as products are built, a mark is
-//! nothing at all. With it, a process that was started without the variables below pays one relaxed load
-//! per mark.
+//! Mark a step with `mezzo_fault_points::hit!("agent.launch.asked")`. A name that is not in [`POINTS`] does not
+//! compile. Without the `armed` feature, as in release builds, a mark compiles to nothing. With the feature but
+//! without the variables below, a mark costs one relaxed load.
 //!
-//! The variables, read once by [`arm`]:
+//! [`arm`] reads these environment variables once:
 //!
-//! | variable | value |
-//! |---|---|
-//! | `MEZZO_FAULT_POINTS` | `point=action` or `point=action@n`, separated by semicolons: act at the n-th time (from 1; without it, at every time). Actions: `kill` (SIGKILL to itself), `sleep(ms)` |
-//! | `MEZZO_FAULT_POINTS_ONCE` | a file: `kill` acts only for the process that can remove it, so that one of many dies, once |
-//! | `MEZZO_FAULT_POINTS_SEEN` | a file that the name of each point is appended to when it is first passed |
+//! - `MEZZO_FAULT_POINTS`: `point=action` or `point=action@n`, separated by semicolons. The action runs on the
+//!   n-th hit (counted from 1), or on every hit without `@n`. Actions are `kill` (SIGKILL) and `sleep(ms)`.
+//! - `MEZZO_FAULT_POINTS_ONCE`: a file. `kill` acts only in the process that removes it, so exactly one process
+//!   dies.
+//! - `MEZZO_FAULT_POINTS_SEEN`: a file to which each point's name is appended on its first hit.
 //!
-//! The `fail` crate does the like, but takes a lock and hashes a name per mark, and has no way to say
-//! *kill* in a variable.
+//! The `fail` crate is similar, but takes a lock and hashes a name on each hit, and has no kill action.
 
 mod points;
 
@@ -26,22 +24,22 @@ pub use points::{POINTS, Point, index};
 #[cfg(feature = "armed")]
 pub use armed::{arm, reached, variables};
 
-/// Reads the variables.
+/// Does nothing without the `armed` feature.
 ///
 /// # Errors
-/// A sentence about what is wrong with them; never without the feature `armed`.
+/// Never fails without that feature.
 #[cfg(not(feature = "armed"))]
 pub fn arm() -> Result<(), String> {
     Ok(())
 }
 
-/// The variables to hand on to a daemon that this one starts with an empty environment.
+/// Returns the variables to pass to a child daemon that starts with an empty environment.
 #[cfg(not(feature = "armed"))]
 pub fn variables() -> impl Iterator<Item = (&'static str, std::ffi::OsString)> {
     std::iter::empty()
 }
 
-/// What a mark becomes.
+/// Does nothing without the `armed` feature. Called by `hit!`.
 #[cfg(not(feature = "armed"))]
 #[inline(always)]
 pub fn reached(_: usize) {}

@@ -1,11 +1,11 @@
 //! The table of all points.
 
-/// A step that can be named.
+/// A named step of a daemon.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Point {
-    /// Process (or shared part), part, step.
+    /// The name, in the form `process.component.step`. Shared crates use their own prefix.
     pub name: &'static str,
-    /// When it is passed.
+    /// Description of the moment at which the point is reached.
     pub when: &'static str,
 }
 
@@ -13,86 +13,89 @@ const fn point(name: &'static str, when: &'static str) -> Point {
     Point { name, when }
 }
 
-/// Every point, in the order of a task's life and within it of a daemon's.
+/// All points, grouped by daemon and ordered by lifecycle.
 pub const POINTS: &[Point] = &[
     // The master: start.
     point("master.start.recovered", "the registry has been read and the log replayed"),
-    point("master.start.founded", "a new cluster has its identity in the log"),
-    point("master.start.bound", "the port is taken, nothing is served yet"),
-    point("master.start.leading", "about to say that it is ready"),
+    point("master.start.founded", "the id of a new cluster is in the log"),
+    point("master.start.bound", "the port is bound but not served yet"),
+    point("master.start.leading", "the master is about to report readiness"),
     // The master: a round of its loop.
     point("master.input.taken", "an input has been taken from the queue"),
     point("master.input.handled", "the core has handled an input, no effect is carried out"),
     point("master.log.appending", "a round's commands are about to go into the log"),
-    point("master.log.appended", "they are on their way through the log"),
+    point("master.log.appended", "the commands are being replicated"),
     point("master.log.committed", "an entry is committed, not yet applied to the registry"),
-    point("master.registry.applied", "it is applied, nobody has been told"),
+    point("master.registry.applied", "the entry is applied but not yet announced"),
     point("master.outbox.released", "messages that waited for the entry are about to leave"),
     point("master.event.sending", "an event is about to go to a framework"),
     point("master.agent.sending", "a message is about to go to an agent"),
     point("master.answer.sending", "a call is about to be answered"),
     // The replicated log and the store, in master and agent.
     point("raft.persisting", "raft's entries are about to be written"),
-    point("raft.persisted", "they are on the disk, nothing is delivered"),
+    point("raft.persisted", "the entries are on disk but not yet delivered"),
     point("agent.records.writing", "a round's records are about to be written"),
-    point("agent.records.written", "they are written, what depends on them has not happened"),
-    point("agent.records.synced", "records that had to be on the disk are there"),
-    point("store.logged", "a batch is in the write-ahead log, its writer does not know"),
+    point("agent.records.written", "the records are written; dependent effects have not run"),
+    point("agent.records.synced", "records that must be durable are on disk"),
+    point("store.logged", "a batch is in the write-ahead log; the writer is not notified yet"),
     point("store.syncing", "the log is about to be forced to the disk"),
-    point("store.synced", "it is on the disk, nobody has been told"),
+    point("store.synced", "the log is on disk; writers are not notified yet"),
     // The agent: start.
     point("agent.start.records_read", "the records have been read"),
-    point("agent.start.launcher_connected", "there is a launcher, old or new"),
-    point("agent.start.containers_listed", "launcher and control groups have been looked at"),
-    point("agent.start.recovered", "the plan of what follows is made, nothing is carried out"),
-    point("agent.start.serving", "about to say that it is ready"),
+    point(
+        "agent.start.launcher_connected",
+        "the agent is connected to an existing or new launcher",
+    ),
+    point("agent.start.containers_listed", "the launcher's containers and the cgroups are listed"),
+    point("agent.start.recovered", "recovery is planned but not yet carried out"),
+    point("agent.start.serving", "the agent is about to report readiness"),
     // The agent: its link to the master.
-    point("agent.link.up", "the stream to a master stands"),
+    point("agent.link.up", "the stream to a master is established"),
     point("agent.master.received", "a message of the master has arrived"),
-    point("agent.master.handled", "the core has handled it, nothing is carried out"),
+    point("agent.master.handled", "the core has handled the message; no effect has run"),
     point("agent.master.sending", "a message is about to go to the master"),
     point("agent.registered", "the master has admitted the agent"),
     // The agent: a task's launch.
-    point("agent.launch.recorded", "the launch is written down, nothing is made"),
-    point("agent.launch.sandboxed", "the sandbox is there"),
-    point("agent.launch.fetched", "what the task wants fetched is there"),
-    point("agent.launch.grouped", "the control groups are there, without limits"),
+    point("agent.launch.recorded", "the launch is checkpointed; nothing is created yet"),
+    point("agent.launch.sandboxed", "the sandbox is created"),
+    point("agent.launch.fetched", "the task's URIs are fetched"),
+    point("agent.launch.grouped", "the cgroups are created, without limits"),
     point("agent.launch.limited", "the limits are set"),
-    point("agent.launch.admitted", "the kernel counts and guards"),
-    point("agent.launch.exit_file", "the exit file is there"),
-    point("agent.launch.asking", "the launcher is about to be asked"),
-    point("agent.launch.asked", "the request is with the launcher"),
-    point("agent.launch.started", "the launcher has told that the command runs"),
+    point("agent.launch.admitted", "eBPF accounting and access control are active"),
+    point("agent.launch.exit_file", "the exit file is created"),
+    point("agent.launch.asking", "the request is about to be sent to the launcher"),
+    point("agent.launch.asked", "the request has been sent to the launcher"),
+    point("agent.launch.started", "the launcher has reported that the command runs"),
     // The agent: a task's end.
     point("agent.signal.sending", "a signal is about to go to a task"),
-    point("agent.exit.observed", "an ending has been told, not written down"),
-    point("agent.destroy.ordered", "a container is to be taken apart"),
-    point("agent.destroy.killed", "its processes are gone, its control groups are not"),
-    point("agent.destroy.removed", "its control groups are gone, its record is not"),
-    point("agent.destroy.accounted", "it is in the kernel's accounts no more"),
-    point("agent.forget.exit_file", "its record is gone, its exit file is about to go"),
-    point("agent.forget.launcher", "the launcher is about to forget it"),
+    point("agent.exit.observed", "an exit is reported but not yet checkpointed"),
+    point("agent.destroy.ordered", "a container is about to be destroyed"),
+    point("agent.destroy.killed", "the container's processes are gone; its cgroups remain"),
+    point("agent.destroy.removed", "the container's cgroups are gone; its record remains"),
+    point("agent.destroy.accounted", "the container is removed from eBPF accounting"),
+    point("agent.forget.exit_file", "the record is gone; the exit file is about to be removed"),
+    point("agent.forget.launcher", "the launcher is about to forget the container"),
     // The launcher.
-    point("launcher.start.locked", "it is the one launcher of its socket"),
-    point("launcher.start.listening", "the socket is there, the daemon runs"),
+    point("launcher.start.locked", "the launcher holds the lock for its socket"),
+    point("launcher.start.listening", "the launcher listens on its socket"),
     point("launcher.accept", "a connection has been accepted"),
     point("launcher.request.received", "a request has been read"),
-    point("launcher.launch.forking", "a child is about to be made"),
+    point("launcher.launch.forking", "a child is about to be forked"),
     point(
         "launcher.zygote.made",
-        "the zygote has made a child, of which the launcher does not know",
+        "the zygote has forked a child that the launcher does not know yet",
     ),
-    point("launcher.launch.forked", "the child is there and not in the books"),
-    point("launcher.launch.booked", "it is in the books, nobody has been told"),
-    point("launcher.start.reported", "the command runs, nobody has been told"),
-    point("launcher.exit.reaped", "a child has been reaped, nobody has been told"),
-    point("launcher.exit.told", "its ending has been told"),
+    point("launcher.launch.forked", "the child exists but is not yet recorded"),
+    point("launcher.launch.booked", "the child is recorded but not yet reported"),
+    point("launcher.start.reported", "the command runs; its start is not yet reported"),
+    point("launcher.exit.reaped", "a child is reaped; its exit is not yet reported"),
+    point("launcher.exit.told", "the child's exit has been reported"),
 ];
 
-/// The place of a name in [`POINTS`]. In a `const`, a name that is not there does not compile.
+/// Returns the index of a name in [`POINTS`]. In a `const`, an unknown name is a compile error.
 ///
 /// # Panics
-/// There is no such point.
+/// The name is unknown.
 pub const fn index(name: &str) -> usize {
     let mut at = 0;
     while at < POINTS.len() {
@@ -125,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_one_of_a_kind_and_found() {
+    fn names_are_unique_and_indexed() {
         let names: BTreeSet<&str> = POINTS.iter().map(|point| point.name).collect();
         assert_eq!(names.len(), POINTS.len());
         for (at, point) in POINTS.iter().enumerate() {
@@ -136,7 +139,7 @@ mod tests {
         }
     }
     #[test]
-    fn the_page_has_the_same_table() {
+    fn docs_list_the_same_points() {
         let page = include_str!("../../../docs/kills.md");
         let rows: Vec<&str> = page.lines().filter(|line| line.starts_with("| `")).collect();
         let points = POINTS.iter().map(|point| format!("| `{}` | {} |", point.name, point.when));
