@@ -1,113 +1,116 @@
-//! A connection that was let in, and whether it has requests.
+//! Tracks the requests of an admitted connection.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use mezzo_access::Authenticated;
 use tokio::sync::Notify;
 
-use crate::gate::{ConnectionLimiter, lock};
+use crate::connection_limiter::{ConnectionLimiter, lock};
 
-/// A connection that was let in; leaves when dropped.
+/// An admitted connection. Dropping it frees its slot in the limiter.
 #[derive(Debug)]
 pub(crate) struct Admitted {
-    gate: ConnectionLimiter,
+    limiter: ConnectionLimiter,
     leave: Arc<Notify>,
     authenticated: Authenticated,
-    place: Mutex<Place>,
+    activity: Mutex<Activity>,
 }
 
 #[derive(Debug)]
-struct Place {
+struct Activity {
     /// Requests that have not been answered in full.
     busy: usize,
-    /// The key in the gate's departures, while this connection may be told to go.
-    departure: Option<u64>,
-    /// Requests so far.
+    /// The key in the limiter's eviction queue, while this connection can be evicted.
+    eviction_key: Option<u64>,
+    /// Number of requests received so far.
     requests: u64,
 }
 
 impl Admitted {
-    pub(crate) fn new(gate: ConnectionLimiter) -> Arc<Admitted> {
+    pub(crate) fn new(limiter: ConnectionLimiter) -> Arc<Admitted> {
         let (leave, authenticated) = (Arc::new(Notify::new()), Authenticated::default());
-        let departure = gate.departures(|departures| match gate.needs_authentication() {
-            true => departures.add_unauthenticated(&authenticated, &leave),
-            false => departures.add_idle(&leave),
-        });
-        let place = Mutex::new(Place { busy: 0, departure: Some(departure), requests: 0 });
-        Arc::new(Admitted { gate, leave, authenticated, place })
+        let eviction_key =
+            limiter.eviction_queue(|eviction_queue| match limiter.needs_authentication() {
+                true => eviction_queue.add_unauthenticated(&authenticated, &leave),
+                false => eviction_queue.add_idle(&leave),
+            });
+        let activity =
+            Mutex::new(Activity { busy: 0, eviction_key: Some(eviction_key), requests: 0 });
+        Arc::new(Admitted { limiter, leave, authenticated, activity })
     }
 
-    /// Resolves when this connection must make room.
-    pub(crate) async fn told_to_leave(&self) {
+    /// Resolves when this connection is evicted.
+    pub(crate) async fn evicted(&self) {
         self.leave.notified().await;
     }
 
-    /// A request has come; it is over when the guard is dropped.
+    /// Registers a request, which is active until the guard is dropped.
     pub(crate) fn request(self: &Arc<Self>) -> Busy {
-        let mut place = self.place();
-        place.busy += 1;
-        place.requests += 1;
+        let mut activity = self.activity();
+        activity.busy += 1;
+        activity.requests += 1;
         if !self.is_unauthenticated() {
-            self.stay(&mut place);
+            self.stay(&mut activity);
         }
         Busy { admitted: Arc::clone(self) }
     }
 
     pub(crate) fn is_busy(&self) -> bool {
-        self.place().busy > 0
+        self.activity().busy > 0
     }
 
-    /// Whether this connection has nothing to finish when it is told to go.
+    /// Returns whether this connection can be closed when evicted: it is idle or unauthenticated.
     pub(crate) fn may_leave(&self) -> bool {
         self.is_unauthenticated() || !self.is_busy()
     }
 
-    /// Whether callers have to authenticate and nobody has on this connection.
+    /// Returns whether authentication is required and no caller has authenticated on this connection.
     pub(crate) fn is_unauthenticated(&self) -> bool {
-        self.gate.needs_authentication() && !self.authenticated.is_recorded()
+        self.limiter.needs_authentication() && !self.authenticated.is_recorded()
     }
 
-    /// For the extensions of each request: whoever checks the caller records there that it has authenticated.
+    /// Returns the request extension in which successful authentication is recorded.
     pub(crate) fn authenticated(&self) -> Authenticated {
         self.authenticated.clone()
     }
 
-    /// Requests so far.
+    /// Returns the number of requests received so far.
     pub(crate) fn requests(&self) -> u64 {
-        self.place().requests
+        self.activity().requests
     }
 
-    pub(crate) fn gate(&self) -> &ConnectionLimiter {
-        &self.gate
+    pub(crate) fn limiter(&self) -> &ConnectionLimiter {
+        &self.limiter
     }
 
-    /// Takes this connection out of those that may be told to go.
-    fn stay(&self, place: &mut Place) {
-        if let Some(key) = place.departure.take() {
-            self.gate.departures(|departures| departures.remove(key));
+    /// Removes this connection from the eviction queue.
+    fn stay(&self, activity: &mut Activity) {
+        if let Some(key) = activity.eviction_key.take() {
+            self.limiter.eviction_queue(|eviction_queue| eviction_queue.remove(key));
         }
     }
 
-    /// Notes that this connection has no request any more.
-    fn settle(&self, place: &mut Place) {
-        self.stay(place);
-        let departure = self.gate.departures(|departures| departures.add_idle(&self.leave));
-        place.departure = Some(departure);
+    /// Queues this connection for eviction as idle.
+    fn settle(&self, activity: &mut Activity) {
+        self.stay(activity);
+        let eviction_key =
+            self.limiter.eviction_queue(|eviction_queue| eviction_queue.add_idle(&self.leave));
+        activity.eviction_key = Some(eviction_key);
     }
 
-    fn place(&self) -> MutexGuard<'_, Place> {
-        lock(&self.place)
+    fn activity(&self) -> MutexGuard<'_, Activity> {
+        lock(&self.activity)
     }
 }
 
 impl Drop for Admitted {
     fn drop(&mut self) {
-        self.stay(&mut self.place());
-        self.gate.left();
+        self.stay(&mut self.activity());
+        self.limiter.left();
     }
 }
 
-/// A request under way.
+/// Guard of an active request.
 #[derive(Debug)]
 pub(crate) struct Busy {
     admitted: Arc<Admitted>,
@@ -115,10 +118,10 @@ pub(crate) struct Busy {
 
 impl Drop for Busy {
     fn drop(&mut self) {
-        let mut place = self.admitted.place();
-        place.busy -= 1;
-        if place.busy == 0 && !self.admitted.is_unauthenticated() {
-            self.admitted.settle(&mut place);
+        let mut activity = self.admitted.activity();
+        activity.busy -= 1;
+        if activity.busy == 0 && !self.admitted.is_unauthenticated() {
+            self.admitted.settle(&mut activity);
         }
     }
 }

@@ -7,10 +7,10 @@ use std::time::Duration;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::budget::{Budget, Busy, Charge};
-use crate::lent::Loan;
+use crate::stalled_bodies::Loan;
 
-/// Number of bytes of a body that have to arrive within the time limit, again and again. So the limit follows the speed of the
-/// last part: a fast beginning earns no time for a slow end.
+/// Number of body bytes that must arrive within each timeout period. The timer restarts after each part, so a
+/// fast start earns no time for a slow end.
 pub(crate) const PART: usize = 256 * 1024;
 
 /// A body, or a message of a gRPC stream, that has not arrived in full.
@@ -19,17 +19,17 @@ pub(crate) struct Arrival {
     budget: Budget,
     time: Duration,
     charge: Charge,
-    /// Has the charge while the next bytes are awaited.
+    /// Holds the charge while waiting for the next bytes.
     loan: Option<Loan>,
-    /// When the current part began, and how many bytes of it have arrived.
+    /// Start time of the current part, and its number of received bytes.
     since: Instant,
     part: usize,
     deadline: Pin<Box<Sleep>>,
 }
 
-/// Why a body is not awaited any longer.
+/// Reason why reading a body was aborted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum GivenUp {
+pub(crate) enum AbortReason {
     /// A part did not arrive in time.
     Slow,
     /// The body had stalled, and another request needed its memory.
@@ -44,11 +44,11 @@ impl Arrival {
         Arrival { budget, time, charge: Charge::default(), loan: None, since, part: 0, deadline }
     }
 
-    /// Resolves when the body is given up. To be polled only while its next bytes are awaited.
-    pub(crate) fn poll_given_up(&mut self, context: &mut Context<'_>) -> Poll<GivenUp> {
+    /// Resolves when the body is aborted. Poll this only while waiting for more bytes.
+    pub(crate) fn poll_given_up(&mut self, context: &mut Context<'_>) -> Poll<AbortReason> {
         match &self.loan {
             Some(loan) if loan.poll_taken(context).is_ready() => {
-                return Poll::Ready(GivenUp::Displaced);
+                return Poll::Ready(AbortReason::Displaced);
             }
             None if self.charge.held() > 0 => {
                 let charge = std::mem::take(&mut self.charge);
@@ -56,13 +56,13 @@ impl Arrival {
             }
             _ => {}
         }
-        self.deadline.as_mut().poll(context).map(|()| GivenUp::Slow)
+        self.deadline.as_mut().poll(context).map(|()| AbortReason::Slow)
     }
 
-    /// Notes that `bytes` have arrived, which may be none.
-    pub(crate) fn received(&mut self, bytes: usize) -> Result<(), GivenUp> {
+    /// Records that `bytes` bytes have arrived; zero is allowed.
+    pub(crate) fn received(&mut self, bytes: usize) -> Result<(), AbortReason> {
         if let Some(loan) = self.loan.take() {
-            self.charge = loan.recover().ok_or(GivenUp::Displaced)?;
+            self.charge = loan.recover().ok_or(AbortReason::Displaced)?;
         }
         self.part += bytes;
         if self.part >= PART {
@@ -72,7 +72,7 @@ impl Arrival {
         Ok(())
     }
 
-    /// Charges for `bytes` that have arrived so far. If there is no room, waits a moment for it.
+    /// Grows the charge to `bytes`, the total received so far. Waits briefly if the budget is exhausted.
     pub(crate) async fn grow(&mut self, bytes: usize) -> Result<(), Busy> {
         self.charge.grow(&self.budget, bytes).await
     }

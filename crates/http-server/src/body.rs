@@ -1,4 +1,4 @@
-//! Reading a request's body, and giving an answer's, within limits.
+//! Request and response bodies with size, time and memory limits.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -12,7 +12,7 @@ use http::{HeaderMap, StatusCode, header};
 use http_body_util::BodyExt;
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
 
-use crate::arrival::{Arrival, GivenUp, PART};
+use crate::arrival::{AbortReason, Arrival, PART};
 use crate::budget::{Budget, Busy, Charge};
 use crate::limits::Limits;
 
@@ -20,7 +20,7 @@ use crate::limits::Limits;
 #[derive(Debug)]
 pub struct Received {
     pub bytes: Bytes,
-    /// Keep it as long as anything made of the body is kept.
+    /// The body's memory charge. Keep it as long as any data derived from the body.
     pub charge: Arc<Charge>,
 }
 
@@ -34,7 +34,7 @@ impl Received {
     }
 }
 
-/// Why a body was not read.
+/// Failure to read a body.
 #[derive(Debug, thiserror::Error)]
 pub enum BodyRefusal {
     #[error("the body has more than {limit} bytes, which is the limit")]
@@ -56,7 +56,7 @@ pub enum BodyRefusal {
 }
 
 impl BodyRefusal {
-    /// The code that the peer is told.
+    /// Returns the HTTP status for the response.
     pub fn status(&self) -> StatusCode {
         match self {
             BodyRefusal::TooLong { .. } => StatusCode::PAYLOAD_TOO_LARGE,
@@ -72,8 +72,8 @@ impl BodyRefusal {
 /// Reads a body to its end.
 ///
 /// # Errors
-/// It has more than `limit` bytes, does not arrive in time, there is no memory for it, or the peer broke
-/// off; see [`BodyRefusal::status`].
+/// The body exceeds `limit` bytes or times out, the memory budget is exhausted, or the peer aborts. See
+/// [`BodyRefusal::status`].
 pub async fn read_body(
     headers: &HeaderMap,
     mut body: Body,
@@ -89,15 +89,15 @@ pub async fn read_body(
     }
     let mut arrival = Arrival::new(limits.body, budget.clone());
     let given_up = |why, received| match why {
-        GivenUp::Slow => BodyRefusal::TooSlow { received, time: limits.body },
-        GivenUp::Displaced => BodyRefusal::Displaced { received },
+        AbortReason::Slow => BodyRefusal::TooSlow { received, time: limits.body },
+        AbortReason::Displaced => BodyRefusal::Displaced { received },
     };
     let mut first: Option<Bytes> = None;
     let mut whole = BytesMut::new();
     loop {
         let received = first.as_ref().map_or(whole.len(), Bytes::len);
         let frame = match body.is_end_stream() {
-            // All of it has arrived, and the request waits for its place.
+            // The whole body has arrived, and the request is waiting for a response slot.
             true => body.frame().await,
             // Cancel-safe: a frame is received or it is not.
             false => tokio::select! {
@@ -136,10 +136,10 @@ pub async fn read_body(
     Ok(Received { bytes, charge: Arc::new(arrival.into_charge()) })
 }
 
-/// An answer that counts as memory until it has been sent.
+/// Returns a response body that is charged to `budget` until it has been sent.
 ///
 /// # Errors
-/// It is large, and others hold too much.
+/// The budget is exhausted.
 pub fn answer_body(bytes: Bytes, budget: &Budget) -> Result<Body, Busy> {
     let charge = budget.charge(bytes.len())?;
     Ok(Body::new(Charged { bytes: Some(bytes), _charge: charge }))
@@ -150,7 +150,7 @@ struct Charged {
     _charge: Charge,
 }
 
-/// Pieces of an answer: hyper keeps a piece until all of it has been sent.
+/// Size of a response chunk. hyper keeps a chunk in memory until it is fully sent.
 const PIECE: usize = 64 * 1024;
 
 impl HttpBody for Charged {
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_announced_too_long_is_not_even_read() {
+    async fn rejects_excessive_content_length_without_reading() {
         let headers = HeaderMap::from_iter([(header::CONTENT_LENGTH, "101".parse().unwrap())]);
         let body = Body::from("never looked at");
         let read = read_body(&headers, body, 100, &LIMITS, &Budget::new(0)).await;
@@ -224,13 +224,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_body_that_does_not_come_is_given_up() {
+    async fn missing_body_times_out() {
         let never = futures::stream::pending::<Result<Frame<Bytes>, std::io::Error>>();
         let error = read(Body::new(http_body_util::StreamBody::new(never)), 10).await.unwrap_err();
         assert_eq!(error.status(), StatusCode::REQUEST_TIMEOUT, "{error}");
     }
 
-    /// Eight uploads that stalled shortly before their end once kept out all large requests for a quarter of an hour.
+    /// Regression test: eight uploads that stalled near their end blocked all large requests for 15 minutes.
     #[tokio::test]
     async fn stalled_bodies_make_room_for_other_requests() {
         let budget = Budget::new(512 * 1024);

@@ -1,4 +1,4 @@
-//! Memory that large requests and answers share. What is small is free.
+//! The memory budget shared by large requests and responses. Small bodies are not charged.
 
 use std::sync::Arc;
 use std::task::Waker;
@@ -7,18 +7,18 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 
-use crate::lent::{Lent, Loan};
 use crate::limits::FREE_BYTES;
+use crate::stalled_bodies::{Lent, Loan};
 
-/// Counted in pages, since a semaphore counts in 32 bits.
+/// Unit of accounting. A semaphore acquires at most `u32::MAX` permits, too few to count bytes.
 const PAGE: usize = 4096;
 
-/// How long a body waits for memory, and how often it looks. Others finish meanwhile, or have stalled for long enough to be
-/// given up.
+/// Maximum wait for memory, and the polling interval. Meanwhile other bodies finish, or stall long enough to be
+/// aborted.
 const WAIT: Duration = Duration::from_secs(1);
 const LOOK: Duration = Duration::from_millis(25);
 
-/// So many bytes for all large requests and answers. Clones share them.
+/// A memory budget for all large requests and responses, shared by its clones.
 #[derive(Debug, Clone)]
 pub struct Budget {
     pages: Arc<Semaphore>,
@@ -36,7 +36,7 @@ pub struct Charge {
 /// The budget is spent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "requests and answers that are under way hold {of} bytes of memory, which is the limit; try again"
+    "requests and responses in progress have reached the limit of {of} bytes of memory; try again"
 )]
 pub struct Busy {
     of: usize,
@@ -47,10 +47,10 @@ impl Budget {
         Budget { pages: Arc::new(Semaphore::new(bytes / PAGE)), bytes, lent: Lent::default() }
     }
 
-    /// Takes `bytes`, at once or not at all. If there is no room, bodies that have stalled are given up.
+    /// Reserves `bytes` without waiting. Aborts stalled bodies if that frees enough memory.
     ///
     /// # Errors
-    /// Others hold too much.
+    /// The budget is exhausted.
     pub fn charge(&self, bytes: usize) -> Result<Charge, Busy> {
         if bytes <= FREE_BYTES {
             return Ok(Charge { bytes, pages: None });
@@ -64,25 +64,26 @@ impl Budget {
         Ok(Charge { bytes, pages: Some(taken.map_err(|_| busy)?) })
     }
 
-    /// Lets others take the charge of a body that waits for its peer since `since`. Wakes `reader` if they do.
+    /// Lets other requests reclaim the charge of a body that has been waiting since `since`. Wakes `reader` if
+    /// they do.
     pub(crate) fn lend(&self, charge: Charge, since: Instant, reader: &Waker) -> Loan {
         self.lent.lend(charge, since, reader)
     }
 }
 
 impl Charge {
-    /// Memory that others cannot have because of this charge, in bytes.
+    /// Returns the number of bytes that this charge reserves.
     pub(crate) fn held(&self) -> usize {
         self.pages.as_ref().map_or(0, |pages| pages.num_permits() * PAGE)
     }
 
-    /// Grows to `bytes` if it is smaller. If there is no room, waits a moment for it.
+    /// Grows the charge to at least `bytes`. Waits briefly if the budget is exhausted.
     ///
     /// # Errors
-    /// Others hold too much; the charge is as before.
+    /// The budget stays exhausted. The charge is unchanged.
     pub(crate) async fn grow(&mut self, budget: &Budget, bytes: usize) -> Result<(), Busy> {
         if bytes > self.bytes {
-            // Doubled, so that a body which comes in small pieces is charged for a few times only.
+            // Double the charge, so that a body with many small chunks is charged only a few times.
             let larger = bytes.max(2 * self.bytes);
             let end = Instant::now() + WAIT;
             *self = loop {
@@ -102,7 +103,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_is_large_is_charged_until_it_is_dropped() {
+    async fn large_charge_is_held_until_dropped() {
         let budget = Budget::new(1024 * 1024);
         let first = budget.charge(700_000).expect("room");
         let error = budget.charge(700_000).expect_err("no room");

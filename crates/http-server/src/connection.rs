@@ -1,7 +1,7 @@
-//! A socket that does not wait for its peer for ever.
+//! A socket with read and write timeouts.
 //!
-//! hyper's own time limit for heads is not used: it runs between requests as well, and not before
-//! the protocol is known, so that a peer which sends nothing at all would never be overdue.
+//! hyper's header timeout is not used. It also runs between requests, and starts only once the protocol is
+//! known, so a peer that sends nothing would never time out.
 
 use std::io;
 use std::pin::Pin;
@@ -17,20 +17,20 @@ use crate::admitted::Admitted;
 use crate::control_frames::ControlFrames;
 use crate::limits::Limits;
 use crate::metered_socket::MeteredSocket;
-use crate::unread::{Counted, UnreadOf};
+use crate::unread::{ConnectionMemory, Counted};
 
-/// What HTTP/2 connections begin with: enough of it to tell.
+/// Start of the HTTP/2 preface; long enough to detect the protocol.
 const HTTP2: &[u8] = b"PRI * H";
 
-/// Memory of an incomplete request that is not counted: what hyper takes for a usual one.
+/// Memory of an incomplete request that is not counted; hyper needs this much for a typical request.
 const FREE_HEAD_BYTES: usize = 16 * 1024;
 
-/// Told to an HTTP/1.1 peer whose request does not come to an end.
+/// Response to an HTTP/1.1 request that times out.
 const TIMEOUT: &[u8] = b"HTTP/1.1 408 Request Timeout\r\nConnection: close\r\n\
     Content-Type: text/plain; charset=utf-8\r\nContent-Length: 36\r\n\r\n\
     the request took too long to arrive\n";
 
-/// Plain or encrypted.
+/// A plaintext or TLS stream.
 pub(crate) type Wire = Either<MeteredSocket, Box<TlsStream<MeteredSocket>>>;
 
 #[derive(Debug)]
@@ -42,23 +42,23 @@ pub(crate) struct Connection {
     control_frames: ControlFrames,
     read_deadline: Deadline,
     write_deadline: Deadline,
-    memory: Arc<UnreadOf>,
-    /// Memory of a request of which the rest is awaited.
+    memory: Arc<ConnectionMemory>,
+    /// Memory held by an incomplete request.
     incomplete: Option<Counted>,
 }
 
 #[derive(Debug)]
 struct Reading {
-    /// Bytes since the last request, or since the beginning; for telling only whether there were any.
+    /// Bytes received since the last request, or since the connection opened.
     head: usize,
-    /// As much of the first bytes as is needed to tell the protocol.
+    /// The first bytes of the connection, used to detect the protocol.
     first: [u8; HTTP2.len()],
     length: usize,
-    /// Requests when this was looked at last.
+    /// The request count at the last check.
     requests: u64,
 }
 
-/// A timer that exists while it is needed.
+/// A timer that is allocated on first use.
 #[derive(Debug, Default)]
 struct Deadline {
     sleep: Option<Pin<Box<Sleep>>>,
@@ -91,7 +91,7 @@ impl Connection {
         stream: Wire,
         limits: Limits,
         admitted: Arc<Admitted>,
-        memory: Arc<UnreadOf>,
+        memory: Arc<ConnectionMemory>,
     ) -> Connection {
         let reading = Reading { head: 0, first: [0; HTTP2.len()], length: 0, requests: 0 };
         let mut read_deadline = Deadline::default();
@@ -110,8 +110,8 @@ impl Connection {
         }
     }
 
-    /// Counts what hyper holds while it waits for the peer: the part of a request that has come, and `room` for more. Without
-    /// this, peers that begin large requests and never end them could fill the process.
+    /// Counts the memory that hyper holds while waiting for the peer: the partial request plus `room` bytes of
+    /// free buffer. Otherwise peers could exhaust memory with large requests that they never finish.
     fn count_incomplete(&mut self, room: usize) {
         let is_head = !self.admitted.is_busy() && !self.is_http2();
         let bytes = room + if is_head { self.reading.head } else { 0 };
@@ -131,7 +131,7 @@ impl Connection {
         HTTP2.starts_with(&self.reading.first[..self.reading.length])
     }
 
-    /// Sets the deadline that follows from where the connection stands.
+    /// Updates the read deadline from the connection's state.
     fn watch(&mut self) {
         let requests = self.admitted.requests();
         if self.admitted.is_busy() {
@@ -144,9 +144,9 @@ impl Connection {
     }
 
     fn overdue(&mut self, context: &mut Context<'_>, what: &'static str) -> io::Error {
-        self.admitted.gate().count_overdue();
+        self.admitted.limiter().count_overdue();
         if self.reading.head > 0 && !self.is_http2() && !self.admitted.is_busy() {
-            // A courtesy: nothing has been answered, so that this is not in the middle of anything.
+            // Best effort. No response is in progress, so this write cannot corrupt a response.
             let _ = Pin::new(&mut self.stream).poll_write(context, TIMEOUT);
         }
         io::Error::new(io::ErrorKind::TimedOut, what)
@@ -182,10 +182,10 @@ impl AsyncRead for Connection {
         let first = reading.head == 0;
         reading.head = reading.head.saturating_add(new.len());
         if this.may_be_http2() && this.control_frames.received(Instant::now(), new) {
-            this.admitted.gate().count_overdue();
+            this.admitted.limiter().count_overdue();
             return Poll::Ready(Err(io::Error::other("the peer sends too many control frames")));
         }
-        // On HTTP/2 there is more than heads: answers to pings, for one.
+        // On HTTP/2, new bytes need not start a request: they may acknowledge a ping, for example.
         let begins = first && this.admitted.requests() > 0 && !this.is_http2();
         if begins && !this.admitted.is_busy() {
             this.read_deadline.start(Instant::now() + this.limits.head);
@@ -201,7 +201,7 @@ impl Connection {
         }
     }
 
-    /// What a write came to: a peer that takes nothing runs out of time.
+    /// Applies the write timeout to the result of a write.
     fn wrote<T>(
         &mut self,
         context: &mut Context<'_>,
@@ -215,7 +215,7 @@ impl Connection {
             self.write_deadline.start(Instant::now() + self.limits.peer);
         }
         if self.write_deadline.poll(context).is_ready() {
-            self.admitted.gate().count_overdue();
+            self.admitted.limiter().count_overdue();
             let error = io::Error::new(io::ErrorKind::TimedOut, "the peer does not read");
             return Poll::Ready(Err(error));
         }
@@ -265,20 +265,21 @@ mod tests {
     use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
-    use crate::gate::ConnectionLimiter;
+    use crate::connection_limiter::ConnectionLimiter;
     use crate::unread::Unread;
 
     #[tokio::test]
-    async fn a_peer_that_takes_nothing_runs_out_of_time() {
+    async fn write_times_out_if_peer_does_not_read() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let peer = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (stream, _) = listener.accept().await.unwrap();
-        let gate = ConnectionLimiter::new(8, false);
+        let limiter = ConnectionLimiter::new(8, false);
         let limits = Limits { peer: Duration::from_millis(100), ..Limits::new(8) };
-        let (memory, admitted) = (Unread::new(limits.unread).connection(), gate.admit().unwrap());
+        let (memory, admitted) =
+            (Unread::new(limits.unread).connection(), limiter.admit().unwrap());
         let stream = MeteredSocket::new(stream, Arc::clone(&admitted), Arc::clone(&memory));
         let mut connection = Connection::new(Either::Left(stream), limits, admitted, memory);
-        // Without the kernel's own limit on this socket: the one under test is alone.
+        // This socket has no TCP user timeout, so only the write timeout can fire.
         let error = loop {
             match connection.write(&[7; 64 * 1024]).await {
                 Ok(_) => {}
@@ -287,7 +288,7 @@ mod tests {
         };
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
         assert_eq!(error.to_string(), "the peer does not read");
-        assert_eq!(gate.overdue(), 1);
+        assert_eq!(limiter.overdue(), 1);
         drop(peer);
     }
 }

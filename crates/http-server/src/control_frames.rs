@@ -1,12 +1,12 @@
-//! HTTP/2 frames that ask for work and carry nothing: pings, settings, priorities and the like.
+//! Rate limit for HTTP/2 control frames, such as pings, settings and priorities.
 //!
-//! h2 limits resets, headers and empty data, but answers every ping. Thousands of small frames in each packet keep a processor
-//! busy for a peer that has no credentials yet, and everybody else waits. Honest peers send such frames for what they receive:
-//! an update of the window for each few kilobytes, a ping to measure the way. So each connection may send some at any time, and
-//! more for what it was sent.
+//! h2 limits resets, headers and empty data frames, but answers every ping. An unauthenticated peer can occupy
+//! a CPU with thousands of small frames per packet. Legitimate peers send control frames in proportion to the
+//! data they receive: a window update every few kilobytes, or a ping to measure the round trip. Each connection
+//! therefore has a base rate, plus an allowance for the bytes sent to it.
 //!
-//! Clients of gRPC update the windows of stream and connection with each call, before they have received anything, and again with
-//! each message that they receive, however small. Those frames are free.
+//! gRPC clients update the stream and connection windows at the start of each call, and again for each message
+//! they receive, however small. These frames are not counted.
 
 use std::time::Duration;
 
@@ -15,31 +15,32 @@ use tokio::time::Instant;
 /// Frames that a connection may send at once.
 const BURST: u64 = 1000;
 
-/// Frames that are allowed anew with each second.
+/// Number of frames added to the allowance each second.
 const PER_SECOND: u64 = 100;
 
-/// Bytes sent to the peer that allow it one more frame. The answer to a ping has 17.
+/// Number of bytes sent to the peer that earn it one frame. A ping acknowledgement has 17 bytes.
 const BYTES_PER_FRAME: u64 = 64;
 
-/// Bytes sent to the peer that allow it one more update of a window. The smallest message has 16, and two updates answer it.
+/// Number of bytes sent to the peer that earn it one window update. The smallest message has 16 bytes and
+/// causes two updates.
 const BYTES_PER_UPDATE: u64 = 8;
 
-/// Frames that time and bytes allow at most before they are used.
+/// Maximum allowance that a connection can accumulate.
 const SAVED_MAX: u64 = 10_000;
 
 /// Length of the preface that begins every HTTP/2 connection.
 const PREFACE_BYTES: usize = 24;
 
-/// Length, type, flags and stream.
+/// Size of a frame header: length, type, flags and stream id.
 const HEAD_BYTES: usize = 9;
 
-/// RFC 9113, section 6.
+/// Frame types (RFC 9113, section 6).
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const WINDOW_UPDATE: u8 = 8;
 const CONTINUATION: u8 = 9;
 
-/// Updates of windows that each request allows.
+/// Number of window updates that each request earns.
 const UPDATES_PER_REQUEST: u64 = 2;
 
 /// Counts the control frames of one connection.
@@ -51,11 +52,11 @@ pub(crate) struct ControlFrames {
     /// Bytes until the next head begins.
     skip: usize,
     allowed: u64,
-    /// Updates of windows that requests allow beside those.
+    /// Allowance for window updates, in addition to `allowed`.
     allowed_updates: u64,
-    /// Bytes sent to the peer that have not allowed a frame yet.
+    /// Bytes sent to the peer that have not yet been credited to `allowed`.
     sent: u64,
-    /// Up to when time has been counted.
+    /// The time up to which `allowed` has been refilled.
     since: Instant,
 }
 
@@ -78,7 +79,7 @@ impl ControlFrames {
         self.allow_updates(bytes as u64 / BYTES_PER_UPDATE);
     }
 
-    /// Looks through what the peer sent. Returns whether it has sent too many control frames.
+    /// Scans received bytes. Returns whether the peer has exceeded the limit.
     pub(crate) fn received(&mut self, now: Instant, mut bytes: &[u8]) -> bool {
         while !bytes.is_empty() {
             let skipped = self.skip.min(bytes.len());
@@ -117,7 +118,7 @@ impl ControlFrames {
         self.allowed_updates = self.allowed_updates.saturating_add(count).min(SAVED_MAX);
     }
 
-    /// Uses up one frame, if one is allowed.
+    /// Takes one frame from the allowance. Returns `false` if the allowance is used up.
     fn take(&mut self, now: Instant) -> bool {
         if self.allowed == 0 {
             let seconds = now.duration_since(self.since).as_secs();
@@ -153,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_is_noticed_however_it_is_cut() {
+    fn detects_flood_at_any_chunk_size() {
         let now = Instant::now();
         let flood = frame(PING, 8).repeat(BURST as usize + 1);
         for size in [1, 7, 16, 17, flood.len()] {
@@ -165,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_and_their_bodies_are_no_control_frames() {
+    fn does_not_count_headers_or_data() {
         let now = Instant::now();
         let mut frames = connection(now);
         for (kind, payload) in [(HEADERS, 100), (DATA, 16_384), (CONTINUATION, 1)] {
@@ -174,7 +175,7 @@ mod tests {
         assert!(!frames.received(now, &frame(PING, 8).repeat(BURST as usize)));
     }
 
-    /// A framework with 1200 calls at once lost its connection.
+    /// Regression test: a framework with 1200 concurrent calls lost its connection.
     #[test]
     fn many_calls_of_grpc_may_begin_at_once() {
         let now = Instant::now();
@@ -192,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn time_and_answers_allow_more() {
+    fn allowance_grows_with_time_and_sent_bytes() {
         let now = Instant::now();
         let mut frames = connection(now);
         assert!(!frames.received(now, &frame(PING, 8).repeat(BURST as usize)));

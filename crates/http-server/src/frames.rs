@@ -1,5 +1,5 @@
-//! The body of a gRPC request: messages, each with five bytes before it that announce its length.
-//! tonic bounds their size; what it leaves out is time, and the memory of all of them together.
+//! Time and memory limits for gRPC request bodies, which consist of messages with a five-byte length prefix.
+//! tonic limits the size of each message, but not its duration or the total memory.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -8,15 +8,14 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use tonic::Status;
 
-use crate::arrival::{Arrival, GivenUp};
+use crate::arrival::{AbortReason, Arrival};
 use crate::budget::{Budget, Charge};
 use crate::limits::Limits;
 
-/// Bytes before a message: whether it is compressed, and its length.
+/// Size of the message prefix: the compression flag and the length.
 const HEADER: usize = 5;
 
-/// Passes a body on while its messages come in time, the first one above all, and while there is memory
-/// for the large ones.
+/// A body that fails if the first message or a partial message times out, or if the memory budget is exhausted.
 #[derive(Debug)]
 pub(crate) struct Frames<B = Incoming> {
     body: B,
@@ -25,17 +24,17 @@ pub(crate) struct Frames<B = Incoming> {
     progress: Progress,
     /// The message that is awaited. `None` between messages.
     arrival: Option<Arrival>,
-    /// Of messages that have arrived in full and that the reader takes over.
+    /// The charge of the last complete message, held until the reader polls again.
     arrived: Charge,
 }
 
-/// Where in the messages the body stands.
+/// The position in the current message.
 #[derive(Debug, Default)]
 struct Progress {
     header: [u8; HEADER],
-    /// Bytes of the header that are there.
+    /// Number of header bytes received.
     filled: usize,
-    /// Bytes that are missing of the message whose header is complete.
+    /// Number of message bytes still to come after a complete header.
     missing: u64,
 }
 
@@ -46,7 +45,7 @@ impl<B> Frames<B> {
         Frames { body, limits, budget, progress, arrival, arrived }
     }
 
-    /// Follows the messages in what has come.
+    /// Tracks message boundaries in the received bytes.
     fn follow(&mut self, mut bytes: &[u8]) -> Result<(), Status> {
         if let Some(arrival) = &mut self.arrival {
             arrival.received(bytes.len()).map_err(given_up)?;
@@ -84,10 +83,10 @@ impl<B> Frames<B> {
     }
 }
 
-fn given_up(why: GivenUp) -> Status {
+fn given_up(why: AbortReason) -> Status {
     Status::deadline_exceeded(match why {
-        GivenUp::Slow => "the message took too long to arrive",
-        GivenUp::Displaced => {
+        AbortReason::Slow => "the message took too long to arrive",
+        AbortReason::Displaced => {
             "the message stalled, and other requests needed the memory that it held; send it again"
         }
     })
@@ -106,7 +105,7 @@ where
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let this = &mut *self;
-        // The reader wants more: it has taken over what came before.
+        // The reader polls again, so it has consumed the previous message.
         this.arrived = Charge::default();
         let frame = match Pin::new(&mut this.body).poll_frame(context) {
             Poll::Ready(frame) => frame,
@@ -176,7 +175,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn messages_pass_in_whatever_pieces_they_come() {
+    async fn passes_messages_at_any_chunk_size() {
         let all = [message(0), message(3), message(700_000), message(1), message(800_000)].concat();
         for size in [1, 5, 1000, all.len()] {
             let pieces = all.chunks(size).map(<[u8]>::to_vec).collect();
@@ -188,19 +187,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_first_message_and_every_begun_one_must_come() {
+    async fn first_and_partial_messages_time_out() {
         let late = Some(tonic::Code::DeadlineExceeded);
         assert_eq!(code(frames(vec![], true)).await, late);
         assert_eq!(code(frames(vec![message(3), vec![0, 0]], true)).await, late);
         assert_eq!(code(frames(vec![message(3), message(3)[..6].to_vec()], true)).await, late);
-        // Between messages there is all the time in the world.
+        // No timeout applies between messages.
         let waiting = code(frames(vec![message(3)], true));
         tokio::time::timeout(Duration::from_millis(200), waiting).await.expect_err("waits");
     }
 
     #[tokio::test]
-    async fn a_stream_keeps_no_memory_that_others_need() {
-        // All of a message, and then only the announcement of one.
+    async fn waiting_stream_releases_memory_to_other_requests() {
+        // First a complete message, then only a message header.
         let announced = [&[0][..], &900_000_u32.to_be_bytes()].concat();
         for (parts, is_given_up) in [(vec![message(900_000)], false), (vec![announced], true)] {
             let mut frames = frames(parts, true);

@@ -1,5 +1,5 @@
-//! Requests that keep a processor busy for long: those with large bodies, and those about the whole cluster. They must not
-//! hold up the threads that everything else runs on, and many of one client must not hold up other clients.
+//! CPU-intensive requests, such as large bodies and queries about the whole cluster. They must not block the
+//! runtime's threads, and one client must not starve other clients.
 
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
@@ -9,7 +9,7 @@ use mezzo_access::Authenticated;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{JoinError, spawn_blocking};
 
-/// Bodies from this size on take some 10 ms to parse.
+/// Minimum size of a large body. Parsing this much takes about 10 ms.
 const LARGE_BODY: usize = 1024 * 1024;
 
 static LARGE_BODIES: HeavyWork = HeavyWork::new();
@@ -19,19 +19,19 @@ tokio::task_local! {
     static CONNECTION: Connection;
 }
 
-/// Places of principals whose requests wait for heavy work or do it.
+/// Semaphores of the principals that have heavy work queued or running.
 static PRINCIPALS: LazyLock<Mutex<HashMap<Arc<str>, Arc<Semaphore>>>> =
     LazyLock::new(Mutex::default);
 
-/// What the requests of one connection share.
+/// State shared by the requests of one connection.
 #[derive(Debug, Clone)]
 pub(crate) struct Connection {
     turn: Arc<Semaphore>,
     authenticated: Authenticated,
 }
 
-/// Heavy work of one kind. It gets half of the processors, so that the daemon keeps the others. Each connection gets one of
-/// these, and each principal half of them: a client can open any number of connections.
+/// A pool for one kind of CPU-intensive work, limited to half of the CPUs. A connection may use one slot. A
+/// principal may use half of the slots, because a client can open any number of connections.
 #[derive(Debug)]
 pub struct HeavyWork {
     places: LazyLock<Semaphore>,
@@ -43,17 +43,17 @@ impl HeavyWork {
         Self { places: LazyLock::new(|| Semaphore::new(part_of_processors(2))) }
     }
 
-    /// Works on a thread of its own when it is this request's turn. What has begun is finished, also if the client hangs up.
+    /// Waits for a slot and runs `work` on a blocking thread. Started work finishes even if the client disconnects.
     ///
     /// # Errors
-    /// The work panicked, or the process is ending.
+    /// The work panicked, or the process is shutting down.
     pub async fn run<T: Send + 'static>(
         &'static self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, JoinError> {
-        // In this order a thousand requests of one connection take one place in the queue, not a thousand.
+        // Wait for the connection's turn first, so that each connection has only one entry in the shared queue.
         let turn = wait_for_turn().await;
-        // Never closed.
+        // The semaphore is never closed.
         let place = self.places.acquire().await.ok();
         let work = move || {
             let done = work();
@@ -64,7 +64,7 @@ impl HeavyWork {
     }
 }
 
-/// Returns one processor at least.
+/// Returns the number of CPUs divided by `part`, but at least 1.
 fn part_of_processors(part: usize) -> usize {
     let processors = available_parallelism().map_or(1, usize::from);
     (processors / part).max(1)
@@ -88,8 +88,7 @@ struct Turn {
     _of_principal: Option<OwnedSemaphorePermit>,
 }
 
-/// Waits until it is the turn of this request among those of its connection and its principal. Outside of requests there are no
-/// turns.
+/// Acquires the permits of this request's connection and principal. Returns `None` outside a request.
 async fn wait_for_turn() -> Option<Turn> {
     let connection = CONNECTION.try_with(Connection::clone).ok()?;
     // The semaphores are never closed.
@@ -103,14 +102,14 @@ async fn wait_for_turn() -> Option<Turn> {
 
 fn places_of(principal: &Arc<str>) -> Arc<Semaphore> {
     let mut principals = PRINCIPALS.lock().unwrap_or_else(PoisonError::into_inner);
-    // Others are in use by nobody.
+    // Drop unused semaphores.
     principals.retain(|_, places| Arc::strong_count(places) > 1);
     let places = principals.entry(Arc::clone(principal));
     Arc::clone(places.or_insert_with(|| Arc::new(Semaphore::new(part_of_processors(4)))))
 }
 
-/// Parses the body of a request. A large one is parsed on a thread of its own, and few at a time. `held` is dropped when that
-/// is done, also if the client has hung up: its memory is in use until then.
+/// Parses a request body. Large bodies are parsed on blocking threads, a few at a time. `held` is kept until
+/// parsing ends, even if the client disconnects, because the memory is in use until then.
 pub(crate) async fn parse<B, T>(
     body: B,
     held: impl Send + 'static,
@@ -158,9 +157,9 @@ mod tests {
         assert!(wait_for_turn().await.is_none(), "outside of requests there are no turns");
     }
 
-    /// 36 connections of one principal once kept all others waiting for 20 seconds.
+    /// Regression test: 36 connections of one principal blocked all other clients for 20 seconds.
     #[tokio::test]
-    async fn connections_of_one_principal_share_its_places() {
+    async fn connections_of_one_principal_share_its_slots() {
         let begin = async |principal: &str| {
             let (mut extensions, authenticated) =
                 (http::Extensions::new(), Authenticated::default());

@@ -1,5 +1,5 @@
-//! Answers whose pieces are shared with other answers and with what they were made of. While a peer reads one, its
-//! pieces stay in memory although newer ones have taken their place; a peer that reads slowly must not make that grow.
+//! Responses whose chunks are shared with other responses and with their source. A response keeps its chunks
+//! alive even after the source has replaced them, so the memory held by slow readers must be limited.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -14,28 +14,28 @@ use hyper::body::{Body as HttpBody, Frame, SizeHint};
 
 use crate::budget::{Budget, Busy, Charge};
 
-/// A peer that has read its answer after this time is no burden.
+/// Age after which an unfinished response counts as slow.
 const FAST: Duration = Duration::from_secs(10);
 
-/// Answers under way. Clones share them.
+/// The responses in progress, shared by all clones.
 #[derive(Debug, Clone)]
 pub struct Leases {
     alive: Arc<Mutex<Vec<Weak<Lease>>>>,
-    /// What those who are slow may hold together.
+    /// Maximum total bytes that slow responses may hold.
     bytes: usize,
 }
 
 #[derive(Debug)]
 struct Lease {
-    /// Gone once it was taken back.
+    /// The unsent chunks; `None` after the lease is revoked.
     parts: Mutex<Option<VecDeque<Bytes>>>,
     left: AtomicUsize,
     begun: Instant,
 }
 
-/// Why an answer breaks off in the middle.
+/// The error that aborts a response whose lease was revoked.
 #[derive(Debug, Clone, Copy, thiserror::Error)]
-#[error("the peer read so slowly that the memory of its answer was taken back")]
+#[error("the response was aborted to free memory because the peer read too slowly")]
 struct TakenBack;
 
 impl Leases {
@@ -43,11 +43,11 @@ impl Leases {
         Leases { alive: Arc::default(), bytes }
     }
 
-    /// An answer in pieces, with its length. If those who read slowly hold too much by now, the one that began
-    /// first is broken off.
+    /// Returns a response body of known length made of `parts`. If slow responses hold too much memory, aborts
+    /// the oldest.
     ///
     /// # Errors
-    /// There are too many answers under way.
+    /// The memory budget is exhausted.
     pub fn body(&self, parts: Vec<Bytes>, budget: &Budget) -> Result<Body, Busy> {
         let charge = budget.charge(parts.len() * size_of::<Bytes>())?;
         let bytes = parts.iter().map(Bytes::len).sum();
@@ -65,7 +65,7 @@ impl Leases {
     }
 }
 
-/// `alive` is in the order in which they began.
+/// Revokes the oldest slow leases until the rest hold at most `bytes`. `alive` is ordered by start time.
 fn take_back(alive: &[Weak<Lease>], bytes: usize, fast: Duration) {
     let slow: Vec<Arc<Lease>> = alive
         .iter()
@@ -79,7 +79,7 @@ fn take_back(alive: &[Weak<Lease>], bytes: usize, fast: Duration) {
         }
         held -= lease.left.swap(0, Ordering::Relaxed).min(held);
         *lease.parts.lock().unwrap_or_else(PoisonError::into_inner) = None;
-        tracing::warn!("an answer that was read too slowly was broken off");
+        tracing::warn!("aborted a response that was read too slowly");
     }
 }
 
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_slow_one_that_began_first_is_broken_off() {
+    async fn aborts_oldest_slow_response() {
         let (leases, budget) = (Leases::new(7000), Budget::new(1 << 20));
         let mut first = leases.body(parts(5), &budget).unwrap();
         first.frame().await.unwrap().unwrap();
@@ -153,7 +153,7 @@ mod tests {
             take_back(&alive, 7000, Duration::ZERO);
         }
         let error = first.frame().await.unwrap().unwrap_err();
-        assert!(error.to_string().contains("taken back"), "{error}");
+        assert!(error.to_string().contains("aborted to free memory"), "{error}");
         assert_eq!(second.collect().await.unwrap().to_bytes().len(), 4000);
     }
 }

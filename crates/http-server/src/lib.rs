@@ -1,67 +1,66 @@
-//! One port of a daemon, open to anybody who connects.
+//! The HTTP server of a daemon, hardened against untrusted clients.
 //!
-//! HTTP/1.1 and HTTP/2 are hyper's. What is here is what hyper leaves to others: how many connections
-//! there may be and which goes when there are too many, how long a peer may take, and how much memory
-//! requests and answers may hold. A peer that oversteps loses its connection or gets an error; the
-//! daemon and everybody else go on.
+//! hyper implements HTTP/1.1 and HTTP/2. This crate adds connection limits and eviction, timeouts, and memory
+//! limits for requests and responses. A peer that exceeds a limit is disconnected or gets an error; other
+//! clients are not affected.
 //!
-//! | module | what lives there |
+//! | Module | Contents |
 //! |---|---|
 //! | `limits` | every limit, with its reason |
-//! | `open_files` | room for connections beside the daemon's own files |
-//! | `gate` | how many connections there are, and whether there is room for the next |
-//! | `admitted` | one of them, and whether it has requests |
-//! | `departures` | which one makes room |
-//! | `connection` | a socket that does not wait for its peer for ever |
-//! | `control_frames` | HTTP/2 frames that only make work |
-//! | `serve` | accepting and serving |
-//! | `body` | reading a request's body within limits |
-//! | `arrival` | how long a body may take, and how it loses its memory when it stalls |
-//! | `frames` | the same for messages of gRPC streams |
-//! | `budget` | memory that large requests and answers share |
-//! | `lent` | the part of that memory whose bodies have stalled |
-//! | `unread` | answers that peers do not read |
-//! | `places` | how many answers are made at a time for one connection |
-//! | `heavy` | requests that keep a processor busy for long |
-//! | `long_turns` | connections that always have something to do |
-//! | `leases` | answers in pieces that are shared |
-//! | `query` | the query of an address |
-//! | `web_pages` | which requests of web pages are answered |
-//! | `page_flags` | the flags for that, and the names of a daemon |
+//! | `open_files` | the share of file descriptors for connections |
+//! | `connection_limiter` | the limit on the number of connections |
+//! | `admitted` | request tracking for one connection |
+//! | `eviction` | the order in which connections are evicted |
+//! | `connection` | a socket with timeouts |
+//! | `control_frames` | the rate limit for HTTP/2 control frames |
+//! | `serve` | the accept loop |
+//! | `body` | reading a request body within limits |
+//! | `arrival` | timeouts and memory of incomplete bodies |
+//! | `frames` | timeouts and memory of gRPC messages |
+//! | `budget` | memory shared by large requests and responses |
+//! | `stalled_bodies` | reclaiming memory from stalled bodies |
+//! | `unread` | the memory limit for unread responses |
+//! | `response_slots` | the limit on concurrent responses per connection |
+//! | `heavy` | CPU-intensive requests |
+//! | `busy_connections` | fair scheduling of busy connections |
+//! | `leases` | responses made of shared chunks |
+//! | `query` | query string parsing |
+//! | `web_pages` | protection against DNS rebinding and cross-site requests |
+//! | `page_flags` | the flags for that protection, and the daemon's host names |
 
 mod admitted;
 mod arrival;
 mod body;
 mod budget;
+mod busy_connections;
 mod connection;
+mod connection_limiter;
 mod control_frames;
-mod departures;
+mod eviction;
 mod frames;
-mod gate;
 mod heavy;
 mod leases;
-mod lent;
 mod limits;
 mod log_order;
-mod long_turns;
 mod metered_socket;
 mod open_files;
 mod page_flags;
-mod places;
 mod query;
 mod requests;
+mod response_slots;
 mod serve;
+mod stalled_bodies;
 mod unread;
 mod web_pages;
 
 pub use body::{BodyRefusal, Received, answer_body, read_body};
 pub use budget::{Budget, Busy, Charge};
-pub use gate::ConnectionLimiter;
+pub use busy_connections::Priority;
+pub use connection_limiter::ConnectionLimiter;
 pub use heavy::HeavyWork;
 pub use leases::Leases;
 pub use limits::{FREE_BYTES, Limits, MEMORY_BYTES, PEER_TIMEOUT_MIN};
 pub use log_order::log_order;
-pub use long_turns::Priority;
 pub use open_files::{Share, connections_beside, open_files_at_start, raise_open_files};
 pub use page_flags::PageFlags;
 pub use query::{percent_decoded, query_value};

@@ -2,72 +2,71 @@
 
 use std::time::Duration;
 
-/// Headers together on HTTP/2. Mesos' clients send a few hundred bytes, a token a few thousand.
+/// Maximum total header size on HTTP/2. Mesos clients send a few hundred bytes; a token adds a few thousand.
 pub(crate) const HEAD_BYTES: usize = 64 * 1024;
-/// Request line and headers together on HTTP/1.1. hyper also writes so much of an answer at a time: with 64 KiB the
-/// state of a large cluster took a third longer.
+/// Maximum size of the request line and headers on HTTP/1.1. This is also hyper's write buffer size: with 64
+/// KiB, sending the state of a large cluster took a third longer.
 pub(crate) const HTTP1_BUFFER: usize = 256 * 1024;
-/// Headers of one request.
+/// Maximum number of headers in a request.
 pub(crate) const HEADERS: usize = 100;
 
-/// Requests at a time on one HTTP/2 connection: a process may carry many frameworks or agents.
+/// Maximum number of concurrent requests per HTTP/2 connection. One process may host many frameworks or agents.
 pub(crate) const STREAMS: u32 = 1024;
-/// Answers that are made at a time for one connection. Each takes some 30 KB until it begins, so the other requests wait,
-/// but for their bodies: see `places`.
+/// Maximum number of responses being prepared per connection; each takes about 30 KB. Further requests wait,
+/// but their bodies are still read: see `response_slots`.
 pub(crate) const ANSWERS: usize = 64;
-/// Bytes that a peer may send on one HTTP/2 stream, and on all of a connection, before they are read.
+/// HTTP/2 flow control windows of a stream and of a connection, in bytes.
 pub(crate) const STREAM_WINDOW: u32 = 256 * 1024;
 pub(crate) const CONNECTION_WINDOW: u32 = 1024 * 1024;
-/// Bytes of an answer that wait for an HTTP/2 peer to read; the rest is not made before.
+/// Bytes of a response that are buffered for an HTTP/2 peer. The rest is produced as the peer reads.
 pub(crate) const SEND_BUFFER: usize = 64 * 1024;
-/// Streams that a peer opened and reset before they were looked at; more end the connection.
+/// Maximum number of streams that a peer resets before they are accepted; beyond it the connection is closed.
 pub(crate) const PENDING_RESETS: usize = 32;
-/// Streams that were reset because the peer broke the protocol; more end the connection.
+/// Maximum number of streams reset for protocol errors; beyond it the connection is closed.
 pub(crate) const ERROR_RESETS: usize = 64;
 
-/// How long a peer that is silent is believed to be there, unless an operator says otherwise. Later than the
-/// master's own pings find an agent unreachable (75 s): to it, a broken connection is better news.
+/// Default timeout for an unresponsive peer. Longer than the 75 s after which the master's pings mark an agent
+/// unreachable, because the master treats a closed connection as less serious.
 const PEER: Duration = Duration::from_secs(120);
-/// The least that an operator may say: below, a busy machine is taken for a dead one.
+/// Minimum peer timeout. A lower value would mistake a busy machine for a dead machine.
 pub const PEER_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
-/// Bytes of a request or answer that count for nothing: with this, small requests are served
-/// however much memory large ones hold.
+/// Size up to which a request or response is not charged, so that small requests succeed when the budget is
+/// exhausted.
 pub const FREE_BYTES: usize = 64 * 1024;
-/// Memory that all larger requests and answers of a port hold at a time: two of the largest decoded.
+/// Memory budget for all large requests and responses of a port; enough for two decoded messages of maximum size.
 pub const MEMORY_BYTES: usize = 512 * 1024 * 1024;
 
-/// Memory of all answers that were given to connections and that peers have not taken yet. Beyond it the connection that
-/// holds the most is closed.
+/// Maximum memory of all responses that peers have not read yet. Beyond it, the connection that holds the most
+/// is closed.
 pub(crate) const UNREAD_BYTES: usize = 256 * 1024 * 1024;
 
-/// Waits of the accept loop when the process or the kernel has no more descriptors.
+/// Pause of the accept loop when the process or the kernel runs out of file descriptors.
 pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Between two lines of the log about connections that cannot be accepted, are turned away, or are closed to
-/// make room.
+/// Minimum interval between log lines about failed, refused or evicted connections.
 pub(crate) const REPORT_PAUSE: Duration = Duration::from_secs(10);
 
 /// Limits that differ between ports, or that tests make smaller.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// Connections at a time.
+    /// Maximum number of concurrent connections.
     pub connections: usize,
-    /// From a connection's beginning to its first complete request head, and from the first byte of a
-    /// later head to its end.
+    /// Timeout for a request's headers. Starts on connect for the first request, and at the first byte for
+    /// later requests.
     pub head: Duration,
-    /// Between requests on a connection that has had one.
+    /// Idle timeout between requests.
     pub idle: Duration,
-    /// For each 256 KiB of a body, or of one message of a gRPC stream.
+    /// Timeout for each 256 KiB of a body or gRPC message.
     pub body: Duration,
-    /// A peer that takes or acknowledges nothing of what is sent for so long is gone, and so is one that
-    /// answers no ping (HTTP/2, asked after half of it) or probe (TCP, up to as long again).
+    /// Timeout for a peer that does not read or acknowledge data. Also applies to HTTP/2 pings, which are sent
+    /// after half of this time, and to TCP keepalive, which can take up to twice this time.
     pub peer: Duration,
-    /// Bytes of answers that all peers together may leave unread.
+    /// Maximum total bytes of unread responses.
     pub unread: usize,
 }
 
 impl Limits {
-    /// The usual limits for so many connections.
+    /// Returns the default limits with the given maximum number of connections.
     pub const fn new(connections: usize) -> Limits {
         Limits {
             connections,

@@ -1,4 +1,4 @@
-//! The query of `/logging/toggle`, as libprocess reads it.
+//! Parses the query of `/logging/toggle` like Mesos' libprocess.
 
 use std::time::Duration;
 
@@ -6,11 +6,11 @@ use mezzo_types::parse_duration;
 
 use crate::query_value;
 
-/// `level=1&duration=15mins`: how much is to be logged, and for how long; `None` if neither is there, which asks for
-/// the level.
+/// Parses `level=1&duration=15mins` into a log level and its duration. Returns `None` if both are missing,
+/// which requests the current level.
 ///
 /// # Errors
-/// What is wrong, in a sentence with its line end, as libprocess answers.
+/// The query is invalid. The message ends with a newline, as in libprocess.
 pub fn log_order(query: Option<&str>) -> Result<Option<(u32, Duration)>, String> {
     let (level, duration) = match (query_value(query, "level"), query_value(query, "duration")) {
         (None, None) => return Ok(None),

@@ -1,8 +1,8 @@
-//! Counts what peers send before they have authenticated.
+//! Counts the bytes that peers send before they authenticate.
 //!
-//! A peer can send much that is not complete: the beginning of a TLS handshake, bodies that are just small enough to be read without
-//! a charge, or data for requests that wait for their turn. Thousands of connections with half a megabyte each fill a process. So
-//! all that a stranger has sent counts as held, from the beginning of its requests until all of them are answered.
+//! A peer can make the server buffer a partial TLS handshake, bodies just too small to be charged, or data for
+//! queued requests. Thousands of connections with half a megabyte each would exhaust memory. All bytes from an
+//! unauthenticated peer therefore count as held until all its requests are answered.
 
 use std::io;
 use std::pin::Pin;
@@ -13,25 +13,29 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use crate::admitted::Admitted;
-use crate::unread::{Counted, UnreadOf};
+use crate::unread::{ConnectionMemory, Counted};
 
-/// Bytes that count for nothing: those of a handshake and some requests. More are counted in steps of this size.
+/// Granularity of counting, in bytes. Counts are rounded down, so a handshake and a few requests are free.
 const STEP: usize = 16 * 1024;
 
 #[derive(Debug)]
 pub(crate) struct MeteredSocket {
     stream: TcpStream,
     admitted: Arc<Admitted>,
-    memory: Arc<UnreadOf>,
-    /// Bytes since the last moment without a request.
+    memory: Arc<ConnectionMemory>,
+    /// Bytes received since the connection was last idle.
     received: usize,
-    /// Requests up to that moment.
+    /// The request count when the connection was last idle.
     requests: u64,
     counted: Option<Counted>,
 }
 
 impl MeteredSocket {
-    pub(crate) fn new(stream: TcpStream, admitted: Arc<Admitted>, memory: Arc<UnreadOf>) -> Self {
+    pub(crate) fn new(
+        stream: TcpStream,
+        admitted: Arc<Admitted>,
+        memory: Arc<ConnectionMemory>,
+    ) -> Self {
         Self { stream, admitted, memory, received: 0, requests: 0, counted: None }
     }
 

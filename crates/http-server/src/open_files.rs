@@ -1,4 +1,4 @@
-//! Room for connections beside the daemon's own files.
+//! Divides the open file limit between connections and the daemon's own files.
 
 use std::sync::OnceLock;
 
@@ -6,8 +6,8 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 static AT_START: OnceLock<(u64, u64)> = OnceLock::new();
 
-/// Raises this process' limit of open files to what the system lets it have, and returns that.
-/// Where the limit cannot be read or raised, the one that holds is returned.
+/// Raises the soft limit of open files to the hard limit, if possible. Returns the limit in effect, or the
+/// POSIX minimum if the limit cannot be read.
 pub fn raise_open_files() -> u64 {
     let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) else { return SMALLEST };
     AT_START.get_or_init(|| (soft, hard));
@@ -23,20 +23,20 @@ pub fn raise_open_files() -> u64 {
     }
 }
 
-/// Soft and hard limit of open files before [`raise_open_files`]: what children should have, since
-/// programs that use select(2) break when the soft limit is beyond 1024.
+/// Returns the soft and hard limits from before [`raise_open_files`]. Child processes should get these, because
+/// programs that use select(2) break with a soft limit above 1024.
 pub fn open_files_at_start() -> Option<(u64, u64)> {
     AT_START.get().copied()
 }
 
-/// What POSIX promises every process.
+/// The minimum open file limit that POSIX guarantees.
 const SMALLEST: u64 = 20;
-/// More connections than this are not served, whatever the limit of open files.
+/// Upper bound of the connection limit.
 const MOST: u64 = 65_536;
-/// And fewer than this are no service.
+/// Lower bound of the connection limit.
 const FEWEST: u64 = 8;
 
-/// What part of its open files a daemon gives to connections.
+/// The share of a daemon's open file limit that connections may use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Share {
     /// Three quarters: the rest is for the store's files.
@@ -45,8 +45,8 @@ pub enum Share {
     Half,
 }
 
-/// How many connections a process with so many open files may have; the others are kept for the
-/// daemon itself, which must be able to open what it needs when strangers have taken all the rest.
+/// Returns the connection limit for a given open file limit. The remaining descriptors are reserved, so that
+/// the daemon can still open files during a connection flood.
 pub fn connections_beside(open_files: u64, share: Share) -> usize {
     let connections = match share {
         Share::Most => open_files / 4 * 3,
@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn some_files_are_always_kept() {
+    fn reserves_descriptors_for_daemon() {
         for open_files in [64, 1024, 20_000, 1_048_576] {
             for share in [Share::Most, Share::Half] {
                 let connections = connections_beside(open_files, share) as u64;

@@ -1,4 +1,4 @@
-//! Flags of masters and agents about web pages, and the names that a daemon is known by.
+//! Flags that control browser access to masters and agents, and the host names of a daemon.
 
 use std::net::IpAddr;
 
@@ -9,8 +9,8 @@ use crate::web_pages::PageRules;
 /// Flags that decide which requests of web pages are answered.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct PageFlags {
-    /// More host names by which clients reach this server, such as mesos.example.org,leader.mesos. On connections that
-    /// are not encrypted, requests to other names are refused; addresses, localhost and --hostname are always accepted.
+    /// Additional host names of this server, such as mesos.example.org,leader.mesos. Without TLS, requests for
+    /// other names are refused; IP addresses, localhost and --hostname are always accepted.
     #[arg(
         long,
         alias = "allowed_hosts",
@@ -21,8 +21,8 @@ pub struct PageFlags {
     )]
     pub allowed_hosts: Vec<String>,
 
-    /// Answer requests with `?jsonp=NAME` by a script, as Mesos does. Every web page that somebody opens in a browser can
-    /// then read the answers.
+    /// Enable JSONP responses (`?jsonp=NAME`), as in Mesos. Any web page opened in a browser can then read the
+    /// responses.
     #[arg(long, env = "MEZZO_JSONP", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub jsonp: bool,
 }
@@ -34,13 +34,13 @@ impl PageFlags {
             Ok(authority) => authority.host().to_owned(),
             Err(_) => name.to_owned(),
         });
-        // Nobody reaches a loopback address by the name of the machine.
+        // Clients do not use the machine's name to reach a loopback address.
         let machine = if ip.is_loopback() { Vec::new() } else { machine_names() };
         let names = own.chain(machine).chain(self.allowed_hosts.iter().cloned());
         PageRules::new(names, self.jsonp)
     }
 
-    /// Returns names and values of the flags, as clients are told them.
+    /// Returns the names and values of the flags, for reporting to clients.
     pub fn told(&self) -> impl Iterator<Item = (&'static str, String)> {
         let hosts = self.allowed_hosts.join(",");
         let hosts = (!hosts.is_empty()).then_some(("allowed_hosts", hosts));
@@ -57,15 +57,15 @@ fn host_name(text: &str) -> Result<String, String> {
     }
 }
 
-/// Returns the names that this machine has by its own files. Clients in a network often use them without anybody
-/// having set `--hostname`.
+/// Returns this machine's names according to its local configuration. Clients often use them even if
+/// `--hostname` is not set.
 fn machine_names() -> Vec<String> {
-    // What cannot be read names nothing: `--allowed-hosts` remains.
+    // Ignore unreadable files; the operator can still use `--allowed-hosts`.
     let read = |path| std::fs::read_to_string(path).unwrap_or_default();
     names_in(&read("/proc/sys/kernel/hostname"), &read("/etc/hosts"), &read("/etc/resolv.conf"))
 }
 
-/// Returns the host name, alone and in the domains that `/etc/resolv.conf` searches, and the names beside it in the text of
+/// Returns the host name, the host name in each search domain of `/etc/resolv.conf`, and its aliases in
 /// `/etc/hosts`, such as `127.0.1.1 m1.example.org m1`.
 fn names_in(hostname: &str, hosts: &str, resolver: &str) -> Vec<String> {
     let hostname = hostname.trim();
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_daemon_knows_its_own_names_and_those_it_was_given() {
+    fn accepts_own_and_configured_host_names() {
         let flags = PageFlags { allowed_hosts: vec!["mesos.example".to_owned()], jsonp: false };
         let rules = flags.rules(IpAddr::from([127, 0, 0, 1]), ["m1", "m2:5050"]);
         for (host, is_known) in [("m1", true), ("m2", true), ("mesos.example", true), ("m3", false)]

@@ -1,6 +1,6 @@
-//! The query of a request's address, `path=%2Fa&offset=5`; forms are written the same way.
+//! Parses query strings and URL-encoded forms, such as `path=%2Fa&offset=5`.
 
-/// The first value of a name, decoded; bytes that are no UTF-8 are replaced.
+/// Returns the first value of `name`, decoded. Invalid UTF-8 is replaced.
 pub fn query_value(query: Option<&str>, name: &str) -> Option<String> {
     query?.split('&').find_map(|pair| {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -12,7 +12,7 @@ fn decoded(text: &str) -> String {
     percent_decoded(&text.replace('+', " "))
 }
 
-/// `%41` is `A`; what is not well formed stays as it is. Outside of paths `+` is a space, which is not seen to here.
+/// Decodes percent escapes (`%41` becomes `A`). Leaves malformed escapes and `+` unchanged.
 pub fn percent_decoded(text: &str) -> String {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();

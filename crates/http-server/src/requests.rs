@@ -1,11 +1,10 @@
-//! Runs the requests of one HTTP/2 connection in the task of the connection.
+//! Runs the requests of an HTTP/2 connection in the connection's task.
 //!
-//! hyper gives each request a task of its own. A peer opens a thousand requests with a packet, and tokio lets all tasks take
-//! turns: a hundred connections without credentials once kept a leader from its own messages for seconds, and it lost the lead.
-//! So a connection is one task, however many requests it carries, and begins few of them in a turn.
+//! By default hyper spawns a task per request, and a peer can open a thousand requests with one packet. A
+//! hundred unauthenticated connections could then starve a leader for seconds, until it lost leadership. Each
+//! connection is therefore a single task that starts only a few requests per poll.
 //!
-//! Until somebody has authenticated on a connection, only a few requests are answered at a time. The others wait, and take
-//! little memory while they do.
+//! An unauthenticated connection runs only a few requests at a time. Queued requests take little memory.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -17,15 +16,15 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use hyper::rt::Executor;
 
-/// Requests that are answered at a time while nobody has authenticated. Health checks are such requests.
-const STRANGERS_REQUESTS: usize = 8;
+/// Maximum number of concurrent requests, such as health checks, on an unauthenticated connection.
+const UNAUTHENTICATED_REQUESTS: usize = 8;
 
-/// Requests that begin in one turn of the connection.
+/// Maximum number of requests started per poll of the connection.
 const BEGIN_PER_TURN: usize = 16;
 
 type Request = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Takes new requests from hyper. Clones share them.
+/// An executor that queues hyper's new requests. Clones share the queue.
 #[derive(Clone, Default)]
 pub(crate) struct NewRequests(Arc<Mutex<VecDeque<Request>>>);
 
@@ -45,7 +44,7 @@ impl NewRequests {
 struct Requests<S> {
     new: NewRequests,
     running: FuturesUnordered<Request>,
-    is_stranger: S,
+    is_unauthenticated: S,
 }
 
 impl<S: Fn() -> bool> Requests<S> {
@@ -53,12 +52,12 @@ impl<S: Fn() -> bool> Requests<S> {
         self.running.is_empty() && self.new.with(|new| new.is_empty())
     }
 
-    /// Goes on with the requests that can, and begins new ones: at most `allowed`, which is reduced by their number.
+    /// Polls the running requests and starts up to `allowed` new requests, decrementing `allowed`.
     fn poll(&mut self, context: &mut Context<'_>, allowed: &mut usize) {
         loop {
             while let Poll::Ready(Some(())) = self.running.poll_next_unpin(context) {}
             // The last request may have authenticated.
-            if self.running.len() >= STRANGERS_REQUESTS && (self.is_stranger)() {
+            if self.running.len() >= UNAUTHENTICATED_REQUESTS && (self.is_unauthenticated)() {
                 return;
             }
             if *allowed == 0 {
@@ -75,25 +74,25 @@ impl<S: Fn() -> bool> Requests<S> {
 }
 
 impl<S> Drop for Requests<S> {
-    /// hyper's requests hold the executor that they are given to, so those that wait in it would keep it for ever.
+    /// Clears the queue to break a reference cycle: hyper's requests hold their executor.
     fn drop(&mut self) {
         drop(self.new.with(std::mem::take));
     }
 }
 
-/// Serves a connection together with its requests, which hyper gives to `new`. When the connection ends, the requests read what has
-/// arrived before, and end by themselves; only those of strangers are dropped. `is_stranger`: whether nobody has authenticated yet
-/// who has to.
+/// Serves a connection and the requests that hyper queues in `new`. After the connection ends, its requests
+/// still process the data already received, unless the connection is unauthenticated. `is_unauthenticated` returns
+/// whether required authentication is still missing.
 pub(crate) async fn with_requests<F: Future + Unpin>(
     mut serving: F,
     new: NewRequests,
-    is_stranger: impl Fn() -> bool,
+    is_unauthenticated: impl Fn() -> bool,
 ) -> F::Output {
-    let mut requests = Requests { new, running: FuturesUnordered::new(), is_stranger };
+    let mut requests = Requests { new, running: FuturesUnordered::new(), is_unauthenticated };
     let mut ended = None;
     poll_fn(move |context| {
         let mut allowed = BEGIN_PER_TURN;
-        // First, so that the connection sends what they have to say in this turn.
+        // Poll the requests first, so that the connection sends their output in this poll.
         requests.poll(context, &mut allowed);
         if ended.is_none() {
             if let Poll::Ready(output) = Pin::new(&mut serving).poll(context) {
@@ -101,7 +100,7 @@ pub(crate) async fn with_requests<F: Future + Unpin>(
             }
             requests.poll(context, &mut allowed);
         }
-        let is_over = (requests.is_stranger)() || requests.is_empty();
+        let is_over = (requests.is_unauthenticated)() || requests.is_empty();
         match ended.take_if(|_| is_over) {
             Some(output) => Poll::Ready(output),
             None => Poll::Pending,
@@ -116,7 +115,7 @@ mod tests {
 
     use super::*;
 
-    /// A connection that brings `count` requests at once. Each counts itself in `begun` and goes on for ever.
+    /// Returns a connection that opens `count` requests at once. Each increments `begun` and never finishes.
     fn connection(
         count: usize,
         begun: &Arc<AtomicUsize>,
@@ -138,7 +137,7 @@ mod tests {
         (serving, new)
     }
 
-    /// 130,000 unfinished health checks once deposed a leader: its messages waited for the first turn of each.
+    /// Regression test: a leader lost leadership while its messages waited behind 130,000 unfinished health checks.
     #[test]
     fn other_tasks_wait_for_few_requests_of_a_connection() {
         const CONNECTIONS: usize = 10;
@@ -158,19 +157,19 @@ mod tests {
                 if now == CONNECTIONS * 1000 { Poll::Ready(longest) } else { Poll::Pending }
             }));
             let longest = other.await.expect("all requests begin");
-            // Once more for each, because the runtime may let new tasks go first.
+            // Allow twice the limit, because the runtime may run new tasks first.
             assert!(longest <= 2 * CONNECTIONS * BEGIN_PER_TURN, "{longest} requests in between");
         });
     }
 
-    /// Each connection that ended while requests waited once left 3 MB behind.
+    /// Regression test: each connection that closed with queued requests leaked 3 MB.
     #[test]
     fn requests_that_wait_are_dropped_with_the_connection() {
         let waits = Arc::new(());
         let (serving, new) = connection(0, &Arc::default());
         let mut serving = Box::pin(with_requests(serving, new.clone(), || true));
         let mut context = Context::from_waker(std::task::Waker::noop());
-        for _ in 0..2 * STRANGERS_REQUESTS {
+        for _ in 0..2 * UNAUTHENTICATED_REQUESTS {
             let held = (new.clone(), Arc::clone(&waits));
             new.execute(async move {
                 std::future::pending::<()>().await;
@@ -182,9 +181,9 @@ mod tests {
         assert_eq!(Arc::strong_count(&waits), 1);
     }
 
-    /// The last message of a leader tells a master that it was taken out of the cluster. It was lost when the leader hung up.
+    /// Regression test: the leader's last message, which tells a master of its removal, was lost on disconnect.
     #[tokio::test]
-    async fn what_arrived_before_the_end_is_still_read() {
+    async fn processes_received_requests_after_disconnect() {
         let (new, read) = (NewRequests::default(), Arc::new(AtomicUsize::new(0)));
         for _ in 0..3 * BEGIN_PER_TURN {
             let read = Arc::clone(&read);
@@ -199,11 +198,12 @@ mod tests {
     }
 
     #[test]
-    fn few_requests_run_until_somebody_has_authenticated() {
-        let (begun, is_stranger) = (Arc::new(AtomicUsize::new(0)), AtomicBool::new(true));
+    fn limits_concurrent_requests_until_authenticated() {
+        let (begun, is_unauthenticated) = (Arc::new(AtomicUsize::new(0)), AtomicBool::new(true));
         let (serving, new) = connection(100, &begun);
-        let mut serving =
-            std::pin::pin!(with_requests(serving, new, || is_stranger.load(Ordering::Relaxed)));
+        let mut serving = std::pin::pin!(
+            with_requests(serving, new, || is_unauthenticated.load(Ordering::Relaxed))
+        );
         let mut context = Context::from_waker(std::task::Waker::noop());
         let mut turns = || {
             for _ in 0..100 {
@@ -211,8 +211,8 @@ mod tests {
             }
             begun.load(Ordering::Relaxed)
         };
-        assert_eq!(turns(), STRANGERS_REQUESTS);
-        is_stranger.store(false, Ordering::Relaxed);
+        assert_eq!(turns(), UNAUTHENTICATED_REQUESTS);
+        is_unauthenticated.store(false, Ordering::Relaxed);
         assert_eq!(turns(), 100);
     }
 }

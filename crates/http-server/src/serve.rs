@@ -1,4 +1,4 @@
-//! Accepting and serving.
+//! The accept loop and request dispatch.
 
 use std::convert::Infallible;
 use std::io;
@@ -21,42 +21,44 @@ use tower::ServiceExt;
 
 use crate::admitted::{Admitted, Busy};
 use crate::budget::Budget;
+use crate::busy_connections::{Priority, share_threads};
 use crate::connection::{Connection, Wire};
+use crate::connection_limiter::ConnectionLimiter;
 use crate::frames::Frames;
-use crate::gate::ConnectionLimiter;
 use crate::heavy;
 use crate::limits::{
     ACCEPT_PAUSE, CONNECTION_WINDOW, ERROR_RESETS, HEAD_BYTES, HEADERS, HTTP1_BUFFER, Limits,
     PENDING_RESETS, SEND_BUFFER, STREAM_WINDOW, STREAMS,
 };
-use crate::long_turns::{Priority, share_threads};
 use crate::metered_socket::MeteredSocket;
-use crate::places::Places;
 use crate::requests::{NewRequests, with_requests};
+use crate::response_slots::ResponseSlots;
 use crate::unread::{
-    ANSWERING_BYTES, AnswerMemory, Counted, Piece, STREAM_BYTES, Unread, UnreadOf,
+    ANSWERING_BYTES, AnswerMemory, ConnectionMemory, Counted, Piece, STREAM_BYTES, Unread,
 };
 use crate::web_pages::PageRules;
 
-/// Told to a peer for whom there is no room.
+/// Response to a peer that is refused at the connection limit.
 const FULL: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\n\
     Content-Type: text/plain; charset=utf-8\r\nRetry-After: 1\r\nContent-Length: 44\r\n\r\n\
     too many connections are open; try it later\n";
 
-/// Serves for ever: it ends when it is dropped, and with it all connections. With an acceptor they are encrypted,
-/// and whom a client's certificate names is a [`Principal`] among each request's extensions. The addresses of the
-/// connection are there as well, as [`Ends`]. Requests that `pages` refuses do not reach the router.
+/// Serves connections until the future is dropped, which closes all connections.
+///
+/// With an `acceptor`, connections use TLS, and the [`Principal`] of the client certificate is added to each
+/// request's extensions. The extensions also hold the connection's addresses, as [`Ends`]. Requests that
+/// `pages` refuses do not reach the router.
 pub async fn serve(
     listener: TcpListener,
     router: Router,
     limits: Limits,
-    gate: ConnectionLimiter,
+    limiter: ConnectionLimiter,
     budget: Budget,
     acceptor: Option<Acceptor>,
     pages: PageRules,
 ) -> Infallible {
     let unread = Unread::new(limits.unread);
-    // Aborts what it holds when it is dropped.
+    // Dropping the set aborts its tasks.
     let mut connections = tokio::task::JoinSet::new();
     loop {
         // Both arms are cancel-safe.
@@ -66,19 +68,19 @@ pub async fn serve(
         };
         let stream = match accepted {
             Ok((stream, _)) => stream,
-            // The peer has gone before it was its turn.
+            // The peer disconnected before it was accepted.
             Err(error) if is_the_peers(&error) => continue,
             Err(error) => {
-                // Somebody must go; what waits in the backlog waits. Without a pause this would spin: the
-                // kernel does not tell when there is a descriptor again.
-                gate.displace();
-                gate.report_failure(&error);
+                // Evict a connection; new connections wait in the backlog. Pause to avoid spinning, because the
+                // kernel does not signal when a descriptor is free.
+                limiter.displace();
+                limiter.report_failure(&error);
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
         };
-        let Some(admitted) = gate.admit() else {
-            // As much as its socket takes at once; it is told or it is not.
+        let Some(admitted) = limiter.admit() else {
+            // Best effort: do not wait for the socket.
             let _ = stream.try_write(FULL);
             continue;
         };
@@ -93,7 +95,7 @@ pub async fn serve(
             budget: budget.clone(),
             unread: Arc::clone(&unread),
             heavy: heavy::Connection::new(admitted.authenticated()),
-            places: Places::new(),
+            slots: ResponseSlots::new(),
             priority: priority.clone(),
             principal: None,
             ends: Ends::of(&stream).ok(),
@@ -104,10 +106,10 @@ pub async fn serve(
         connections.spawn(async move {
             let metered =
                 |stream| MeteredSocket::new(stream, Arc::clone(&admitted), Arc::clone(&unread));
-            // Nothing was asked yet, so either end of this loses nothing.
+            // No request has arrived yet, so cancelling the handshake loses nothing.
             let encrypted = tokio::select! {
                 encrypted = encrypted(acceptor, stream, metered, limits) => encrypted,
-                () = admitted.told_to_leave() => return,
+                () = admitted.evicted() => return,
                 () = unread.too_much() => return,
             };
             let stream = match encrypted {
@@ -116,24 +118,24 @@ pub async fn serve(
                     served.is_encrypted = matches!(stream, Wire::Right(_));
                     stream
                 }
-                Err(error) => return tracing::debug!(%error, "a connection was not encrypted"),
+                Err(error) => return tracing::debug!(%error, "TLS handshake failed"),
             };
             let connection =
                 Connection::new(stream, limits, Arc::clone(&admitted), Arc::clone(&unread));
             let served = Arc::new(served);
             let service = hyper::service::service_fn(move |request| {
                 let (served, underway) = (Arc::clone(&served), served.underway());
-                // A request that waits for its turn takes less memory than one that is being answered.
+                // Box the future, so that a queued request takes less memory than a running request.
                 async move { Box::pin(Served::clone(&served).answer(request, underway)).await }
             });
             let requests = NewRequests::default();
             let builder = builder(limits.peer, requests.clone());
             let serving = pin!(builder.serve_connection(TokioIo::new(connection), service));
-            let is_stranger = || admitted.is_unauthenticated();
-            let serving = pin!(with_requests(serving, requests, is_stranger));
+            let is_unauthenticated = || admitted.is_unauthenticated();
+            let serving = pin!(with_requests(serving, requests, is_unauthenticated));
             let mut serving = pin!(share_threads(serving, priority));
             loop {
-                // A wait for a notice and a connection that goes on: neither loses anything.
+                // All arms are cancel-safe.
                 tokio::select! {
                     result = &mut serving => {
                         if let Err(error) = result {
@@ -142,9 +144,9 @@ pub async fn serve(
                         return;
                     }
                     () = unread.too_much() => return,
-                    () = admitted.told_to_leave() => {
+                    () = admitted.evicted() => {
                         if admitted.may_leave() {
-                            tracing::debug!("a connection made room");
+                            tracing::debug!("evicted a connection");
                             return;
                         }
                     }
@@ -154,7 +156,7 @@ pub async fn serve(
     }
 }
 
-/// The connection as it is to be spoken on, and whom the client's certificate names.
+/// Performs the TLS handshake, if configured. Returns the stream and the principal of the client certificate.
 async fn encrypted(
     acceptor: Option<Acceptor>,
     stream: TcpStream,
@@ -174,14 +176,14 @@ fn is_the_peers(error: &io::Error) -> bool {
     )
 }
 
-/// No delay: an event is one small write that somebody waits for. And whoever does not acknowledge what
-/// is sent, or has vanished, is gone for the kernel, too.
+/// Sets `TCP_NODELAY`, because events are small and latency-sensitive, and makes the kernel drop unresponsive
+/// peers.
 fn prepare(stream: &TcpStream, peer: Duration) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
     socket.set_tcp_user_timeout(Some(peer))?;
-    // With both, the kernel ends a connection at the first probe that comes due when that time is over. It
-    // counts in whole seconds.
+    // With a user timeout and keepalive, the kernel closes the connection at the first probe after the timeout.
+    // Keepalive times are in whole seconds.
     let interval = (peer / 3).max(Duration::from_secs(1));
     let probes = TcpKeepalive::new().with_time(peer).with_interval(interval).with_retries(3);
     socket.set_tcp_keepalive(&probes)
@@ -211,16 +213,16 @@ fn builder(peer: Duration, requests: NewRequests) -> Builder<NewRequests> {
     builder
 }
 
-/// What answers the requests of one connection.
+/// The request handler of one connection.
 #[derive(Debug, Clone)]
 struct Served {
     router: Router,
     limits: Limits,
     admitted: Arc<Admitted>,
     budget: Budget,
-    unread: Arc<UnreadOf>,
+    unread: Arc<ConnectionMemory>,
     heavy: heavy::Connection,
-    places: Places,
+    slots: ResponseSlots,
     priority: Priority,
     principal: Option<Principal>,
     ends: Option<Ends>,
@@ -228,10 +230,10 @@ struct Served {
     is_encrypted: bool,
 }
 
-/// What a request takes from its arrival until its answer has been sent or given up.
+/// Resources that a request holds until its response is sent or aborted.
 struct Underway {
     _busy: Busy,
-    /// Memory of the stream itself. Peers can open many streams and take no answer on any.
+    /// Memory of the stream itself. A peer can open many streams without reading any response.
     _stream: Counted,
 }
 
@@ -263,11 +265,11 @@ impl Served {
         });
         let response = match self.pages.check(&request, self.is_encrypted) {
             Ok(()) => {
-                let answer = self.places.answering(request, |request| self.router.oneshot(request));
+                let answer = self.slots.answering(request, |request| self.router.oneshot(request));
                 self.heavy.answering(answer).await?
             }
             Err(refusal) => {
-                self.admitted.gate().report_refusal(&refusal);
+                self.admitted.limiter().report_refusal(&refusal);
                 let answer = refusal.answer(request.headers());
                 discard(request.into_body()).await;
                 answer
@@ -281,7 +283,7 @@ impl Served {
 struct Answer {
     body: Body,
     is_grpc: bool,
-    unread: Arc<UnreadOf>,
+    unread: Arc<ConnectionMemory>,
     _underway: Underway,
 }
 
@@ -294,8 +296,8 @@ impl HttpBody for Answer {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Piece>, axum::Error>>> {
         let frame = Pin::new(&mut self.body).poll_frame(context);
-        // Messages of gRPC are copied into a buffer of their own. Other pieces may be shared with other answers, or be parts
-        // of one that is charged as a whole: those take no memory by themselves.
+        // gRPC messages are copied into their own buffer. Other chunks may be shared between responses, or
+        // belong to a response that is charged as a whole; such chunks are not counted again.
         let is_own = |bytes: &Bytes| self.is_grpc || bytes.is_unique();
         frame.map_ok(|frame| {
             frame.map_data(|bytes| {

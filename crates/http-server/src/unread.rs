@@ -1,10 +1,9 @@
-//! Answers that peers have not read. What is given to a connection stays in memory until the peer takes it, and on HTTP/2 a
-//! peer can ask for a thousand answers without taking any.
+//! Limits the memory of unread responses. A response stays in memory until the peer reads it, and an HTTP/2
+//! peer can request a thousand responses without reading any.
 //!
-//! Each piece of an answer is counted from the moment in which it is given to the connection until it was sent. Answers that
-//! are made as a whole and given to the connection bit by bit are counted by [`AnswerMemory`]. If everything together takes too
-//! much memory, the connection that holds the most is closed. So a peer that does not read loses its own connection, and the
-//! others are served. Requests that are not complete are counted with them.
+//! Each chunk is counted from the time it is passed to the connection until it is sent. [`AnswerMemory`] counts
+//! responses that are built in full and then sent in chunks. Incomplete requests are counted too. If the total
+//! exceeds the limit, the connection that holds the most is closed, so only the offending peer is affected.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -15,16 +14,16 @@ use bytes::{Buf, Bytes};
 use http::Extensions;
 use tokio::sync::Notify;
 
-use crate::gate::is_due;
+use crate::connection_limiter::is_due;
 
 /// Memory of a stream with its headers, from the request until all of the answer was sent.
 pub(crate) const STREAM_BYTES: usize = 4 * 1024;
 
-/// Further memory of a request from its first turn until its answer begins. Most of it belongs to the code that reads the
-/// request and calls whoever answers it.
+/// Additional memory of a request from its first poll until its response starts, mostly for reading and
+/// dispatching it.
 pub(crate) const ANSWERING_BYTES: usize = 12 * 1024;
 
-/// Most pieces that a connection with a single answer has: the stream, the answer as a whole, and what is on its way.
+/// Maximum number of counted items for a single response: the stream, the whole response, and the chunks in flight.
 const PIECES_OF_ONE: usize = 4;
 
 /// The unread answers of one port. Clones share them.
@@ -35,11 +34,11 @@ pub(crate) struct Unread {
 
 #[derive(Debug)]
 struct Shared {
-    /// Number of bytes from which on connections are closed.
+    /// Total bytes above which connections are closed.
     limit: usize,
     total: AtomicUsize,
-    /// Total beyond which the connections are looked at. It is above the limit while one large answer is allowed to be, because a
-    /// look takes time for each connection.
+    /// Total that triggers the next scan of the connections. Raised above the limit while a single large
+    /// response is tolerated, because a scan visits every connection.
     next_look: AtomicUsize,
     connections: Mutex<Connections>,
 }
@@ -49,7 +48,7 @@ impl Shared {
         self.total.load(Ordering::Relaxed) > self.next_look.load(Ordering::Relaxed)
     }
 
-    /// The total that makes another look worth its time.
+    /// Returns the total that should trigger the next scan.
     fn look_after(&self) -> usize {
         let total = self.total.load(Ordering::Relaxed);
         if total > self.limit { total + self.limit / 16 } else { self.limit }
@@ -66,7 +65,7 @@ struct Connections {
 }
 
 impl Connections {
-    /// Logs now and then how many were closed: a flood must not fill the log as well.
+    /// Logs the number of closed connections. Rate-limited, so that a flood cannot fill the log.
     fn report(&mut self, closed: usize) {
         self.closed += closed;
         let now = Instant::now();
@@ -98,20 +97,21 @@ impl Unread {
     }
 
     /// Begins to count for a new connection.
-    pub(crate) fn connection(&self) -> Arc<UnreadOf> {
+    pub(crate) fn connection(&self) -> Arc<ConnectionMemory> {
         let backlog = Arc::<Backlog>::default();
         let mut connections = self.connections();
         let key = connections.next;
         connections.next += 1;
         connections.all.insert(key, Arc::clone(&backlog));
-        Arc::new(UnreadOf { unread: self.clone(), backlog, key })
+        Arc::new(ConnectionMemory { unread: self.clone(), backlog, key })
     }
 
-    /// Closes connections, those with the most unread bytes first, until the others are within the limit. One large answer does
-    /// not count: the state of a large cluster is larger than the limit, and whoever asks for it once must get it.
+    /// Closes the connections with the most unread bytes until the rest are within the limit. A single large
+    /// response is exempt: the state of a large cluster exceeds the limit, but clients must be able to fetch
+    /// it.
     fn shed(&self) {
         let mut connections = self.connections();
-        // Others wait for the lock with a look of their own, which is not needed any more.
+        // Another thread may have scanned while this thread waited for the lock.
         if !self.shared.is_look_due() {
             return;
         }
@@ -119,7 +119,7 @@ impl Unread {
         let held = |backlog: &Arc<Backlog>| backlog.bytes.load(Ordering::Relaxed);
         let is_open = |backlog: &&Arc<Backlog>| !backlog.is_closing.load(Ordering::Relaxed);
         let mut open = Vec::from_iter(connections.all.values().filter(is_open));
-        // Peers go on reading meanwhile, so each size is looked at once.
+        // Sizes change concurrently, so the sort must read each size only once.
         open.sort_by_cached_key(|backlog| held(backlog));
         open.pop_if(|largest| largest.pieces.load(Ordering::Relaxed) <= PIECES_OF_ONE);
         let mut total: usize = open.iter().map(|backlog| held(backlog)).sum();
@@ -139,21 +139,21 @@ impl Unread {
     }
 }
 
-/// The unread answers of one connection. Forgotten when dropped.
+/// Counts the unread responses of one connection. Unregisters the connection when dropped.
 #[derive(Debug)]
-pub(crate) struct UnreadOf {
+pub(crate) struct ConnectionMemory {
     unread: Unread,
     backlog: Arc<Backlog>,
     key: u64,
 }
 
-impl UnreadOf {
-    /// Resolves when the connection must be closed because of them.
+impl ConnectionMemory {
+    /// Resolves when the connection must be closed because it holds too much memory.
     pub(crate) async fn too_much(&self) {
         self.backlog.close.notified().await;
     }
 
-    /// Counts a piece until it is dropped. `is_own`: its memory is not counted elsewhere.
+    /// Counts a chunk until it is dropped. `is_own` means that its memory is not counted elsewhere.
     pub(crate) fn piece(self: &Arc<Self>, bytes: Bytes, is_own: bool) -> Piece {
         let counted = if is_own { bytes.len() } else { 0 };
         Piece { bytes, _memory: self.count(counted) }
@@ -173,7 +173,7 @@ impl UnreadOf {
     }
 }
 
-impl Drop for UnreadOf {
+impl Drop for ConnectionMemory {
     fn drop(&mut self) {
         self.unread.connections().all.remove(&self.key);
     }
@@ -181,7 +181,7 @@ impl Drop for UnreadOf {
 
 /// Counts the memory of answers that wait for a connection. The server puts it among the extensions of each request.
 #[derive(Debug, Clone)]
-pub struct AnswerMemory(pub(crate) Arc<UnreadOf>);
+pub struct AnswerMemory(pub(crate) Arc<ConnectionMemory>);
 
 impl AnswerMemory {
     /// Counts `bytes` for the connection of the request with these extensions, until the result is dropped.
@@ -194,7 +194,7 @@ impl AnswerMemory {
 #[derive(Debug)]
 pub struct Counted {
     bytes: usize,
-    of: Arc<UnreadOf>,
+    of: Arc<ConnectionMemory>,
 }
 
 impl Counted {
@@ -243,7 +243,7 @@ mod tests {
     use super::*;
     use crate::limits::FREE_BYTES;
 
-    fn is_closed(connection: &UnreadOf) -> bool {
+    fn is_closed(connection: &ConnectionMemory) -> bool {
         connection.backlog.is_closing.load(Ordering::Relaxed)
     }
 
@@ -274,12 +274,12 @@ mod tests {
         assert!(unread.connections().all.is_empty());
     }
 
-    /// 900 lists that nobody read once took two gigabytes of a master.
+    /// Regression test: 900 unread list responses took 2 GB on a master.
     #[test]
     fn counts_answers_that_were_not_given_to_the_connection() {
         let unread = Unread::new(FREE_BYTES);
         let [greedy, single] = [(); 2].map(|()| unread.connection());
-        let of = |connection: &Arc<UnreadOf>| {
+        let of = |connection: &Arc<ConnectionMemory>| {
             let mut extensions = Extensions::new();
             extensions.insert(AnswerMemory(Arc::clone(connection)));
             AnswerMemory::count(&extensions, FREE_BYTES / 8)
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_only_memory_that_an_answer_has_for_itself() {
+    fn does_not_count_shared_chunks() {
         let unread = Unread::new(100);
         let connection = unread.connection();
         let pieces = [connection.piece(bytes(1000), false), connection.piece(bytes(1000), false)];

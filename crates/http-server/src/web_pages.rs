@@ -1,14 +1,15 @@
-//! Rules about requests of web pages.
+//! Protection against malicious web pages.
 //!
-//! A browser reaches ports that the author of a page cannot reach: those of its own machine and network. Two attacks use
-//! that, and headers that a page cannot change reveal them:
+//! A browser can reach ports on its own machine and network that the author of a page cannot. Two attacks
+//! exploit this, and both show in headers that a page cannot change:
 //!
-//! - **DNS rebinding:** the name of the attacker's site suddenly resolves to the daemon's address. To the browser the
-//!   daemon is now a part of that site, so the page may send any request and read the answer. `Host` still names the site.
-//! - **Cross-site requests:** forms, images and scripts of a page are sent to any address. The page cannot read the answer,
-//!   but the request may change something. `Sec-Fetch-Site` and `Origin` name the site.
+//! - **DNS rebinding:** the attacker's host name suddenly resolves to the daemon's address. The browser then
+//!   treats the daemon as part of that site, so the page can send any request and read the response. `Host`
+//!   still names the site.
+//! - **Cross-site requests:** forms, images and scripts can send requests to any address. The page cannot read
+//!   the response, but the request may have side effects. `Sec-Fetch-Site` and `Origin` identify the site.
 //!
-//! Clients that are not browsers send neither `Sec-Fetch-Site` nor `Origin`; only the rule about `Host` concerns them.
+//! Other clients send neither `Sec-Fetch-Site` nor `Origin`, so only the `Host` rule applies to them.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use tonic::Status;
 
 use crate::query::query_value;
 
-/// Longest part of an unknown host name that a refusal repeats.
+/// Maximum length of an unknown host name in an error message.
 const NAME_CHARACTERS_MAX: usize = 253;
 
 /// The rules of one port. Clones share the names.
@@ -31,7 +32,7 @@ pub struct PageRules {
     jsonp: bool,
 }
 
-/// Why a request is not answered.
+/// Reason why a request is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PageRefusal {
     #[error("the request has several `Host` headers; send one")]
@@ -55,8 +56,8 @@ pub enum PageRefusal {
 }
 
 impl PageRules {
-    /// Accepts the host names `names` beside `localhost` and IP addresses; `jsonp` lets pages of other sites read
-    /// answers as scripts.
+    /// Creates rules that accept `names` in addition to `localhost` and IP addresses. `jsonp` lets pages of
+    /// other sites read responses as scripts.
     pub fn new(names: impl IntoIterator<Item = String>, jsonp: bool) -> PageRules {
         PageRules { names: names.into_iter().collect(), jsonp }
     }
@@ -74,8 +75,9 @@ impl PageRules {
         // HTTP/2 has the name in `:authority`, which becomes a part of the address. HTTP/1.1 allows both.
         let named = || request.uri().authority().into_iter().chain(&host);
         if let Some(unknown) = named().find(|name| !is_encrypted && !self.knows(name.host())) {
-            // Names in the DNS are no longer. An answer that repeats a name of 60 KB is too large for the buffers of a socket whose
-            // peer does not read, and would keep the connection and its next request in memory.
+            // Truncate to the maximum DNS name length. A response that repeats a 60 KB name would not fit in
+            // the socket buffers, so a peer that does not read would keep the connection and its next request
+            // in memory.
             let name = unknown.host().chars().take(NAME_CHARACTERS_MAX).collect();
             return Err(PageRefusal::UnknownHost(name));
         }
@@ -84,7 +86,7 @@ impl PageRules {
             return Err(PageRefusal::Jsonp);
         }
         let is_own = match (headers.get("sec-fetch-site"), headers.get(header::ORIGIN)) {
-            // `none`: a person entered the address. `same-site` is another port of the same host, which a task may serve.
+            // `none` means that the user entered the URL. `same-site` includes other ports, which a task may serve.
             (Some(site), _) => site == "same-origin" || site == "none",
             // Browsers leave `Sec-Fetch-Site` out where neither encryption nor a loopback address protects the request.
             (None, Some(origin)) => named().next().is_some_and(|name| {
@@ -118,7 +120,7 @@ impl PageRules {
     }
 }
 
-/// Tells whether this is the only request by GET that changes something: Mesos sets the level of the log so.
+/// Returns whether the request sets the log level. As in Mesos, this is the only GET request with side effects.
 fn changes_by_get<B>(request: &Request<B>) -> bool {
     let uri = request.uri();
     uri.path().trim_end_matches('/').ends_with("/logging/toggle")
@@ -130,7 +132,7 @@ fn is_browser(headers: &HeaderMap) -> bool {
     headers.get(header::USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla/"))
 }
 
-/// Returns the value of `Host`, if there is one that is not empty.
+/// Returns the `Host` header, unless it is missing or empty.
 fn host(headers: &HeaderMap) -> Result<Option<Authority>, PageRefusal> {
     let mut values = headers.get_all(header::HOST).iter();
     let (value, second) = (values.next(), values.next());
@@ -174,7 +176,7 @@ impl PageRefusal {
 mod tests {
     use super::*;
 
-    /// Decides about `METHOD ADDRESS` with headers in lines, for a server that is called `m1.example.org`.
+    /// Checks a request (`METHOD URI`, then one header per line) for a server named `m1.example.org`.
     fn decide(request: &str, jsonp: bool, is_encrypted: bool) -> Result<(), PageRefusal> {
         let mut lines = request.lines();
         let (method, uri) = lines.next().and_then(|line| line.split_once(' ')).expect("a request");
@@ -255,7 +257,7 @@ mod tests {
             let decided = decide(&format!("{request}\n{host}\n{link}"), false, false);
             assert_eq!(decided.is_ok(), is_answered, "{request}");
         }
-        // An image whose site the browser does not tell.
+        // An image request without origin headers.
         let toggle = "GET /master/logging/toggle?level=1\nHost: 10.0.0.1\nUser-Agent: ";
         let image = format!("{toggle}Mozilla/5.0 (X11)");
         assert_eq!(decide(&image, false, false), Err(PageRefusal::OtherSite));
@@ -269,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn gives_scripts_to_other_sites_only_if_that_is_allowed() {
+    fn allows_cross_site_jsonp_only_if_enabled() {
         let script = "GET /state?jsonp=f\nHost: localhost\nSec-Fetch-Site: cross-site";
         assert_eq!(decide(script, false, false), Err(PageRefusal::Jsonp));
         assert_eq!(decide(script, true, false), Ok(()));

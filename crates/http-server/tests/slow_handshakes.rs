@@ -1,4 +1,4 @@
-//! Peers that begin to agree on a key and never do: they do not hold on to a connection.
+//! Peers that never finish the TLS handshake are disconnected.
 
 use std::time::Duration;
 
@@ -11,11 +11,11 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
 const PATIENCE: Duration = Duration::from_secs(60);
-/// The first bytes of a greeting by TLS: a handshake record of 512 bytes, of which no more come.
+/// The first bytes of a 512-byte TLS handshake record.
 const BEGINNING: &[u8] = &[22, 3, 1, 2, 0, 1];
 
 #[tokio::test]
-async fn a_handshake_that_does_not_go_on_is_given_up() {
+async fn stalled_handshake_times_out() {
     let files = tempfile::tempdir().unwrap();
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let write = |name: &str, text: String| {
@@ -34,10 +34,10 @@ async fn a_handshake_that_does_not_go_on_is_given_up() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let router = Router::new().route("/", get(|| async { "here" }));
-    let gate = ConnectionLimiter::new(8, false);
+    let limiter = ConnectionLimiter::new(8, false);
     let limits = Limits { head: Duration::from_millis(50), ..Limits::new(8) };
     let (budget, pages) = (Budget::new(1 << 20), PageRules::default());
-    tokio::spawn(serve(listener, router, limits, gate.clone(), budget, acceptor, pages));
+    tokio::spawn(serve(listener, router, limits, limiter.clone(), budget, acceptor, pages));
     for said in [BEGINNING, b""] {
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(said).await.unwrap();

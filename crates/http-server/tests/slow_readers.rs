@@ -1,5 +1,4 @@
-//! Peers that ask for much and take little: what is made for them is bounded, and who takes nothing is
-//! dropped.
+//! Slow readers use bounded memory, and peers that read nothing are disconnected.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,19 +18,19 @@ use tokio::time::{Instant, sleep, timeout};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const PIECE: usize = 64 * 1024;
-/// What both kernel buffers of a connection may hold (`tcp_wmem`, `tcp_rmem`: 4 and 6 MiB), and the server.
+/// Maximum bytes in the server's buffers and both socket buffers (`tcp_wmem` and `tcp_rmem`: 4 and 6 MiB).
 const ON_THE_WAY: usize = 12 * 1024 * 1024;
 
-/// An answer that is too short to be charged by itself, and how many bytes of answers may wait for all peers.
+/// Size of a response that is too small to be charged, and the limit for all unread responses.
 const SHORT: usize = 47 * 1024;
 const UNREAD: usize = 2 * 1024 * 1024;
 
-/// A server whose `/endless` makes pieces for as long as they are taken, and drops peers that take none
-/// for `peer`.
+/// A server whose `/endless` streams chunks forever. It disconnects peers that read nothing within the `peer`
+/// timeout.
 struct Server {
     address: SocketAddr,
     made: Arc<AtomicUsize>,
-    gate: ConnectionLimiter,
+    limiter: ConnectionLimiter,
 }
 
 impl Server {
@@ -53,11 +52,11 @@ impl Server {
         let router = router.route("/short", get(short));
         let upload = |body: Bytes| async move { format!("{} bytes arrived", body.len()) };
         let router = router.route("/upload", post(upload));
-        let gate = ConnectionLimiter::new(32, false);
+        let limiter = ConnectionLimiter::new(32, false);
         let limits = Limits { peer, unread: UNREAD, head: 10 * PATIENCE, ..Limits::new(32) };
         let (budget, pages) = (Budget::new(1 << 20), PageRules::new(["x".to_owned()], false));
-        tokio::spawn(serve(listener, router, limits, gate.clone(), budget, None, pages));
-        Server { address, made, gate }
+        tokio::spawn(serve(listener, router, limits, limiter.clone(), budget, None, pages));
+        Server { address, made, limiter }
     }
 
     async fn ask(&self, request: &[u8]) -> TcpStream {
@@ -72,8 +71,8 @@ impl Server {
 
     async fn await_end_of_all(&self) {
         let end = Instant::now() + PATIENCE;
-        while self.gate.open() > 0 {
-            assert!(Instant::now() < end, "{} connections are open", self.gate.open());
+        while self.limiter.open() > 0 {
+            assert!(Instant::now() < end, "{} connections are open", self.limiter.open());
             sleep(Duration::from_millis(5)).await;
         }
     }
@@ -87,7 +86,7 @@ impl Server {
 }
 
 #[tokio::test]
-async fn who_takes_nothing_is_dropped_and_little_is_made_for_him() {
+async fn disconnects_non_reading_peer_after_bounded_output() {
     let server = Server::start(Duration::from_millis(300)).await;
     let request = b"GET /endless HTTP/1.1\r\nHost: x\r\n\r\n";
     let lazy = [server.ask(request).await, server.ask(request).await];
@@ -96,15 +95,15 @@ async fn who_takes_nothing_is_dropped_and_little_is_made_for_him() {
     let made = server.made();
     assert!((PIECE..2 * ON_THE_WAY).contains(&made), "{made} bytes were made");
     server.check_others().await;
-    assert_eq!(server.made(), made, "nothing is made for those who are gone");
+    assert_eq!(server.made(), made, "nothing is produced for disconnected peers");
     drop(lazy);
 }
 
-/// The beginning of a connection whose peer takes nothing of any answer: SETTINGS with an initial window of 0.
+/// An HTTP/2 preface that blocks all response data: SETTINGS with an initial window of 0.
 const CLOSED_WINDOW: &[u8] =
     b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\x06\x04\0\0\0\0\0\0\x04\0\0\0\0";
 
-/// Requests `GET http://x PATH` on a stream, by the static table but for the path and the authority.
+/// Encodes `GET http://x PATH` for a stream. Uses the HPACK static table except for the path and authority.
 fn http2_get(stream: u32, path: &str) -> Vec<u8> {
     let length = u8::try_from(path.len()).unwrap();
     let head = [&[0x82, 0x86, 0x04, length][..], path.as_bytes(), &[0x01, 1], b"x"].concat();
@@ -112,10 +111,10 @@ fn http2_get(stream: u32, path: &str) -> Vec<u8> {
     [&frame.concat()[..], &head].concat()
 }
 
-/// A thousand answers of 47 KB on each connection once took 2 GB of a master.
+/// Regression test: a thousand 47 KB responses per connection took 2 GB on a master.
 #[tokio::test]
 async fn a_peer_with_many_unread_answers_loses_its_connection() {
-    // Not for its silence, which takes longer.
+    // The peer timeout is too long to be the cause of the disconnect.
     let server = Server::start(10 * PATIENCE).await;
     let ask = |count: u32| {
         let requests = (0..count).flat_map(|number| http2_get(2 * number + 1, "/short"));
@@ -129,7 +128,7 @@ async fn a_peer_with_many_unread_answers_loses_its_connection() {
     };
     timeout(PATIENCE, read).await.expect("the connection is closed");
     server.check_others().await;
-    // The modest one is still open, and answers a ping.
+    // The modest connection is still open and answers a ping.
     modest.write_all(b"\0\0\x08\x06\0\0\0\0\0unread!!").await.unwrap();
     let mut answers = Vec::new();
     while !answers.windows(8).any(|window| window == b"unread!!") {
@@ -138,7 +137,7 @@ async fn a_peer_with_many_unread_answers_loses_its_connection() {
     }
 }
 
-/// 8000 requests that were never completed once took 1.3 GB of a master.
+/// Regression test: 8000 incomplete requests took 1.3 GB on a master.
 #[tokio::test]
 async fn peers_with_large_incomplete_requests_lose_their_connections() {
     let server = Server::start(10 * PATIENCE).await;
@@ -161,7 +160,7 @@ async fn peers_with_large_incomplete_requests_lose_their_connections() {
     assert!(answer.ends_with("here"), "{answer}");
 }
 
-/// Streams whose answers could not be sent once took 1 GB of a master for 9 MB of requests.
+/// Regression test: 9 MB of requests with blocked responses took 1 GB on a master.
 #[tokio::test]
 async fn a_peer_with_many_unanswered_streams_loses_its_connection() {
     let server = Server::start(10 * PATIENCE).await;
@@ -175,9 +174,9 @@ async fn a_peer_with_many_unanswered_streams_loses_its_connection() {
     server.check_others().await;
 }
 
-/// A hundred uploads that stall once kept all others of the connection waiting.
+/// Regression test: a hundred stalled uploads blocked all other requests of the connection.
 #[tokio::test]
-async fn stalled_uploads_hold_up_no_other_of_the_connection() {
+async fn stalled_uploads_do_not_block_other_requests() {
     let server = Server::start(10 * PATIENCE).await;
     let upload = |stream: u32| {
         let mut request = http2_get(stream, "/upload");
@@ -197,14 +196,14 @@ async fn stalled_uploads_hold_up_no_other_of_the_connection() {
     }
 }
 
-/// Such a peer takes bytes off the connection, so that it stays; it gets what it has a window for.
+/// The peer reads from the socket, so it stays connected, but it never extends its flow control window.
 #[tokio::test]
 async fn an_http2_stream_without_a_window_costs_one_buffer() {
     let server = Server::start(PATIENCE).await;
     let mut request = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0".to_vec();
     request.extend(http2_get(1, "/endless"));
     let mut peer = server.ask(&request).await;
-    // The window that a stream has unless more is given, and the heads of frames.
+    // Read as much as the default stream window, including frame headers.
     let mut taken = 0;
     let mut buffer = vec![0; PIECE];
     while taken < 65_535 {
@@ -214,7 +213,7 @@ async fn an_http2_stream_without_a_window_costs_one_buffer() {
     }
     server.check_others().await;
     assert!(server.made() <= 65_535 + 3 * PIECE, "{} bytes were made", server.made());
-    assert_eq!(server.gate.open(), 1);
+    assert_eq!(server.limiter.open(), 1);
     drop(peer);
     server.await_end_of_all().await;
 }

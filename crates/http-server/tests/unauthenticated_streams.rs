@@ -1,4 +1,4 @@
-//! Streams that never end and need no credentials, such as those of gRPC health checks, must not keep authenticated callers out.
+//! Endless unauthenticated streams, such as gRPC health watches, must not lock out authenticated callers.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use tokio::time::timeout;
 const PATIENCE: Duration = Duration::from_secs(60);
 const CONNECTIONS: usize = 8;
 
-/// Asks for a path and returns the connection when it has answered with the first bytes of a body.
+/// Requests a path and returns the connection once the first bytes of the body have arrived.
 async fn ask(address: SocketAddr, path: &str, credential: Option<&Credential>) -> TcpStream {
     let mut stream = TcpStream::connect(address).await.unwrap();
     let shown = credential.map_or_else(String::new, |credential| {
@@ -34,8 +34,8 @@ async fn ask(address: SocketAddr, path: &str, credential: Option<&Credential>) -
     stream
 }
 
-/// The doors of a server that lets strangers in at `/watch` and `/upload`.
-fn doors() -> Authenticator {
+/// Returns an authenticator that allows anonymous access to `/watch` and `/upload`.
+fn authenticator() -> Authenticator {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), r#"{"credentials":[{"principal":"ops","secret":"x"}]}"#).unwrap();
     Authenticator::new(Known::read(Some(file.path()), None).unwrap(), None, |path| match path {
@@ -49,19 +49,19 @@ async fn endless() -> Body {
     Body::from_stream(first.chain(futures::stream::pending()))
 }
 
-/// Bodies of just under 64 KB, which nobody counted, once took 1.6 GB of a master.
+/// Regression test: uncounted bodies of just under 64 KB took 1.6 GB on a master.
 #[tokio::test]
-async fn strangers_hold_a_limited_number_of_bytes() {
+async fn limits_memory_of_unauthenticated_peers() {
     const STRANGERS: usize = 100;
     let upload = |body: Bytes| async move { format!("{} bytes", body.len()) };
     let router = Router::new().route("/upload", post(upload)).route("/events", get(endless));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let gate = ConnectionLimiter::new(2 * STRANGERS, true);
+    let limiter = ConnectionLimiter::new(2 * STRANGERS, true);
     let limits = Limits { unread: 1 << 20, ..Limits::new(2 * STRANGERS) };
-    let (router, budget) = (doors().before(router), Budget::new(1 << 30));
+    let (router, budget) = (authenticator().before(router), Budget::new(1 << 30));
     let pages = PageRules::default();
-    tokio::spawn(serve(listener, router, limits, gate.clone(), budget, None, pages));
+    tokio::spawn(serve(listener, router, limits, limiter.clone(), budget, None, pages));
 
     let events = ask(address, "/events", Some(&Credential::new("ops", "x"))).await;
     let head = "POST /upload HTTP/1.1\r\nHost: localhost\r\nContent-Length: 60000\r\n\r\n";
@@ -69,29 +69,29 @@ async fn strangers_hold_a_limited_number_of_bytes() {
     let mut strangers = Vec::new();
     for _ in 0..STRANGERS {
         let mut stranger = TcpStream::connect(address).await.unwrap();
-        // It may be closed already.
+        // The connection may already be closed.
         let _ = stranger.write_all(&unfinished).await;
         strangers.push(stranger);
     }
     let closed = async {
-        while gate.open() > STRANGERS / 2 {
+        while limiter.open() > STRANGERS / 2 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(PATIENCE, closed).await.expect("those that are too much are closed");
+    timeout(PATIENCE, closed).await.expect("excess connections are closed");
     let open = events.try_read(&mut [0; 64]).expect_err("an authenticated stream stays");
     assert_eq!(open.kind(), std::io::ErrorKind::WouldBlock);
 }
 
 #[tokio::test]
-async fn authenticated_callers_find_room_among_open_streams_of_strangers() {
+async fn unauthenticated_streams_do_not_lock_out_authenticated_callers() {
     let router = Router::new().route("/watch", get(endless)).route("/events", get(endless));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let gate = ConnectionLimiter::new(CONNECTIONS, true);
+    let limiter = ConnectionLimiter::new(CONNECTIONS, true);
     let (limits, budget) = (Limits::new(CONNECTIONS), Budget::new(1 << 20));
-    let (router, pages) = (doors().before(router), PageRules::default());
-    tokio::spawn(serve(listener, router, limits, gate.clone(), budget, None, pages));
+    let (router, pages) = (authenticator().before(router), PageRules::default());
+    tokio::spawn(serve(listener, router, limits, limiter.clone(), budget, None, pages));
 
     let ops = Credential::new("ops", "x");
     let events = ask(address, "/events", Some(&ops)).await;
@@ -100,7 +100,7 @@ async fn authenticated_callers_find_room_among_open_streams_of_strangers() {
         strangers.push(ask(address, "/watch", None).await);
     }
     let later = ask(address, "/events", Some(&ops)).await;
-    assert_eq!(gate.refused(), 0);
+    assert_eq!(limiter.refused(), 0);
     let ended = timeout(PATIENCE, strangers[0].read(&mut [0; 64])).await.expect("it is closed");
     assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
     let open = events.try_read(&mut [0; 64]).expect_err("an authenticated stream stays");

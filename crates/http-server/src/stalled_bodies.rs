@@ -1,5 +1,5 @@
-//! Memory of bodies whose next bytes have not come yet. If another request needs it, the body that has waited longest is given
-//! up: a few uploads that stall shortly before their end could otherwise keep out all large requests.
+//! Reclaims memory from stalled request bodies. If another request needs memory, the body that has waited
+//! longest is aborted. Otherwise a few uploads that stall near their end could block all large requests.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -9,9 +9,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::budget::Charge;
-use crate::gate::lock;
+use crate::connection_limiter::lock;
 
-/// A body that has waited for so long can be given up. With [`PART`](crate::arrival::PART) this is 1 MiB a second.
+/// Wait after which a body can be aborted. With [`PART`](crate::arrival::PART), this requires 1 MiB per second.
 const STALLED: Duration = Duration::from_millis(250);
 
 /// Charges of all bodies that wait. Clones share them.
@@ -22,12 +22,12 @@ pub(crate) struct Lent {
 
 #[derive(Debug, Default)]
 struct Table {
-    /// Longest wait first. The waker is that of the body's reader.
+    /// Each charge with the waker of the body's reader, longest wait first.
     charges: BTreeMap<Key, (Charge, Waker)>,
     next: u64,
 }
 
-/// Since when the body waits, and a number that makes the key unique.
+/// The start of the wait, and a sequence number that makes the key unique.
 type Key = (Instant, u64);
 
 impl Lent {
@@ -40,7 +40,7 @@ impl Lent {
         Loan { lent: self.clone(), key }
     }
 
-    /// Gives up bodies until `bytes` are free. Returns whether that was possible; if not, all bodies stay.
+    /// Aborts stalled bodies to free `bytes`. If they hold too little, aborts nothing and returns `false`.
     pub(crate) fn take(&self, bytes: usize) -> bool {
         let now = Instant::now();
         let mut table = self.table();
@@ -58,7 +58,7 @@ impl Lent {
         }
         let removed = keys.iter().filter_map(|key| table.charges.remove(key));
         let readers = Vec::from_iter(removed.map(|(_, reader)| reader));
-        // A reader that is dropped instead of woken returns its loan.
+        // Unlock first: waking can drop a reader, whose loan then locks the table.
         drop(table);
         if free > 0 {
             let bodies = readers.len();
@@ -73,7 +73,7 @@ impl Lent {
     }
 }
 
-/// The charge of a waiting body, which others can take.
+/// The charge of a waiting body, which other requests can reclaim.
 #[derive(Debug)]
 pub(crate) struct Loan {
     lent: Lent,

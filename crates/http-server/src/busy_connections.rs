@@ -1,8 +1,8 @@
-//! Connections that always have something to do.
+//! Fair scheduling of connections that are always busy.
 //!
-//! tokio lets all connections take turns on a few threads. A hundred clients that send requests without waiting for answers
-//! would hold up everything else by a hundred turns, also the messages between masters, and a leader that is not heard loses
-//! the lead. Therefore connections whose last turn was long share half of the threads.
+//! tokio polls all connections in turn on a few threads. A hundred clients that pipeline requests would delay
+//! all other work by a hundred polls. That includes messages between masters, so the leader could lose
+//! leadership. Connections whose last poll was long are therefore limited to half of the threads.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -16,7 +16,7 @@ use http::Extensions;
 use tokio::sync::Semaphore;
 use tokio_util::sync::PollSemaphore;
 
-/// A turn from which on a connection has to wait for others of its kind. A single request of the usual size takes less.
+/// Poll duration from which a connection counts as busy. A single typical request takes less.
 const LONG_TURN: Duration = Duration::from_micros(200);
 
 static PLACES: LazyLock<Arc<Semaphore>> = LazyLock::new(|| {
@@ -24,7 +24,7 @@ static PLACES: LazyLock<Arc<Semaphore>> = LazyLock::new(|| {
     Arc::new(Semaphore::new((threads / 2).max(1)))
 });
 
-/// Whether a connection never has to wait for others. The server puts it among the extensions of each request.
+/// Exempts a connection from throttling. The server adds this to each request's extensions.
 #[derive(Debug, Clone, Default)]
 pub struct Priority(Arc<AtomicBool>);
 
@@ -41,7 +41,7 @@ impl Priority {
     }
 }
 
-/// Serves a connection. While its turns are long, it waits for a place before each of them.
+/// Serves a connection. After a long poll, the connection needs a permit for its next poll.
 pub(crate) async fn share_threads<F: Future + Unpin>(
     mut serving: F,
     priority: Priority,
@@ -58,7 +58,7 @@ pub(crate) async fn share_threads<F: Future + Unpin>(
         let polled = Pin::new(&mut serving).poll(context);
         was_long = began.elapsed() >= LONG_TURN;
         if was_long && place.is_some() && polled.is_pending() {
-            // Kept until all others that are ready have had a turn, which is when this task is polled again.
+            // Keep the permit until this task is polled again, after all other ready tasks.
             held = place;
             context.waker().wake_by_ref();
         }
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hundred_busy_connections_hold_up_others_by_few_turns() {
+    fn busy_connections_delay_other_tasks_by_few_polls() {
         const TURNS: usize = 20;
         static BUSY_TURNS: AtomicUsize = AtomicUsize::new(0);
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
@@ -90,7 +90,7 @@ mod tests {
                 });
                 tokio::spawn(share_threads(busy, Priority::default()));
             }
-            // A task like theirs, which begins when each has had its first turn: nobody can know that it will be long.
+            // This task starts after the first poll of each connection, which cannot be throttled.
             let other = tokio::spawn(async {
                 let before = BUSY_TURNS.load(Ordering::Relaxed);
                 let mut turns = 0;

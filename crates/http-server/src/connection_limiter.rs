@@ -1,4 +1,4 @@
-//! Which connections there are, and which one makes room for the next.
+//! Limits the number of connections, and evicts old connections to admit new ones.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use crate::admitted::Admitted;
-use crate::departures::Departures;
+use crate::eviction::EvictionQueue;
 use crate::limits::REPORT_PAUSE;
 use crate::web_pages::PageRefusal;
 
-/// The connections of one port. Clones share them.
+/// Counts and limits the connections of one port. Clones share the state.
 #[derive(Debug, Clone)]
 pub struct ConnectionLimiter {
     shared: Arc<Shared>,
@@ -19,7 +19,7 @@ pub struct ConnectionLimiter {
 #[derive(Debug)]
 struct Shared {
     limit: usize,
-    /// Whether connections on which no caller has authenticated are closed first.
+    /// Evicts unauthenticated connections first if true.
     needs_authentication: bool,
     table: Mutex<Table>,
     open: AtomicUsize,
@@ -30,16 +30,17 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct Table {
-    departures: Departures,
+    eviction_queue: EvictionQueue,
     reported: Option<Instant>,
     reported_failure: Option<Instant>,
     reported_refusal: Option<Instant>,
 }
 
 impl ConnectionLimiter {
-    /// For `limit` connections at a time. `needs_authentication`: callers have to authenticate before they get a stream that
-    /// the server needs. Then connections on which no caller has done so are the first to make room, also while they have
-    /// requests, which may last as long as the caller wants.
+    /// Creates a limiter for `limit` concurrent connections.
+    ///
+    /// Set `needs_authentication` if all essential streams require authentication. Unauthenticated connections
+    /// are then evicted first, even with active requests, which a caller could keep open indefinitely.
     pub fn new(limit: usize, needs_authentication: bool) -> ConnectionLimiter {
         let shared = Shared {
             limit,
@@ -53,32 +54,32 @@ impl ConnectionLimiter {
         ConnectionLimiter { shared: Arc::new(shared) }
     }
 
-    /// Connections now.
+    /// Returns the number of open connections.
     pub fn open(&self) -> usize {
         self.shared.open.load(Ordering::Relaxed)
     }
 
-    /// Connections that were turned away because all others had requests.
+    /// Returns the number of connections refused because no connection could be evicted.
     pub fn refused(&self) -> u64 {
         self.shared.refused.load(Ordering::Relaxed)
     }
 
-    /// Connections that were closed to make room.
+    /// Returns the number of evicted connections.
     pub fn displaced(&self) -> u64 {
         self.shared.displaced.load(Ordering::Relaxed)
     }
 
-    /// Connections that were closed because the peer took too long.
+    /// Returns the number of connections closed for a timeout or a flood of control frames.
     pub fn overdue(&self) -> u64 {
         self.shared.overdue.load(Ordering::Relaxed)
     }
 
-    /// Lets a connection in. Beyond the limit another one is told to go, so that there is one more for a moment: the oldest
-    /// without an authenticated caller if callers have to authenticate, else the one that has been without a request for
-    /// longest. `None` if there is no such connection.
+    /// Admits a connection. At the limit, evicts the oldest unauthenticated connection (if authentication is
+    /// required) or else the longest idle connection, so the limit is briefly exceeded. Returns `None` if no
+    /// connection can be evicted.
     pub(crate) fn admit(&self) -> Option<Arc<Admitted>> {
         let limit = self.shared.limit;
-        // One that is told to go stays if a request comes in that moment; not too many may.
+        // An evicted connection stays open if a request arrives at that moment. Bound the excess.
         let crowded = self.open() > limit + limit / 16 + 1;
         if self.open() >= limit && (crowded || !self.displace()) {
             self.shared.refused.fetch_add(1, Ordering::Relaxed);
@@ -89,9 +90,9 @@ impl ConnectionLimiter {
         Some(Admitted::new(self.clone()))
     }
 
-    /// Tells a connection to go, if there is one that may.
+    /// Evicts a connection. Returns `false` if no connection can be evicted.
     pub(crate) fn displace(&self) -> bool {
-        let first = self.departures(Departures::take_first);
+        let first = self.eviction_queue(EvictionQueue::take_first);
         let Some(leave) = first else { return false };
         leave.notify_one();
         self.shared.displaced.fetch_add(1, Ordering::Relaxed);
@@ -103,7 +104,7 @@ impl ConnectionLimiter {
         self.shared.overdue.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// No connection can be accepted, for want of descriptors or memory: says so now and then.
+    /// Logs, with a rate limit, that `accept` failed for lack of file descriptors or memory.
     pub(crate) fn report_failure(&self, error: &io::Error) {
         let now = Instant::now();
         let mut table = self.table();
@@ -113,8 +114,8 @@ impl ConnectionLimiter {
                 %error,
                 open = self.open(),
                 displaced = self.displaced(),
-                "cannot accept connections for now: new ones wait, and those without a request are \
-                 closed; a higher limit of open files allows for more"
+                "cannot accept connections for now: new connections wait and idle ones are closed; \
+                 raise the limit of open files to allow more"
             );
         }
     }
@@ -129,7 +130,7 @@ impl ConnectionLimiter {
         }
     }
 
-    /// Says what happens now and then: a flood must not fill the log as well.
+    /// Logs that the limit was reached. Rate-limited, so that a flood cannot fill the log.
     fn report(&self) {
         let now = Instant::now();
         let mut table = self.table();
@@ -139,9 +140,9 @@ impl ConnectionLimiter {
                 limit = self.shared.limit,
                 refused = self.refused(),
                 displaced = self.displaced(),
-                "too many connections: those without an authenticated caller (if callers have to \
-                 authenticate) or without a request are closed, and if there are none, new ones are \
-                 refused; a higher limit of open files allows for more"
+                "too many connections: closing idle and (if authentication is required) \
+                 unauthenticated connections, or else refusing new ones; raise the limit of open \
+                 files to allow more"
             );
         }
     }
@@ -150,9 +151,9 @@ impl ConnectionLimiter {
         self.shared.needs_authentication
     }
 
-    /// Looks at the connections that may be told to go, or changes them.
-    pub(crate) fn departures<T>(&self, act: impl FnOnce(&mut Departures) -> T) -> T {
-        act(&mut self.table().departures)
+    /// Runs `act` with the eviction queue locked.
+    pub(crate) fn eviction_queue<T>(&self, act: impl FnOnce(&mut EvictionQueue) -> T) -> T {
+        act(&mut self.table().eviction_queue)
     }
 
     /// Counts a connection as closed.
@@ -165,12 +166,12 @@ impl ConnectionLimiter {
     }
 }
 
-/// Whether the next line may be written.
+/// Returns whether the rate limit allows another log line.
 pub(crate) fn is_due(last: Option<Instant>, now: Instant) -> bool {
     last.is_none_or(|last| now.duration_since(last) >= REPORT_PAUSE)
 }
 
-/// Nothing is left half done where a panic could happen under these locks.
+/// Locks a mutex and ignores poisoning: a panic under these locks cannot leave the state inconsistent.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -182,50 +183,50 @@ mod tests {
     use super::*;
 
     fn told(admitted: &Admitted) -> bool {
-        let mut future = std::pin::pin!(admitted.told_to_leave());
+        let mut future = std::pin::pin!(admitted.evicted());
         let waker = std::task::Waker::noop();
         future.as_mut().poll(&mut std::task::Context::from_waker(waker)).is_ready()
     }
 
     #[test]
-    fn the_longest_without_a_request_makes_room() {
-        let gate = ConnectionLimiter::new(3, false);
-        let [a, b, c] = [(); 3].map(|()| gate.admit().expect("room"));
-        // `a` has one now, and `b` had one after `c` came.
+    fn evicts_longest_idle_connection() {
+        let limiter = ConnectionLimiter::new(3, false);
+        let [a, b, c] = [(); 3].map(|()| limiter.admit().expect("room"));
+        // `a` is busy, and `b` became idle after `c`.
         let busy = a.request();
         drop(b.request());
-        let d = gate.admit().expect("in the place of c");
+        let d = limiter.admit().expect("in the place of c");
         assert_eq!([&a, &b, &c].map(|one| told(one)), [false, false, true]);
         drop(c);
-        assert_eq!((gate.open(), gate.displaced(), gate.refused()), (3, 1, 0));
+        assert_eq!((limiter.open(), limiter.displaced(), limiter.refused()), (3, 1, 0));
         let others = [b.request(), d.request()];
-        assert!(gate.admit().is_none(), "all have requests");
-        assert_eq!((gate.open(), gate.displaced(), gate.refused()), (3, 1, 1));
+        assert!(limiter.admit().is_none(), "all have requests");
+        assert_eq!((limiter.open(), limiter.displaced(), limiter.refused()), (3, 1, 1));
         drop(busy);
-        let e = gate.admit().expect("in the place of a");
+        let e = limiter.admit().expect("in the place of a");
         assert!(told(&a));
         drop((others, a, b, d, e));
-        assert_eq!(gate.open(), 0);
-        assert!(gate.departures(|departures| departures.is_empty()));
+        assert_eq!(limiter.open(), 0);
+        assert!(limiter.eviction_queue(|eviction_queue| eviction_queue.is_empty()));
     }
 
     #[test]
     fn a_connection_is_idle_when_its_last_request_is_over() {
-        let gate = ConnectionLimiter::new(1, false);
-        let one = gate.admit().expect("room");
+        let limiter = ConnectionLimiter::new(1, false);
+        let one = limiter.admit().expect("room");
         assert_eq!(one.requests(), 0);
         let (first, second) = (one.request(), one.request());
         drop(first);
         assert!(one.is_busy());
-        assert!(gate.admit().is_none());
+        assert!(limiter.admit().is_none());
         drop(second);
         assert_eq!((one.is_busy(), one.requests()), (false, 2));
     }
 
     #[test]
-    fn connections_without_an_authenticated_caller_make_room_first() {
-        let gate = ConnectionLimiter::new(3, true);
-        let [idle, stranger, streaming] = [(); 3].map(|()| gate.admit().expect("room"));
+    fn evicts_unauthenticated_connections_first() {
+        let limiter = ConnectionLimiter::new(3, true);
+        let [idle, stranger, streaming] = [(); 3].map(|()| limiter.admit().expect("room"));
         let authenticate = |admitted: &Admitted| {
             let mut extensions = http::Extensions::new();
             extensions.insert(admitted.authenticated());
@@ -236,17 +237,17 @@ mod tests {
         authenticate(&streaming);
         let [request, endless, stream] = requests;
         drop(request);
-        let newcomer = gate.admit().expect("in the place of the stranger");
+        let newcomer = limiter.admit().expect("in the place of the stranger");
         let all = [&idle, &stranger, &streaming, &newcomer];
         assert_eq!(all.map(|one| told(one)), [false, true, false, false]);
         assert!(stranger.may_leave() && !streaming.may_leave());
         drop((endless, stranger));
         authenticate(&newcomer);
         let busy = newcomer.request();
-        let last = gate.admit().expect("in the place of the idle one");
+        let last = limiter.admit().expect("in the place of the idle one");
         assert!(told(&idle) && idle.may_leave());
         drop((stream, busy, idle, streaming, newcomer, last));
-        assert_eq!(gate.open(), 0);
-        assert!(gate.departures(|departures| departures.is_empty()));
+        assert_eq!(limiter.open(), 0);
+        assert!(limiter.eviction_queue(|eviction_queue| eviction_queue.is_empty()));
     }
 }

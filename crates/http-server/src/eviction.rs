@@ -1,4 +1,4 @@
-//! The order in which connections make room for new ones.
+//! The order in which connections are evicted at the connection limit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,18 +6,18 @@ use std::sync::Arc;
 use mezzo_access::Authenticated;
 use tokio::sync::Notify;
 
-/// Connections that may be told to go.
+/// Connections that can be evicted.
 #[derive(Debug, Default)]
-pub(crate) struct Departures {
-    /// Connections on which no caller had authenticated when this was looked at last, oldest first. Empty in a server that
-    /// lets in everybody.
+pub(crate) struct EvictionQueue {
+    /// Connections that were unauthenticated when last checked, oldest first. Empty if authentication is not
+    /// required.
     unauthenticated: BTreeMap<u64, (Authenticated, Arc<Notify>)>,
-    /// Connections without a request, by when they became so: the oldest goes first.
+    /// Idle connections, longest idle first.
     idle: BTreeMap<u64, Arc<Notify>>,
     next: u64,
 }
 
-impl Departures {
+impl EvictionQueue {
     /// Adds a new connection, and returns its key.
     pub(crate) fn add_unauthenticated(
         &mut self,
@@ -41,7 +41,7 @@ impl Departures {
         self.idle.remove(&key);
     }
 
-    /// Removes the connection that has to make room, and returns how to tell it.
+    /// Removes the next connection to evict, and returns its notifier.
     pub(crate) fn take_first(&mut self) -> Option<Arc<Notify>> {
         while let Some((_, (authenticated, leave))) = self.unauthenticated.pop_first() {
             if !authenticated.is_recorded() {

@@ -1,0 +1,92 @@
+//! Limits the number of responses being prepared per connection, because each takes memory before its first byte.
+//!
+//! A request with a body takes a slot only once the body has arrived. Otherwise slow uploads could occupy all
+//! slots while waiting bodies fill the connection's flow control window, and no upload could finish.
+
+use std::pin::Pin;
+use std::sync::{Arc, OnceLock, Weak};
+use std::task::{Context, Poll, ready};
+
+use axum::body::Body;
+use bytes::Bytes;
+use http::{Method, Request};
+use hyper::body::{Body as HttpBody, Frame, SizeHint};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio_util::sync::PollSemaphore;
+
+use crate::limits::ANSWERS;
+
+/// The response slots of one connection, shared by all clones.
+#[derive(Debug, Clone)]
+pub(crate) struct ResponseSlots(Arc<Semaphore>);
+
+/// The slot of a request, set once acquired.
+type Slot = OnceLock<Option<OwnedSemaphorePermit>>;
+
+impl ResponseSlots {
+    pub(crate) fn new() -> ResponseSlots {
+        ResponseSlots(Arc::new(Semaphore::new(ANSWERS)))
+    }
+
+    /// Runs `answer`. The request holds a slot from the end of its body until the response starts.
+    pub(crate) async fn answering<F: Future>(
+        self,
+        request: Request<Body>,
+        answer: impl FnOnce(Request<Body>) -> F,
+    ) -> F::Output {
+        // Handlers of these methods do not read a body.
+        let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
+        if is_read || request.body().is_end_stream() {
+            // The semaphore is never closed.
+            let _slot = self.0.acquire().await;
+            return answer(request).await;
+        }
+        let (slots, slot) = (PollSemaphore::new(self.0), Arc::new(Slot::new()));
+        let of_body = Arc::downgrade(&slot);
+        let arriving = |body| Arriving { body, has_ended: false, slots, slot: of_body };
+        let answer = answer(request.map(|body| Body::new(arriving(body)))).await;
+        drop(slot);
+        answer
+    }
+}
+
+/// A request body that reports its end only after the request has acquired a slot.
+struct Arriving {
+    body: Body,
+    has_ended: bool,
+    slots: PollSemaphore,
+    /// Dropped when the response starts. Any later data belongs to a streaming call.
+    slot: Weak<Slot>,
+}
+
+impl HttpBody for Arriving {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        if !self.has_ended {
+            let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+            self.has_ended = frame.is_none();
+            // The empty frame shows readers with a body timeout that the body has arrived.
+            return Poll::Ready(frame.or_else(|| Some(Ok(Frame::data(Bytes::new())))));
+        }
+        if let Some(slot) = self.slot.upgrade()
+            && slot.get().is_none()
+        {
+            let taken = ready!(self.slots.poll_acquire(context));
+            slot.get_or_init(|| taken);
+        }
+        Poll::Ready(None)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.has_ended
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
