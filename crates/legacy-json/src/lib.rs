@@ -1,35 +1,35 @@
-//! The JSON of Mesos' first endpoints, `/state` and its like, which tools read to this day: flat resources, `slave_id`,
-//! numbers as doubles. Names, types and order of fields: Mesos 1.11, `src/common/http.cpp`,
+//! The JSON format of Mesos' legacy endpoints, such as `/state`: flat resources, `slave_id`, numbers as
+//! doubles. Field names, types and order follow Mesos 1.11: `src/common/http.cpp`,
 //! `src/master/readonly_handler.cpp` and `src/slave/http.cpp`.
 //!
-//! Everything is appended to a buffer. No I/O.
+//! All output is appended to a buffer; there is no I/O.
 //!
-//! | module | what lives there |
+//! | Module | Contents |
 //! |---|---|
-//! | `object` | objects and lists, field by field |
+//! | `object` | JSON objects and lists |
 //! | `resources` | resources and attributes |
-//! | `task` | tasks and what they report |
-//! | `others` | executors, offers, parts of agents and frameworks |
+//! | `task` | tasks and their statuses |
+//! | `entities` | executors, offers, and parts of agents and frameworks |
 
+mod entities;
 mod object;
-mod others;
 mod resources;
 mod task;
 
 use mezzo_proto::{json, v1};
 
-pub use object::{Object, list, number, object, text};
-pub use others::{
+pub use entities::{
     AGENT_CAPABILITIES, agent_info, capabilities, command, executor, is_multi_role, offer, seconds,
     time,
 };
+pub use object::{Object, list, number, object, text};
 pub use resources::{
     amounts, attributes, by_role, endpoint, endpoint_resource, full, of_messages, quantities,
     resources, scalars,
 };
 pub use task::{task, task_info};
 
-/// `"labels":[{"key":"k","value":"v"}]`, if there are any.
+/// Writes `"labels":[{"key":"k","value":"v"}]` if the labels are set.
 pub fn labels(object: &mut Object<'_>, labels: &Option<v1::Labels>) {
     if let Some(labels) = labels {
         object.list("labels", &labels.labels, |out, label| out.extend(json::to_vec(label)));

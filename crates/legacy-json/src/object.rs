@@ -15,7 +15,7 @@ impl<'a> Object<'a> {
         Object { out, first: true }
     }
 
-    /// Goes on with an object that has fields already and was not closed.
+    /// Continues an unclosed object that already has fields.
     pub fn resume(out: &'a mut Vec<u8>) -> Self {
         Object { out, first: false }
     }
@@ -24,7 +24,7 @@ impl<'a> Object<'a> {
         self.out.push(b'}');
     }
 
-    /// A field whose value `write` appends.
+    /// Adds a field whose value is appended by `write`.
     pub fn field(&mut self, name: &str, write: impl FnOnce(&mut Vec<u8>)) -> &mut Self {
         if !self.first {
             self.out.push(b',');
@@ -93,12 +93,12 @@ pub fn list<T>(
 
 pub fn text(out: &mut Vec<u8>, value: &str) {
     let written = serde_json::to_writer(out, value);
-    debug_assert!(written.is_ok(), "a Vec takes every text");
+    debug_assert!(written.is_ok(), "writing to a Vec cannot fail");
 }
 
-/// `1` is written as `1.0`, as Mesos does: a tool may tell integers and doubles apart.
+/// Writes a double. `1` becomes `1.0`, as in Mesos, because tools may distinguish integers from doubles.
 pub fn number(out: &mut Vec<u8>, value: f64) {
-    // JSON has no infinity; no resource or time is that.
+    // JSON cannot represent infinity. Resources and times are always finite.
     let written = serde_json::to_writer(out, &if value.is_finite() { value } else { 0.0 });
-    debug_assert!(written.is_ok(), "a Vec takes every number");
+    debug_assert!(written.is_ok(), "writing to a Vec cannot fail");
 }

@@ -7,10 +7,10 @@ use mezzo_types::{Attributes, Quantities, Ranges, Resource, Resources, UNRESERVE
 
 use crate::object::{Object, list, object};
 
-/// Resources that Mesos shows even if there are none.
+/// Resources that Mesos shows even if their amount is zero.
 const USUAL: [&str; 4] = ["cpus", "disk", "gpus", "mem"];
 
-/// `{"disk":0.0,"mem":32.0,"gpus":0.0,"cpus":1.0,"ports":"[31000-31001]"}`.
+/// Writes flat resources: `{"disk":0.0,"mem":32.0,"gpus":0.0,"cpus":1.0,"ports":"[31000-31001]"}`.
 pub fn resources(out: &mut Vec<u8>, resources: &Resources) {
     let mut scalars: BTreeMap<String, f64> = BTreeMap::new();
     let mut ranges: BTreeMap<String, Ranges> = BTreeMap::new();
@@ -31,7 +31,7 @@ pub fn resources(out: &mut Vec<u8>, resources: &Resources) {
     }
     object(out, |object| {
         for (name, value) in &scalars {
-            // Sums of thousandths, rounded to what they are.
+            // Round to three decimals to remove the floating-point error of the sum.
             object.number(name, (value * 1000.0).round() / 1000.0);
         }
         for (name, value) in &ranges {
@@ -52,7 +52,7 @@ pub fn of_messages(out: &mut Vec<u8>, messages: &[v1::Resource]) {
     resources(out, &Resources::from_proto(messages).unwrap_or_default());
 }
 
-/// `{"cpus":1.0}`: only what there is.
+/// Writes only the quantities that are present: `{"cpus":1.0}`.
 pub fn quantities(out: &mut Vec<u8>, quantities: &Quantities) {
     object(out, |object| {
         for (name, amount) in quantities.iter() {
@@ -61,7 +61,7 @@ pub fn quantities(out: &mut Vec<u8>, quantities: &Quantities) {
     });
 }
 
-/// `{"cpus":1.0,"disk":0.0,"gpus":0.0,"mem":0.0}`: the usual resources are there even if there is nothing of them.
+/// Writes quantities, with zeros for missing standard resources: `{"cpus":1.0,"disk":0.0,"gpus":0.0,"mem":0.0}`.
 pub fn amounts(out: &mut Vec<u8>, quantities: &Quantities) {
     let mut all: BTreeMap<&str, f64> = USUAL.iter().map(|name| (*name, 0.0)).collect();
     all.extend(quantities.iter().map(|(name, amount)| (name.as_str(), amount.to_f64())));
@@ -75,7 +75,7 @@ pub fn amounts(out: &mut Vec<u8>, quantities: &Quantities) {
 pub fn scalars(out: &mut Vec<u8>, scalars: &BTreeMap<String, v1::value::Scalar>) {
     object(out, |object| {
         for (name, scalar) in scalars {
-            // An unlimited amount; Mesos writes what is no JSON.
+            // Mesos writes an unlimited amount as invalid JSON. Use a string instead.
             match scalar.value.is_finite() {
                 true => object.number(name, scalar.value),
                 false => object.text(name, "Infinity"),
@@ -103,13 +103,14 @@ pub fn attributes(out: &mut Vec<u8>, messages: &[v1::Attribute]) {
     });
 }
 
-/// With `role` and `reservation` beside `reservations` where the older format can say it: readers know either.
+/// Converts resources to Mesos' endpoint format: `reservations`, plus the older `role` and `reservation` fields
+/// where they can express the reservation. Clients may read either form.
 pub fn endpoint(resources: &Resources) -> Vec<v1::Resource> {
     resources.iter().map(endpoint_resource).collect()
 }
 
-/// As [`endpoint`], one of them.
-#[expect(deprecated, reason = "the older format is what some readers understand")]
+/// Like [`endpoint`], for a single resource.
+#[expect(deprecated, reason = "some clients understand only the older format")]
 pub fn endpoint_resource(resource: &Resource) -> v1::Resource {
     let mut message = resource.to_proto();
     if resource.reservations.is_empty() {
@@ -121,12 +122,12 @@ pub fn endpoint_resource(resource: &Resource) -> v1::Resource {
     message
 }
 
-/// `[{"name":"cpus",…}]`: nothing left out.
+/// Writes resources with all their fields: `[{"name":"cpus",…}]`.
 pub fn full(out: &mut Vec<u8>, resources: &Resources) {
     list(out, endpoint(resources), |out, resource| out.extend(json::to_vec(&resource)));
 }
 
-/// By role: those that are reserved.
+/// Writes the reserved resources, grouped by role.
 pub fn by_role(
     object: &mut Object<'_>,
     name: &str,

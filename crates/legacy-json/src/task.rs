@@ -1,13 +1,13 @@
-//! Tasks and what they report.
+//! Tasks and their statuses.
 
 use mezzo_proto::{json, v1};
 
+use crate::entities::command;
 use crate::labels;
 use crate::object::{object, text};
-use crate::others::command;
 use crate::resources::{of_messages, scalars};
 
-/// A task as `/state` and `/tasks` show it.
+/// Writes a task as it appears in `/state` and `/tasks`.
 pub fn task(out: &mut Vec<u8>, task: &v1::Task) {
     object(out, |object| {
         object.text("id", &task.task_id.value);
@@ -38,7 +38,7 @@ pub fn task(out: &mut Vec<u8>, task: &v1::Task) {
     });
 }
 
-/// A task that waits for its executor as an agent's `/state` shows it: what its framework said of it.
+/// Writes a task that is queued for its executor, as it appears in an agent's `/state`.
 pub fn task_info(out: &mut Vec<u8>, info: &v1::TaskInfo, executor: &str) {
     object(out, |object| {
         object.text("id", &info.task_id.value);

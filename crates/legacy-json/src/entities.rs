@@ -9,7 +9,7 @@ use crate::object::{Object, number, object, text};
 use crate::resources::{attributes, of_messages};
 use crate::task::allocation_role;
 
-/// What every agent can that speaks the protocol of this release.
+/// The capabilities of every agent that uses this release's protocol.
 pub const AGENT_CAPABILITIES: [AgentCapability; 7] = [
     AgentCapability::MultiRole,
     AgentCapability::HierarchicalRole,
@@ -20,7 +20,7 @@ pub const AGENT_CAPABILITIES: [AgentCapability; 7] = [
     AgentCapability::TaskResourceLimits,
 ];
 
-/// An executor, and the agent that it is on.
+/// Writes an executor and the id of its agent.
 pub fn executor(out: &mut Vec<u8>, info: &v1::ExecutorInfo, agent: &v1::AgentId) {
     object(out, |object| {
         object.text("executor_id", &info.executor_id.value);
@@ -40,7 +40,7 @@ pub fn executor(out: &mut Vec<u8>, info: &v1::ExecutorInfo, agent: &v1::AgentId)
     });
 }
 
-/// A command.
+/// Writes a command.
 pub fn command(out: &mut Vec<u8>, command: &v1::CommandInfo) {
     object(out, |object| {
         if let Some(shell) = command.shell {
@@ -62,7 +62,7 @@ pub fn command(out: &mut Vec<u8>, command: &v1::CommandInfo) {
     });
 }
 
-/// An offer as it is shown with its framework.
+/// Writes an offer as it appears under its framework.
 pub fn offer(out: &mut Vec<u8>, offer: &v1::Offer) {
     object(out, |object| {
         object.text("id", &offer.id.value);
@@ -73,7 +73,7 @@ pub fn offer(out: &mut Vec<u8>, offer: &v1::Offer) {
     });
 }
 
-/// What is known of an agent also when it is away.
+/// Writes the agent fields that are known even while the agent is disconnected.
 pub fn agent_info(object: &mut Object<'_>, info: &v1::AgentInfo) {
     object.text("id", info.id.as_ref().map_or("", |id| &id.value));
     object.text("hostname", &info.hostname);
@@ -84,24 +84,24 @@ pub fn agent_info(object: &mut Object<'_>, info: &v1::AgentInfo) {
     }
 }
 
-/// `["PARTITION_AWARE","MULTI_ROLE"]`.
+/// Writes a framework's capabilities, such as `["PARTITION_AWARE","MULTI_ROLE"]`.
 pub fn capabilities(object: &mut Object<'_>, info: &v1::FrameworkInfo) {
     object.list("capabilities", &info.capabilities, |out, capability| {
         text(out, capability.r#type().as_str_name());
     });
 }
 
-/// Whether it names its roles in `roles` rather than in `role`.
+/// Returns whether the framework lists its roles in `roles` rather than in `role`.
 pub fn is_multi_role(info: &v1::FrameworkInfo) -> bool {
     info.capabilities.iter().any(|capability| capability.r#type() == Capability::MultiRole)
 }
 
-/// Seconds since the epoch.
+/// Converts Unix time from nanoseconds to seconds.
 pub fn seconds(unix_ns: i64) -> f64 {
     unix_ns as f64 / 1e9
 }
 
-/// Used for `seconds` where there may be none.
+/// Writes a timestamp field in seconds since the epoch.
 pub fn time(object: &mut Object<'_>, name: &str, unix_ns: i64) {
     object.field(name, |out| number(out, seconds(unix_ns)));
 }
