@@ -1,6 +1,6 @@
-//! An authorizer and a resolver of secrets in one program.
+//! An example plugin that is both an authorizer and a secret resolver.
 //!
-//! Each line of its input is a policy, which counts from then on; the secret `greeting` is known to everybody.
+//! Each line on stdin replaces the policy. The secret `greeting` is available to every role.
 //!
 //!     cargo run -p mezzo-plugins --example plugin /run/plugin.sock
 //!     mezzo master --acls unix:///run/plugin.sock
@@ -30,7 +30,7 @@ impl Authorizer for Plugin {
         &self,
         _request: Request<WatchRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        // The one that counts, and each that follows.
+        // Send the current policy, then every update.
         let policies = WatchStream::new(self.policy.clone());
         Ok(Response::new(Box::pin(policies.map(|acls| Ok(Policy { acls })))))
     }
@@ -55,7 +55,7 @@ pub async fn serve(
     socket: &Path,
     policy: watch::Receiver<String>,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-    // Of a plugin that was there before.
+    // Remove the socket of a previous run.
     let _ = std::fs::remove_file(socket);
     let listener = UnixListenerStream::new(UnixListener::bind(socket)?);
     transport::Server::builder()

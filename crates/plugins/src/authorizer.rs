@@ -1,4 +1,4 @@
-//! Lists that a plugin keeps up to date.
+//! ACLs that an authorizer plugin keeps up to date.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,48 +14,50 @@ use tonic::transport::Channel;
 
 use crate::socket;
 
-/// Between attempts to reach a plugin that is away; doubled each time from the first to the last.
+/// Initial and maximum delay between attempts to reach the plugin. The delay doubles each time.
 const RETRY_FIRST: Duration = Duration::from_millis(50);
 const RETRY_LAST: Duration = Duration::from_secs(5);
 
-/// The lists that `--acls` names; without it all is allowed. An authorizer is listened to from now on, until nobody needs its lists.
-/// Needs tokio's runtime.
+/// Returns the ACLs that `--acls` specifies; without the flag, everything is allowed. An authorizer plugin is
+/// watched until all clones of the result are dropped. Requires a tokio runtime.
 pub fn lists(flag: Option<&AclsFlag>) -> Lists {
     match flag {
         None => Lists::default(),
         Some(AclsFlag::Given(acls)) => Lists::from(Arc::clone(acls)),
         Some(AclsFlag::Authorizer(socket)) => {
-            let (told, lists) = watch::channel(Arc::new(Acls::closed()));
-            tokio::spawn(follow(socket.clone(), told));
+            let (sender, lists) = watch::channel(Arc::new(Acls::closed()));
+            tokio::spawn(follow(socket.clone(), sender));
             Lists::from(lists)
         }
     }
 }
 
-async fn follow(socket: PathBuf, told: watch::Sender<Arc<Acls>>) {
+async fn follow(socket: PathBuf, sender: watch::Sender<Arc<Acls>>) {
     let channel = socket::channel(&socket);
     let mut retry = RETRY_FIRST;
     let mut is_away = false;
     let mut is_first = true;
     loop {
         let begun = Instant::now();
-        // Neither is used again after the other has ended.
+        // Cancellation is safe: neither future is resumed.
         let ended = tokio::select! {
-            ended = listen(&channel, &told, &mut is_first) => ended,
-            () = told.closed() => return,
+            ended = listen(&channel, &sender, &mut is_first) => ended,
+            () = sender.closed() => return,
         };
-        // One that comes and goes is as good as away.
+        // Reset the backoff only after a stable connection, so that a flapping plugin counts as down.
         if begun.elapsed() > RETRY_LAST {
             retry = RETRY_FIRST;
             is_away = false;
         }
         if !std::mem::replace(&mut is_away, true) {
-            let reason =
-                ended.err().map_or("it ended its answer".to_owned(), |status| status.to_string());
+            let reason = ended
+                .err()
+                .map_or("the authorizer closed the stream".to_owned(), |status| status.to_string());
             tracing::warn!(
                 socket = %socket.display(),
                 reason,
-                "the authorizer does not answer; what it said last counts, and nothing is allowed if it never said anything"
+                "the authorizer does not answer; keeping its last ACLs, or denying everything if it \
+                 never sent any"
             );
         }
         tokio::time::sleep(retry).await;
@@ -63,10 +65,10 @@ async fn follow(socket: PathBuf, told: watch::Sender<Arc<Acls>>) {
     }
 }
 
-/// Takes policies for as long as they come.
+/// Applies policies until the stream ends.
 async fn listen(
     channel: &Channel,
-    told: &watch::Sender<Arc<Acls>>,
+    sender: &watch::Sender<Arc<Acls>>,
     is_first: &mut bool,
 ) -> Result<(), Status> {
     let mut client = AuthorizerClient::new(channel.clone());
@@ -75,17 +77,17 @@ async fn listen(
         match policy.acls.parse::<Acls>() {
             Ok(acls) => {
                 let is_first = std::mem::take(is_first);
-                let is_news = told.send_if_modified(|known| {
+                let is_news = sender.send_if_modified(|known| {
                     let is_news = is_first || **known != acls;
                     *known = Arc::new(acls);
                     is_news
                 });
                 if is_news {
-                    tracing::info!("the authorizer has told new access control lists");
+                    tracing::info!("received new ACLs from the authorizer");
                 }
             }
             Err(error) => {
-                tracing::error!(%error, "the authorizer's lists are not taken; those before them count");
+                tracing::error!(%error, "the authorizer sent invalid ACLs; keeping the previous ACLs");
             }
         }
     }

@@ -1,9 +1,9 @@
-//! Programs of the operator's that masters and agents ask. They speak `mezzo.plugin.v1` over unix sockets.
+//! Clients for operator-provided plugins, which serve `mezzo.plugin.v1` on Unix sockets.
 //!
-//! - [`lists`]: who may do what, as `--acls` says, or as an authorizer does;
-//! - [`Resolver`]: the secrets that tasks name.
+//! - [`lists`]: the ACLs, from `--acls` or from an authorizer plugin.
+//! - [`Resolver`]: the secrets that tasks refer to.
 //!
-//! A socket is as safe as its directory; and whoever listens there must be root, or the user that asks.
+//! A socket is protected by the permissions of its directory. The plugin must run as root or as the daemon's user.
 
 mod authorizer;
 mod resolver;

@@ -1,4 +1,4 @@
-//! Secrets that a plugin knows.
+//! Resolves secrets through a plugin.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,12 +11,12 @@ use tonic::{Code, Status};
 
 use crate::socket;
 
-/// A launch waits for the answer.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// Between attempts to reach it.
+/// Timeout for resolving a secret. The task's launch waits for the result.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// Delay between attempts to reach the plugin.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// Why a plugin does not say what a secret is.
+/// Failure to resolve a secret.
 #[derive(Debug, thiserror::Error)]
 pub enum ResolveError {
     #[error("{}", .0.message())]
@@ -25,7 +25,7 @@ pub enum ResolveError {
     Silent(PathBuf),
 }
 
-/// Asks the plugin at a socket. Cheap to clone.
+/// A client of a secret resolver plugin. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Resolver {
     socket: PathBuf,
@@ -33,21 +33,21 @@ pub struct Resolver {
 }
 
 impl Resolver {
-    /// Needs tokio's runtime.
+    /// Creates a client that connects on first use. Requires a tokio runtime.
     pub fn new(socket: &Path) -> Resolver {
         Resolver { socket: socket.to_owned(), channel: socket::channel(socket) }
     }
 
-    /// What the secret is.
+    /// Returns the value of a secret.
     ///
     /// # Errors
-    /// The plugin refuses, or is not there.
+    /// The plugin returns an error or does not respond in time.
     pub async fn resolve(&self, request: ResolveRequest) -> Result<Bytes, ResolveError> {
         let asking = async {
             loop {
                 let mut client = SecretResolverClient::new(self.channel.clone());
                 match client.resolve(request.clone()).await {
-                    // It is being started anew, it may be.
+                    // The plugin may be restarting.
                     Err(status) if status.code() == Code::Unavailable => {
                         tokio::time::sleep(RETRY).await;
                     }
@@ -55,7 +55,7 @@ impl Resolver {
                 }
             }
         };
-        match tokio::time::timeout(PATIENCE, asking).await {
+        match tokio::time::timeout(TIMEOUT, asking).await {
             Ok(Ok(response)) => Ok(response.into_inner().value),
             Ok(Err(status)) => Err(ResolveError::Refused(Box::new(status))),
             Err(_) => Err(ResolveError::Silent(self.socket.clone())),

@@ -1,4 +1,4 @@
-//! The way to a plugin.
+//! The gRPC channel to a plugin.
 
 use std::io;
 use std::path::Path;
@@ -9,19 +9,19 @@ use nix::unistd::geteuid;
 use tokio::net::UnixStream;
 use tonic::transport::{Channel, Endpoint};
 
-/// A plugin is on this machine.
+/// Connect timeout. It is short because plugins are local.
 const CONNECT: Duration = Duration::from_secs(2);
-/// One that hangs is noticed within twice this.
+/// Keepalive interval and timeout. A hung plugin is detected within twice this time.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
-/// Connects when it is first used, and anew when the connection has ended.
+/// Returns a channel that connects on first use and reconnects when needed.
 pub(crate) fn channel(socket: &Path) -> Channel {
     let socket = socket.to_owned();
     let dial = tower::service_fn(move |_: http::Uri| {
         let socket = socket.clone();
         async move { connect(&socket).await.map(TokioIo::new) }
     });
-    // The address is the one of the requests, which a plugin need not look at.
+    // The URI only appears in requests; plugins can ignore it.
     Endpoint::from_static("http://plugin")
         .connect_timeout(CONNECT)
         .http2_keep_alive_interval(KEEP_ALIVE)
@@ -36,7 +36,7 @@ async fn connect(socket: &Path) -> io::Result<UnixStream> {
     if peer != 0 && peer != own {
         return Err(io::Error::new(
             io::ErrorKind::PermissionDenied,
-            format!("user {peer} listens there, who is neither root nor user {own}"),
+            format!("the plugin runs as user {peer}, but must run as root or user {own}"),
         ));
     }
     Ok(stream)

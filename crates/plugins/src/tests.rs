@@ -1,4 +1,4 @@
-//! The plugin of the example, over a real socket.
+//! Tests with the example plugin on a real socket.
 
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixListener;
@@ -30,13 +30,13 @@ async fn until(lists: &mut Lists, allowed: bool) {
 }
 
 #[tokio::test]
-async fn what_an_authorizer_said_last_counts() {
+async fn applies_latest_valid_policy_from_authorizer() {
     let directory = TempDir::new().expect("a directory");
     let socket = directory.path().join("authorizer");
     let mut lists = lists(Some(&AclsFlag::Authorizer(socket.clone())));
-    assert_eq!(*lists.now(), Acls::closed(), "nobody has said anything");
-    let (told, policies) = watch::channel(policy(true));
-    // A runtime of its own, with which all of its connections end.
+    assert_eq!(*lists.now(), Acls::closed(), "no policy has arrived yet");
+    let (sender, policies) = watch::channel(policy(true));
+    // Use a separate runtime, so that shutting it down closes all of the plugin's connections.
     let serve = || {
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         let runtime = runtime.worker_threads(1).enable_all().build().expect("a runtime");
@@ -46,28 +46,28 @@ async fn what_an_authorizer_said_last_counts() {
     };
     let serving = serve();
     until(&mut lists, true).await;
-    told.send_replace("no list".to_owned());
-    told.send_replace(policy(false));
+    sender.send_replace("no list".to_owned());
+    sender.send_replace(policy(false));
     until(&mut lists, false).await;
-    told.send_replace(policy(true));
+    sender.send_replace(policy(true));
     until(&mut lists, true).await;
     serving.shutdown_background();
-    assert!(lists.now().allow(None, Action::RunTasks, None), "it is away, and its word counts");
-    told.send_replace(policy(false));
+    assert!(lists.now().allow(None, Action::RunTasks, None), "the last policy still applies");
+    sender.send_replace(policy(false));
     let serving = serve();
     until(&mut lists, false).await;
     serving.shutdown_background();
 }
 
 #[tokio::test]
-async fn lists_that_were_given_stay() {
+async fn uses_fixed_acls_from_flag() {
     let acls = Arc::new(Acls::closed());
     assert_eq!(lists(Some(&AclsFlag::Given(Arc::clone(&acls)))).now(), acls);
     assert_eq!(*lists(None).now(), Acls::default());
 }
 
 #[tokio::test]
-async fn a_resolver_says_what_a_secret_is_or_why_not() {
+async fn resolver_returns_secret_or_error() {
     let directory = TempDir::new().expect("a directory");
     let socket = directory.path().join("resolver");
     let resolver = Resolver::new(&socket);
@@ -79,7 +79,7 @@ async fn a_resolver_says_what_a_secret_is_or_why_not() {
         })
     };
     let (_told, policies) = watch::channel(String::new());
-    // Asked before it listens.
+    // Send the request before the plugin listens.
     let (known, ()) = tokio::join!(ask("greeting"), async {
         tokio::task::yield_now().await;
         tokio::spawn(async move { plugin::serve(&socket, policies).await });
@@ -89,20 +89,20 @@ async fn a_resolver_says_what_a_secret_is_or_why_not() {
     assert_eq!(refused.to_string(), "role 'web' has no secret 'other'");
 }
 
-/// Python: listens at the socket that is its input.
+/// A Python script that calls `listen` on the socket passed as stdin.
 const LISTEN: &str = "import socket; socket.socket(fileno=0).listen()";
 
 #[tokio::test]
-async fn a_plugin_of_another_user_is_not_asked() {
+async fn rejects_plugin_of_another_user() {
     let directory = TempDir::new().expect("a directory");
     let path = directory.path().join("other");
     let listener = UnixListener::bind(&path).expect("listens");
-    // To the kernel the peer is whoever called `listen` last, even if that process has ended.
+    // The kernel reports the last process that called `listen` as the peer, even after that process has exited.
     let input = OwnedFd::from(listener.try_clone().expect("a descriptor"));
     let listened = Command::new("python3").args(["-Ic", LISTEN]).uid(65534).stdin(input).status();
     assert!(listened.expect("python3 runs").success());
     let mut client = SecretResolverClient::new(socket::channel(&path));
     let refused = client.resolve(ResolveRequest::default()).await.expect_err("refused");
-    let expected = "user 65534 listens there, who is neither root nor user 0";
+    let expected = "the plugin runs as user 65534, but must run as root or user 0";
     assert_eq!(refused.message(), expected, "{refused:?}");
 }
