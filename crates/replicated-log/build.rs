@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    // Asked for when it runs: a script that was built elsewhere would compile the file of that place.
+    // Read at run time: with `env!`, a script built in another checkout would compile that checkout's file.
     let root = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?).join("proto");
     println!("cargo::rerun-if-changed=proto");
     let set = protox::compile([root.join("log.proto")], [root])?;

@@ -1,6 +1,7 @@
-//! A replicated counter: three nodes, each with its store and its number, in one process to be short.
+//! A replicated counter on three nodes, each with its own store and id. They share one process for brevity.
 //!
-//! `cargo run -p mezzo-replicated-log --example counter`. A node that starts again passes `applied`, not 0.
+//! Run `cargo run -p mezzo-replicated-log --example counter`. A restarting node must pass its applied index
+//! instead of 0.
 
 use mezzo_replicated_log::{Config, Events, FAMILIES, Log, LogEvent, StateFamilies, grpc};
 use mezzo_store::{Batch, Layout, Store};
@@ -9,7 +10,7 @@ use tonic::transport::{Server, server::TcpIncoming};
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 const STATE: &str = "counter";
 
-/// Applies what is committed; whoever leads counts on, until the counter is at ten.
+/// Applies committed entries. The leader proposes increments until the counter reaches ten.
 async fn count(id: u64, store: Store, log: Log, mut events: Events) -> Result<Events, Failure> {
     while let Some(event) = events.recv().await {
         match event {
@@ -56,7 +57,7 @@ async fn main() -> Result<(), Failure> {
         nodes.push((log.clone(), tokio::spawn(count(id, store, log, events))));
     }
     for (_, node) in &mut nodes {
-        done.push(node.await??); // Each goes on in the group until all have heard of the last one.
+        done.push(node.await??); // Keep each node running until all have the last entry.
     }
     std::mem::forget(stores); // A thread that closes RocksDB while the process exits would abort it.
     Ok(())

@@ -1,5 +1,6 @@
-//! Measures how long a group of three is without a leader when the leader's process is gone: from its end to the first
-//! commit of the next leader. Every node is in this process, with a runtime and sockets of its own, which end at once.
+//! Measures failover in a group of three: the time from the leader's death to the next leader's first commit.
+//! All nodes run in this process, each with its own runtime and sockets, so that a node can be stopped
+//! abruptly.
 //!
 //! `cargo run -p mezzo-replicated-log --example failover -- [DIRECTORY] [ROUNDS]`
 
@@ -19,7 +20,7 @@ type Failure = Box<dyn std::error::Error>;
 const STATE: &str = "state";
 const IDS: [u64; 3] = [1, 2, 3];
 
-/// How long entries are committed before the leader dies.
+/// Duration of the load before the leader is stopped.
 const IN_USE: Duration = Duration::from_millis(300);
 
 struct Node {
@@ -60,7 +61,7 @@ fn start(
     Ok(Node { runtime, log, events })
 }
 
-/// Waits until one of them leads and has committed something of its own.
+/// Waits until a node is the leader and has committed its own proposal.
 fn first_commit(nodes: &mut BTreeMap<u64, Node>) -> Result<u64, Failure> {
     loop {
         let leader = nodes.iter().find(|(_, node)| node.log.status().leading.is_some());
@@ -70,7 +71,7 @@ fn first_commit(nodes: &mut BTreeMap<u64, Node>) -> Result<u64, Failure> {
         };
         let id = *id;
         node.log.propose(1, b"x".to_vec())?;
-        let node = nodes.get_mut(&id).ok_or("it is gone")?;
+        let node = nodes.get_mut(&id).ok_or("the node is missing")?;
         loop {
             match node.events.blocking_recv().ok_or("the log has ended")? {
                 LogEvent::Committed { token: Some(1), .. } => return Ok(id),
@@ -98,13 +99,13 @@ fn round(root: &Path) -> Result<Duration, Failure> {
     while !nodes.values().all(all) {
         std::thread::sleep(Duration::from_millis(1));
     }
-    // A connection that breaks right after it was made is not made again at once: it may come and go. These are in use for
-    // a while first.
+    // Use the connections for a while first. A connection that breaks right after opening counts as flapping,
+    // and reconnects only after a delay.
     let used = Instant::now();
     while used.elapsed() < IN_USE {
         first_commit(&mut nodes)?;
     }
-    let dead = nodes.remove(&leader).ok_or("it is gone")?;
+    let dead = nodes.remove(&leader).ok_or("the leader is missing")?;
     let begin = Instant::now();
     dead.runtime.shutdown_background();
     drop((dead.log, dead.events));

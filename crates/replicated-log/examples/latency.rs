@@ -1,6 +1,6 @@
-//! Measures the log against its floor, on the file system of the directory given (default: the temporary one):
-//! plain `write` + `fdatasync` of a file, the store's synced writes, and propose → commit with one and with many
-//! proposals under way. Prints medians, 99th percentiles and rates.
+//! Compares the log's commit latency with the disk's, in the given directory (default: the temporary
+//! directory). Measures `write` + `fdatasync`, the store's synced writes, and commits with one and with many
+//! proposals in flight. Prints medians, 99th percentiles and rates.
 //!
 //! `cargo run -p mezzo-replicated-log --example latency -- [DIRECTORY]`
 
@@ -39,7 +39,7 @@ fn measure(name: &str, mut step: impl FnMut() -> Result<(), Failure>) -> Result<
     Ok(())
 }
 
-/// Keeps `window` proposals under way until `count` are committed.
+/// Keeps `window` proposals in flight until `count` are committed.
 fn propose(name: &str, dir: &Path, window: u64, count: u64) -> Result<(), Failure> {
     let store = Store::open(dir, &Layout::new("latency", 1, FAMILIES))?;
     let (log, mut events) = Log::start(store.clone(), &Config::new(1), 0)?;

@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-/// Ticks of one length since it was made.
+/// Converts elapsed time to ticks of a fixed length.
 #[derive(Debug)]
 pub(crate) struct Clock {
     tick: Duration,
-    /// When the last tick that was counted was due.
+    /// The time of the last counted tick.
     last: Instant,
 }
 
@@ -15,8 +15,8 @@ impl Clock {
         Self { tick: tick.max(Duration::from_micros(100)), last: Instant::now() }
     }
 
-    /// Ticks that have passed since this was called last, at most `limit`: what a thread slept through beyond that is
-    /// not held against anybody.
+    /// Returns the number of ticks since the last call, at most `limit`. Excess ticks are dropped, so that a
+    /// stall of this thread does not count as silence of its peers.
     pub fn passed(&mut self, limit: usize) -> usize {
         let now = Instant::now();
         let passed = now.saturating_duration_since(self.last).as_nanos() / self.tick.as_nanos();

@@ -1,4 +1,4 @@
-//! How a log runs.
+//! Configuration of a replicated log.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -10,14 +10,14 @@ use sha2::{Digest, Sha256};
 use crate::error::StartError;
 use crate::records::FAMILIES;
 
-/// Most nodes in a group, learners included: five voters and two that are on their way in.
+/// Maximum number of nodes in a group: five voters and two joining learners.
 pub const MAX_MEMBERS: usize = 7;
 
-/// Most that a node keeps of what another one's consumer tells.
+/// Maximum size of the metadata ([`Config::about`]) that is accepted from another node.
 pub const MAX_ABOUT_BYTES: usize = 1024;
 
-/// Which group a log belongs to. Made once by whoever founds the group, kept by every node of it for ever, and shown to
-/// each other at the start of every connection, so that nobody takes another cluster's log for its own.
+/// The permanent id of a raft group, created when the group is founded. Nodes compare it on every connection,
+/// so that logs of different clusters never mix.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupId(pub [u8; 16]);
 
@@ -39,76 +39,79 @@ impl fmt::Debug for GroupId {
     }
 }
 
-/// Hash of who founded a group: what its nodes have in common before the group has an id.
+/// Hash of a group's founders. Identifies the group until it has a [`GroupId`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FoundingTag(pub [u8; 32]);
 
-/// Where the consumer keeps its state in the store that it shares with the log, so that the log can hand the state to a
-/// node that lacks it, and replace it where it is lacking.
+/// The location of the consumer's state in the shared store. The log uses it to send and install snapshots.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StateFamilies {
-    /// All families of the consumer: what is in them is the state, and nothing else is. They must be the same, in the
-    /// same order, at all nodes of the group; a newer release may add some at the end, and fill them once all nodes have them.
+    /// The column families that make up the state. All nodes must list the same families in the same order. A
+    /// newer release may append families, but must leave them empty until all nodes have them.
     pub families: Vec<&'static str>,
-    /// Family (one of the above) and key of the applied index, 8 bytes big-endian; none yet means zero.
+    /// Family (one of `families`) and key of the applied index, 8 bytes big-endian. A missing record means zero.
     pub applied: (&'static str, &'static [u8]),
 }
 
-/// Who decides that this node asks for votes.
+/// Controls when this node starts an election.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Campaigns {
-    /// The log, as soon as no leader is heard of.
+    /// Campaign automatically when the leader is lost.
     #[default]
     OnItsOwn,
-    /// The consumer, by [`Log::campaign`](crate::Log::campaign). Only who has the only vote needs no word, and who is handed the
-    /// lead.
+    /// Campaign only on [`Log::campaign`](crate::Log::campaign), except as the sole voter or as the target of a
+    /// leadership transfer.
     WhenAsked,
 }
 
-/// How a log runs.
+/// Configuration of one node of a replicated log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
-    /// This node's number in the group, from 1. Part of the log for ever: a node that has lost its store comes back under
-    /// another number, since it has forgotten its votes.
+    /// This node's permanent id in the group, at least 1. A node that loses its store must rejoin with a new
+    /// id, because it has forgotten its votes.
     pub node_id: u64,
-    /// The nodes that a new group begins with, this one among them: the same at each of them. Empty for a node that joins
-    /// a group that is there already. Read only when the store holds no log yet.
+    /// The initial members of a new group, including this node; identical on all founders. Empty for a node
+    /// that joins an existing group. Sets the members only if the store has no log yet.
     pub founders: Vec<u64>,
-    /// What the founders are told of each other beyond their numbers, such as their addresses in the order of these: the same
-    /// bytes at each of them, or empty. Founders that were told different things refuse each other until their group has an
-    /// id, so that groups founded at the same time by mixed-up addresses cannot mingle. Counts as long as nothing is in the log.
+    /// Optional bootstrap data, such as the founders' addresses in id order; identical on all founders. Until
+    /// the group has an id, founders with different data reject each other, so that two new groups with
+    /// mixed-up addresses cannot merge. Can be changed while the log is empty.
     pub founding: Vec<u8>,
-    /// Applied entries are dropped once the kept ones take more than this, or than 256 KiB in a group of one. What is not applied is
-    /// always kept.
+    /// Log size above which applied entries are compacted; capped at 256 KiB in a single-node group. Unapplied
+    /// entries are always kept.
     pub retain_bytes: u64,
-    /// Where the state is. A group of more than one node needs it.
+    /// The location of the consumer's state. Required for groups with more than one node.
     pub state: Option<StateFamilies>,
-    /// Largest state that is taken over from another node. It passes through memory once, on its way into one batch.
+    /// Maximum size of a received snapshot. It is held in memory while it is installed as one batch.
     pub max_snapshot_bytes: u64,
-    /// The unit of the two below. The thread sleeps through ticks at which nothing is due; a group of one has none.
+    /// Duration of a tick. The thread sleeps through ticks at which nothing is due; a single-node group needs
+    /// no ticks.
     pub tick: Duration,
-    /// A leader is heard of at least this often.
+    /// The leader's heartbeat interval.
     pub heartbeat_ticks: usize,
-    /// A leader of whom nothing was heard for this long, and up to twice as long, is given up; one who does not hear of a
-    /// majority for this long gives up.
+    /// The election timeout. Followers campaign after one to two timeouts without a leader. A leader steps down
+    /// after one timeout without a majority.
     pub election_ticks: usize,
-    /// Election timeouts are drawn from this and the node's number: the same messages at the same ticks give the same run.
+    /// Seed for election timeouts, combined with the node id. The same messages at the same ticks give the same
+    /// run.
     pub seed: u64,
     pub campaigns: Campaigns,
-    /// What the consumer tells those of the other nodes, such as its version: shown at the start of every connection, and
-    /// read there from [`Log::heard`](crate::Log::heard). At most [`MAX_ABOUT_BYTES`]; more is not kept.
+    /// Metadata for the consumers on other nodes, such as the version. It is sent on every connection and read
+    /// with [`Log::heard`](crate::Log::heard). Ignored if larger than [`MAX_ABOUT_BYTES`].
     pub about: Vec<u8>,
-    /// Shown to the other nodes' servers as the header `Authorization`: they may look at who calls before
-    /// [`service`](crate::grpc::service) does.
+    /// The `Authorization` header for calls to other nodes, whose servers may authenticate callers before
+    /// [`service`](crate::grpc::service) runs.
     pub authorization: Option<HeaderValue>,
-    /// The group's id, if it is this node that founds it.
+    /// The group id to use if this node founds the group.
     pub group_if_founded: GroupId,
 }
 
 impl Config {
-    /// A group of one, with `retain_bytes` of 16 MiB: a replay of less than a second. A leader is heard of ten times in a
-    /// second and given up after one to two seconds of silence, which even slow disks do not exceed; one whose connection
-    /// breaks is given up at once (see the crate's README).
+    /// Returns the defaults for a single-node group.
+    ///
+    /// `retain_bytes` is 16 MiB, which replays in under a second. Heartbeats are sent every 100 ms. The
+    /// election timeout is one to two seconds, which even slow disks do not exceed. A broken connection to the
+    /// leader starts an election immediately (see the crate's README).
     pub fn new(node_id: u64) -> Self {
         Self {
             node_id,
@@ -128,7 +131,7 @@ impl Config {
         }
     }
 
-    /// `None` if there is nobody to be mixed up with: this node founds a group alone, or joins one.
+    /// Returns the hash of the founders, or `None` if this node founds a group alone or joins a group.
     pub(crate) fn founding_tag(&self) -> Option<FoundingTag> {
         if self.founders.len() < 2 {
             return None;

@@ -1,4 +1,4 @@
-//! Raft logs through slog; this hands its lines to `tracing`.
+//! Forwards raft's slog records to `tracing`.
 
 use std::fmt::{self, Write};
 
@@ -16,7 +16,7 @@ impl Drain for ToTracing {
     type Err = slog::Never;
 
     fn log(&self, record: &Record<'_>, values: &OwnedKVList) -> Result<(), slog::Never> {
-        // `tracing` wants levels to be constants. Raft's "info" is about every election step: debug for us.
+        // `tracing` requires constant levels. Raft logs every election step at info level, so map that to debug.
         macro_rules! hand_over {
             ($level:expr) => {
                 if tracing::enabled!(target: "raft", $level) {

@@ -1,32 +1,32 @@
-//! What the driver wants done.
+//! Effects that a node asks its driver to execute.
 
 use crate::event::LogEvent;
 
-/// One thing for whoever drives a [`Node`](crate::node::Node) to do, in order.
+/// An action for the driver of a [`Node`](crate::node::Node). Effects must be executed in order.
 #[derive(Debug)]
 pub enum Effect {
     Tell(LogEvent),
 
-    /// Send `message`, raft's own bytes, to node `to`. What it relies on is on the disk. It may be lost, repeated,
-    /// delayed; raft copes.
+    /// Send an encoded raft message to node `to`. The state that it depends on is already durable. Raft
+    /// tolerates lost, duplicated and delayed messages.
     Send {
         to: u64,
         message: Vec<u8>,
     },
 
-    /// Send the state itself, beside raft: see `source`. The outcome goes to
+    /// Send a snapshot outside raft's messages (see `source`). Report the outcome to
     /// [`Node::state_sent`](crate::node::Node::state_sent).
     SendState(Recipient),
 }
 
-/// Whom a state goes to, and in whose name.
+/// The receiver, sender and term of a snapshot transfer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Recipient {
     pub to: u64,
     pub from: u64,
-    /// The leader's term: a receiver that knows of a later one refuses.
+    /// The leader's term. A receiver with a higher term rejects the snapshot.
     pub term: u64,
 }
 
-/// Where effects go.
+/// A callback that receives effects.
 pub type Emit<'a> = &'a mut dyn FnMut(Effect);

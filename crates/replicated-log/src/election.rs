@@ -1,15 +1,16 @@
-//! When to ask for votes.
+//! Deterministic election timeouts.
 //!
-//! Raft draws its election timeouts from the thread's random numbers, and again at each of its resets, so no run could be
-//! repeated. Here raft's own timeout is out of reach ([`NEVER`]), and the node campaigns when raft's clock
-//! (`election_elapsed`, which hearing of a leader and granting a vote set back) reaches a timeout drawn from a seed.
+//! The raft crate draws its timeouts from the thread's random number generator, so runs would not be
+//! reproducible. Its timeout is therefore disabled ([`NEVER`]). Instead, the node campaigns when raft's
+//! `election_elapsed` reaches a timeout drawn from a seed. Raft resets that counter when it hears from a leader
+//! or grants a vote.
 
 use crate::random::Random;
 
-/// Ticks that never pass.
+/// A tick count that is never reached.
 pub(crate) const NEVER: usize = 1 << 40;
 
-/// The next timeout, and a campaign that was asked for.
+/// The election timer, with an optional early campaign.
 #[derive(Debug)]
 pub(crate) struct Election {
     random: Random,
@@ -47,7 +48,7 @@ impl Election {
         self.hurried_ticks.is_some()
     }
 
-    /// Draws anew if the term has changed: two nodes that drew the same are unlikely to do so again.
+    /// Draws a new timeout if the term has changed, so that two nodes are unlikely to tie again.
     pub fn note_term(&mut self, term: u64) {
         if self.term != term {
             self.term = term;
@@ -59,7 +60,8 @@ impl Election {
         self.hurried_ticks = Some(ticks);
     }
 
-    /// One tick of a node that does not lead and has not heard of a leader for `elapsed_ticks`; whether it campaigns.
+    /// Advances a non-leader that has not heard from a leader for `elapsed_ticks`. Returns whether it should
+    /// campaign.
     pub fn tick(&mut self, elapsed_ticks: usize, has_leader: bool) -> bool {
         if has_leader {
             self.hurried_ticks = None;
@@ -77,7 +79,7 @@ impl Election {
         }
     }
 
-    /// Ticks until [`Election::tick`] says yes, if nothing happens.
+    /// Returns the number of ticks until the next campaign, if no message arrives.
     pub fn due_ticks(&self, elapsed_ticks: usize) -> usize {
         let silent = self.timeout_ticks.saturating_sub(elapsed_ticks);
         self.hurried_ticks.unwrap_or(silent).min(silent).max(1)
@@ -99,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn timeouts_are_those_of_the_seed_and_the_node() {
+    fn timeouts_depend_on_seed_and_node_id() {
         assert_eq!(timeouts(1, 1), timeouts(1, 1));
         assert_ne!(timeouts(1, 1), timeouts(1, 2));
         assert_ne!(timeouts(1, 1), timeouts(2, 1));
@@ -109,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hurried_campaign_is_off_when_a_leader_shows_up() {
+    fn leader_cancels_early_campaign() {
         let mut election = Election::new(1, 1, 10);
         election.hurry(2);
         assert_eq!(election.due_ticks(0), 2);

@@ -1,37 +1,37 @@
-//! A message of another node before it is decoded: what it would take of memory, found out without taking it.
+//! Scans a raft message before decoding, to reject messages that would take too much memory.
 //!
-//! An entry takes two bytes at least on the wire and about a hundred in memory. Raft's messages are protobuf: a message is a
-//! sequence of fields, each a tag (number and wire type) and a value.
+//! An entry can take two bytes on the wire but about a hundred in memory. Raft messages are protobuf: a
+//! sequence of fields, each with a tag (number and wire type) and a value.
 
-/// Fields of raft's `Message`.
+/// Field numbers in raft's `Message`.
 const ENTRIES: u64 = 7;
 const SNAPSHOT: u64 = 9;
 
-/// What a leader's message of small entries holds at most: 4 MiB of entries of five bytes each, the least that an entry with
-/// index, term and payload takes.
+/// Maximum number of entries in a message. A leader sends up to 4 MiB, and an entry with index, term and
+/// payload takes at least five bytes.
 const MAX_ENTRIES: usize = 1 << 20;
 
-/// Why a message is not decoded, if it must not be.
+/// Returns the reason for rejecting a message without decoding it, if any.
 pub(crate) fn fault_of(message: &[u8]) -> Option<&'static str> {
     let mut rest = message;
     let mut entries = 0;
     while !rest.is_empty() {
         let Some((field, after)) = take_field(rest) else {
-            // The decoder says what is wrong with it.
+            // Let the decoder report the malformed message.
             return None;
         };
         rest = after;
         match field {
             ENTRIES => entries += 1,
-            // A state travels beside raft.
-            SNAPSHOT => return Some("it brings a snapshot"),
+            // Snapshots use a separate stream.
+            SNAPSHOT => return Some("it contains a snapshot"),
             _ => {}
         }
     }
     (entries > MAX_ENTRIES).then_some("it has more entries than any leader sends at once")
 }
 
-/// The number of the first field, and what follows it.
+/// Returns the number of the first field and the bytes after that field.
 fn take_field(bytes: &[u8]) -> Option<(u64, &[u8])> {
     let (tag, rest) = take_varint(bytes)?;
     let rest = match tag & 7 {
@@ -65,7 +65,7 @@ mod tests {
     use raft::eraftpb::{Entry, Message, Snapshot};
 
     #[test]
-    fn many_empty_entries_are_counted_before_they_take_memory() {
+    fn rejects_excess_entries_and_snapshots_before_decoding() {
         let entry = Entry { index: 300, term: 2, data: vec![1; 200], ..Entry::default() };
         let message = Message { to: 300, entries: vec![entry; 3], commit: 9, ..Message::default() };
         assert_eq!(fault_of(&message.encode_to_vec()), None);
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_message_is_left_to_the_decoder() {
+    fn leaves_malformed_messages_to_decoder() {
         for bytes in [&[0xff; 20][..], &[0x3a, 0x7f, 1], &[0x3f], &[0x09, 1], &[0x3d, 1], &[0x80]] {
             assert_eq!(fault_of(bytes), None, "{bytes:?}");
         }

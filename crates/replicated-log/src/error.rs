@@ -1,4 +1,4 @@
-//! What can go wrong with a log.
+//! Errors of the replicated log.
 
 use std::path::PathBuf;
 
@@ -6,7 +6,7 @@ use mezzo_store::{ReadError, Shortage, WriteError};
 
 use crate::config::GroupId;
 
-/// Why a log did not start. Nothing was changed in the store.
+/// Failure to start a log. The store is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error("node id 0 is not allowed; number the masters from 1")]
@@ -18,15 +18,15 @@ pub enum StartError {
     )]
     OtherGroup { voters: Vec<u64>, node_id: u64 },
 
-    /// The store was made by another node of a group.
+    /// The store was created by another node.
     #[error(
         "the log belongs to node {found}, not to node {node_id}; start it with the node id it was made with"
     )]
     OtherNode { found: u64, node_id: u64 },
 
     #[error(
-        "node {node_id} has a log that was not founded by {founders:?}; keep it, start the others without founders, and \
-         add them as learners"
+        "node {node_id} has a log that was not founded by {founders:?}; keep it, start the other \
+         nodes without founders, and add them as learners"
     )]
     OtherFounders { node_id: u64, founders: Vec<u64> },
 
@@ -34,22 +34,19 @@ pub enum StartError {
     FounderTwice { founders: Vec<u64> },
 
     #[error(
-        "node {node_id} is not among the founders {founders:?}; name it there too, or name none to join a group"
+        "node {node_id} is not among the founders {founders:?}; add it, or leave the founders empty \
+         to join a group"
     )]
     NoFounder { node_id: u64, founders: Vec<u64> },
 
-    #[error(
-        "the founders {founders:?} are more than the {limit} nodes that a group may have; name fewer"
-    )]
+    #[error("too many founders {founders:?}: a group may have at most {limit} nodes")]
     TooManyFounders { founders: Vec<u64>, limit: usize },
 
     /// [`Config::state`](crate::Config::state) is missing.
-    #[error(
-        "a log of several nodes has to know where the state is, to hand it to a node that lacks it"
-    )]
+    #[error("a log with several nodes requires Config::state, so that it can send snapshots")]
     StateUnknown,
 
-    #[error("family {family} is the log's own and cannot be part of the state")]
+    #[error("family {family} is reserved for the log and cannot be part of the state")]
     FamilyOfTheLog { family: &'static str },
 
     #[error(
@@ -57,9 +54,9 @@ pub enum StartError {
     )]
     AppliedElsewhere { family: &'static str },
 
-    /// What a state that was on its way to this node has left behind.
+    /// The file of an interrupted snapshot transfer could not be removed.
     #[error(
-        "could not remove {path}, the rest of an interrupted transfer; remove it and start again"
+        "could not remove {path}, left over from an interrupted transfer; remove it and start again"
     )]
     Spool {
         path: PathBuf,
@@ -95,18 +92,18 @@ pub enum StartError {
     Thread(#[source] std::io::Error),
 }
 
-/// Why a running log ended. It delivers nothing after this.
+/// A fatal error of a running log. No events follow it.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum LogError {
     #[error("the log could not be written")]
     Write(#[source] WriteError),
 
     /// [`StateHold`](crate::StateHold) was dropped without being released.
-    #[error("the consumer did not let go of its state, which another node's had to replace")]
+    #[error("the consumer did not release its state, so a snapshot could not be installed")]
     StateHeld,
 
-    /// A state that had arrived could not be put in place. Nothing was changed.
-    #[error("a state from another node could not be put in place")]
+    /// A received snapshot could not be installed. The store is unchanged.
+    #[error("could not install a snapshot from another node")]
     Restore(#[source] std::sync::Arc<StateError>),
 
     /// Raft itself, or reading the log on its behalf, failed.
@@ -114,7 +111,7 @@ pub enum LogError {
     Raft { what: String },
 }
 
-/// Why a message from another node was not taken. The log goes on as if it had been lost.
+/// Reason why a message from another node was rejected. The log treats the message as lost.
 #[derive(Debug, thiserror::Error)]
 pub enum MessageError {
     #[error("a message cannot be decoded")]
@@ -130,49 +127,49 @@ pub enum MessageError {
     )]
     Misattributed { from: u64, sender: u64 },
 
-    /// It would take far more memory than any message of a node does.
+    /// Decoding would take far more memory than a valid message does.
     #[error("a message from node {sender:?} was not decoded: {what}")]
     Oversized { sender: Option<u64>, what: &'static str },
 
-    /// A kind that nodes do not send to each other, or without a term or a sender.
-    #[error("a message of kind {kind} from node {from} is nothing that nodes say to each other")]
+    /// The message type is not used between nodes, or the term or sender is missing.
+    #[error("unexpected message of kind {kind} from node {from}")]
     Unexpected { kind: i32, from: u64 },
 
-    /// What no node of this group says that is whole: taken in, it would end the log.
-    #[error("a message from node {from} was not taken: {what}")]
+    /// A healthy member would never send this message, and processing it would crash the log.
+    #[error("rejected a message from node {from}: {what}")]
     Unsound { from: u64, what: &'static str },
 
-    /// An answer of a node that is no member (any more).
-    #[error("node {from} is no member of the group")]
+    /// A response from a node that is not, or no longer, a member.
+    #[error("node {from} is not a member of the group")]
     Stranger { from: u64 },
 }
 
-/// Why a state from another node was not taken over. The sender tries again.
+/// Failure of a snapshot transfer. The sender retries.
 #[derive(Debug, thiserror::Error)]
 pub enum StateError {
-    #[error("a frame of the state is damaged or out of place: {what}")]
+    #[error("invalid snapshot frame: {what}")]
     Damaged { what: &'static str },
 
-    #[error("the state belongs to group {found}, not to group {expected}")]
+    #[error("the snapshot belongs to group {found}, not to group {expected}")]
     OtherGroup { found: GroupId, expected: GroupId },
 
-    #[error("the state has other families than this node: {found:?}")]
+    #[error("the snapshot's column families differ from this node's: {found:?}")]
     OtherFamilies { found: Vec<String> },
 
-    #[error("the state takes more than {limit} bytes; raise max_snapshot_bytes")]
+    #[error("the snapshot takes more than {limit} bytes; raise max_snapshot_bytes")]
     TooLarge { limit: u64 },
 
-    #[error("another state is arriving already")]
+    #[error("another snapshot is already being received")]
     Busy,
 
-    /// What the receiver has said.
-    #[error("the receiver refused the state: {reason}")]
+    /// The receiver returned an error.
+    #[error("the receiver refused the snapshot: {reason}")]
     Refused { reason: String },
 
-    #[error("this node was not told where its state is")]
+    #[error("this node cannot receive snapshots because Config::state is not set")]
     NoFamilies,
 
-    #[error("there is no room for the state: {shortage}")]
+    #[error("not enough disk space for the snapshot: {shortage}")]
     NoRoom { shortage: Shortage },
 
     #[error("could not use {path}")]
@@ -182,36 +179,36 @@ pub enum StateError {
         source: std::io::Error,
     },
 
-    /// The sender's side.
+    /// The sender could not read its store.
     #[error("the state could not be read")]
     Read(#[source] ReadError),
 
-    /// The sender's side.
-    #[error("the records of the log do not fit the state: {what}")]
+    /// The sender's log and state are inconsistent.
+    #[error("the records of the log do not match the state: {what}")]
     Unfit { what: String },
 
-    /// The sender's side.
+    /// The sender has a key that does not fit in a frame.
     #[error(
         "family {family} has a key of {bytes} bytes, longer than the {limit} that can be sent to another node"
     )]
     KeyTooLong { family: &'static str, bytes: usize, limit: usize },
 
-    /// The sender's side: whoever carries the frames has given up.
-    #[error("the connection that carried the state has ended")]
+    /// The sender's transport aborted the transfer.
+    #[error("the connection closed during the snapshot transfer")]
     Ended,
 }
 
-/// Why a proposal was not taken. It will not be committed.
+/// Reason why a proposal was rejected. It will not be committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     #[error("the log has stopped")]
     Stopped,
 
-    /// More than the log can write; try again after events have come.
+    /// The queue is full. Retry after receiving events.
     #[error("too many proposals are waiting for the log")]
     Full,
 
-    /// Raft's own entries are the empty ones.
+    /// Empty entries are reserved for raft.
     #[error("a proposal must not be empty")]
     Empty,
 

@@ -1,53 +1,54 @@
-//! What the log tells.
+//! Events that the log delivers to its consumer.
 
 use std::sync::mpsc;
 
 use crate::error::LogError;
 
-/// One thing that happened, in the order in which it happened.
+/// An event of the log. Events are delivered in order.
 #[derive(Debug)]
 pub enum LogEvent {
-    /// This node leads in `term`, and everything committed in earlier terms has been delivered before this.
-    /// The term is the fencing token: whatever leaves this node as leader carries it, and receivers refuse lower ones.
+    /// This node is the leader in `term`. All entries committed in earlier terms have been delivered. The term
+    /// is the fencing token: every message from the leader carries it, and receivers reject lower terms.
     Leader { term: u64 },
 
-    /// This node does not lead. `leader` does, if that is known. Told whenever that changes.
+    /// This node is not the leader. Sent again whenever the known `leader` changes.
     NotLeader { leader: Option<u64> },
 
-    /// An entry is committed: it will never be lost or changed. Indexes grow, with gaps where raft keeps entries of
-    /// its own. `token` is that of [`Log::propose`](crate::Log::propose) if this node proposed it since it started.
+    /// An entry is committed and will never be lost or changed. Indexes increase, with gaps for raft's internal
+    /// entries. `token` is the token passed to [`Log::propose`](crate::Log::propose), if this process proposed
+    /// the entry.
     Committed { index: u64, term: u64, payload: Vec<u8>, token: Option<u64> },
 
-    /// What was asked for with this token is not and will not be done: a proposal, a read, a change of the group.
+    /// The proposal, read or membership change with this token was dropped and will never take effect.
     Dropped { token: u64, reason: DropReason },
 
-    /// The entry proposed with this token may or may not be committed: a state was taken over from another node
-    /// ([`LogEvent::Restored`]), and the state alone tells; or this node was taken out of the group ([`LogEvent::Removed`]).
+    /// The proposal with this token may or may not be committed. Either a snapshot was installed
+    /// ([`LogEvent::Restored`]) and only the state can tell, or this node was removed ([`LogEvent::Removed`]).
     Uncertain { token: u64 },
 
-    /// Whatever had been answered to anybody when [`Log::read_index`](crate::Log::read_index) was called with this token
-    /// is at or below `index`, and everything up to `index` has been delivered: a consumer that applies in order may
-    /// answer the read from its state now.
+    /// A linearizable read is ready. `index` covers every write acknowledged before the call to
+    /// [`Log::read_index`](crate::Log::read_index), and all entries up to `index` have been delivered. A
+    /// consumer that applies events in order may now serve the read from its state.
     ReadIndex { token: u64, index: u64 },
 
-    /// The group is of these nodes from now on. `token` is that of
-    /// [`Log::change_members`](crate::Log::change_members) if this node asked for the change.
+    /// The membership has changed. `token` is the token passed to
+    /// [`Log::change_members`](crate::Log::change_members), if this node requested the change.
     Members { voters: Vec<u64>, learners: Vec<u64>, token: Option<u64> },
 
-    /// This node was taken out of the group. It gets no more entries and never leads again; its log can be ended.
+    /// This node was removed from the group. It receives no more entries and never leads again, so its log can
+    /// be stopped.
     Removed,
 
-    /// The log is about to replace the consumer's state with that of another node, and waits: the consumer writes what it
-    /// has gathered, writes nothing more, and calls [`StateHold::release`]. [`LogEvent::Restored`] follows. If it drops the
-    /// hold instead, the log ends and nothing is replaced.
+    /// The log is waiting to install a snapshot. The consumer must flush its pending writes, stop writing, and
+    /// call [`StateHold::release`]; [`LogEvent::Restored`] follows. Dropping the hold instead stops the log
+    /// without installing the snapshot.
     Restoring { hold: StateHold },
 
-    /// The state in the store is that of another node now, up to and including `index`: the consumer forgets what it has
-    /// in memory and loads it. Later entries follow.
+    /// A snapshot up to and including `index` is installed. The consumer must discard its in-memory state and
+    /// reload it from the store. Later entries follow.
     Restored { index: u64 },
 
-    /// The log has ended; nothing follows. What was proposed and is not answered may or may not be committed:
-    /// only a restart tells.
+    /// The log has failed; no events follow. The outcome of pending proposals is unknown until a restart.
     Failed { error: LogError },
 }
 
@@ -59,7 +60,7 @@ pub struct StateHold {
 }
 
 impl StateHold {
-    /// A hold, and a function that waits until it is released (or, an error, dropped).
+    /// Returns a hold and a function that waits for its release. The function fails if the hold is dropped.
     pub(crate) fn new() -> (Self, impl FnOnce() -> Result<(), ()>) {
         let (released, receiver) = mpsc::channel();
         (Self { released }, move || receiver.recv().map_err(|_| ()))
@@ -68,47 +69,47 @@ impl StateHold {
     /// Lets the log replace the state. From here on the consumer neither reads nor writes it, until
     /// [`LogEvent::Restored`].
     pub fn release(self) {
-        // A log that has ended meanwhile does not replace anything.
+        // If the log has stopped in the meantime, there is nothing to release.
         let _ = self.released.send(());
     }
 }
 
-/// Why something was not done.
+/// Reason why a request was dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum DropReason {
-    /// This node did not lead when the proposal's turn came, or (a read) stopped leading before it was answered.
+    /// This node was not the leader when it processed the request, or lost leadership before a read was confirmed.
     #[error("this node does not lead")]
     NotLeader,
-    /// This node lost its lead and another leader's entry took the place.
+    /// This node lost leadership, and another leader overwrote the entry.
     #[error("another leader's entry took its place")]
     Overwritten,
-    /// This node leads and is handing the lead over.
-    #[error("the lead is being handed over")]
+    /// This node is transferring leadership.
+    #[error("leadership is being transferred")]
     HandingOver,
-    /// More is under way than memory is meant for: the other nodes do not keep up.
-    #[error("too much is under way that a majority has not confirmed")]
+    /// Too many requests are in flight, because the other nodes are not keeping up.
+    #[error("too many requests are waiting for confirmation by a majority")]
     Full,
-    #[error("another change of the group is under way")]
+    #[error("another membership change is in progress")]
     ChangeUnderWay,
     #[error("the node is a member already")]
     AlreadyMember,
-    #[error("the node is no member, or has its vote already")]
+    #[error("the node is not a member, or is already a voter")]
     NoLearner,
-    #[error("the node is no member")]
+    #[error("the node is not a member")]
     NoMember,
     #[error("the learner has not caught up yet")]
     NotCaughtUp,
-    /// Raft cannot lead a group without being in it.
-    #[error("the node leads; hand the lead over first")]
+    /// The leader cannot be removed, because raft requires it to be a member.
+    #[error("the node is the leader; hand over leadership first")]
     Leads,
     #[error("the group has no other voter")]
     LastVoter,
-    #[error("the group has as many members as it can have")]
+    #[error("the group has the maximum number of members")]
     TooManyMembers,
-    /// Only a voter that is heard of can take the lead.
-    #[error("the node is no voter, or is not heard of")]
+    /// Leadership can be transferred only to an active voter.
+    #[error("the node is not a voter, or is not responding")]
     CannotLead,
     /// The log was started without [`Config::state`](crate::Config::state).
-    #[error("the log was not told where the state is, so no node can be given it")]
+    #[error("the log cannot send snapshots to new nodes because Config::state is not set")]
     StateUnknown,
 }

@@ -1,6 +1,6 @@
-//! The channel from the log's thread to its consumer, bounded by number and by bytes.
+//! The channel from the log's thread to its consumer, bounded by event count and by bytes.
 //!
-//! What one round has to tell goes through it at once: the consumer is woken once a round and not once an event.
+//! Events are sent in batches, so the consumer wakes once per round instead of once per event.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -9,8 +9,8 @@ use std::task::{Context, Poll, Waker};
 
 use crate::event::LogEvent;
 
-/// Events that may wait for the consumer, by number and by the bytes of their payloads. Beyond that the log's thread waits,
-/// and proposals with it: a consumer that lags slows its own proposals instead of filling memory.
+/// Maximum number of queued events, and of their payload bytes. At the limit the log's thread blocks, so a slow
+/// consumer throttles its own proposals instead of filling memory.
 const EVENTS: usize = 4096;
 const EVENT_BYTES: usize = 64 << 20;
 
@@ -22,9 +22,9 @@ pub(crate) fn channel() -> (EventSender, Events) {
 #[derive(Debug, Default)]
 struct Channel {
     state: Mutex<State>,
-    /// For the log's thread: there is room.
+    /// Wakes the log's thread when space becomes free.
     freed: Condvar,
-    /// For a consumer that blocks its thread.
+    /// Wakes a blocking consumer when events arrive.
     filled: Condvar,
 }
 
@@ -34,16 +34,16 @@ struct State {
     bytes: usize,
     /// The log's thread waits for room.
     is_full: bool,
-    /// A consumer that waits without blocking its thread.
+    /// Wakes an async consumer.
     waker: Option<Waker>,
-    /// Nothing more comes.
+    /// The sender was dropped.
     is_ended: bool,
-    /// The consumer has gone away.
+    /// The receiver was dropped.
     is_abandoned: bool,
 }
 
 impl State {
-    /// Whether an event of so many bytes must wait. One that is larger than all the room waits until nothing else is there.
+    /// Returns whether an event of this size must wait. An oversized event waits until the queue is empty.
     fn is_full_for(&self, bytes: usize) -> bool {
         !self.events.is_empty() && (self.events.len() >= EVENTS || self.bytes + bytes > EVENT_BYTES)
     }
@@ -60,7 +60,7 @@ impl Channel {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Tells the consumer that there is something, or that nothing comes any more.
+    /// Wakes the consumer after events were added or the channel was closed.
     fn tell(&self, mut state: MutexGuard<'_, State>) {
         let waker = state.waker.take();
         drop(state);
@@ -70,7 +70,7 @@ impl Channel {
         }
     }
 
-    /// After events were taken.
+    /// Wakes a blocked sender after events were removed.
     fn free(&self, mut state: MutexGuard<'_, State>) {
         let is_awaited = std::mem::take(&mut state.is_full);
         drop(state);
@@ -80,7 +80,7 @@ impl Channel {
     }
 }
 
-/// What counts of an event: the rest of it is a few words.
+/// Returns the payload size of an event. Its other fields are negligible.
 pub(crate) fn bytes_of(event: &LogEvent) -> usize {
     match event {
         LogEvent::Committed { payload, .. } => payload.len(),
@@ -88,21 +88,22 @@ pub(crate) fn bytes_of(event: &LogEvent) -> usize {
     }
 }
 
-/// The log's end. When it goes, the events end.
+/// The sending side of the channel. Dropping it ends the event stream.
 #[derive(Debug)]
 pub(crate) struct EventSender {
     channel: Arc<Channel>,
 }
 
 impl EventSender {
-    /// Waits for room. A consumer that has gone away gets nothing; [`EventSender::is_closed`] tells.
+    /// Sends events, blocking while the channel is full. Discards them if the receiver was dropped; see
+    /// [`EventSender::is_closed`].
     pub fn send(&self, events: impl IntoIterator<Item = LogEvent>) {
         let mut state = self.channel.state();
         for event in events {
             let bytes = bytes_of(&event);
             while state.is_full_for(bytes) && !state.is_abandoned {
                 state.is_full = true;
-                // The consumer is to make the room.
+                // Wake the consumer so that it frees space.
                 self.channel.tell(state);
                 let full = self.channel.state();
                 state = self
@@ -133,21 +134,21 @@ impl Drop for EventSender {
     }
 }
 
-/// The receiving end of a log's events. When it ends, the log's thread has ended and has let go of the store.
-/// Dropping it stops the log.
+/// Receives a log's events. The stream ends after the log's thread has released the store. Dropping it stops
+/// the log.
 #[derive(Debug)]
 pub struct Events {
     channel: Arc<Channel>,
 }
 
 impl Events {
-    /// The next event; `None` after the last. Cancel-safe: no event is lost when the future is dropped.
+    /// Returns the next event, or `None` after the last. Cancel-safe.
     pub async fn recv(&mut self) -> Option<LogEvent> {
         poll_fn(|context| self.poll(context, State::pop)).await
     }
 
-    /// Waits for up to `limit` events at once, for a consumer that applies in batches; returns how many were added, which is
-    /// none after the last. Cancel-safe as [`Events::recv`].
+    /// Waits for events and appends up to `limit` to `events`. Returns the number added, or 0 after the last
+    /// event. Cancel-safe.
     pub async fn recv_many(&mut self, events: &mut Vec<LogEvent>, limit: usize) -> usize {
         let mut take = |state: &mut State| {
             let before = events.len();
@@ -157,7 +158,7 @@ impl Events {
         poll_fn(|context| self.poll(context, &mut take)).await.unwrap_or(0)
     }
 
-    /// As [`Events::recv`], for a thread that is no executor's.
+    /// Like [`Events::recv`], but blocks. Do not call this from async code.
     pub fn blocking_recv(&mut self) -> Option<LogEvent> {
         let is_idle = |state: &mut State| state.events.is_empty() && !state.is_ended;
         let state = self.channel.filled.wait_while(self.channel.state(), is_idle);
@@ -167,7 +168,7 @@ impl Events {
         event
     }
 
-    /// Ready with what `take` finds, or with nothing at the end.
+    /// Polls until `take` returns a value or the channel is closed.
     fn poll<T>(
         &self,
         context: &Context<'_>,
@@ -190,7 +191,7 @@ impl Drop for Events {
         state.is_abandoned = true;
         let events = std::mem::take(&mut state.events);
         drop(state);
-        // A hold among them is dropped here, which its waiter notices.
+        // This also drops any queued `StateHold`, which wakes its waiter.
         drop(events);
         self.channel.freed.notify_one();
     }
@@ -205,7 +206,7 @@ mod tests {
         LogEvent::Committed { index: 1, term: 1, payload: vec![1; bytes], token: None }
     }
 
-    /// Whether no more than `limit` of `count` events of so many bytes are ever there.
+    /// Sends `count` events of size `bytes`, and checks that at most `limit` are queued at a time.
     fn check_bound(count: usize, bytes: usize, limit: usize) {
         let (sender, mut events) = channel();
         let sent = AtomicUsize::new(0);
@@ -217,7 +218,7 @@ mod tests {
                 }
             });
             for taken in 0..count {
-                // The sender stands as soon as so many are there, and goes on when one is taken.
+                // The sender blocks at the limit and resumes when an event is received.
                 assert!(sent.load(Ordering::SeqCst) <= taken + limit, "{taken}");
                 assert!(matches!(events.blocking_recv(), Some(LogEvent::Committed { .. })));
             }
@@ -227,15 +228,15 @@ mod tests {
     }
 
     #[test]
-    fn events_wait_for_room() {
+    fn sender_blocks_while_channel_is_full() {
         check_bound(6, EVENT_BYTES / 2, 2);
         check_bound(EVENTS + 100, 1, EVENTS);
-        // One that is too large for the room goes alone.
+        // An oversized event is queued alone.
         check_bound(3, EVENT_BYTES + 1, 1);
     }
 
     #[test]
-    fn a_consumer_that_goes_away_frees_the_thread() {
+    fn dropping_receiver_unblocks_sender() {
         let (sender, events) = channel();
         sender.send([event(EVENT_BYTES)]);
         std::thread::scope(|scope| {
@@ -247,7 +248,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_consumer_that_waits_is_woken_and_loses_nothing_when_it_gives_up() {
+    async fn async_receive_wakes_and_is_cancel_safe() {
         let (sender, mut events) = channel();
         let mut batch = Vec::new();
         {

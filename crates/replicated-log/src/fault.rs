@@ -1,6 +1,6 @@
-//! Steps at which tests look at what a death of the process would leave.
+//! Named steps at which tests check crash safety.
 
-/// Marks a step. Nothing at all in products.
+/// Marks a step. Does nothing without the `simulation` feature.
 #[cfg(not(feature = "simulation"))]
 #[inline(always)]
 pub(crate) fn step(_name: &'static str) {}
@@ -28,7 +28,7 @@ mod armed {
         });
     }
 
-    /// Has every step of this thread told to `observer`, until it is replaced.
+    /// Sets the observer that is called for every step on this thread.
     pub fn on_step(observer: Option<Observer>) {
         OBSERVER.set(observer);
     }

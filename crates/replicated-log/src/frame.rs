@@ -1,13 +1,14 @@
-//! A state on its way from one node to another: a header, records, and an end that vouches for all before it.
+//! The wire format of a snapshot: a header, records, and an end frame with a checksum.
 //!
-//! Numbers are big-endian. The first byte of a frame is its kind.
+//! Numbers are big-endian. The first byte of a frame is its kind:
 //!
-//! | kind | content |
-//! |---|---|
-//! | 1 header | format (1 byte), to, from, term, `conf_index` (8 bytes each), group (16 bytes), raft's `SnapshotMetadata` and then each family's name, each with its length (4 bytes) before it |
-//! | 2 records | for each: place of the family in the header (1 byte), length of key and value (4 bytes each), key, value |
-//! | 4 rest | continues the value of the last record before |
-//! | 3 end | number of records (8 bytes), SHA-256 of all frames before, each with its length (4 bytes) before it |
+//! - 1, header: format (1 byte); to, from, term and `conf_index` (8 bytes each); group (16 bytes); then raft's
+//!   `SnapshotMetadata` and each family's name, each prefixed with its length (4 bytes).
+//! - 2, records: for each record, the family's index in the header (1 byte), the key and value lengths (4 bytes
+//!   each), the key and the value.
+//! - 3, end: the number of records (8 bytes), and the SHA-256 of all previous frames, each prefixed with its
+//!   length (8 bytes).
+//! - 4, rest: a continuation of the previous record's value.
 
 use prost_raft::Message;
 use raft::eraftpb::SnapshotMetadata;
@@ -17,16 +18,16 @@ use crate::config::GroupId;
 use crate::effect::Recipient;
 use crate::error::StateError;
 
-/// Bytes of a frame, more or less: a frame goes once it has as many, and longer values go on in the next ones.
+/// Target frame size. A frame is sent once it reaches this size; longer values continue in further frames.
 pub(crate) const FRAME_BYTES: usize = 256 << 10;
 
-/// Longest key that is sent: keys are not divided.
+/// Maximum key size. Keys are never split across frames.
 pub(crate) const MAX_KEY_BYTES: usize = 1 << 20;
 
-/// Longest frame that is taken.
+/// Maximum size of a received frame.
 pub(crate) const MAX_FRAME_BYTES: usize = 2 * FRAME_BYTES + MAX_KEY_BYTES + 64;
 
-/// Raised when older nodes could not read the frames.
+/// Format version. Increase it if older nodes cannot read the frames.
 const FORMAT: u8 = 2;
 
 const HEADER: u8 = 1;
@@ -34,19 +35,19 @@ const RECORDS: u8 = 2;
 const END: u8 = 3;
 const REST: u8 = 4;
 
-/// What a state is of.
+/// The metadata of a snapshot.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Header {
     pub recipient: Recipient,
     pub group: GroupId,
     /// Index and term of the last entry in the state, and the members.
     pub metadata: SnapshotMetadata,
-    /// Index of the last entry whose change is in the members; may be above `metadata.index`.
+    /// Index of the last membership change that the members reflect. May exceed `metadata.index`.
     pub conf_index: u64,
     pub families: Vec<String>,
 }
 
-/// A frame as read.
+/// A decoded frame.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Frame<'a> {
     Header(Header),
@@ -55,7 +56,7 @@ pub(crate) enum Frame<'a> {
     End { records: u64, digest: [u8; 32] },
 }
 
-/// The records of one frame: place of the family, key, value.
+/// Iterates over the records of a frame as (family index, key, value).
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Records<'a> {
     rest: &'a [u8],
@@ -82,14 +83,14 @@ impl<'a> Iterator for Records<'a> {
     }
 }
 
-/// Vouches for frames.
+/// The running checksum and record count of a snapshot.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Seal {
+pub(crate) struct Checksum {
     digest: Sha256,
     pub records: u64,
 }
 
-impl Seal {
+impl Checksum {
     pub fn add(&mut self, frame: &[u8]) {
         self.digest.update((frame.len() as u64).to_be_bytes());
         self.digest.update(frame);
@@ -117,7 +118,7 @@ impl Header {
 
     fn decode(mut rest: &[u8]) -> Result<Self, StateError> {
         if take_array(&mut rest)? != [FORMAT] {
-            return Err(damaged("its format is not known here; run one version on all nodes"));
+            return Err(damaged("its format is unknown; run the same version on all nodes"));
         }
         let mut number = || Ok::<_, StateError>(u64::from_be_bytes(take_array(&mut rest)?));
         let recipient = Recipient { to: number()?, from: number()?, term: number()? };
@@ -151,10 +152,10 @@ pub(crate) fn put_record(frame: &mut Vec<u8>, family: u8, key: &[u8], value: &[u
     frame.extend(value);
 }
 
-pub(crate) fn end(seal: &Seal) -> Vec<u8> {
+pub(crate) fn end(checksum: &Checksum) -> Vec<u8> {
     let mut frame = vec![END];
-    frame.extend(seal.records.to_be_bytes());
-    frame.extend(seal.digest());
+    frame.extend(checksum.records.to_be_bytes());
+    frame.extend(checksum.digest());
     frame
 }
 
@@ -169,10 +170,10 @@ pub(crate) fn decode(frame: &[u8]) -> Result<Frame<'_>, StateError> {
             if rest.is_empty() {
                 Ok(Frame::End { records, digest })
             } else {
-                Err(damaged("something follows its end"))
+                Err(damaged("the end frame has trailing bytes"))
             }
         }
-        _ => Err(damaged("it has no kind that is known here")),
+        _ => Err(damaged("its kind is unknown")),
     }
 }
 
@@ -217,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_come_out_as_they_went_in() {
+    fn frames_round_trip() {
         let encoded = header().encode();
         assert_eq!(decode(&encoded).expect("sound"), Frame::Header(header()));
         let mut frame = records();
@@ -227,21 +228,22 @@ mod tests {
         let read: Vec<_> = read.map(|record| record.expect("sound")).collect();
         assert_eq!(read, [(0, &b"key"[..], &b"value"[..]), (1, b"", b"")]);
         assert_eq!(decode(&rest(b"piece")).expect("sound"), Frame::Rest(b"piece"));
-        let mut seal = Seal { records: 2, ..Seal::default() };
-        seal.add(&encoded);
-        seal.add(&frame);
-        let Ok(Frame::End { records, digest }) = decode(&end(&seal)) else { panic!("sound") };
-        assert_eq!((records, digest), (2, seal.digest()));
+        let mut checksum = Checksum { records: 2, ..Checksum::default() };
+        checksum.add(&encoded);
+        checksum.add(&frame);
+        let Ok(Frame::End { records, digest }) = decode(&end(&checksum)) else { panic!("sound") };
+        assert_eq!((records, digest), (2, checksum.digest()));
     }
 
     #[test]
-    fn a_frame_that_is_cut_is_refused_and_never_panics() {
+    fn truncated_frames_are_rejected_without_panic() {
         let mut frame = records();
         put_record(&mut frame, 0, b"key", b"value");
-        for frame in [header().encode(), frame, end(&Seal::default())] {
+        for frame in [header().encode(), frame, end(&Checksum::default())] {
             for length in 0..frame.len() {
                 match decode(&frame[..length]) {
-                    // Cut between two families, or before the first record, it is whole: the end tells.
+                    // A cut between families or before the first record leaves a valid frame; the checksum
+                    // catches that.
                     Ok(Frame::Records(mut read)) => {
                         assert!(length == 1 || read.any(|record| record.is_err()), "{length}");
                     }

@@ -1,19 +1,20 @@
-//! The transport over gRPC.
+//! The gRPC transport.
 //!
-//! Every node dials every other one and keeps one stream open to it, on which its messages flow; the streams that the others
-//! have opened bring theirs. The caller passes a channel's configuration for each node (address, TLS, timeouts) and serves
-//! [`service`] on whatever server it has, so both ends are as secure as it makes them.
+//! Each node opens one stream to every other node and sends its messages on it. The caller configures each
+//! channel (address, TLS, timeouts) and adds [`service`] to its own server, so the caller is responsible for
+//! security.
 //!
-//! A stream that breaks, and a new connection that is refused, mean that the process at the other end is gone: the log is told
-//! at once ([`crate::Inbox::lost`]). A connection that only times out means nothing that the election timeout does not mean, too.
+//! A broken stream followed by a refused connection means that the peer's process is gone, and the log is
+//! notified immediately ([`crate::Inbox::lost`]). Connection timeouts are left to the election timeout.
 //!
-//! Map: `hello` (who may speak to whom), `lives` (one process for each node), `peers` (the other nodes), `dialler` (a stream to one of them), `service` (being dialled).
+//! Modules: `hello` (handshake), `incarnations` (detection of duplicate nodes), `peers` (the set of other
+//! nodes), `dialler` (one outgoing stream), `service` (incoming streams).
 
 use std::time::Duration;
 
 mod dialler;
 mod hello;
-mod lives;
+mod incarnations;
 mod peers;
 mod service;
 
@@ -28,8 +29,8 @@ mod proto {
 pub use peers::{Connecting, Peers};
 pub use service::service;
 
-/// Most bytes of one message: what a round of proposals makes, or one payload of the largest size.
+/// Maximum message size. Fits a full round of proposals, or one payload of maximum size.
 const MESSAGE_BYTES: usize = 64 << 20;
 
-/// For a connection, and for the first word on it.
-const FIRST_WORD: Duration = Duration::from_secs(2);
+/// Timeout for connecting, and for the first message on a stream.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);

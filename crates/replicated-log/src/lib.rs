@@ -1,26 +1,28 @@
-//! The replicated log of the masters: payloads go in, come out in one order for everybody, and what came
-//! out is never taken back.
+//! The masters' replicated log. It delivers payloads to all nodes in the same order, and never revokes a
+//! delivered payload.
 //!
-//! [`Log::start`] (a group of one) and [`Log::start_with`] (1, 3 or 5 nodes) run raft on a thread of its own over a
-//! [`mezzo_store::Store`] that the log shares with the state machine (it uses the families [`FAMILIES`]). The [`Log`]
-//! handle proposes; [`Events`] delivers [`LogEvent`]s in order; a [`Transport`] carries messages, [`grpc`] is one. The
-//! contract, in detail, is in the crate's README.
+//! [`Log::start`] (one node) and [`Log::start_with`] (1, 3 or 5 nodes) run raft on a dedicated thread. The log
+//! uses the column families [`FAMILIES`] of a [`mezzo_store::Store`] that it shares with its *consumer*, the
+//! state machine. Propose through [`Log`] and receive [`LogEvent`]s from [`Events`]. A [`Transport`], such as
+//! [`grpc`], connects the nodes. The crate's README has the full contract.
 //!
-//! Map: `log` (handle), `worker` (thread), `clock`, `queue` (what is on its way to it), `events` (what comes from it),
-//! `carrier` (both ways out), `transport` (the seam to the network), `grpc` (a network); `node` (raft, driven without any
-//! thread: what the tests crash), `effect` (what it wants done), `election` (when it asks for votes), `pending` (proposals to
-//! be answered), `membership`, `envelope` (messages before they are decoded), `transfers` (which states are under way);
-//! `source`, `frame` and `spool` (a state leaves, travels, arrives); `storage` (raft's view of the store), `tail` (its newest
-//! entries), `records` (keys and values), `mend` (what a repair does to them), `survey` (what they say); `config`, `status`,
-//! `event`, `error`, `random`, `fault` (steps at which tests kill), `drain` (raft's log lines to `tracing`); `simulation` and
-//! `mistake` (for `tests/sim`, in no product).
+//! Modules:
+//! - Runtime: `log` (handle), `worker` (thread), `clock`, `queue` (inputs), `events` (outputs), `dispatcher`
+//!   (executes effects), `transport` (network interface), `grpc`.
+//! - Raft: `node` (raft without a thread), `effect`, `election` (timeouts), `pending` (unanswered proposals),
+//!   `membership`, `envelope` (checks before decoding).
+//! - Snapshots: `source` (sending), `frame` (wire format), `spool` (receiving), `transfers` (tracking).
+//! - Storage: `storage` (raft's view of the store), `tail` (cache of recent entries), `records` (keys and
+//!   values), `mend` (repair), `survey` (offline inspection).
+//! - Support: `config`, `status`, `event`, `error`, `random`, `drain` (raft's logging).
+//! - Testing only: `fault` (crash points), `simulation`, `mistake` (deliberate bugs).
 
 #[macro_use]
 mod mistake;
 
-mod carrier;
 mod clock;
 mod config;
+mod dispatcher;
 mod drain;
 mod effect;
 mod election;

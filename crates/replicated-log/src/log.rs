@@ -12,13 +12,13 @@ use crate::error::{ProposeError, StartError};
 use crate::events::{self, Events};
 use crate::membership::Change;
 use crate::node::Node;
-use crate::queue::{Order, Proposal, Queue};
+use crate::queue::{Command, Proposal, Queue};
 use crate::records;
 use crate::status::{Standing, Status};
 use crate::transport::{Inbox, Transport};
 use crate::worker::Worker;
 
-/// A running log. Clones share it; when the last one goes, the log stops after the round it is in.
+/// Handle of a running log. When the last clone is dropped, the log stops after its current round.
 #[derive(Debug, Clone)]
 pub struct Log {
     handle: Arc<Handle>,
@@ -36,25 +36,27 @@ impl Drop for Handle {
 }
 
 impl Log {
-    /// Opens the log in `store`, or creates it, and starts its thread, for a group of one node. `applied` is the index of
-    /// the last [`LogEvent::Committed`](crate::LogEvent::Committed) whose effects the consumer has in the same store (0 for
-    /// none): later entries are delivered again, then [`LogEvent::Leader`](crate::LogEvent::Leader).
+    /// Opens or creates a single-node log in `store`, and starts its thread.
+    ///
+    /// `applied` is the index of the last [`LogEvent::Committed`](crate::LogEvent::Committed) that the consumer
+    /// has applied to the same store, or 0. Later entries are delivered again, followed by
+    /// [`LogEvent::Leader`](crate::LogEvent::Leader).
     ///
     /// # Errors
-    /// The store holds another log, or one that does not fit the state; see [`StartError`].
+    /// The stored log belongs to another node or does not match the state; see [`StartError`].
     pub fn start(
         store: Store,
         config: &Config,
         applied: u64,
     ) -> Result<(Self, Events), StartError> {
-        Self::start_with(store, config, applied, |_| Box::new(Nobody))
+        Self::start_with(store, config, applied, |_| Box::new(NoTransport))
     }
 
-    /// As [`Log::start`], for a node of a larger group, or one that may become one. `transport` is made from the receiving
-    /// end of the log, which it hands what arrives.
+    /// Like [`Log::start`], for a group that has or may get several nodes. `transport` builds the transport
+    /// from the [`Inbox`] for incoming messages.
     ///
     /// # Errors
-    /// Those of [`Log::start`].
+    /// See [`Log::start`].
     pub fn start_with(
         store: Store,
         config: &Config,
@@ -84,17 +86,17 @@ impl Log {
         Ok((Self { handle: Arc::new(Handle { inbox }) }, events))
     }
 
-    /// The number of the node whose log is in `store`, if one is.
+    /// Returns the node id of the log in `store`, if the store has a log.
     ///
     /// # Errors
-    /// The records of the log cannot be read, or do not fit together.
+    /// The log's records are unreadable or inconsistent.
     pub fn node_id(store: &Store) -> Result<Option<u64>, StartError> {
         let Some(state) = records::load_state(store)? else { return Ok(None) };
-        // A log from before groups had more nodes is that of a group of one.
+        // Old logs have no node record. They always have a single voter.
         Ok(state.node.or(state.conf_state.voters.first().copied()))
     }
 
-    /// The receiving end, for whatever brings messages of other nodes.
+    /// Returns the inbox, to which a transport delivers messages from other nodes.
     pub fn inbox(&self) -> Inbox {
         self.handle.inbox.clone()
     }
@@ -103,80 +105,81 @@ impl Log {
         &self.handle.inbox.queue
     }
 
-    /// Hands a payload to the log; never blocks. The outcome is an event with this `token` (any number that means
-    /// something to the caller): [`LogEvent::Committed`](crate::LogEvent::Committed),
-    /// [`LogEvent::Dropped`](crate::LogEvent::Dropped) or, seldom, [`LogEvent::Uncertain`](crate::LogEvent::Uncertain).
-    /// Proposals of one thread keep their order.
+    /// Proposes a payload without blocking. Proposals from one thread keep their order.
+    ///
+    /// The outcome is an event with the caller-chosen `token`:
+    /// [`LogEvent::Committed`](crate::LogEvent::Committed), [`LogEvent::Dropped`](crate::LogEvent::Dropped) or,
+    /// rarely, [`LogEvent::Uncertain`](crate::LogEvent::Uncertain).
     ///
     /// # Errors
-    /// The log has stopped, is full, or does not take such a payload. There is no event then.
+    /// The log has stopped, its queue is full, or the payload is empty or too large. No event follows.
     pub fn propose(&self, token: u64, payload: Vec<u8>) -> Result<(), ProposeError> {
         self.queue().propose(Proposal { token, payload })
     }
 
-    /// Asks for a linearizable read: [`LogEvent::ReadIndex`](crate::LogEvent::ReadIndex) with this `token` comes when
-    /// everything has been delivered that was committed before this call; or `Dropped`.
+    /// Requests a linearizable read. [`LogEvent::ReadIndex`](crate::LogEvent::ReadIndex) with this `token`
+    /// follows once all entries committed before this call are delivered. On failure, `Dropped` follows.
     ///
     /// # Errors
-    /// The log has stopped, or too many reads wait. There is no event then.
+    /// The log has stopped, or its queue is full. No event follows.
     pub fn read_index(&self, token: u64) -> Result<(), ProposeError> {
-        self.queue().ask(Order::Read { token })
+        self.queue().ask(Command::Read { token })
     }
 
-    /// Asks for a change of the group: [`LogEvent::Members`](crate::LogEvent::Members) with this `token` comes when it is
-    /// made; or `Dropped`, with the reason.
+    /// Requests a membership change. The outcome is [`LogEvent::Members`](crate::LogEvent::Members) or
+    /// `Dropped`, with this `token`.
     ///
     /// # Errors
-    /// The log has stopped, or too much waits. There is no event then.
+    /// The log has stopped, or its queue is full. No event follows.
     pub fn change_members(&self, token: u64, change: Change) -> Result<(), ProposeError> {
-        self.queue().ask(Order::Change { token, change })
+        self.queue().ask(Command::Change { token, change })
     }
 
-    /// Asks for the lead to be handed to `node_id`. [`LogEvent::NotLeader`](crate::LogEvent::NotLeader) comes when that
-    /// has happened, `Dropped` with this `token` if it cannot be tried, and nothing if it was tried in vain.
+    /// Requests a leadership transfer to `node_id`. [`LogEvent::NotLeader`](crate::LogEvent::NotLeader) follows
+    /// on success, and `Dropped` with this `token` if the transfer cannot start. A transfer that times out
+    /// causes no event.
     ///
     /// # Errors
-    /// The log has stopped, or too much waits. There is no event then.
+    /// The log has stopped, or its queue is full. No event follows.
     pub fn transfer_leader(&self, token: u64, node_id: u64) -> Result<(), ProposeError> {
-        self.queue().ask(Order::Transfer { token, node_id })
+        self.queue().ask(Command::Transfer { token, node_id })
     }
 
-    /// Has this node ask for votes, as it does by itself unless [`Config::campaigns`] says otherwise. Others refuse if their logs
-    /// have more, or if they hear a leader; [`Log::standing`] tells what comes of it.
+    /// Starts an election. Needed only if [`Config::campaigns`] disables automatic elections. Nodes with a
+    /// newer log or an active leader refuse their vote. Watch [`Log::standing`] for the result.
     ///
     /// # Errors
-    /// The log has stopped, or too much waits.
+    /// The log has stopped, or its queue is full.
     pub fn campaign(&self) -> Result<(), ProposeError> {
-        self.queue().ask(Order::Campaign)
+        self.queue().ask(Command::Campaign)
     }
 
-    /// How this node stands to the lead, whenever that changes.
+    /// Returns a watch on this node's role and the known leader.
     pub fn standing(&self) -> watch::Receiver<Standing> {
         self.handle.inbox.standing.subscribe()
     }
 
-    /// Tells that the consumer has applied up to `index` and has put this into the store (a plain write does),
-    /// so that the log may drop entries that nobody needs any more.
+    /// Reports that the consumer has applied entries up to `index` to the store, so that the log may compact
+    /// them. An unsynced write is enough.
     pub fn applied(&self, index: u64) {
         self.queue().applied(index);
     }
 
-    /// What the consumers of the other nodes told last ([`Config::about`]), by node: of those that have connected to this
-    /// one since it was started.
+    /// Returns a watch on the latest [`Config::about`] of each node that has connected since this node started.
     pub fn heard(&self) -> watch::Receiver<BTreeMap<u64, Bytes>> {
         self.handle.inbox.heard.subscribe()
     }
 
-    /// Where the log stood after its last round.
+    /// Returns the log's status after its last round.
     pub fn status(&self) -> Status {
         self.handle.inbox.status.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
-/// The transport of a group of one.
-struct Nobody;
+/// The transport of a single-node group. It sends nothing.
+struct NoTransport;
 
-impl Transport for Nobody {
+impl Transport for NoTransport {
     fn send(&self, _to: u64, _message: Vec<u8>) {}
 
     fn open_state(&self, _to: u64) -> Option<Box<dyn crate::transport::StateSink>> {

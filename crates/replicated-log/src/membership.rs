@@ -1,15 +1,15 @@
-//! Who is in the group, and how that changes.
+//! Group membership and its changes.
 
 use raft::eraftpb::{ConfChange, ConfChangeType, ConfState};
 
-/// One change of the group. Changes are made one at a time, so that the majorities before and after always overlap.
+/// A membership change. Changes are made one at a time, so that the old and new majorities always overlap.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Change {
-    /// Adds a node that gets everything and has no vote: the first half of adding a voter.
+    /// Adds a learner, which replicates the log but does not vote. This is the first step of adding a voter.
     AddLearner(u64),
-    /// Gives a learner that has caught up its vote: the second half.
+    /// Promotes a learner that has caught up to a voter.
     Promote(u64),
-    /// Takes a node out for ever. Its number is not used again.
+    /// Removes a node permanently. Its id is not reused.
     Remove(u64),
 }
 
@@ -20,7 +20,7 @@ impl Change {
         }
     }
 
-    /// As an entry has it; `None` if it is nothing that this crate proposes.
+    /// Converts from raft's type. Returns `None` for an unknown kind of change.
     pub(crate) fn of_raft(change: &ConfChange) -> Option<Self> {
         Some(match ConfChangeType::from_i32(change.change_type)? {
             ConfChangeType::AddLearnerNode => Self::AddLearner(change.node_id),
@@ -40,12 +40,12 @@ impl Change {
     }
 }
 
-/// Whether `node_id` is in the group at all.
+/// Returns whether `node_id` is a voter or a learner.
 pub(crate) fn is_member(members: &ConfState, node_id: u64) -> bool {
     members.voters.contains(&node_id) || members.learners.contains(&node_id)
 }
 
-/// Numbers in order, whatever order raft's sets have.
+/// Sorts the member ids, because raft's sets are unordered.
 pub(crate) fn sorted(mut members: ConfState) -> ConfState {
     members.voters.sort_unstable();
     members.learners.sort_unstable();

@@ -1,4 +1,4 @@
-//! Making a log again of what was saved of one.
+//! Rebuilds a usable log from salvaged records.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +12,15 @@ use crate::records::{
     entry_key,
 };
 
-/// Added to the highest term that is known where the record of the terms is lost: no agent may ever see one
-/// term twice, and a lost term is one of the few that followed.
+/// Margin added to the highest known term if the hard state is lost. Agents must never see a term reused, and
+/// any lost term is only slightly higher than the known terms.
 const TERMS_SKIPPED: u64 = 1000;
 
-/// Changes the records of a group of one (as saved from families [`FAMILIES`](crate::FAMILIES)) so that
-/// [`Log::start`](crate::Log::start) takes them. `applied` is the last entry in the consumer's state, if that is
-/// known; otherwise all entries that are left are delivered again. Returns the index to start with, and a
-/// sentence for each thing that was lost. A sound log is left alone.
+/// Repairs salvaged records of [`FAMILIES`](crate::FAMILIES) so that [`Log::start`](crate::Log::start) accepts
+/// them as a single-node log. An intact log is not changed.
+///
+/// `applied` is the consumer's applied index; if it is unknown, all remaining entries are delivered again.
+/// Returns the applied index to start with and a description of each loss.
 pub fn mend(
     state: &mut Records,
     entries: &mut Records,
@@ -38,7 +39,7 @@ pub fn mend(
         .or(base.as_ref().map(|base| base.index))
         .or(first.map(|first| first.saturating_sub(1)))
         .unwrap_or(0);
-    // Only what follows without a hole can be delivered.
+    // Only contiguous entries can be delivered.
     let start = base.as_ref().map_or(applied, |base| base.index.min(applied));
     let mut kept: BTreeMap<u64, Entry> = run(&sound, start);
     let mut base_index = start;
@@ -49,7 +50,7 @@ pub fn mend(
     let left_out = sound.len() - kept.len();
     let behind = sound.range(applied + 1..).filter(|(index, _)| !kept.contains_key(index)).count();
     if behind > 0 {
-        lost.push(format!("{behind} entries of the log that come after a lost one"));
+        lost.push(format!("{behind} entries of the log that follow a lost entry"));
     }
     let base_term = base
         .as_ref()
@@ -73,7 +74,7 @@ pub fn mend(
         }
         None => {
             lost.push(
-                "the record of the terms: they go on far above the highest that is known"
+                "the record of the terms: new terms start far above the highest known term"
                     .to_owned(),
             );
             HardState { term: highest + TERMS_SKIPPED, vote: 0, commit: applied }
@@ -90,24 +91,24 @@ pub fn mend(
     (applied, lost)
 }
 
-/// Makes a group of one of the member of a larger one, whose records a [`mend`] has left sound: `node_id` goes on alone,
-/// as another group, and all that it has is committed. It leads in a term above `term`, which is to be above all that the
-/// others may have had since.
+/// Turns a member's log into the log of a new single-node group, which commits all its entries. Run [`mend`]
+/// first. The node will lead in a term above `term`, which must exceed any term that the old group may have
+/// reached.
 pub fn secede(state: &mut Records, entries: &Records, node_id: u64, term: u64) {
     let mut hard_state = take::<HardState>(state, HARD_STATE).unwrap_or_default();
     let base = take::<SnapshotMetadata>(state, BASE).unwrap_or_default();
-    // The votes of before are of another group.
+    // The old vote belongs to the old group.
     (hard_state.term, hard_state.vote) = (term.max(hard_state.term + 1), raft::INVALID_ID);
     let last = entries.keys().next_back().and_then(|key| key.as_slice().try_into().ok());
     let last = last.map_or(base.index, u64::from_be_bytes);
     put_alone(state, node_id, hard_state, base, last);
 }
 
-/// The records of a log without entries, beside a state that has everything up to `index`, which was of `index_term`: those of
-/// a group of one. It leads in a term above `term`.
+/// Returns the records of an empty single-node log for a state that is applied up to `index`, with term
+/// `index_term`. The node will lead in a term above `term`.
 pub fn begin_after(index: u64, index_term: u64, node_id: u64, term: u64) -> Records {
     let mut state = Records::new();
-    // Nobody could be given a state that has no entry in it.
+    // A snapshot must cover at least one entry.
     let base = SnapshotMetadata {
         index: index.max(FOUNDING.0),
         term: index_term.max(FOUNDING.1),
@@ -120,7 +121,7 @@ pub fn begin_after(index: u64, index_term: u64, node_id: u64, term: u64) -> Reco
     state
 }
 
-/// Whoever was in the group: from here on this node is alone, and what the entries up to `last` say of members is past.
+/// Makes this node the only member. Membership changes in entries up to `last` will be ignored.
 fn put_alone(
     state: &mut Records,
     node_id: u64,
@@ -132,11 +133,11 @@ fn put_alone(
     let base = SnapshotMetadata { conf_state: Some(conf_state.clone()), ..base };
     state.insert(CONF_INDEX.to_vec(), last.to_be_bytes().to_vec());
     state.insert(NODE.to_vec(), node_id.to_be_bytes().to_vec());
-    // Those who were in it go on as another group: they and this node must not take each other for members.
+    // Use a new group id, so that this node and the former members reject each other.
     let group = GroupId::random().0;
     state.insert(GROUP.to_vec(), group.to_vec());
     state.remove(FOUNDERS);
-    // Nor may a founder that never heard of the old group's id: it is refused by what it was told of its founding.
+    // Use a new founding tag too, to reject founders that never learned the old group id.
     state.insert(FOUNDING_TAG.to_vec(), [group, group].concat());
     state.retain(|key, _| !key.starts_with(MET));
     state.insert(HARD_STATE.to_owned(), hard_state.encode_to_vec());
@@ -155,13 +156,13 @@ fn decode(entries: &Records, lost: &mut Vec<String>) -> BTreeMap<u64, Entry> {
             Ok(entry) if *key == entry_key(entry.index) => {
                 sound.insert(entry.index, entry);
             }
-            _ => lost.push(format!("the entry of the log under {key:02x?}")),
+            _ => lost.push(format!("the log entry with key {key:02x?}")),
         }
     }
     sound
 }
 
-/// The entries from `after + 1` up to the first hole.
+/// Returns the entries from `after + 1` up to the first gap.
 fn run(sound: &BTreeMap<u64, Entry>, after: u64) -> BTreeMap<u64, Entry> {
     let mut next = after + 1;
     let mut term = 0;
@@ -203,7 +204,8 @@ mod tests {
         Entry { index, term: 2, data: payload.into(), ..Entry::default() }
     }
 
-    /// What node 2 of a group of three keeps: a payload, a fourth node's coming, another payload. All of it is committed.
+    /// Returns the records of node 2 of 3, with three committed entries: a payload, a new learner, and another
+    /// payload.
     fn member() -> (Records, Records) {
         let dir = TempDir::new().expect("a directory");
         let state = StateFamilies { families: vec![MACHINE], applied: (MACHINE, b"applied") };
@@ -224,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_lost_its_terms_goes_on_alone_as_another_group() {
+    fn member_without_hard_state_becomes_new_single_node_group() {
         let (mut state, mut entries) = member();
         let (group, founding) = (state.get(GROUP).cloned(), state.get(FOUNDING_TAG).cloned());
         state.remove(HARD_STATE).expect("it was there");
@@ -241,7 +243,7 @@ mod tests {
         assert_eq!((status.role, status.voters, status.learners), (Role::Leader, vec![2], vec![]));
     }
 
-    /// What node 2 delivers when it starts with these records, the term in which it leads, and where it stands.
+    /// Starts node 2 from these records. Returns the delivered payloads, its term as leader, and its status.
     fn lead(state: Records, entries: Records, applied: u64) -> (Vec<Vec<u8>>, u64, Status) {
         let dir = TempDir::new().expect("a directory");
         let store = open(&dir);
@@ -255,7 +257,9 @@ mod tests {
         let mut emit = |effect| match effect {
             Effect::Tell(LogEvent::Committed { payload, .. }) => payloads.push(payload),
             Effect::Tell(LogEvent::Leader { term: new }) => term = new,
-            Effect::Tell(LogEvent::Members { .. }) => panic!("what was said of members is past"),
+            Effect::Tell(LogEvent::Members { .. }) => {
+                panic!("an old membership change was applied")
+            }
             _ => {}
         };
         node.drive(&mut emit).expect("goes on");
@@ -265,30 +269,27 @@ mod tests {
     }
 
     #[test]
-    fn a_member_without_a_majority_goes_on_alone_with_all_that_it_has() {
+    fn seceding_member_keeps_all_entries() {
         let (mut state, entries) = member();
         let group = state.get(GROUP).cloned();
         state.insert([MET, &[1]].concat(), Vec::new());
         secede(&mut state, &entries, 2, 5000);
         assert!(state.get(GROUP).is_some_and(|new| group.as_ref() != Some(new)));
-        assert!(
-            !state.keys().any(|key| key.starts_with(MET)),
-            "it has met nobody of the new group"
-        );
+        assert!(!state.keys().any(|key| key.starts_with(MET)), "the old members are forgotten");
         let (payloads, term, status) = lead(state, entries, 1);
         assert_eq!((payloads.len(), term), (2, 5001));
         assert_eq!((status.role, status.voters), (Role::Leader, vec![2]));
     }
 
     #[test]
-    fn a_state_without_a_log_leads_on() {
+    fn state_without_log_starts_as_leader() {
         let (payloads, term, status) = lead(begin_after(40, 7, 2, 5000), Records::new(), 40);
         assert_eq!((payloads.len(), term), (0, 5001));
         assert_eq!((status.first_index, status.commit_index, status.voters), (41, 41, vec![2]));
     }
 
     #[test]
-    fn a_sound_member_stays_one() {
+    fn leaves_intact_log_unchanged() {
         let (mut state, mut entries) = member();
         let before = (state.clone(), entries.clone());
         assert_eq!(mend(&mut state, &mut entries, 2, Some(1)), (1, Vec::new()));

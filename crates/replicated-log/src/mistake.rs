@@ -1,6 +1,6 @@
-//! Mistakes that the simulation switches on to see that it finds them: `mezzo_types::deliberate_bug` describes each.
+//! Deliberate bugs that the simulation enables to prove that it finds them. See `mezzo_types::deliberate_bug`.
 
-/// Whether this mistake is made, as `if mistake!(Name)`.
+/// Returns whether a deliberate bug is enabled: `if mistake!(Name)`.
 #[cfg(feature = "deliberate-bugs")]
 macro_rules! mistake {
     ($name:ident) => {
@@ -8,7 +8,7 @@ macro_rules! mistake {
     };
 }
 
-/// Never.
+/// Always false without the `deliberate-bugs` feature.
 #[cfg(not(feature = "deliberate-bugs"))]
 macro_rules! mistake {
     ($name:ident) => {

@@ -1,18 +1,19 @@
-//! Raft, driven step by step: no thread, no clock, no network.
+//! A raft node that is driven step by step, without a thread, clock or network.
 //!
-//! Inputs change raft's memory; [`Node::drive`] then writes what has to be remembered and hands out [`Effect`]s. What the
-//! outside sees rests on what is on the disk: a message that relies on a vote or on entries leaves after they are
-//! synced. A leader's own appends may leave before (raft thesis, 10.2.1), so that its followers' disks work at the same
-//! time as its own; and it may make the next ones ready while its disk has the last ones ([`Node::drive_ahead`]).
+//! Inputs change raft's in-memory state. [`Node::drive`] then persists the changes and emits [`Effect`]s. A
+//! message that depends on a vote or on entries is sent only after they are synced. A leader may send appends
+//! earlier (raft thesis, 10.2.1), so that all disks write in parallel. It may also prepare the next round
+//! during a sync ([`Node::drive_ahead`]).
 //!
-//! Raft 0.7 is handled with care where it needs it: members change between two of its rounds and never within one, and a
-//! leader that is taken out of the group gives up at once (`membership_changes`); reads wait until the leader has committed
-//! in its term, because raft drops them silently before (`reads`); its election timeouts are out of play (`election`);
-//! [`Node::drive`] empties the backlog of committed entries before anybody campaigns, because a campaign reads all of it
-//! into memory.
+//! Workarounds for raft 0.7:
+//! - Membership changes apply only between rounds, and a removed leader steps down immediately
+//!   (`membership_changes`).
+//! - Reads wait until the leader has committed in its term, because raft silently drops earlier reads (`reads`).
+//! - Raft's own election timeout is disabled (`election`).
+//! - [`Node::drive`] delivers all committed entries before a campaign, because a campaign loads them all into
+//!   memory.
 //!
-//! Map: here, opening and raft's rounds; `messages` (in), `proposals` and `reads` (asked), `delivery` (told), `campaigns`,
-//! `membership_changes`, `state_transfers`, `writes` (under way), `retention` (what is kept), `status`.
+//! This module opens the node and runs rounds. A *round* processes one raft `Ready`.
 
 mod campaigns;
 mod delivery;
@@ -44,39 +45,39 @@ use crate::pending::Pending;
 use crate::spool::{self, Spool};
 use crate::storage::LogStorage;
 
-/// Bytes of committed entries that one step reads back: bounds the memory of a long replay.
+/// Maximum bytes of committed entries read per round. Bounds the memory of a long replay.
 const STEP_BYTES: u64 = 4 << 20;
 
-/// Bytes of entries in one message, if no single entry is larger: what one round of proposals makes.
+/// Maximum bytes of entries per message, unless a single entry is larger. Matches one round of proposals.
 const MESSAGE_BYTES: u64 = 4 << 20;
 
-/// Messages with entries that may be on their way to one follower.
+/// Maximum number of in-flight append messages per follower.
 const MESSAGES_UNDER_WAY: usize = 64;
 
 pub struct Node {
     pub(crate) raw: RawNode<LogStorage>,
     config: Config,
     election: Election,
-    /// A question for this node's vote that came while it had heard of a leader.
+    /// A pre-vote request that raft ignored because this node still had a leader.
     ignored: Option<Message>,
     /// Own proposals that are appended and not yet committed.
     pub(crate) pending: Pending,
     writes: VecDeque<Write>,
     reads: Reads,
-    /// The term that the reads were asked in.
+    /// The term in which the pending reads were requested.
     reads_term: u64,
-    /// The term in which the consumer was told that this node leads.
+    /// The term of the last `Leader` event, while this node leads.
     leading: Option<u64>,
-    /// The leader that the consumer was told of last.
+    /// The leader in the last `NotLeader` event.
     told_leader: Option<u64>,
     told_removed: bool,
     /// The term in which this node has proposed an id for the group.
     founding: Option<u64>,
     /// The last entry that was delivered or is in the state.
     delivered: u64,
-    /// How far the consumer has applied.
+    /// The consumer's applied index.
     applied: u64,
-    /// A state that raft is being told of.
+    /// A received snapshot that is being passed to raft.
     arrived: Option<Spool>,
 }
 
@@ -85,7 +86,7 @@ impl Node {
         let dir = store.dir().to_owned();
         let storage = LogStorage::open(store, config, applied)?;
         spool::clear(&dir)?;
-        let applied = storage.lacking(applied);
+        let applied = storage.effective_applied(applied);
         // Entry 1 of a group of one may not be committed yet.
         let applied = applied.min(storage.hard_state().commit);
         let raft_config = raft::Config {
@@ -101,8 +102,8 @@ impl Node {
             max_uncommitted_size: UNCOMMITTED_BYTES,
             check_quorum: true,
             pre_vote: true,
-            // Followers hear of what is committed with the next entries, or with the next heartbeat: a message, a write and
-            // a wake-up less for each round at each of them. Changes of the members are told at once nevertheless.
+            // Followers learn the commit index from the next append or heartbeat, which saves each a message, a
+            // write and a wake-up per round. Membership changes are still broadcast immediately.
             skip_bcast_commit: true,
             ..raft::Config::default()
         };
@@ -139,7 +140,7 @@ impl Node {
         &self.config
     }
 
-    /// Whether this node decides alone: it needs neither ticks nor messages.
+    /// Returns whether this node is the only member, and so needs neither ticks nor messages.
     pub fn is_alone(&self) -> bool {
         let members = self.raw.store().members();
         members.voters == [self.config.node_id] && members.learners.is_empty()
@@ -149,8 +150,8 @@ impl Node {
         self.raw.raft.state == StateRole::Leader
     }
 
-    /// Runs raft until it wants nothing more: persists (one synced batch for everything proposed since the last
-    /// call), then delivers what is committed.
+    /// Runs raft until it is idle: persists all new proposals in one synced batch, then delivers the committed
+    /// entries.
     pub fn drive(&mut self, emit: Emit<'_>) -> Result<(), LogError> {
         self.drive_ahead(emit)?;
         while self.is_writing() {
@@ -159,7 +160,7 @@ impl Node {
         Ok(())
     }
 
-    /// As [`Node::drive`], but a leader does not wait until its disk has its entries: see [`Node::is_writing`].
+    /// Like [`Node::drive`], but a leader does not wait for its entries to be synced. See [`Node::is_writing`].
     pub fn drive_ahead(&mut self, emit: Emit<'_>) -> Result<(), LogError> {
         self.tell_removed(emit);
         loop {
@@ -185,8 +186,8 @@ impl Node {
         let mut messages = ready.take_messages();
         let mut synced_messages = ready.take_persisted_messages();
         if is_vote_new {
-            // A single voter leads within the round that elects it. With a learner to send to, raft would let the new
-            // term's entries out before the term is on the disk; a crash would lead in that term twice.
+            // A sole voter becomes leader within one round. Raft would send the new term's entries to a learner
+            // before the term is durable, and after a crash the node could lead in that term again.
             synced_messages.append(&mut messages);
         }
         self.post(messages, emit);
@@ -194,7 +195,8 @@ impl Node {
         for state in ready.take_read_states() {
             self.reads.confirm(&state.request_ctx, state.index);
         }
-        // Members change between rounds only, so what follows a change waits for the end of this one.
+        // Membership changes apply only between rounds, so defer a change and all later entries to the end of
+        // this round.
         let mut committed = ready.take_committed_entries();
         let is_change = |entry: &Entry| entry.entry_type() != EntryType::EntryNormal;
         let mut later = committed
@@ -202,14 +204,14 @@ impl Node {
             .position(is_change)
             .map_or_else(Vec::new, |change| committed.split_off(change));
         self.deliver(committed, emit)?;
-        // Nothing but a leader's own entries may be left to the disk.
+        // Only a leader's normal entries may be synced in the background.
         let is_plain = self.is_leader()
             && !is_vote_new
             && later.is_empty()
             && ready.snapshot().is_empty()
             && !ready.entries().iter().any(is_change);
         if !is_plain {
-            // Raft is told with this round.
+            // Advancing this round also reports these writes to raft.
             self.await_writes()?;
         }
         if ready.snapshot().is_empty() {
@@ -218,7 +220,8 @@ impl Node {
             self.install(&ready, emit)?;
         }
         if self.is_writing() {
-            // Votes and changes have waited above; what follows from these entries comes with the round after `finish_write`.
+            // Rounds with votes or membership changes were synced above. These entries take effect after
+            // `finish_write`.
             debug_assert!(synced_messages.is_empty() && later.is_empty());
             self.raw.advance_append_async(ready);
         } else {
@@ -235,11 +238,12 @@ impl Node {
         Ok(())
     }
 
-    /// Writes down what raft wants to remember of a round, and waits for the disk unless the round is plain.
+    /// Persists a round's entries and hard state. Waits for the sync, unless the round has only a leader's
+    /// normal entries (`is_plain`).
     fn persist(&mut self, ready: &mut Ready, is_plain: bool) -> Result<(), LogError> {
         let (mut sync, entries) = (ready.must_sync(), ready.take_entries());
         if is_plain && !sync {
-            // How far is committed goes with the next entries.
+            // The commit index is written with the next entries.
             let commit = ready.hs().map_or(0, |hard_state| hard_state.commit);
             self.raw.mut_store().set_commit(commit);
             return Ok(());
@@ -256,7 +260,7 @@ impl Node {
         mezzo_fault_points::hit!("raft.persisting");
         let written = self.raw.mut_store().persist(entries, ready.hs());
         let unsynced = written.map_err(LogError::Write)?;
-        // Without a sync it is only how far is committed, which raft finds out again.
+        // If no sync is required, only the commit index changed, which raft can recover.
         if sync && is_plain {
             self.writes.push_back(Write { number: ready.number(), unsynced, is_begun: false });
         } else if sync {

@@ -1,8 +1,8 @@
-//! Own proposals that are in the log and not yet answered.
+//! Local proposals that are appended to the log and have no outcome yet.
 
 use std::collections::VecDeque;
 
-/// In the order of proposing: terms grow, and indexes grow within a term.
+/// Pending proposals, ordered by term and then by index.
 #[derive(Debug, Default)]
 pub(crate) struct Pending {
     proposals: VecDeque<Proposed>,
@@ -24,9 +24,10 @@ impl Pending {
         self.proposals.push_back(Proposed { index, term, token });
     }
 
-    /// The token of the proposal that became the committed entry (`index`, `term`). `drop` is called for those that never
-    /// will be committed: others took their places, or an entry of a later term is committed, before which nothing of
-    /// an earlier term can be appended any more (raft's log matching and leader completeness).
+    /// Returns the token of the proposal that became the committed entry (`index`, `term`), if any.
+    ///
+    /// Calls `drop` for proposals that can never be committed: their index is taken, or an entry of a later
+    /// term is committed before them (raft's log matching and leader completeness).
     pub fn settle(&mut self, index: u64, term: u64, mut drop: impl FnMut(u64)) -> Option<u64> {
         while let Some(first) = self.proposals.front() {
             if (first.index, first.term) == (index, term) {
@@ -40,7 +41,7 @@ impl Pending {
         None
     }
 
-    /// The tokens of those that a state up to `index` may or may not contain.
+    /// Removes and returns the tokens of proposals that a snapshot up to `index` may or may not contain.
     pub fn forget_to(&mut self, index: u64) -> Vec<u64> {
         let (gone, kept) =
             self.proposals.drain(..).partition::<Vec<_>, _>(|proposed| proposed.index <= index);
@@ -72,17 +73,17 @@ mod tests {
         }
         check(&mut pending, (2, 1), None, &[]);
         check(&mut pending, (3, 1), Some(13), &[]);
-        // Leader 2's entry: all of term 1 are out, wherever they were.
+        // An entry of term 2 drops all remaining proposals of term 1.
         check(&mut pending, (4, 2), None, &[14, 15]);
         check(&mut pending, (5, 4), Some(45), &[]);
         check(&mut pending, (6, 4), Some(46), &[]);
-        // An older leader's entry at the place.
+        // An older leader's entry has taken the index.
         check(&mut pending, (7, 3), None, &[47]);
         assert_eq!(pending.len(), 0);
     }
 
     #[test]
-    fn a_state_leaves_those_above_it() {
+    fn snapshot_keeps_later_proposals() {
         let mut pending = Pending::default();
         for index in 3..7 {
             pending.push(index, 1, index);

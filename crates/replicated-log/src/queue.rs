@@ -1,4 +1,4 @@
-//! What is on its way to the log's thread: proposals, messages of other nodes, and what else is asked of it.
+//! The input queue of the log's thread: proposals, messages from other nodes, and commands.
 
 use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
@@ -14,20 +14,19 @@ use crate::spool::Spool;
 /// Largest payload of one proposal: it must fit into one message between masters, with room to spare.
 pub const MAX_PAYLOAD_BYTES: usize = 16 << 20;
 
-/// Most proposals that may wait, by number and by the bytes of their payloads. Far above what the log
-/// leaves waiting while the disk keeps up.
+/// Maximum number of queued proposals, and of their payload bytes. Never reached while the disk keeps up.
 pub const MAX_QUEUED: usize = 65_536;
 pub const MAX_QUEUED_BYTES: usize = 64 << 20;
 
-/// Bytes that one round takes: one batch of the store, one sync.
+/// Target payload bytes per round. A round is one store batch and one sync.
 const ROUND_BYTES: usize = 4 << 20;
 
-/// Messages of other nodes that may wait, by number and bytes. Raft repeats what is dropped.
+/// Maximum number of queued messages from other nodes, and of their bytes. Raft resends dropped messages.
 const MAX_MESSAGES: usize = 4096;
 const MAX_MESSAGE_BYTES: usize = 64 << 20;
 
-/// What else may wait, reads above all.
-const MAX_ORDERS: usize = 65_536;
+/// Maximum number of queued commands, mostly reads.
+const MAX_COMMANDS: usize = 65_536;
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Proposal {
@@ -35,17 +34,17 @@ pub struct Proposal {
     pub payload: Vec<u8>,
 }
 
-/// A message of another node.
+/// A message from another node.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Letter {
-    /// Who brought it, if the network knows.
+pub(crate) struct PeerMessage {
+    /// The sender according to the transport, if known.
     pub from: Option<u64>,
     pub message: Vec<u8>,
 }
 
-/// What is asked of the thread beside proposals.
+/// A request to the log's thread other than a proposal.
 #[derive(Debug)]
-pub(crate) enum Order {
+pub(crate) enum Command {
     Read {
         token: u64,
     },
@@ -57,9 +56,9 @@ pub(crate) enum Order {
         token: u64,
         node_id: u64,
     },
-    /// To ask for votes.
+    /// Start an election.
     Campaign,
-    /// The connection to this node broke and cannot be made again.
+    /// The connection to this node broke, and reconnecting was refused.
     Lost {
         node_id: u64,
     },
@@ -67,28 +66,29 @@ pub(crate) enum Order {
     Unreachable {
         node_id: u64,
     },
-    /// A state has arrived whole.
+    /// A snapshot was received in full.
     State(Spool),
 }
 
-/// The sending of a state has ended.
+/// The outcome of sending a snapshot.
 #[derive(Debug)]
 pub(crate) struct StateSent {
     pub recipient: Recipient,
     pub is_whole: bool,
 }
 
-/// What the thread does next.
+/// The inputs of one round.
 #[derive(Debug, Default)]
 pub(crate) struct Work {
     pub proposals: Vec<Proposal>,
-    pub letters: Vec<Letter>,
-    /// To be taken in before the letters: what a node says of the state that it got comes after its sending has ended.
+    pub messages: Vec<PeerMessage>,
+    /// Finished transfers. Process these before the messages, because a node's response to a snapshot must
+    /// follow the end of the transfer.
     pub sent: Vec<StateSent>,
-    pub orders: Vec<Order>,
-    /// The disk has the leader's rounds up to this number, if that is news.
+    pub commands: Vec<Command>,
+    /// Number of the leader's last synced round, if it has changed.
     pub written: Option<u64>,
-    /// The consumer has applied up to here, if that is news.
+    /// The consumer's applied index, if it has changed.
     pub applied: Option<u64>,
 }
 
@@ -96,7 +96,7 @@ pub(crate) struct Work {
 pub(crate) struct Queue {
     state: Mutex<State>,
     wake: Condvar,
-    /// For those who wait for the end without waiting for work.
+    /// Signals async waiters when the queue is closed.
     ended: watch::Sender<bool>,
 }
 
@@ -104,10 +104,10 @@ pub(crate) struct Queue {
 struct State {
     proposals: VecDeque<Proposal>,
     bytes: usize,
-    letters: Vec<Letter>,
-    letter_bytes: usize,
+    messages: Vec<PeerMessage>,
+    message_bytes: usize,
     sent: Vec<StateSent>,
-    orders: Vec<Order>,
+    commands: Vec<Command>,
     written: Option<u64>,
     applied: Option<u64>,
     closed: bool,
@@ -116,9 +116,9 @@ struct State {
 impl State {
     fn is_idle(&self) -> bool {
         self.proposals.is_empty()
-            && self.letters.is_empty()
+            && self.messages.is_empty()
             && self.sent.is_empty()
-            && self.orders.is_empty()
+            && self.commands.is_empty()
             && self.written.is_none()
     }
 }
@@ -143,7 +143,7 @@ impl Queue {
         if state.proposals.len() >= MAX_QUEUED || state.bytes + bytes > MAX_QUEUED_BYTES {
             return Err(ProposeError::Full);
         }
-        // The thread takes everything at once: whoever comes later finds it woken.
+        // The thread drains the queue, so only the first input has to wake it.
         let was_idle = state.is_idle();
         state.bytes += bytes;
         state.proposals.push_back(proposal);
@@ -158,43 +158,44 @@ impl Queue {
         }
     }
 
-    /// Takes a message of another node, or drops it if too many wait. Whether the log still runs.
-    pub fn message(&self, letter: Letter) -> bool {
+    /// Queues a message from another node, or drops it if the queue is full. Returns whether the log is still
+    /// running.
+    pub fn message(&self, incoming: PeerMessage) -> bool {
         let mut state = self.state();
         if state.closed {
             return false;
         }
-        let bytes = state.letter_bytes + letter.message.len();
-        if state.letters.len() < MAX_MESSAGES && bytes <= MAX_MESSAGE_BYTES {
+        let bytes = state.message_bytes + incoming.message.len();
+        if state.messages.len() < MAX_MESSAGES && bytes <= MAX_MESSAGE_BYTES {
             let was_idle = state.is_idle();
-            state.letter_bytes = bytes;
-            state.letters.push(letter);
+            state.message_bytes = bytes;
+            state.messages.push(incoming);
             self.wake(state, was_idle);
         }
         true
     }
 
-    /// Takes an order of the consumer's.
-    pub fn ask(&self, order: Order) -> Result<(), ProposeError> {
-        if self.state().orders.len() >= MAX_ORDERS {
+    /// Queues a command from the consumer, subject to the limit.
+    pub fn ask(&self, command: Command) -> Result<(), ProposeError> {
+        if self.state().commands.len() >= MAX_COMMANDS {
             return Err(ProposeError::Full);
         }
-        self.order(order)
+        self.command(command)
     }
 
-    /// Takes an order of the network's, of which there are never more than a few for each node.
-    pub fn order(&self, order: Order) -> Result<(), ProposeError> {
+    /// Queues a command from the transport. No limit is needed: there are only a few per node.
+    pub fn command(&self, command: Command) -> Result<(), ProposeError> {
         let mut state = self.state();
         if state.closed {
             return Err(ProposeError::Stopped);
         }
         let was_idle = state.is_idle();
-        state.orders.push(order);
+        state.commands.push(command);
         self.wake(state, was_idle);
         Ok(())
     }
 
-    /// Takes the outcome of a transfer, of which there is one at a time for each node. A log that has ended does not care.
+    /// Queues the outcome of a snapshot transfer, at most one per node at a time. Ignored if the log has stopped.
     pub fn state_sent(&self, recipient: Recipient, is_whole: bool) {
         let mut state = self.state();
         if !state.closed {
@@ -204,7 +205,7 @@ impl Queue {
         }
     }
 
-    /// The disk has the leader's rounds up to `number`.
+    /// Reports that the leader's rounds up to `number` are synced.
     pub fn written(&self, number: u64) {
         let mut state = self.state();
         let was_idle = state.is_idle();
@@ -212,14 +213,14 @@ impl Queue {
         self.wake(state, was_idle);
     }
 
-    /// Tells how far the consumer has come. Does not wake the thread: it only matters for what it writes next.
+    /// Records the consumer's applied index. Does not wake the thread, which needs it only for its next write.
     pub fn applied(&self, index: u64) {
         let mut state = self.state();
         state.applied = state.applied.max(Some(index));
     }
 
-    /// Waits for work, for at most `patience` if there is a limit; nothing at all has come then. `None` once closed. A round
-    /// takes everything that waits, of proposals up to [`ROUND_BYTES`].
+    /// Waits for work and takes all queued inputs, with proposals up to [`ROUND_BYTES`]. Returns empty work
+    /// after the timeout `patience`, and `None` once the queue is closed.
     pub fn take(&self, patience: Option<Duration>) -> Option<Work> {
         let mut state = self.state();
         let idle = |state: &mut State| state.is_idle() && !state.closed;
@@ -233,12 +234,12 @@ impl Queue {
         if state.closed {
             return None;
         }
-        state.letter_bytes = 0;
+        state.message_bytes = 0;
         let mut work = Work {
             proposals: Vec::new(),
-            letters: std::mem::take(&mut state.letters),
+            messages: std::mem::take(&mut state.messages),
             sent: std::mem::take(&mut state.sent),
-            orders: std::mem::take(&mut state.orders),
+            commands: std::mem::take(&mut state.commands),
             written: state.written.take(),
             applied: state.applied.take(),
         };
@@ -252,14 +253,14 @@ impl Queue {
         Some(work)
     }
 
-    /// Whether [`Queue::take`] would find nothing.
+    /// Returns whether [`Queue::take`] would have to wait.
     pub fn is_idle(&self) -> bool {
         self.state().is_idle()
     }
 
     /// Waits until the queue is closed.
     pub async fn ended(&self) {
-        // The sender is here: it does not go while somebody waits.
+        // This cannot fail, because `self` owns the sender.
         let _ = self.ended.subscribe().wait_for(|ended| *ended).await;
     }
 
@@ -267,17 +268,17 @@ impl Queue {
         self.state().closed
     }
 
-    /// Ends the queue: what still waits is forgotten, and no more is taken.
+    /// Closes the queue: discards the queued inputs and rejects new inputs.
     pub fn close(&self) {
         let mut state = self.state();
         state.closed = true;
         state.proposals.clear();
         state.bytes = 0;
-        state.letters.clear();
-        state.letter_bytes = 0;
-        let orders = std::mem::take(&mut state.orders);
+        state.messages.clear();
+        state.message_bytes = 0;
+        let commands = std::mem::take(&mut state.commands);
         drop(state);
-        drop(orders);
+        drop(commands);
         self.wake.notify_all();
         self.ended.send_replace(true);
     }
@@ -292,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_goes_in_one_round_up_to_its_size() {
+    fn batches_proposals_up_to_round_size() {
         let queue = Queue::default();
         for token in 0..3 {
             queue.propose(proposal(token, ROUND_BYTES / 2)).expect("there is room");
@@ -310,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proposal_that_cannot_be_taken_is_answered_with_its_reason() {
+    fn rejects_proposals_with_reason() {
         let queue = Queue::default();
         assert_eq!(queue.propose(proposal(0, 0)), Err(ProposeError::Empty));
         let too_large =

@@ -1,4 +1,4 @@
-//! Chance, from a seed.
+//! A seeded random number generator.
 
 /// SplitMix64 (Steele, Lea, Flood 2014): short, and the same on every machine.
 #[derive(Debug)]
@@ -19,7 +19,7 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `limit`; 0 if that is 0.
+    /// Returns a number below `limit`, or 0 if `limit` is 0.
     pub fn below(&mut self, limit: u64) -> u64 {
         self.next() % limit.max(1)
     }

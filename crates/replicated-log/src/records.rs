@@ -1,4 +1,4 @@
-//! What the log keeps in the store, and under which keys.
+//! The log's keys and values in the store.
 
 use mezzo_store::{Batch, ReadError, Records, Snapshot, Store};
 use prost_raft::Message;
@@ -6,48 +6,49 @@ use raft::eraftpb::{ConfState, Entry, HardState, SnapshotMetadata};
 
 use crate::config::{FoundingTag, GroupId};
 
-/// Raft's few words about itself. Keys are the constants below; values are raft's messages.
+/// Column family of raft's metadata. Its keys are the constants below.
 const STATE: &str = "log_state";
 
-/// The entries. Key: the index, 8 bytes big-endian, so that order of keys is order of entries. Value: raft's `Entry`.
+/// Column family of raft `Entry` values. The key is the index, 8 bytes big-endian, so keys sort in log order.
 const ENTRIES: &str = "log_entries";
 
 /// The families that a store needs to hold a log, for its [`Layout`](mezzo_store::Layout).
 pub const FAMILIES: [&str; 2] = [STATE, ENTRIES];
 
-/// Term, vote and commit index. The commit index may lag: it is written along with whatever is written next.
+/// Term, vote and commit index. The commit index may lag, because it is saved only with the next write.
 pub(crate) const HARD_STATE: &[u8] = b"hard_state";
 
-/// The members of the group; none at a node that waits to be contacted.
+/// The members of the group; empty on a node that is waiting to join.
 pub(crate) const CONF_STATE: &[u8] = b"conf_state";
 
-/// Index of the last entry whose change of the members is in `conf_state`, 8 bytes big-endian. Missing: none is.
+/// Index of the last membership change in `conf_state`, 8 bytes big-endian. A missing record means zero.
 pub(crate) const CONF_INDEX: &[u8] = b"conf_index";
 
-/// Index and term of the entry just below the first one kept (zeros at the beginning), and members as of then or later:
-/// the metadata of the snapshot that the state machine's own records amount to.
+/// The snapshot metadata: index and term of the last compacted entry (initially zero), and the members at that
+/// index or later.
 pub(crate) const BASE: &[u8] = b"base";
 
-/// The number of the node, 8 bytes big-endian. Missing in a log that was made before groups had more nodes.
+/// The node id, 8 bytes big-endian. Missing in logs from before multi-node support.
 pub(crate) const NODE: &[u8] = b"node";
 
 /// The id of the group, 16 bytes. Missing until the node has learnt it.
 pub(crate) const GROUP: &[u8] = b"group";
 
-/// Who founded the group, if they were several: their numbers in order, 8 bytes big-endian each.
+/// The sorted ids of the founders, 8 bytes big-endian each. Present only if there were several founders.
 pub(crate) const FOUNDERS: &[u8] = b"founders";
 
-/// Hash of who founded the group, 32 bytes. Missing like the record before.
+/// Hash of the founders, 32 bytes. Not written if this node founded the group alone or joined it.
 pub(crate) const FOUNDING_TAG: &[u8] = b"founding_tag";
 
-/// Before the number of a node, 8 bytes big-endian: that node was heard to be of the group. The value is empty.
+/// Key prefix for nodes known to belong to the group, followed by the node id (8 bytes big-endian). The value
+/// is empty.
 pub(crate) const MET: &[u8] = b"met/";
 
-/// Where a group of several founders begins: nobody proposes anything at this index. Its nodes start above it, so that an
-/// empty log is seen to lack something, and a node that joins is given the state, which tells the members.
+/// Initial index and term of a group with several founders. This index holds no proposal. The founders start
+/// above it, so a joining node with an empty log always gets a snapshot, which lists the members.
 pub(crate) const FOUNDING: (u64, u64) = (1, 1);
 
-/// The id of the group as a committed entry of no payload carries it, in the entry's context.
+/// Returns the group id from an entry's context. An entry without a payload distributes the id this way.
 pub(crate) fn group_of(entry: &Entry) -> Option<GroupId> {
     entry.context.as_slice().try_into().ok().map(GroupId)
 }
@@ -56,7 +57,7 @@ pub(crate) fn entry_key(index: u64) -> [u8; 8] {
     index.to_be_bytes()
 }
 
-/// The records of `log_state` as found. The first three are written in one batch at creation: all or none are there.
+/// The records of `log_state`. The first three are created in one batch, so they are all present or all missing.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct StateRecords {
     pub hard_state: HardState,
@@ -65,12 +66,12 @@ pub(crate) struct StateRecords {
     pub conf_index: u64,
     pub node: Option<u64>,
     pub group: Option<GroupId>,
-    /// Empty where one node founded the group, or this one joined it.
+    /// The founders; empty if a single node founded the group or this node joined later.
     pub founders: Vec<u64>,
     pub founding: Option<FoundingTag>,
 }
 
-/// Why a record could not be used.
+/// Failure to read or decode a record.
 #[derive(Debug)]
 pub(crate) enum RecordError {
     Read(ReadError),
@@ -83,7 +84,7 @@ impl From<ReadError> for RecordError {
     }
 }
 
-/// Where records are read from: the store as it is, or a frozen view of it.
+/// A source of records: the live store or a snapshot of it.
 pub(crate) trait Source {
     fn value(&self, family: &str, key: &[u8]) -> Result<Option<Vec<u8>>, ReadError>;
 }
@@ -100,7 +101,7 @@ impl Source for Snapshot<'_> {
     }
 }
 
-/// The family `log_state` as saved.
+/// Reads from salvaged records of `log_state`.
 impl Source for &Records {
     fn value(&self, family: &str, key: &[u8]) -> Result<Option<Vec<u8>>, ReadError> {
         Ok((family == STATE).then(|| self.get(key).cloned()).flatten())
@@ -124,7 +125,7 @@ pub(crate) fn load_state(source: &impl Source) -> Result<Option<StateRecords>, R
             founding: fixed(source, STATE, FOUNDING_TAG)?.map(FoundingTag),
         })),
         (hard_state, conf_state, base) => Err(RecordError::Damaged(format!(
-            "of hard state, members and base only some are there ({}, {}, {})",
+            "hard state, members and base are only partly present ({}, {}, {})",
             hard_state.is_some(),
             conf_state.is_some(),
             base.is_some()
@@ -132,7 +133,7 @@ pub(crate) fn load_state(source: &impl Source) -> Result<Option<StateRecords>, R
     }
 }
 
-/// One of raft's messages in `log_state`.
+/// Loads a protobuf record from `log_state`.
 pub(crate) fn load<M: Message + Default>(
     source: &impl Source,
     key: &[u8],
@@ -147,7 +148,7 @@ pub(crate) fn load<M: Message + Default>(
     }
 }
 
-/// A value of exactly `N` bytes.
+/// Loads a value of exactly `N` bytes.
 fn fixed<const N: usize>(
     source: &impl Source,
     family: &str,
@@ -160,7 +161,7 @@ fn fixed<const N: usize>(
     })
 }
 
-/// A number of 8 bytes, big-endian.
+/// Loads a big-endian `u64`.
 pub(crate) fn number(
     source: &impl Source,
     family: &str,
@@ -169,7 +170,7 @@ pub(crate) fn number(
     Ok(fixed(source, family, key)?.map(u64::from_be_bytes))
 }
 
-/// Numbers of 8 bytes, big-endian; none if there is no record.
+/// Loads a list of big-endian `u64` values. A missing record is an empty list.
 fn numbers(source: &impl Source, key: &[u8]) -> Result<Vec<u64>, RecordError> {
     let value = source.value(STATE, key)?.unwrap_or_default();
     let (numbers, rest) = value.as_chunks();
@@ -180,13 +181,13 @@ fn numbers(source: &impl Source, key: &[u8]) -> Result<Vec<u64>, RecordError> {
     Ok(numbers.iter().map(|number| u64::from_be_bytes(*number)).collect())
 }
 
-/// One entry.
+/// Loads the entry at `index`.
 pub(crate) fn entry(source: &impl Source, index: u64) -> Result<Option<Entry>, RecordError> {
     let Some(value) = source.value(ENTRIES, &entry_key(index))? else { return Ok(None) };
     match Entry::decode(value.as_slice()) {
         Ok(entry) if entry.index == index => Ok(Some(entry)),
         Ok(entry) => {
-            Err(RecordError::Damaged(format!("entry {} is filed under {index}", entry.index)))
+            Err(RecordError::Damaged(format!("entry {} is stored under {index}", entry.index)))
         }
         Err(error) => {
             Err(RecordError::Damaged(format!("entry {index} cannot be decoded: {error}")))
@@ -198,7 +199,8 @@ pub(crate) fn meeting(node_id: u64) -> Batch {
     Batch::new().put(STATE, [MET, &node_id.to_be_bytes()].concat(), [])
 }
 
-/// A store that cannot be read has met nobody: it says so itself.
+/// Returns whether the node is known to belong to the group. A read error counts as `false`; the store reports
+/// it separately.
 pub(crate) fn has_met(store: &Store, node_id: u64) -> bool {
     let key = [MET, &node_id.to_be_bytes()].concat();
     store.get(STATE, key).is_ok_and(|value| value.is_some())
@@ -250,7 +252,7 @@ pub(crate) fn delete_entries(batch: &mut Batch, first: u64, last: u64) {
     batch.add_delete_range(ENTRIES, entry_key(first), entry_key(last.saturating_add(1)));
 }
 
-/// The entries `first..end` that are there, in order, each with its size in the store.
+/// Iterates over the stored entries in `first..end`, each with its stored size.
 pub(crate) fn entries(
     store: &Store,
     first: u64,
@@ -263,7 +265,7 @@ pub(crate) fn entries(
         })?;
         if *key != entry_key(entry.index) {
             return Err(RecordError::Damaged(format!(
-                "entry {} is filed under {key:02x?}",
+                "entry {} is stored under {key:02x?}",
                 entry.index
             )));
         }

@@ -1,8 +1,8 @@
-//! What a simulation drives: one node of a group as the log's thread does it, without the thread, its clock and its network.
+//! The interface for simulations: one node without the log's thread, clock or network.
 //!
-//! [`Node`] is raft with its storage; its [`Effect`]s are what the thread carries out. A state that one node sends to
-//! another is read by [`send_state`] and arrives in a [`Spool`]. [`on_step`] is told of steps at which a death matters, and
-//! [`check_promises`] judges what a node sends. Only with the feature `simulation`, which no product asks for.
+//! [`Node`] is raft with its storage, and the simulation executes its [`Effect`]s. [`send_state`] reads a
+//! snapshot, and a [`Spool`] receives it. [`on_step`] observes crash points, and [`check_promises`] validates
+//! outgoing messages. Requires the `simulation` feature, which release builds never enable.
 
 use mezzo_store::Store;
 use prost_raft::Message as _;
@@ -17,7 +17,7 @@ pub use crate::queue::Proposal;
 pub use crate::source::send_state;
 pub use crate::spool::Spool;
 
-/// A message between nodes, in words: for whoever reads the story of a run.
+/// Describes a raft message for a simulation trace.
 pub fn describe(message: &[u8]) -> String {
     let Ok(message) = Message::decode(message) else { return "no message".to_owned() };
     let (kind, entries) = (message.get_msg_type(), message.entries.len());
@@ -26,21 +26,21 @@ pub fn describe(message: &[u8]) -> String {
     format!("{kind:?}{answer}, term {term}, index {index}, {entries} entries, commit {commit}")
 }
 
-/// Checks that the sender's store holds what a message promises: the term, a vote, the entries that it confirms.
+/// Checks that the sender's store contains the term, vote and entries that a message vouches for.
 ///
 /// # Errors
-/// The sentence says what is not in the store.
+/// The store lacks some of them, or cannot be read.
 pub fn check_promises(store: &Store, message: &[u8]) -> Result<(), String> {
     let message = Message::decode(message).map_err(|error| error.to_string())?;
     let is_kept = is_kept(store, &message).map_err(|error| format!("{error:?}"))?;
     is_kept.then_some(()).ok_or_else(|| format!("its store does not hold all of {message:?}"))
 }
 
-/// Reads only what the message is about: simulations send millions of them.
+/// Reads only the records relevant to the message, because simulations send millions of messages.
 fn is_kept(store: &Store, message: &Message) -> Result<bool, RecordError> {
     let kind = message.get_msg_type();
     if matches!(kind, MessageType::MsgRequestPreVote | MessageType::MsgRequestPreVoteResponse) {
-        // These name a term that is only thought of.
+        // Pre-votes carry a future term that is not persisted.
         return Ok(true);
     }
     let HardState { term, vote, .. } = load(store, HARD_STATE)?.unwrap_or_default();
@@ -58,7 +58,7 @@ fn is_kept(store: &Store, message: &Message) -> Result<bool, RecordError> {
         MessageType::MsgAppendResponse => {
             let base = load::<SnapshotMetadata>(store, BASE)?.unwrap_or_default();
             let members = load::<ConfState>(store, CONF_STATE)?.unwrap_or_default();
-            // A node that waits for its state promises nothing.
+            // A node that is waiting for its first snapshot promises nothing.
             has_term && message.index <= base.index || members.voters.is_empty()
         }
         _ => has_term,

@@ -1,4 +1,4 @@
-//! Reading a state out of the store, to send it to a node that lacks it.
+//! Reads a snapshot from the store, for sending to another node.
 
 use mezzo_store::Store;
 use raft::eraftpb::SnapshotMetadata;
@@ -6,14 +6,14 @@ use raft::eraftpb::SnapshotMetadata;
 use crate::config::StateFamilies;
 use crate::effect::Recipient;
 use crate::error::StateError;
-use crate::frame::{self, FRAME_BYTES, Header, MAX_KEY_BYTES, Seal};
+use crate::frame::{self, Checksum, FRAME_BYTES, Header, MAX_KEY_BYTES};
 use crate::records::{self, FOUNDING, RecordError};
 
-/// Hands the frames of the state to `sink`, in order, all read from one view of the store; `sink` may block, which holds
-/// back the reading. The state may be newer than raft's pointer to it: it is what the store holds now.
+/// Passes the frames of a snapshot to `sink`, from one consistent view of the store. `sink` may block to apply
+/// backpressure. The snapshot has the store's current state, which may be newer than raft requested.
 ///
 /// # Errors
-/// Those of reading, and whatever `sink` returns.
+/// Reading fails, or `sink` returns an error.
 pub fn send_state(
     store: &Store,
     state: &StateFamilies,
@@ -25,15 +25,15 @@ pub fn send_state(
     let group = found.group.ok_or_else(|| unfit("the group has no id yet"))?;
     let (family, key) = state.applied;
     let applied = records::number(&view, family, key)?.unwrap_or(0);
-    // Nobody proposes anything at the first index.
+    // The first index never holds a proposal.
     let index = applied.max(FOUNDING.0);
     let term = if index == found.base.index {
         found.base.term
     } else {
         let entry = records::entry(&view, index)?;
-        entry.ok_or_else(|| unfit(&format!("entry {index} is applied and not there")))?.term
+        entry.ok_or_else(|| unfit(&format!("entry {index} is applied but missing")))?.term
     };
-    // A family that a newer release has added is not named before there is something in it: older nodes do not know it.
+    // Omit trailing empty families, which nodes of an older release may not know.
     let mut families = state.families.as_slice();
     while let Some((last, before)) = families.split_last()
         && view.scan(last, b"").next().is_none()
@@ -47,7 +47,7 @@ pub fn send_state(
         conf_index: found.conf_index,
         families: families.iter().map(|family| (*family).to_owned()).collect(),
     };
-    let mut sealed = Sealed { seal: Seal::default(), sink };
+    let mut sealed = ChecksumSink { checksum: Checksum::default(), sink };
     sealed.send(header.encode())?;
     let mut frame = frame::records();
     for (place, family) in (0_u8..).zip(families) {
@@ -59,7 +59,7 @@ pub fn send_state(
             }
             let (first, rest) = value.split_at(value.len().min(FRAME_BYTES));
             frame::put_record(&mut frame, place, &key, first);
-            sealed.seal.records += 1;
+            sealed.checksum.records += 1;
             if frame.len() >= FRAME_BYTES {
                 sealed.send(std::mem::replace(&mut frame, frame::records()))?;
             }
@@ -69,18 +69,18 @@ pub fn send_state(
         }
     }
     sealed.send(frame)?;
-    let end = frame::end(&sealed.seal);
+    let end = frame::end(&sealed.checksum);
     (sealed.sink)(end)
 }
 
-struct Sealed<'a> {
-    seal: Seal,
+struct ChecksumSink<'a> {
+    checksum: Checksum,
     sink: &'a mut dyn FnMut(Vec<u8>) -> Result<(), StateError>,
 }
 
-impl Sealed<'_> {
+impl ChecksumSink<'_> {
     fn send(&mut self, frame: Vec<u8>) -> Result<(), StateError> {
-        self.seal.add(&frame);
+        self.checksum.add(&frame);
         (self.sink)(frame)
     }
 }

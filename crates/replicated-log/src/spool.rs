@@ -1,4 +1,4 @@
-//! A state that arrives: kept in a file until it is whole, then read back into one batch.
+//! Receives a snapshot into a temporary file, then reads it back as one batch.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
@@ -11,35 +11,36 @@ use mezzo_store::{Batch, Store};
 use crate::config::{Config, GroupId, MAX_MEMBERS, StateFamilies};
 use crate::error::{StartError, StateError};
 use crate::fault::step;
-use crate::frame::{self, Frame, Header, MAX_FRAME_BYTES, Seal, damaged};
+use crate::frame::{self, Checksum, Frame, Header, MAX_FRAME_BYTES, damaged};
 use crate::records::FOUNDING;
 
-/// Name of the file in the store's directory, for the moment until it has none: nothing is left of it when this process
-/// ends.
+/// Name of the temporary file in the store's directory. It is unlinked right after creation, so it never
+/// outlives the process.
 const FILE: &str = "arriving-state";
 
-/// Entries that the members may be ahead of the state: what a leader has committed and its consumer has not applied.
+/// Maximum number of entries by which the membership may be ahead of the state, due to committed but unapplied
+/// entries.
 const ENTRIES_AHEAD: u64 = 1 << 32;
 
-/// A state on its way in. The file goes when this does.
+/// An incoming snapshot. Dropping it frees the file.
 #[derive(Debug)]
 pub struct Spool {
     path: PathBuf,
     file: BufWriter<File>,
     header: Header,
     families: Vec<&'static str>,
-    /// As of the header.
-    head: Seal,
-    seal: Seal,
+    /// The checksum state after the header.
+    head: Checksum,
+    checksum: Checksum,
     bytes: u64,
     limit: u64,
     whole: bool,
-    /// Held as long as no other state may arrive.
+    /// A guard that blocks other incoming snapshots.
     pub(crate) turn: Option<Arc<()>>,
 }
 
 impl Spool {
-    /// Begins with the first frame. `group` is that of this node, if it knows one.
+    /// Starts receiving with the header frame. `group` is this node's group id, if known.
     pub fn begin(
         store: &Store,
         config: &Config,
@@ -50,7 +51,7 @@ impl Spool {
             return Err(damaged("it does not begin with its header"));
         };
         let StateFamilies { families, .. } = config.state.clone().ok_or(StateError::NoFamilies)?;
-        // A node of an older release may lack the last ones, and then has nothing in them.
+        // A sender of an older release may lack the last families; they count as empty.
         let is_ours = families.len() >= header.families.len()
             && header.families.iter().zip(&families).all(|(theirs, ours)| theirs == ours);
         if !is_ours {
@@ -74,14 +75,14 @@ impl Spool {
             .open(&path)
             .and_then(|file| fs::remove_file(&path).map(|()| file))
             .map_err(|source| StateError::Spool { path: path.clone(), source })?;
-        let mut head = Seal::default();
+        let mut head = Checksum::default();
         head.add(first);
         Ok(Self {
             path,
             file: BufWriter::new(file),
             header,
             families,
-            seal: head.clone(),
+            checksum: head.clone(),
             head,
             bytes: 0,
             limit: config.max_snapshot_bytes,
@@ -90,7 +91,7 @@ impl Spool {
         })
     }
 
-    /// Takes the next frame; whether it was the last one.
+    /// Adds the next frame. Returns whether the snapshot is complete.
     pub fn add(&mut self, frame: &[u8]) -> Result<bool, StateError> {
         if self.whole || frame.len() > MAX_FRAME_BYTES {
             return Err(damaged("it is too long"));
@@ -101,18 +102,18 @@ impl Spool {
                 for record in records {
                     let (place, ..) = record?;
                     if usize::from(place) >= self.header.families.len() {
-                        return Err(damaged("a record is of no family"));
+                        return Err(damaged("a record has an unknown family"));
                     }
-                    self.seal.records += 1;
+                    self.checksum.records += 1;
                 }
                 self.keep(frame)
             }
-            Frame::Rest(_) if self.seal.records == 0 => {
+            Frame::Rest(_) if self.checksum.records == 0 => {
                 Err(damaged("it continues a record that is not there"))
             }
             Frame::Rest(_) => self.keep(frame),
             Frame::End { records, digest } => {
-                if (records, digest) != (self.seal.records, self.seal.digest()) {
+                if (records, digest) != (self.checksum.records, self.checksum.digest()) {
                     return Err(damaged("its checksum is wrong"));
                 }
                 self.file
@@ -130,7 +131,7 @@ impl Spool {
         if self.bytes > self.limit {
             return Err(StateError::TooLarge { limit: self.limit });
         }
-        self.seal.add(frame);
+        self.checksum.add(frame);
         let length = (frame.len() as u32).to_be_bytes();
         self.file
             .write_all(&length)
@@ -144,8 +145,8 @@ impl Spool {
         &self.header
     }
 
-    /// What replaces the consumer's families by the state. To be called once nobody writes them any more. The file is
-    /// checked again as it is read.
+    /// Returns a batch that replaces the consumer's families with the snapshot, and verifies the checksum
+    /// again. The consumer must have stopped writing.
     pub fn read(&self, store: &Store) -> Result<Batch, StateError> {
         if !self.whole {
             return Err(damaged("its end is missing"));
@@ -161,11 +162,11 @@ impl Spool {
         let mut file = self.file.get_ref();
         file.rewind().map_err(spool)?;
         let mut file = BufReader::new(file);
-        let mut seal = self.head.clone();
+        let mut checksum = self.head.clone();
         let mut frame = Vec::new();
         let mut length = [0; 4];
         let mut left = self.bytes;
-        // The value of the last record may go on.
+        // The last record's value may continue in the next frame.
         let mut last: Option<(&'static str, Vec<u8>, Vec<u8>)> = None;
         while left > 0 {
             file.read_exact(&mut length).map_err(spool)?;
@@ -173,7 +174,7 @@ impl Spool {
             left = left.checked_sub(u64::from(length)).ok_or(damaged("its file was changed"))?;
             frame.resize(length as usize, 0);
             file.read_exact(&mut frame).map_err(spool)?;
-            seal.add(&frame);
+            checksum.add(&frame);
             match (frame::decode(&frame)?, &mut last) {
                 (Frame::Records(records), last) => {
                     for record in records {
@@ -181,7 +182,7 @@ impl Spool {
                         let family = *self
                             .families
                             .get(usize::from(place))
-                            .ok_or(damaged("a record is of no family"))?;
+                            .ok_or(damaged("a record has an unknown family"))?;
                         let record = (family, key.to_vec(), value.to_vec());
                         if let Some((family, key, value)) = last.replace(record) {
                             batch.add_put(family, key, value);
@@ -195,22 +196,22 @@ impl Spool {
         if let Some((family, key, value)) = last {
             batch.add_put(family, key, value);
         }
-        if seal.digest() != self.seal.digest() {
+        if checksum.digest() != self.checksum.digest() {
             return Err(damaged("its file was changed"));
         }
         Ok(batch)
     }
 }
 
-/// Why a state cannot be one of a group, whatever its records are. Raft 0.7 takes what it is told of a snapshot, and a node
-/// that has written it down starts from it for ever.
+/// Returns the reason why a snapshot's metadata is invalid, if any. Raft 0.7 does not validate it, and
+/// installed metadata persists across restarts.
 fn fault_of(header: &Header) -> Option<&'static str> {
     let Header { recipient, metadata, conf_index, .. } = header;
     let Some(members) = &metadata.conf_state else { return Some("it does not name the members") };
     let all: Vec<u64> = members.voters.iter().chain(&members.learners).copied().collect();
     let different: BTreeSet<u64> = all.iter().copied().collect();
     if members.voters.is_empty() || different.contains(&0) || different.len() != all.len() {
-        return Some("its members are no group: one without a voter or a number, or one twice");
+        return Some("it has invalid members: no voter, an id of 0, or a duplicate id");
     }
     if all.len() > MAX_MEMBERS {
         return Some("it has more members than a group may have");
@@ -219,7 +220,7 @@ fn fault_of(header: &Header) -> Option<&'static str> {
         || !members.learners_next.is_empty()
         || members.auto_leave
     {
-        return Some("it is of a group between two memberships, which nodes never are");
+        return Some("it uses joint consensus, which is not supported");
     }
     if metadata.index < FOUNDING.0 || metadata.term == 0 {
         return Some("it contains no entry");
@@ -228,10 +229,10 @@ fn fault_of(header: &Header) -> Option<&'static str> {
         return Some("it has entries of a later term than that of its sender");
     }
     (*conf_index > metadata.index.saturating_add(ENTRIES_AHEAD))
-        .then_some("its members are of an entry far beyond its last one")
+        .then_some("its membership index is far beyond its last entry")
 }
 
-/// Removes what a crash in the moment of [`Spool::begin`] has left behind.
+/// Removes the file that a crash during [`Spool::begin`] may have left.
 pub(crate) fn clear(dir: &Path) -> Result<(), StartError> {
     let path = dir.join(FILE);
     match fs::remove_file(&path) {
@@ -253,10 +254,10 @@ mod tests {
     use tempfile::TempDir;
 
     const STATE: &str = "state";
-    /// Of a newer release.
+    /// A family that a newer release adds.
     const LATER: &str = "later";
 
-    /// A log that one node has founded, and its store.
+    /// Creates a store with a single-node log.
     fn founded() -> (TempDir, Store, Config) {
         let dir = TempDir::new().expect("a directory");
         let layout = Layout::new("test", 1, FAMILIES.into_iter().chain([STATE, LATER]));
@@ -285,9 +286,9 @@ mod tests {
     }
 
     #[test]
-    fn a_record_of_any_size_arrives_and_a_key_that_cannot_is_named() {
+    fn transfers_large_values_and_rejects_oversized_keys() {
         let (_dir, store, config) = founded();
-        // More than a message between nodes may have.
+        // Larger than the maximum message size.
         let large: Vec<u8> = (0..65 << 20).map(|at: u32| (at % 251) as u8).collect();
         let records = [("a", vec![1; FRAME_BYTES]), ("b", large), ("c", Vec::new())];
         let batch = records
@@ -321,7 +322,7 @@ mod tests {
         newer.state.as_mut().expect("known").families.push(LATER);
         let put = |family| store.write_and_sync(Batch::new().put(family, "a", "1"));
         put(STATE).expect("writes");
-        // There is nothing in it yet, so that the older one knows all that comes.
+        // The new family is still empty, so the older node accepts the snapshot.
         let sent = frames(&store, &newer).expect("reads");
         assert!(Spool::begin(&store, &older, None, &sent[0]).is_ok());
 
@@ -341,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_group_can_be_is_not_begun() {
+    fn rejects_invalid_snapshot_metadata() {
         let (_dir, store, config) = founded();
         let frames = frames(&store, &config).expect("reads");
         let Ok(Frame::Header(sound)) = frame::decode(&frames[0]) else { panic!("a header") };
@@ -363,13 +364,13 @@ mod tests {
             move |header: &mut Header| header.metadata.conf_state = Some(members.clone())
         };
         check(&|header| header.metadata.conf_state = None, "does not name the members");
-        check(&with(&|members| members.voters.clear()), "no group");
-        check(&with(&|members| members.voters.push(0)), "no group");
-        check(&with(&|members| members.learners.push(2)), "no group");
+        check(&with(&|members| members.voters.clear()), "invalid members");
+        check(&with(&|members| members.voters.push(0)), "invalid members");
+        check(&with(&|members| members.learners.push(2)), "invalid members");
         check(&with(&|members| members.learners.extend(5..9)), "more members");
-        check(&with(&|members| members.voters_outgoing.push(1)), "between two memberships");
-        check(&with(&|members| members.learners_next.push(9)), "between two memberships");
-        check(&with(&|members| members.auto_leave = true), "between two memberships");
+        check(&with(&|members| members.voters_outgoing.push(1)), "joint consensus");
+        check(&with(&|members| members.learners_next.push(9)), "joint consensus");
+        check(&with(&|members| members.auto_leave = true), "joint consensus");
         check(&|header| header.metadata.index = 0, "no entry");
         check(&|header| header.metadata.term = 0, "no entry");
         check(&|header| header.metadata.term = 8, "later term");

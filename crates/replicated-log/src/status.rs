@@ -1,47 +1,47 @@
-//! Where a log stands, for metrics and people.
+//! The status of a log, for metrics and operators.
 
 use crate::config::GroupId;
 
-/// What a node is in its group.
+/// The role of a node in its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Role {
-    /// Takes what a leader sends, or waits for one.
+    /// Replicates the leader's log, or waits for a leader.
     #[default]
     Follower,
     /// Asks for votes.
     Candidate,
     /// Leads, or has just been elected and has not committed anything yet: see [`Status::leading`].
     Leader,
-    /// Takes what a leader sends and has no vote.
+    /// Replicates the leader's log without voting.
     Learner,
-    /// Is in no group yet, and waits to be contacted.
+    /// Belongs to no group yet, and waits to be contacted.
     Joining,
-    /// Was taken out of the group.
+    /// Was removed from the group.
     Removed,
 }
 
-/// How a node stands to the lead; [`Log::standing`](crate::Log::standing) tells when that changes.
+/// A node's role and known leader. [`Log::standing`](crate::Log::standing) reports changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Standing {
     pub role: Role,
-    /// The leader that the node knows of. One that is silent for an election timeout is none.
+    /// The known leader. Cleared if the leader is silent for an election timeout.
     pub leader: Option<u64>,
 }
 
-/// A member of the group as this node, the leader, sees it.
+/// The leader's view of another member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Peer {
     pub node_id: u64,
     pub is_voter: bool,
-    /// The last entry that it is known to have on its disk.
+    /// The last index that the member is known to have persisted.
     pub matched: u64,
-    /// It was heard of within the last election timeout.
+    /// True if the member responded within the last election timeout.
     pub is_active: bool,
-    /// The state itself is on its way to it.
+    /// True while a snapshot is being sent to the member.
     pub is_sent_state: bool,
 }
 
-/// Where a log stands.
+/// The status of a log.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Status {
     pub role: Role,
@@ -54,9 +54,9 @@ pub struct Status {
     pub group: Option<GroupId>,
     pub voters: Vec<u64>,
     pub learners: Vec<u64>,
-    /// The other members, by number; empty at a node that does not lead.
+    /// The other members, sorted by id; empty unless this node is the leader.
     pub peers: Vec<Peer>,
-    /// First and last entry that the log keeps; `last + 1 == first` if there is none.
+    /// Indexes of the first and last retained entries. In an empty log, `last_index + 1 == first_index`.
     pub first_index: u64,
     pub last_index: u64,
     pub commit_index: u64,

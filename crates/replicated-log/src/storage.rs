@@ -1,9 +1,10 @@
-//! Raft's view of the store, and the only place where the log's records change.
+//! Implements raft's `Storage` on the store. All changes to a running log's entries and raft state go through here.
 //!
-//! Three rules keep every crash harmless. (1) What raft wants to remember after one step (entries, hard state)
-//! goes into one batch, and so does everything that a compaction changes. (2) Batches keep their order. (3) The
-//! commit index and the consumer's applied index may be ahead of or behind each other by a crash; both are only
-//! ever too small, and [`LogStorage::open`] raises the commit index to what is proven committed.
+//! Three rules make it crash-safe:
+//! 1. The entries and hard state of one round go into one batch, as do all changes of a compaction.
+//! 2. Batches keep their order.
+//! 3. After a crash the commit index and the applied index can each be too low, but never too high.
+//!    [`LogStorage::open`] raises the commit index to the highest index proven committed.
 
 use std::collections::VecDeque;
 
@@ -21,28 +22,28 @@ pub(crate) struct LogStorage {
     store: Store,
     hard_state: HardState,
     conf_state: ConfState,
-    /// Index of the last entry whose change of the members is in `conf_state`.
+    /// Index of the last membership change in `conf_state`.
     conf_index: u64,
     group: Option<GroupId>,
     founding: Option<FoundingTag>,
-    /// What lies below the first entry; see [`records`].
+    /// Metadata of the last compacted entry; see [`records`].
     base: SnapshotMetadata,
-    /// Size in the store of each entry from `base.index + 1` on: its length tells the last index.
+    /// Stored size of each entry from `base.index + 1` on. The length determines the last index.
     sizes: VecDeque<u32>,
     /// Sum of `sizes`.
     bytes: u64,
     tail: Tail,
     /// Runs of equal terms: (first index, term), both growing. Empty if and only if there are no entries.
     terms: VecDeque<(u64, u64)>,
-    /// Where the consumer keeps its state, if it can be given to other nodes.
+    /// The location of the consumer's state, if snapshots are enabled.
     state: Option<StateFamilies>,
-    /// States on their way to other nodes: raft is kept from asking for the next one too soon.
+    /// Outgoing snapshot transfers; used to delay raft's retries.
     pub transfers: Transfers,
 }
 
 impl LogStorage {
-    /// Opens the log of a node, creating it if there is none. `applied` is the last entry whose effects the state
-    /// machine has in the same store.
+    /// Opens or creates a node's log. `applied` is the last entry that the state machine has applied to the
+    /// same store.
     pub fn open(store: Store, config: &Config, applied: u64) -> Result<Self, StartError> {
         config.check()?;
         let state = match records::load_state(&store)? {
@@ -71,7 +72,7 @@ impl LogStorage {
             let expected = storage.last() + 1;
             if entry.index != expected {
                 return Err(damaged(format!(
-                    "entry {} follows where {expected} should",
+                    "found entry {} but expected entry {expected}",
                     entry.index
                 )));
             }
@@ -84,7 +85,7 @@ impl LogStorage {
             storage.note(&entry, bytes);
         }
         let last = storage.last();
-        if storage.lacking(applied) < storage.base.index {
+        if storage.effective_applied(applied) < storage.base.index {
             return Err(StartError::StateBehindLog { applied, first });
         }
         if applied > last {
@@ -101,7 +102,7 @@ impl LogStorage {
         }
         // Only committed entries are ever applied or compacted away.
         storage.hard_state.commit = storage.hard_state.commit.max(applied).max(storage.base.index);
-        // A log from before groups had more nodes learns who it is.
+        // Upgrade a log from before multi-node support with a node id and a group id.
         if state.node.is_none() {
             let group = config.group_if_founded;
             let mut batch = Batch::new();
@@ -114,7 +115,7 @@ impl LogStorage {
         Ok(storage)
     }
 
-    /// As long as nothing is in the log, a founder may be told better of whom it founds the group with.
+    /// Updates the founding tag from `config`. The bootstrap configuration can be corrected while the log is empty.
     fn refound(&mut self, config: &Config) -> Result<(), StartError> {
         let founding = config.founding_tag();
         if self.group.is_some() || self.last() > FOUNDING.0 || founding == self.founding {
@@ -129,9 +130,8 @@ impl LogStorage {
         Ok(())
     }
 
-    /// The last entry whose effects are certainly in a state with this applied index: nobody proposes anything at the
-    /// first index.
-    pub fn lacking(&self, applied: u64) -> u64 {
+    /// Returns the effective applied index. The first index never holds a proposal, so it counts as applied.
+    pub fn effective_applied(&self, applied: u64) -> u64 {
         applied.max(FOUNDING.0.min(self.last()))
     }
 
@@ -176,7 +176,7 @@ impl LogStorage {
         self.terms.back().map_or(self.base.term, |(_, term)| *term)
     }
 
-    /// Takes an entry that is in the store (or in the batch being written) into the index.
+    /// Adds a stored entry, or an entry of the current batch, to the in-memory index.
     fn note(&mut self, entry: &Entry, bytes: u32) {
         if self.terms.back().is_none_or(|(_, term)| *term != entry.term) {
             self.terms.push_back((entry.index, entry.term));
@@ -185,12 +185,12 @@ impl LogStorage {
         self.bytes += u64::from(bytes);
     }
 
-    /// Remembers the commit index with whatever is written next.
+    /// Raises the commit index. It is saved with the next write.
     pub fn set_commit(&mut self, commit: u64) {
         self.hard_state.commit = self.hard_state.commit.max(commit);
     }
 
-    /// What one step of raft must remember, in one batch.
+    /// Writes a round's entries and hard state in one batch, without syncing.
     pub fn persist(
         &mut self,
         entries: Vec<Entry>,
@@ -212,8 +212,8 @@ impl LogStorage {
         self.store.write_unsynced(batch)
     }
 
-    /// The members are these since entry `index`, which is committed and on the disk. Synced when this returns, together
-    /// with the commit index that it rests on: a node must never act for a group that it may forget.
+    /// Stores the membership as of the committed and durable entry `index`. Syncs it together with the commit
+    /// index, because a node must never act on a membership that a crash could undo.
     pub fn set_members(&mut self, members: ConfState, index: u64) -> Result<(), WriteError> {
         assert!(index > self.conf_index && index <= self.last(), "entry {index} is not there");
         self.hard_state.commit = self.hard_state.commit.max(index);
@@ -229,7 +229,7 @@ impl LogStorage {
         self.store.write_and_sync(batch)
     }
 
-    /// The group's id, as a committed entry told it. Synced when this returns.
+    /// Stores and syncs the group id from a committed entry.
     pub fn set_group(&mut self, group: GroupId) -> Result<(), WriteError> {
         self.group = Some(group);
         let mut batch = Batch::new();
@@ -237,9 +237,8 @@ impl LogStorage {
         self.store.write_and_sync(batch)
     }
 
-    /// Puts another node's state and what the log knows of it in the place of everything: in one batch, synced. `state`
-    /// replaces the consumer's families. Whatever raft 0.7 reads at the next start (hard state, members, first and last
-    /// index) changes here together, or a crash would leave a node that never starts again.
+    /// Installs a snapshot in one synced batch. `state` replaces the consumer's families. The hard state,
+    /// members and log bounds must change atomically, or raft 0.7 could not restart after a crash.
     pub fn install(
         &mut self,
         base: SnapshotMetadata,
@@ -255,7 +254,7 @@ impl LogStorage {
         }
         self.hard_state.commit = self.hard_state.commit.max(base.index);
         self.conf_state = base.conf_state.clone().unwrap_or_default();
-        // The members may be newer than the state: the entry that made them comes later and is left out then.
+        // The membership may be newer than the state. Its entry arrives later and is skipped then.
         self.conf_index = conf_index;
         self.group = Some(group);
         self.base = base;
@@ -276,7 +275,7 @@ impl LogStorage {
         self.store.write_and_sync(batch)
     }
 
-    /// The highest entry that can be dropped so that what is left takes at most `bytes`.
+    /// Returns the index up to which entries must be dropped so that the rest take at most `bytes`.
     pub fn droppable(&self, bytes: u64) -> u64 {
         let mut left = self.bytes;
         let mut index = self.base.index;
@@ -290,7 +289,7 @@ impl LogStorage {
         index
     }
 
-    /// Drops the entries from `index` on: those that a new leader replaces.
+    /// Truncates the log from `index` on, for entries that a new leader overwrites.
     fn forget_from(&mut self, batch: &mut Batch, index: u64) {
         let last = self.last();
         assert!(
@@ -309,8 +308,8 @@ impl LogStorage {
         }
     }
 
-    /// Drops the entries up to and including `index`, whose effects the state machine has in the store. Not synced:
-    /// if a power loss takes the batch, the entries are there again and are dropped later.
+    /// Drops the applied entries up to and including `index`. Does not sync: after a power loss the entries
+    /// reappear and are dropped again later.
     pub fn compact(&mut self, index: u64) -> Result<(), WriteError> {
         assert!(
             index <= self.last() && index <= self.hard_state.commit,
@@ -324,7 +323,7 @@ impl LogStorage {
         let dropped = (index - self.base.index) as usize;
         self.bytes -= self.sizes.drain(..dropped).map(u64::from).sum::<u64>();
         self.tail.drop_to(index);
-        // The run that holds the first kept entry begins there now.
+        // Move the start of the first remaining run to the first retained entry.
         while self.terms.get(1).is_some_and(|(start, _)| *start <= index + 1) {
             self.terms.pop_front();
         }
@@ -342,7 +341,7 @@ impl LogStorage {
         self.store.write_derived(batch)
     }
 
-    /// Term of an entry that is kept.
+    /// Returns the term of a retained entry.
     fn term_at(&self, index: u64) -> Option<u64> {
         if index < self.first() || index > self.last() {
             return None;
@@ -351,7 +350,7 @@ impl LogStorage {
         Some(self.terms[after.checked_sub(1)?].1)
     }
 
-    /// What must hold of the index at any time.
+    /// Checks the in-memory index against the store.
     #[cfg(any(test, feature = "simulation"))]
     pub fn check_invariants(&self) {
         assert!(self.hard_state.commit >= self.base.index && self.hard_state.commit <= self.last());
@@ -383,8 +382,7 @@ impl LogStorage {
     }
 }
 
-/// Writes the records of a new log: that of a group of one, of a founder among others, or of a node that joins a group
-/// and knows nobody yet.
+/// Creates the log of a single node, of one of several founders, or of a joining node.
 fn create(
     store: &Store,
     config: &Config,
@@ -398,7 +396,7 @@ fn create(
     let founders = if voters.len() > 1 { voters.clone() } else { Vec::new() };
     let conf_state = ConfState { voters, ..ConfState::default() };
     let (index, term) = if config.founders.len() > 1 { FOUNDING } else { (0, 0) };
-    // Several founders learn the id from the first of them that leads.
+    // With several founders, the first leader chooses the group id.
     let group = (config.founders == [config.node_id]).then_some(config.group_if_founded);
     let state = records::StateRecords {
         hard_state: HardState { term, vote: raft::INVALID_ID, commit: index },
@@ -428,11 +426,11 @@ fn create(
     Ok(state)
 }
 
-/// Whether the log is this node's.
+/// Checks that the log belongs to this node.
 fn check_node(state: &records::StateRecords, config: &Config) -> Result<(), StartError> {
     let node_id = config.node_id;
     let voters = &state.conf_state.voters;
-    // A log that others know nothing of would answer their new group's leader for entries that it has of its own.
+    // An existing log must not join a new group: it would mistake its own entries for the new leader's.
     let mut founders = config.founders.clone();
     founders.sort_unstable();
     if founders.len() > 1 && founders != state.founders {
@@ -440,7 +438,7 @@ fn check_node(state: &records::StateRecords, config: &Config) -> Result<(), Star
     }
     match state.node {
         Some(found) if found == node_id => Ok(()),
-        // Logs of groups of one did not say whose they are.
+        // Old single-node logs have no node record.
         None if *voters == [node_id] && state.conf_state.learners.is_empty() => Ok(()),
         Some(found) if config.founders != [node_id] => {
             Err(StartError::OtherNode { found, node_id })
@@ -536,8 +534,8 @@ impl Storage for LogStorage {
         Ok(self.last())
     }
 
-    /// Asked for when a peer is behind the first entry. The answer is only a pointer: the state itself goes beside raft
-    /// (see [`crate::source`]), from a view of the store that is taken later and so may have more in it.
+    /// Returns only the snapshot metadata, for a peer that needs compacted entries. The data is read later, so
+    /// it may be newer, and is sent separately (see [`crate::source`]).
     fn snapshot(&self, request_index: u64, to: u64) -> raft::Result<Snapshot> {
         let later = raft::Error::Store(StorageError::SnapshotTemporarilyUnavailable);
         if !self.transfers.is_due(to, self.hard_state.term) {
@@ -546,8 +544,8 @@ impl Storage for LogStorage {
         let Some((family, key)) = self.state.as_ref().map(|state| state.applied) else {
             return Err(later);
         };
-        let index = self.lacking(records::number(&self.store, family, key)?.unwrap_or(0));
-        // What the consumer wrote last may be held back by the disk, and its entries dropped already.
+        let index = self.effective_applied(records::number(&self.store, family, key)?.unwrap_or(0));
+        // The consumer's last write may still be buffered although its entries are already compacted.
         let is_there = (self.base.index..=self.hard_state.commit).contains(&index);
         if index < request_index || index == 0 || !is_there {
             return Err(later);

@@ -1,4 +1,4 @@
-//! What the records of a log say, and what is wrong with them: for people who look at a log that does not run.
+//! Offline inspection of a log's records.
 
 use mezzo_store::Records;
 use prost_raft::Message;
@@ -8,30 +8,30 @@ use crate::config::GroupId;
 use crate::membership::Change;
 use crate::records::{self, BASE, CONF_STATE, GROUP, HARD_STATE, NODE, RecordError, entry_key};
 
-/// See the module.
+/// The contents and inconsistencies of a stopped log. Unreadable records count as missing and are listed in
+/// `faults`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Survey {
-    /// What cannot be read of this and the following is as if it were not there; `faults` says so.
     pub node_id: Option<u64>,
     pub group: Option<GroupId>,
     pub voters: Vec<u64>,
     pub learners: Vec<u64>,
     pub term: u64,
-    /// Whom this node gave its vote in that term.
+    /// The node that this node voted for in `term`.
     pub vote: Option<u64>,
-    /// As written last; more may be committed.
+    /// The stored commit index. The true commit index may be higher.
     pub commit: u64,
-    /// Index and term of the last entry that was dropped, because its effects are in the state.
+    /// Index and term of the last compacted entry.
     pub dropped: (u64, u64),
-    /// In order.
+    /// The retained entries, in order.
     pub entries: Vec<Kept>,
     /// Bytes that the entries take.
     pub bytes: u64,
-    /// One sentence for each thing that cannot be. A log with any does not start.
+    /// A description of each inconsistency. The log cannot start unless this is empty.
     pub faults: Vec<String>,
 }
 
-/// An entry that the log keeps.
+/// A retained log entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Kept {
     pub index: u64,
@@ -39,20 +39,20 @@ pub struct Kept {
     pub content: Content,
 }
 
-/// What an entry says.
+/// The content of an entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Content {
-    /// The consumer's own.
+    /// A payload proposed by the consumer.
     Payload(Vec<u8>),
     Change(Change),
-    /// The group's id, as its first leader told it.
+    /// The group id, proposed by the first leader.
     Group(GroupId),
     /// A new leader's first entry.
     Nothing,
 }
 
 impl Survey {
-    /// Reads the records of the families [`FAMILIES`](crate::FAMILIES). `applied` is the last entry in the consumer's state.
+    /// Inspects the records of [`FAMILIES`](crate::FAMILIES). `applied` is the consumer's applied index.
     pub fn of(state: &Records, entries: &Records, applied: u64) -> Self {
         let conf_state = decoded::<ConfState>(state, CONF_STATE);
         let node_id = state.get(NODE).and_then(|value| value.as_slice().try_into().ok());
@@ -71,7 +71,7 @@ impl Survey {
         };
         match records::load_state(&state) {
             Ok(None) if !entries.is_empty() || applied > 0 => {
-                survey.faults.push("nothing says where the log begins".to_owned());
+                survey.faults.push("the log's metadata is missing".to_owned());
             }
             Ok(_) => {}
             Err(RecordError::Damaged(what)) => survey.faults.push(what),
@@ -84,7 +84,7 @@ impl Survey {
         survey
     }
 
-    /// Index of the last entry, kept or not.
+    /// Returns the index of the last entry, even if it is compacted.
     pub fn last(&self) -> u64 {
         self.entries.last().map_or(self.dropped.0, |entry| entry.index)
     }
@@ -102,7 +102,7 @@ impl Survey {
         let entry = match Entry::decode(value) {
             Ok(entry) if *key == entry_key(entry.index) => entry,
             Ok(entry) => {
-                let what = format!("entry {} is filed under {key:02x?}", entry.index);
+                let what = format!("entry {} is stored under {key:02x?}", entry.index);
                 return self.faults.push(what);
             }
             Err(error) => {
@@ -127,7 +127,8 @@ impl Survey {
             _ => match ConfChange::decode(entry.data.as_slice()).map(|c| Change::of_raft(&c)) {
                 Ok(Some(change)) => Content::Change(change),
                 _ => {
-                    self.faults.push(format!("entry {} is no change of members", entry.index));
+                    self.faults
+                        .push(format!("entry {} is not a valid membership change", entry.index));
                     Content::Nothing
                 }
             },
@@ -136,11 +137,11 @@ impl Survey {
         self.entries.push(Kept { index: entry.index, term: entry.term, content });
     }
 
-    /// Log, commit index and state must fit together.
+    /// Checks that the log, the commit index and the applied index are consistent.
     fn check_ends(&mut self, applied: u64) {
         let last = self.last();
         let of_last = self.entries.last().map_or(self.dropped.1, |entry| entry.term);
-        // Nobody proposes anything at the first index.
+        // The first index never holds a proposal.
         let in_state = applied.max(records::FOUNDING.0.min(last));
         if in_state < self.dropped.0 {
             self.faults.push(format!(
@@ -155,12 +156,13 @@ impl Survey {
         }
         if self.term < of_last {
             let term = self.term;
-            self.faults.push(format!("the last entry is of term {of_last}, the node in {term}"));
+            self.faults
+                .push(format!("the last entry has term {of_last}, but the node is in term {term}"));
         }
     }
 }
 
-/// A record, or the default where it is missing or damaged.
+/// Decodes a record. Returns the default if it is missing or damaged.
 fn decoded<M: Message + Default>(state: &Records, key: &[u8]) -> M {
     state.get(key).and_then(|value| M::decode(value.as_slice()).ok()).unwrap_or_default()
 }
@@ -178,7 +180,7 @@ mod tests {
         Store::open(dir.path(), &Layout::new("test", 1, FAMILIES)).expect("opens")
     }
 
-    /// What a group of one has after `payloads`: entries 1 (a leader's first) to 4.
+    /// Returns the records of a single-node log: the leader's empty entry, then three payloads.
     fn log() -> [Records; 2] {
         let dir = TempDir::new().expect("a directory");
         let store = store(&dir);
@@ -197,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_is_told_as_it_is() {
+    fn reports_log_contents() {
         let [state, entries] = log();
         let survey = Survey::of(&state, &entries, 2);
         assert_eq!(survey.faults, Vec::<String>::new());
@@ -211,9 +213,8 @@ mod tests {
         assert_eq!(nothing, Survey::default());
     }
 
-    /// What starts has no faults, and what does not has some.
     #[test]
-    fn faults_are_what_keeps_a_log_from_starting() {
+    fn reports_faults_exactly_when_log_cannot_start() {
         let check = |what: &str, applied: u64, damage: &dyn Fn(&mut Records, &mut Records)| {
             let [mut state, mut entries] = log();
             damage(&mut state, &mut entries);
@@ -242,14 +243,14 @@ mod tests {
         check("cannot be decoded", 0, &|_, entries| {
             entries.insert(entry_key(2).to_vec(), b"\xff".to_vec());
         });
-        check("entry 3 is filed under", 0, &|_, entries| {
+        check("entry 3 is stored under", 0, &|_, entries| {
             let third = entries[&entry_key(3)[..]].clone();
             entries.insert(entry_key(2).to_vec(), third);
         });
-        check("only some are there", 0, &|state, _| drop(state.remove(BASE)));
-        check("the node in 0", 0, &|state, _| {
+        check("only partly present", 0, &|state, _| drop(state.remove(BASE)));
+        check("the node is in term 0", 0, &|state, _| {
             state.insert(HARD_STATE.to_vec(), HardState::default().encode_to_vec());
         });
-        check("nothing says where", 0, &|state, _| state.clear());
+        check("metadata is missing", 0, &|state, _| state.clear());
     }
 }

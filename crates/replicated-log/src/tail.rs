@@ -1,13 +1,13 @@
-//! The newest entries, in memory: raft asks for them once more to deliver them, and to send them to followers that keep up.
+//! A cache of the newest entries, which raft reads again for delivery and for up-to-date followers.
 
 use std::collections::VecDeque;
 
 use raft::eraftpb::Entry;
 
-/// Bytes of entries that are kept in memory, as they are encoded: two rounds of the largest size.
+/// Cache size in encoded bytes: two rounds of maximum size.
 const TAIL_BYTES: u64 = 8 << 20;
 
-/// Without a hole, up to the last entry of the log.
+/// A contiguous suffix of the log.
 #[derive(Debug, Default)]
 pub(crate) struct Tail {
     entries: VecDeque<(Entry, u32)>,
@@ -15,7 +15,7 @@ pub(crate) struct Tail {
 }
 
 impl Tail {
-    /// The entry after the last one, and its size in the store.
+    /// Appends the next entry, with its stored size.
     pub fn push(&mut self, entry: Entry, bytes: u32) {
         self.bytes += u64::from(bytes);
         self.entries.push_back((entry, bytes));
@@ -30,12 +30,12 @@ impl Tail {
         }
     }
 
-    /// Index of the first entry that is here.
+    /// Returns the index of the first cached entry.
     fn first(&self) -> Option<u64> {
         Some(self.entries.front()?.0.index)
     }
 
-    /// Another leader's entries follow from `index` on.
+    /// Removes the entries from `index` on, which a new leader overwrites.
     pub fn truncate(&mut self, index: u64) {
         while self.entries.back().is_some_and(|(entry, _)| entry.index >= index) {
             if let Some((_, bytes)) = self.entries.pop_back() {
@@ -44,7 +44,7 @@ impl Tail {
         }
     }
 
-    /// The entries up to `index` are dropped from the log.
+    /// Removes the entries up to and including `index`.
     pub fn drop_to(&mut self, index: u64) {
         while self.first().is_some_and(|first| first <= index) {
             self.drop_first();
@@ -55,7 +55,7 @@ impl Tail {
         *self = Self::default();
     }
 
-    /// The entries `low..high`, as many as take no more than `limit` bytes and one at least; `None` if not all are here.
+    /// Returns the entries `low..high` up to `limit` bytes, but at least one. Returns `None` on a cache miss.
     pub fn entries(&self, low: u64, high: u64, limit: u64) -> Option<Vec<Entry>> {
         let skipped = low.checked_sub(self.first()?)? as usize;
         let mut taken = 0_u64;
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_here_is_elsewhere() {
+    fn returns_only_cached_ranges() {
         let mut tail = Tail::default();
         assert_eq!(indexes(&tail, 3, 4, 100), None);
         (3..8).for_each(|index| push(&mut tail, index, 10));
@@ -96,7 +96,7 @@ mod tests {
         tail.truncate(7);
         assert_eq!(indexes(&tail, 5, 7, u64::MAX), Some(vec![5, 6]));
         assert_eq!((indexes(&tail, 4, 7, 100), tail.bytes), (None, 20));
-        // The older ones make room.
+        // Older entries are evicted.
         push(&mut tail, 7, TAIL_BYTES as u32 - 15);
         assert_eq!(indexes(&tail, 6, 8, u64::MAX), Some(vec![6, 7]));
         push(&mut tail, 8, TAIL_BYTES as u32 + 1);

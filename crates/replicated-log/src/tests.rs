@@ -1,4 +1,4 @@
-//! The log as its consumer sees it, crashed wherever it can be.
+//! Tests of the log from its consumer's side, with crashes at every possible point.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -19,7 +19,7 @@ fn open(dir: &Path) -> Store {
     Store::open(dir, &Layout::new("test", 1, FAMILIES.into_iter().chain([MACHINE]))).expect("opens")
 }
 
-/// A consumer: keeps each payload under its index, and the applied index, in one batch, as a master does.
+/// A consumer that stores each payload and the applied index in one batch, as a master does.
 struct Machine {
     store: Store,
     node: Node,
@@ -62,7 +62,7 @@ impl Machine {
 
     fn take(&mut self, effects: Vec<Effect>) {
         for effect in effects {
-            // There are no others in a group of one.
+            // A single-node group sends no messages.
             let Effect::Tell(event) = effect else { continue };
             self.events.push(match event {
                 LogEvent::Leader { term } => format!("leader in {term}"),
@@ -125,7 +125,7 @@ fn a_group_of_one_leads_at_once_and_commits_in_order() {
 }
 
 #[test]
-fn what_waits_together_is_one_sync() {
+fn queued_proposals_share_one_sync() {
     let dir = TempDir::new().expect("a directory");
     let mut machine = Machine::start(dir.path(), u64::MAX);
     let before = machine.store.counts().synced_writes;
@@ -138,7 +138,7 @@ fn what_waits_together_is_one_sync() {
 }
 
 #[test]
-fn a_restart_delivers_what_was_not_applied_and_then_leads_in_a_new_term() {
+fn restart_replays_unapplied_entries_then_leads_in_new_term() {
     let dir = TempDir::new().expect("a directory");
     let mut machine = Machine::start(dir.path(), u64::MAX);
     (0..4).for_each(|token| machine.propose(token));
@@ -148,7 +148,7 @@ fn a_restart_delivers_what_was_not_applied_and_then_leads_in_a_new_term() {
     drop(machine);
 
     let machine = Machine::start(dir.path(), u64::MAX);
-    // Tokens belong to the run that gave them.
+    // Tokens do not survive a restart.
     assert_eq!(
         machine.events,
         ["4 in 1 is payload 2 of None", "5 in 1 is payload 3 of None", "leader in 2"]
@@ -159,7 +159,7 @@ fn a_restart_delivers_what_was_not_applied_and_then_leads_in_a_new_term() {
 fn a_deposed_leader_answers_its_proposals() {
     let dir = TempDir::new().expect("a directory");
     let mut machine = Machine::start(dir.path(), u64::MAX);
-    // Appended in term 1, but the term has passed before it is committed.
+    // The entry is appended in term 1, but the term ends before it is committed.
     machine.propose(1);
     machine.node.depose();
     machine.propose(2);
@@ -171,7 +171,7 @@ fn a_deposed_leader_answers_its_proposals() {
 }
 
 #[test]
-fn an_entry_of_another_leader_takes_the_place_of_an_uncommitted_one() {
+fn new_leader_overwrites_uncommitted_entries() {
     let dir = TempDir::new().expect("a directory");
     let mut machine = Machine::start(dir.path(), u64::MAX);
     machine.propose(1);
@@ -183,7 +183,7 @@ fn an_entry_of_another_leader_takes_the_place_of_an_uncommitted_one() {
     append.entries.push(replacement);
     machine.node.step(None, &append.encode_to_vec(), &mut |_| {}).expect("raft takes it");
     machine.drive();
-    // With an entry of a later term committed, nothing of an earlier one can follow: the second is out, too.
+    // No entry of an earlier term can follow a committed entry of a later term, so both proposals are dropped.
     let lines = [
         "not leader but Some(2)",
         "dropped 1: Overwritten",
@@ -211,7 +211,7 @@ fn kept_entries_are_bounded_and_unapplied_ones_are_always_kept() {
     }
     let status = machine.node.status();
     assert!(status.first_index > 400 && status.last_index == 501, "{status:?}");
-    // A consumer that stands still keeps its entries.
+    // Entries that the consumer has not applied are kept.
     let applied = machine.applied;
     (500..600).for_each(|token| machine.propose(token));
     machine.drive();
@@ -221,7 +221,7 @@ fn kept_entries_are_bounded_and_unapplied_ones_are_always_kept() {
     assert_eq!(machine.node.status().retained_bytes, 0);
     drop(machine);
 
-    // An empty log above its base: the first entry is the new term's.
+    // After a full compaction, the first entry is the new leader's empty entry.
     let mut machine = Machine::start(dir.path(), 1000);
     assert_eq!(machine.events, ["leader in 2"]);
     machine.propose(600);
@@ -230,15 +230,14 @@ fn kept_entries_are_bounded_and_unapplied_ones_are_always_kept() {
     assert_eq!(machine.payloads(), expected(0..601));
 }
 
-/// Copies a store as `kill -9` leaves it; with `lost`, as a power loss does that takes the last bytes of the
-/// write-ahead log.
+/// Copies a store as `kill -9` leaves it. Cuts `lost` bytes off the write-ahead log to simulate a power loss.
 fn after_crash(from: &Path, lost: u64) -> TempDir {
     let copy = TempDir::new().expect("a directory");
     crashed_copy(from, copy.path(), lost).expect("copies");
     copy
 }
 
-/// Bytes that are written of all write-ahead logs of a store.
+/// Returns the total written bytes of a store's write-ahead logs.
 fn log_length(dir: &Path) -> u64 {
     written_logs(dir).expect("reads").iter().map(|(_, written)| written).sum()
 }
@@ -247,7 +246,7 @@ fn log_length(dir: &Path) -> u64 {
 fn a_crash_after_any_step_loses_nothing_that_was_delivered() {
     let dir = TempDir::new().expect("a directory");
     let mut machine = Machine::start(dir.path(), 150);
-    // The tokens are numbers in order: the next one is how many were delivered.
+    // Tokens are sequential, so the next token equals the number delivered.
     for delivered in 0..12 {
         machine.propose(delivered);
         let proposed = after_crash(dir.path(), 0);
@@ -283,7 +282,7 @@ fn a_power_loss_at_any_byte_leaves_a_log_that_starts() {
     let mut seen = std::collections::BTreeSet::new();
     for lost in (0..length).step_by(17) {
         let copy = after_crash(dir.path(), lost);
-        // Cut before the marker, the store is an interrupted creation, and the log a new one.
+        // A cut before the format marker looks like an interrupted creation, which yields a new log.
         let machine = Machine::start(copy.path(), 100);
         machine.node.check_invariants();
         let payloads = machine.payloads();
@@ -330,17 +329,17 @@ fn a_log_that_does_not_fit_its_state_does_not_start() {
     check(1, "applied up to entry 7, but the log ends at entry 6");
     set(6);
     store.write(Batch::new().put(FAMILIES[1], 8_u64.to_be_bytes(), [])).expect("writes");
-    check(1, "entry 0 is filed under");
+    check(1, "entry 0 is stored under");
     store.write(Batch::new().put(FAMILIES[1], 8_u64.to_be_bytes(), [0x18, 0x08])).expect("writes");
-    check(1, "entry 8 follows where 7 should");
+    check(1, "found entry 8 but expected entry 7");
     store
         .write(Batch::new().delete(FAMILIES[1], 8_u64.to_be_bytes()).delete(FAMILIES[0], "base"))
         .expect("writes");
-    check(1, "only some are there (true, true, false)");
+    check(1, "only partly present (true, true, false)");
 }
 
 #[test]
-fn a_log_from_before_groups_had_more_nodes_opens_as_it_is() {
+fn opens_log_from_before_multi_node_support() {
     let dir = TempDir::new().expect("a directory");
     let mut machine = Machine::start(dir.path(), u64::MAX);
     (0..3).for_each(|token| machine.propose(token));
@@ -361,7 +360,7 @@ fn a_log_from_before_groups_had_more_nodes_opens_as_it_is() {
 }
 
 #[test]
-fn founders_that_do_not_fit_do_not_found() {
+fn rejects_invalid_founder_configuration() {
     let state = crate::StateFamilies { families: vec![MACHINE], applied: (MACHINE, b"applied") };
     let check = |founders: &[u64], state: Option<crate::StateFamilies>, part: &str| {
         let dir = TempDir::new().expect("a directory");
@@ -372,16 +371,16 @@ fn founders_that_do_not_fit_do_not_found() {
     check(&[1, 2, 2], Some(state.clone()), "name each once");
     check(&[2, 3], Some(state.clone()), "is not among the founders");
     check(&[1, 0], Some(state.clone()), "number the masters from 1");
-    check(&[1, 2, 3, 4, 5, 6, 7, 8], Some(state.clone()), "name fewer");
-    check(&[1, 2, 3], None, "where the state is");
+    check(&[1, 2, 3, 4, 5, 6, 7, 8], Some(state.clone()), "too many founders");
+    check(&[1, 2, 3], None, "requires Config::state");
     let own = crate::StateFamilies { families: vec![FAMILIES[0]], ..state.clone() };
-    check(&[1, 2, 3], Some(own), "the log's own");
+    check(&[1, 2, 3], Some(own), "reserved for the log");
     check(
         &[1],
         Some(crate::StateFamilies { families: vec![], ..state.clone() }),
         "not part of the state",
     );
-    // A founder's store is nobody else's.
+    // Another node cannot use a founder's store.
     let dir = TempDir::new().expect("a directory");
     let config = |node_id| Config {
         founders: vec![1, 2, 3],
@@ -391,7 +390,7 @@ fn founders_that_do_not_fit_do_not_found() {
     drop(Node::open(open(dir.path()), &config(1), 0).expect("founds"));
     let error = Node::open(open(dir.path()), &config(2), 0).map(drop).expect_err("must not start");
     assert!(error.to_string().contains("belongs to node 1, not to node 2"), "{error}");
-    // Nor is a log that one node founded: to the others' leader it would claim entries that are not theirs.
+    // A single-node log cannot found a larger group: it would mistake its own entries for the new leader's.
     let dir = TempDir::new().expect("a directory");
     let alone = Config { founders: vec![1], ..config(1) };
     drop(Node::open(open(dir.path()), &alone, 0).expect("founds"));
@@ -401,7 +400,7 @@ fn founders_that_do_not_fit_do_not_found() {
 }
 
 #[test]
-fn what_raft_would_die_of_is_not_taken() {
+fn rejects_messages_that_would_panic_raft() {
     use prost_raft::Message as _;
     use raft::eraftpb::{Entry, Message, MessageType};
 
@@ -485,7 +484,7 @@ fn joining_node_tells_a_former_leader_of_the_term() {
 }
 
 #[test]
-fn nobody_is_handed_the_lead_whose_disk_has_entries_to_write() {
+fn rejects_leadership_transfer_while_entries_are_unsynced() {
     let state = crate::StateFamilies { families: vec![MACHINE], applied: (MACHINE, b"applied") };
     let dir = TempDir::new().expect("a directory");
     let config = Config { founders: vec![1], state: Some(state), ..Config::new(1) };
@@ -501,15 +500,15 @@ fn nobody_is_handed_the_lead_whose_disk_has_entries_to_write() {
         Message { to: 1, from: 2, term: node.status().term + 1, ..Message::default() };
     message.set_msg_type(MessageType::MsgTimeoutNow);
     let error = node.step(Some(2), &message.encode_to_vec(), emit).expect_err("not taken");
-    assert!(error.to_string().contains("before this node has confirmed"), "{error}");
+    assert!(error.to_string().contains("before this node has persisted"), "{error}");
     node.drive(emit).expect("writes");
     node.step(Some(2), &message.encode_to_vec(), emit).expect("taken");
     node.drive(emit).expect("leads again");
-    // It took the term of the message, and campaigned in the next one.
+    // The node adopted the message's term and campaigned in the next term.
     assert_eq!((node.is_leader(), node.status().term), (true, message.term + 1));
 }
 
-/// Reads events until the one with `token` is committed; returns all tokens committed on the way.
+/// Reads events until `token` is committed. Returns all committed tokens.
 fn until(events: &mut crate::Events, token: u64) -> Vec<Option<u64>> {
     let mut tokens = Vec::new();
     loop {
@@ -526,7 +525,7 @@ fn until(events: &mut crate::Events, token: u64) -> Vec<Option<u64>> {
     }
 }
 
-/// Waits for the end of the events, after which the store is free.
+/// Stops the log and drains its events, which releases the store.
 fn finish(log: Log, mut events: crate::Events) {
     drop(log);
     while let Some(event) = events.blocking_recv() {
@@ -535,7 +534,7 @@ fn finish(log: Log, mut events: crate::Events) {
 }
 
 #[test]
-fn the_thread_coalesces_what_gathers_behind_it() {
+fn thread_batches_queued_proposals() {
     let dir = TempDir::new().expect("a directory");
     let store = open(dir.path());
     let (log, mut events) = Log::start(store.clone(), &Config::new(1), 0).expect("starts");
@@ -545,7 +544,7 @@ fn the_thread_coalesces_what_gathers_behind_it() {
     assert_eq!(until(&mut events, 5999).len(), 6000);
     finish(log, events);
 
-    // The replay of 6000 events does not fit into the channel: the thread stands until somebody reads.
+    // The 6000 replayed events exceed the channel's capacity, so the thread blocks until the test reads.
     let before = store.counts().synced_writes;
     let (log, mut events) = Log::start(store.clone(), &Config::new(1), 0).expect("starts");
     for token in 0..10_000 {
@@ -554,14 +553,14 @@ fn the_thread_coalesces_what_gathers_behind_it() {
     let tokens = until(&mut events, 9999);
     let replayed = std::iter::repeat_n(None, 6000);
     assert!(tokens.into_iter().eq(replayed.chain((0..10_000).map(Some))), "all, once, in order");
-    // One for the new term and one for all proposals.
+    // One sync for the new term and one for all proposals.
     assert_eq!(store.counts().synced_writes - before, 2);
     assert_eq!(log.status().leading, Some(2));
     finish(log, events);
 }
 
 #[test]
-fn the_end_of_the_events_is_the_end_of_the_log() {
+fn log_stops_when_last_handle_or_receiver_is_dropped() {
     let dir = TempDir::new().expect("a directory");
     let (log, mut events) = Log::start(open(dir.path()), &Config::new(1), 0).expect("starts");
     log.propose(1, b"x".to_vec()).expect("there is room");
@@ -573,11 +572,11 @@ fn the_end_of_the_events_is_the_end_of_the_log() {
     finish(other, events);
     drop(open(dir.path()));
 
-    // A consumer that goes away stops the log too; the next proposal finds out.
+    // Dropping the receiver also stops the log, once the next proposal wakes it.
     let (log, events) = Log::start(open(dir.path()), &Config::new(1), 0).expect("starts");
     drop(events);
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
-    // Until it has found out, proposals may even fill the queue.
+    // Proposals may fill the queue before the log notices.
     while log.propose(3, b"z".to_vec()) != Err(crate::ProposeError::Stopped) {
         assert!(std::time::Instant::now() < deadline, "the log goes on without a consumer");
         std::thread::yield_now();
@@ -585,7 +584,7 @@ fn the_end_of_the_events_is_the_end_of_the_log() {
 }
 
 #[test]
-fn only_term_and_vote_and_entries_wait_for_the_disk() {
+fn syncs_only_term_vote_and_entries() {
     let dir = TempDir::new().expect("a directory");
     let mut machine = Machine::start(dir.path(), 1);
     let before = machine.store.counts();
@@ -594,6 +593,6 @@ fn only_term_and_vote_and_entries_wait_for_the_disk() {
     machine.compact();
     let after = machine.store.counts();
     assert_eq!(after.synced_writes - before.synced_writes, 1);
-    // The entry; the machine's own record; the compaction.
+    // Three writes: the entry, the consumer's record and the compaction.
     assert_eq!(after.writes - before.writes, 3);
 }

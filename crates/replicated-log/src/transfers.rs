@@ -1,23 +1,23 @@
-//! The states that a leader sends: which are under way, and when a node may be sent the next one.
+//! Tracks a leader's outgoing snapshot transfers.
 //!
-//! One that comes to nothing (refused, interrupted, not taken over) is followed by another one, each time after twice as
-//! long. Raft itself would begin anew at the next heartbeat.
+//! A transfer that is rejected, interrupted or not installed is retried with exponential backoff. Raft alone
+//! would retry at every heartbeat.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Longest wait, in election timeouts.
+/// Maximum backoff, in election timeouts.
 const LONGEST_WAIT: u64 = 16;
 
 #[derive(Debug)]
 pub(crate) struct Transfers {
-    /// The term that all of this is of: another lead begins anew.
+    /// The term of all tracked transfers. A new term resets the state.
     term: u64,
-    /// Recipients of what is being sent. Raft has to hear of the end of each, whatever the recipient has by then: it sends a
-    /// node nothing else meanwhile.
+    /// Recipients of running transfers. Raft must learn of the end of each, even if the recipient has caught
+    /// up, because it sends that node no entries until then.
     running: BTreeSet<u64>,
-    /// By recipient: the last entry that the state is known to have. It stays until the recipient has it.
+    /// The snapshot's minimum index, by recipient. Kept until the recipient has matched that index.
     awaited: BTreeMap<u64, u64>,
-    /// By recipient: transfers since it last had what it lacked, and the tick before which there is no other.
+    /// The number of attempts and the earliest tick for the next attempt, by recipient.
     begun: BTreeMap<u64, (u32, u64)>,
     ticks: u64,
     first_wait_ticks: u64,
@@ -41,12 +41,12 @@ impl Transfers {
         self.ticks += 1;
     }
 
-    /// Whether `to` may be sent a state by the leader of `term`.
+    /// Returns whether the leader of `term` may start a transfer to `to`.
     pub fn is_due(&self, to: u64, term: u64) -> bool {
         self.term != term || self.begun.get(&to).is_none_or(|(_, due)| *due <= self.ticks)
     }
 
-    /// The leader of `term` begins to send `to` a state with entries up to `index` at least.
+    /// Records that the leader of `term` starts sending `to` a snapshot of at least `index`.
     pub fn begin(&mut self, to: u64, term: u64, index: u64) {
         if self.term != term {
             self.term = term;
@@ -62,8 +62,9 @@ impl Transfers {
         *due = self.ticks + wait.min(self.longest_wait_ticks);
     }
 
-    /// The sending has ended; whether that is news. One of an earlier lead says nothing about the one that raft has
-    /// asked for since. One that has arrived is not in its place yet: until the node says so, what it needs next is kept.
+    /// Records the end of a transfer. Returns `false` for a duplicate report or an earlier term, which raft
+    /// must not see. After success, the entries that follow the snapshot are kept until the node confirms the
+    /// installation.
     pub fn end(&mut self, to: u64, term: u64, is_whole: bool) -> bool {
         if self.term != term || !self.running.remove(&to) {
             return false;
@@ -74,7 +75,7 @@ impl Transfers {
         true
     }
 
-    /// `node` has the entries up to `matched`.
+    /// Records that `node` has the entries up to `matched`.
     pub fn note_matched(&mut self, node: u64, matched: u64) {
         if self.awaited.get(&node).is_some_and(|index| *index <= matched) {
             self.awaited.remove(&node);
@@ -82,7 +83,7 @@ impl Transfers {
         }
     }
 
-    /// Forgets nodes that are no members any more, and everything that is not of `term`.
+    /// Forgets transfers to removed nodes and transfers of other terms.
     pub fn retain(&mut self, term: u64, is_member: impl Fn(u64) -> bool) {
         let is_same = self.term == term;
         self.running.retain(|to| is_same && is_member(*to));
@@ -90,7 +91,7 @@ impl Transfers {
         self.begun.retain(|to, _| is_same && is_member(*to));
     }
 
-    /// The last entry that all recipients will have: they need what follows it.
+    /// Returns the lowest index of a pending snapshot. Recipients still need the entries after it.
     pub fn needed(&self) -> Option<u64> {
         self.awaited.values().min().copied()
     }
@@ -100,7 +101,7 @@ impl Transfers {
 mod tests {
     use super::*;
 
-    /// Ticks until another state may be sent.
+    /// Returns the number of ticks until the next transfer may start.
     fn wait(transfers: &mut Transfers) -> u64 {
         let begin = transfers.ticks;
         while !transfers.is_due(2, 7) {
@@ -110,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn each_one_in_vain_doubles_the_wait_for_the_next() {
+    fn failed_transfer_doubles_backoff() {
         let mut transfers = Transfers::new(2, 10);
         let mut waits = Vec::new();
         for _ in 0..10 {
@@ -119,7 +120,7 @@ mod tests {
             waits.push(wait(&mut transfers));
         }
         assert_eq!(waits, [2, 4, 8, 16, 32, 64, 128, 160, 160, 160]);
-        // It came whole, and was not taken over: that is in vain, too.
+        // A snapshot that arrives but is not installed also counts as failed.
         transfers.begin(2, 7, 40);
         assert!(transfers.end(2, 7, true));
         assert!(!transfers.is_due(2, 7) && transfers.needed() == Some(40));
@@ -127,11 +128,11 @@ mod tests {
         assert!(!transfers.is_due(2, 7));
         transfers.note_matched(2, 40);
         assert!(transfers.is_due(2, 7) && transfers.needed().is_none());
-        // A node that asks without need has it before it is sent: raft hears of the end nevertheless.
+        // Raft learns of the transfer's end even if the node caught up before.
         transfers.begin(2, 7, 45);
         transfers.note_matched(2, 45);
         assert!(transfers.end(2, 7, true) && !transfers.end(2, 7, true));
-        // Another lead knows nothing of it.
+        // A new term starts without backoff.
         transfers.begin(2, 7, 50);
         assert!(transfers.is_due(2, 8) && !transfers.is_due(2, 7));
         assert!(!transfers.end(2, 8, false));

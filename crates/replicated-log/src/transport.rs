@@ -1,4 +1,4 @@
-//! Between the log's thread and whatever carries its messages.
+//! The interface between the log's thread and the network.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -9,57 +9,59 @@ use tokio::sync::watch;
 
 use crate::config::{Config, FoundingTag, GroupId, MAX_ABOUT_BYTES, MAX_MEMBERS};
 use crate::error::StateError;
-use crate::queue::{Letter, Order, Queue};
+use crate::queue::{Command, PeerMessage, Queue};
 use crate::records;
 use crate::spool::Spool;
 use crate::status::{Standing, Status};
 
-/// Nodes of which it is remembered what their consumers told; beyond it, those that are no members are forgotten.
+/// Maximum number of nodes whose metadata is kept. At the limit, non-members are forgotten.
 const MAX_HEARD: usize = 8 * MAX_MEMBERS;
 
-/// Carries messages to other nodes. Called on the log's thread: nothing here may block.
+/// Carries messages to other nodes. The methods run on the log's thread and must not block.
 pub trait Transport: Send {
-    /// Sends `message` to node `to`, some time; it may be dropped, for raft repeats what matters.
+    /// Queues `message` for node `to`. The message may be dropped; raft resends as needed.
     fn send(&self, to: u64, message: Vec<u8>);
 
-    /// Opens a way for a state to node `to`; `None` if there is no connection.
+    /// Opens a snapshot stream to node `to`. Returns `None` if there is no connection.
     fn open_state(&self, to: u64) -> Option<Box<dyn StateSink>>;
 }
 
-/// Where the frames of a state go. Called on a thread of its own; blocking here holds back the reading of the state.
+/// The destination of snapshot frames. It is used on a dedicated thread and may block to apply backpressure.
 pub trait StateSink: Send {
-    /// # Errors
-    /// The connection has ended, or the receiver has refused.
-    fn send(&mut self, frame: Vec<u8>) -> Result<(), StateError>;
-
-    /// Waits until the receiver has got all of it.
+    /// Sends one frame.
     ///
     /// # Errors
-    /// The receiver has refused it, or the connection has ended.
+    /// The connection closed, or the receiver rejected the snapshot.
+    fn send(&mut self, frame: Vec<u8>) -> Result<(), StateError>;
+
+    /// Waits until the receiver has the whole snapshot.
+    ///
+    /// # Errors
+    /// The connection closed, or the receiver rejected the snapshot.
     fn finish(self: Box<Self>) -> Result<(), StateError>;
 }
 
-/// The receiving end of a log, for whatever brings it messages. Clones share it.
+/// The handle through which a transport delivers to a log. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Inbox {
     pub(crate) queue: Arc<Queue>,
     pub(crate) status: Arc<Mutex<Status>>,
     pub(crate) config: Arc<Config>,
-    /// Who founded the group, as far as this node had a part in it.
+    /// Hash of the founders, if this node was among them.
     pub(crate) founding: Option<FoundingTag>,
-    /// Drawn at each start.
+    /// A random id of this process.
     pub(crate) life: [u8; 16],
     /// The group's id, once it is known.
     pub(crate) group: Arc<watch::Sender<Option<GroupId>>>,
-    /// How this node stands to the lead.
+    /// This node's role and known leader.
     pub(crate) standing: Arc<watch::Sender<Standing>>,
-    /// Held while the log runs: at the end of its events the store is free.
+    /// The store, while the log runs. Released before the event stream ends.
     pub(crate) store: Arc<Mutex<Option<Store>>>,
-    /// Whose turn it is to arrive: one state at a time, so that they take bounded room.
+    /// Guard of the incoming snapshot. Only one is received at a time, to bound disk usage.
     pub(crate) arriving: Arc<Mutex<Weak<()>>>,
-    /// The processes that were heard to be of this group, by the number of their node.
+    /// Ids of the processes known to belong to this group, by node id.
     pub(crate) met: Arc<Mutex<BTreeMap<u64, Bytes>>>,
-    /// What the consumers of other nodes told last.
+    /// The latest [`Config::about`] of each other node.
     pub(crate) heard: Arc<watch::Sender<BTreeMap<u64, Bytes>>>,
 }
 
@@ -75,11 +77,11 @@ impl Inbox {
 
     /// Waits until the group's id is known.
     pub async fn founded(&self) {
-        // The sender is here: it does not go while somebody waits.
+        // This cannot fail, because `self` owns the sender.
         let _ = self.group.subscribe().wait_for(Option::is_some).await;
     }
 
-    /// Node `node_id` has connected, and its consumer tells this.
+    /// Records the metadata that node `node_id` sent on connecting.
     pub fn introduced(&self, node_id: u64, about: Bytes) {
         if about.len() > MAX_ABOUT_BYTES {
             return;
@@ -97,7 +99,7 @@ impl Inbox {
         });
     }
 
-    /// Writes down that `node_id` was heard to be of this group, by the process `life`.
+    /// Persists that `node_id` belongs to this group, and remembers its process id `life`.
     pub(crate) fn meet(&self, node_id: u64, life: &Bytes) {
         let mut met = self.met.lock().unwrap_or_else(PoisonError::into_inner);
         if met.len() < MAX_HEARD || met.contains_key(&node_id) {
@@ -108,17 +110,17 @@ impl Inbox {
             return;
         }
         if let Some(store) = self.store() {
-            // A store that takes no more writes ends the log, too.
+            // Ignore the error: a failed store also stops the log.
             let _ = store.write(records::meeting(node_id));
         }
     }
 
-    /// Whether it was, also before this node started.
+    /// Returns whether `node_id` is known to belong to this group, also from before a restart.
     pub(crate) fn has_met(&self, node_id: u64) -> bool {
         self.store().is_some_and(|store| records::has_met(&store, node_id))
     }
 
-    /// Whether that very process was.
+    /// Returns whether this process of `node_id` is known to belong to this group.
     pub(crate) fn has_met_in(&self, node_id: u64, life: &Bytes) -> bool {
         let met = self.met.lock().unwrap_or_else(PoisonError::into_inner);
         !life.is_empty() && met.get(&node_id) == Some(life)
@@ -128,17 +130,18 @@ impl Inbox {
         self.store.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Takes a message of another node, whichever it says; one too many is dropped. Whether the log still runs.
+    /// Queues a message without checking its sender, or drops it if the queue is full. Returns whether the log
+    /// is still running.
     pub fn message(&self, message: Vec<u8>) -> bool {
-        self.queue.message(Letter { from: None, message })
+        self.queue.message(PeerMessage { from: None, message })
     }
 
-    /// As [`Inbox::message`], for a transport that knows that the message comes from `node_id`: another sender's is not taken.
+    /// Like [`Inbox::message`], but the message is rejected unless it names `node_id` as its sender.
     pub fn message_from(&self, node_id: u64, message: Vec<u8>) -> bool {
-        self.queue.message(Letter { from: Some(node_id), message })
+        self.queue.message(PeerMessage { from: Some(node_id), message })
     }
 
-    /// Whether the log still runs.
+    /// Returns whether the log is still running.
     pub fn is_running(&self) -> bool {
         !self.queue.is_closed()
     }
@@ -148,22 +151,22 @@ impl Inbox {
         self.queue.ended().await;
     }
 
-    /// The connection to `node_id` broke, and the attempt to make it again was refused: the process is gone. If it led, this
-    /// node campaigns at once instead of waiting for the election timeout.
+    /// Reports that the process of `node_id` is gone: its connection broke and reconnecting was refused. If it
+    /// was the leader, this node campaigns without waiting for the election timeout.
     pub fn lost(&self, node_id: u64) {
-        // A log that has ended does not care.
-        let _ = self.queue.order(Order::Lost { node_id });
+        // Ignore the error if the log has stopped.
+        let _ = self.queue.command(Command::Lost { node_id });
     }
 
-    /// Messages to `node_id` were lost, or may have been.
+    /// Reports that messages to `node_id` may have been lost.
     pub fn unreachable(&self, node_id: u64) {
-        let _ = self.queue.order(Order::Unreachable { node_id });
+        let _ = self.queue.command(Command::Unreachable { node_id });
     }
 
-    /// Begins to take a state, of which `first` is the first frame.
+    /// Starts receiving a snapshot with its first frame.
     ///
     /// # Errors
-    /// It does not fit this node, or another one is arriving; the sender tries again.
+    /// The snapshot is invalid for this node, or another snapshot is being received. The sender retries.
     pub fn begin_state(&self, first: &[u8]) -> Result<StateInbox, StateError> {
         let store = self.store().ok_or(StateError::Ended)?;
         let mut arriving = self.arriving.lock().unwrap_or_else(PoisonError::into_inner);
@@ -178,7 +181,7 @@ impl Inbox {
     }
 }
 
-/// A state that is arriving. Dropping it before its end gives it up.
+/// An incoming snapshot. Dropping it early aborts the transfer.
 #[derive(Debug)]
 pub struct StateInbox {
     inbox: Inbox,
@@ -186,15 +189,15 @@ pub struct StateInbox {
 }
 
 impl StateInbox {
-    /// Takes the next frame; whether it was the last one, with which the state goes to the log. Writes a file.
+    /// Writes the next frame to a file. On the last frame, passes the snapshot to the log and returns `true`.
     ///
     /// # Errors
-    /// The frame is damaged or out of place, or could not be kept.
+    /// The frame is damaged or out of order, or could not be written.
     pub fn add(&mut self, frame: &[u8]) -> Result<bool, StateError> {
         let spool = self.spool.as_mut().ok_or(StateError::Ended)?;
         let is_whole = spool.add(frame)?;
         if is_whole && let Some(spool) = self.spool.take() {
-            self.inbox.queue.order(Order::State(spool)).map_err(|_| StateError::Ended)?;
+            self.inbox.queue.command(Command::State(spool)).map_err(|_| StateError::Ended)?;
         }
         Ok(is_whole)
     }

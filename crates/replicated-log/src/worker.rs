@@ -5,30 +5,31 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use crate::carrier::Carrier;
 use crate::clock::Clock;
+use crate::dispatcher::Dispatcher;
 use crate::effect::Effect;
 use crate::error::LogError;
 use crate::event::LogEvent;
 use crate::events::EventSender;
 use crate::node::Node;
-use crate::queue::{Order, StateSent, Work};
+use crate::queue::{Command, StateSent, Work};
 use crate::status::Standing;
 use crate::transport::{Inbox, Transport};
 
-/// Nodes that lose their leader at the same moment campaign in turn, this much apart: time for one to be elected by two disks.
+/// Delay between the campaigns of nodes that lose their leader together. Long enough for an election with two
+/// syncs.
 const TURN: Duration = Duration::from_millis(10);
-/// Nodes whose turn is not known campaign within this.
+/// Maximum random delay of a campaign that has no fixed turn.
 const JITTER: Duration = Duration::from_millis(20);
 
-/// How often a node that has lost its leader tries again, each time within twice as long as before, until it leaves the
-/// matter to the election timeout: others may notice a moment later, votes may be split, disks may be slow.
+/// Number of quick campaign retries, with doubling jitter, before falling back to the election timeout. Retries
+/// help if other nodes notice the failure late, votes split, or disks are slow.
 const RETRIES: u32 = 5;
 
 pub(crate) struct Worker {
     node: Node,
     inbox: Inbox,
-    carrier: Carrier,
+    dispatcher: Dispatcher,
     clock: Clock,
     retries: u32,
 }
@@ -41,12 +42,12 @@ impl Worker {
         events: EventSender,
     ) -> Self {
         let clock = Clock::new(node.config().tick);
-        let carrier = Carrier::new(events, transport, inbox.clone());
-        Self { node, inbox, carrier, clock, retries: 0 }
+        let dispatcher = Dispatcher::new(events, transport, inbox.clone());
+        Self { node, inbox, dispatcher, clock, retries: 0 }
     }
 
     pub fn run(mut self) {
-        // Raft answers what it cannot handle, a failed read above all, with a panic: it ends the log, not the process.
+        // Raft panics on errors such as a failed read. Stop only the log, not the process.
         let outcome = catch_unwind(AssertUnwindSafe(|| self.rounds()))
             .unwrap_or_else(|panic| Err(LogError::Raft { what: panic_text(&*panic) }));
         self.inbox.queue.close();
@@ -54,9 +55,9 @@ impl Worker {
             status.leading = None;
         }
         self.inbox.store.lock().unwrap_or_else(PoisonError::into_inner).take();
-        // The store goes before the channel: at the end of the events it may be opened again.
-        let Self { node, carrier, .. } = self;
-        let events = carrier.end();
+        // Release the store before closing the channel, so that the consumer can reopen it after the last event.
+        let Self { node, dispatcher, .. } = self;
+        let events = dispatcher.end();
         drop(node);
         if let Err(error) = outcome {
             tracing::error!(error = %error, source = ?std::error::Error::source(&error), "the replicated log has ended");
@@ -64,15 +65,15 @@ impl Worker {
         }
     }
 
-    /// One round per loop: take what waits, append it, sync once, deliver. While the disk works, the next round gathers, and is
-    /// written as soon as it has come to something.
+    /// The main loop. Each round takes the queued inputs, appends them, syncs once and delivers. Inputs that
+    /// arrive during a sync form the next round.
     fn rounds(&mut self) -> Result<(), LogError> {
         self.drive()?;
         if self.node.is_alone() {
             self.node.campaign()?;
             self.drive()?;
         } else {
-            // Nobody is known to lead. If somebody does, the others do not listen.
+            // No leader is known, so campaign soon. If there is a leader, the other nodes ignore the campaign.
             self.retries = RETRIES;
             self.hurry(Duration::ZERO, JITTER);
         }
@@ -84,7 +85,7 @@ impl Worker {
             let due = self.node.due_ticks().map(|ticks| ticks.min(self.ticks_at_once()));
             let patience = due.map(|ticks| self.clock.until(ticks));
             let Some(work) = self.inbox.queue.take(patience) else { return self.drive() };
-            if self.carrier.events.is_closed() {
+            if self.dispatcher.events.is_closed() {
                 return Ok(());
             }
             let applied = work.applied;
@@ -92,7 +93,7 @@ impl Worker {
                 self.finish_write()?;
             }
             self.round(work)?;
-            self.carrier.tell();
+            self.dispatcher.tell();
             self.sync()?;
             if let Some(index) = applied {
                 self.node.applied(index).map_err(LogError::Write)?;
@@ -103,47 +104,47 @@ impl Worker {
 
     fn round(&mut self, work: Work) -> Result<(), LogError> {
         let at_once = self.ticks_at_once();
-        let Self { node, carrier, .. } = self;
-        let mut emit = |effect| carrier.carry_out(effect);
+        let Self { node, dispatcher, .. } = self;
+        let mut emit = |effect| dispatcher.dispatch(effect);
         for StateSent { recipient, is_whole } in work.sent {
             node.state_sent(recipient, is_whole);
         }
-        for letter in work.letters {
-            if let Err(error) = node.step(letter.from, &letter.message, &mut emit) {
-                tracing::debug!(error = %error, source = ?std::error::Error::source(&error), "a message was not taken");
+        for incoming in work.messages {
+            if let Err(error) = node.step(incoming.from, &incoming.message, &mut emit) {
+                tracing::debug!(error = %error, source = ?std::error::Error::source(&error), "rejected a message");
             }
         }
         let mut lost = Vec::new();
-        for order in work.orders {
-            match order {
-                Order::Read { token } => node.read_index(token, &mut emit),
-                Order::Change { token, change } => {
-                    // What has arrived before may decide over it.
+        for command in work.commands {
+            match command {
+                Command::Read { token } => node.read_index(token, &mut emit),
+                Command::Change { token, change } => {
+                    // Process earlier messages first: they may affect whether the change is allowed.
                     node.drive(&mut emit)?;
                     node.propose_change(token, change, &mut emit);
                 }
-                Order::Transfer { token, node_id } => {
+                Command::Transfer { token, node_id } => {
                     if let Err(reason) = node.transfer_leader(node_id) {
                         emit(Effect::Tell(LogEvent::Dropped { token, reason }));
                     }
                 }
-                Order::Campaign => {
+                Command::Campaign => {
                     node.drive(&mut emit)?;
                     node.campaign()?;
                 }
-                Order::Lost { node_id } => {
+                Command::Lost { node_id } => {
                     node.unreachable(node_id);
                     lost.push(node_id);
                 }
-                Order::Unreachable { node_id } => node.unreachable(node_id),
-                Order::State(state) => node.restore(state, &mut emit)?,
+                Command::Unreachable { node_id } => node.unreachable(node_id),
+                Command::State(state) => node.restore(state, &mut emit)?,
             }
         }
         node.propose_all(work.proposals, &mut emit);
-        // After the messages: a thread that was held up hears its leader before it gives it up.
+        // Tick after the messages, so that a stalled thread sees its leader's heartbeats before timing out.
         let ticks = self.clock.passed(at_once);
         if node.is_writing() && node.due_ticks().is_some_and(|due| due <= ticks) {
-            // A leader whose disk does not answer falls silent, so that another one takes its place.
+            // Sync before the heartbeat, so that a leader with a hung disk falls silent and is replaced.
             node.drive(&mut emit)?;
         }
         for _ in 0..ticks {
@@ -153,7 +154,7 @@ impl Worker {
         if lost.into_iter().any(|node_id| self.node.leader() == Some(node_id)) {
             self.retries = RETRIES;
             self.hurry(TURN * self.node.turn(), TURN / 4);
-            // Whoever was ignored as long as there was a leader is answered.
+            // Answer any pre-vote request that was ignored while there was a leader.
             self.drive()?;
         } else if self.node.leader().is_some() {
             self.retries = 0;
@@ -164,13 +165,13 @@ impl Worker {
         Ok(())
     }
 
-    /// Ticks that count after one sleep. Whatever held the thread up for longer (the disk, the consumer, the machine) also
-    /// held up what would have told it that the leader lives.
+    /// Returns the maximum number of ticks counted per wake-up. A longer stall (disk, consumer or machine) also
+    /// delayed the leader's heartbeats.
     fn ticks_at_once(&self) -> usize {
         (self.node.config().election_ticks / 4).max(1)
     }
 
-    /// Has the node campaign `limit` after `begin`, at most.
+    /// Schedules a campaign after `begin` plus a random delay of up to `limit`.
     fn hurry(&mut self, begin: Duration, limit: Duration) {
         let tick = self.node.config().tick.max(Duration::from_micros(1));
         let ticks = |time: Duration| (time.as_nanos() / tick.as_nanos()) as usize;
@@ -179,11 +180,11 @@ impl Worker {
     }
 
     fn drive(&mut self) -> Result<(), LogError> {
-        let Self { node, carrier, .. } = self;
-        node.drive(&mut |effect| carrier.carry_out(effect))
+        let Self { node, dispatcher, .. } = self;
+        node.drive(&mut |effect| dispatcher.dispatch(effect))
     }
 
-    /// Has the disk take what the last round has written: while this thread goes on, if there is more to do.
+    /// Syncs the last round: in the background if more work is waiting, otherwise on this thread.
     fn sync(&mut self) -> Result<(), LogError> {
         if !self.node.is_to_be_synced() {
             return Ok(());
@@ -195,21 +196,21 @@ impl Worker {
             return Ok(());
         }
         self.drive()?;
-        self.carrier.tell();
+        self.dispatcher.tell();
         Ok(())
     }
 
-    /// Waits until the disk has the oldest of the rounds that were left to it. The consumer is told at once of what that commits.
+    /// Waits for the oldest pending sync, and immediately delivers the entries that it commits.
     fn finish_write(&mut self) -> Result<(), LogError> {
-        let Self { node, carrier, .. } = self;
-        node.finish_write(&mut |effect| carrier.carry_out(effect))?;
-        self.carrier.tell();
+        let Self { node, dispatcher, .. } = self;
+        node.finish_write(&mut |effect| dispatcher.dispatch(effect))?;
+        self.dispatcher.tell();
         self.sync()
     }
 
-    /// The end of a round: its events go to the consumer, where it stands to whoever asks.
+    /// Ends a round: sends its events to the consumer and publishes the status.
     fn publish(&mut self) {
-        self.carrier.tell();
+        self.dispatcher.tell();
         if let Some(group) = self.node.group() {
             self.inbox.group.send_if_modified(|known| known.replace(group) != Some(group));
         }

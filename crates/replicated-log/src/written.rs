@@ -1,7 +1,7 @@
-//! What nodes have written down, and what they send of it: the same bytes for ever.
+//! Golden tests for the on-disk records and the snapshot frames.
 //!
-//! `written.txt` has a line for each, in hexadecimal. A line is never changed, for there are disks with such records, and nodes
-//! of the release before in the same group. `MEZZO_RECORD=1` adds lines for what is new.
+//! `written.txt` has one line of hexadecimal bytes for each. Never change a line: existing disks and nodes of
+//! the previous release depend on it. `MEZZO_RECORD=1` adds lines for new records.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -12,7 +12,7 @@ use raft::eraftpb::{ConfState, Entry, EntryType, HardState, SnapshotMetadata};
 
 use crate::config::{FoundingTag, GroupId};
 use crate::effect::Recipient;
-use crate::frame::{self, Frame, Header, Seal};
+use crate::frame::{self, Checksum, Frame, Header};
 use crate::membership::Change;
 use crate::records::{self, FAMILIES, StateRecords};
 
@@ -26,7 +26,7 @@ fn hex(bytes: &[u8]) -> String {
     })
 }
 
-/// Compares with the lines of the file, each a name and bytes.
+/// Compares (name, bytes) pairs with the golden file.
 fn check(found: &[(String, String)]) {
     let mut text = std::fs::read_to_string(FILE).unwrap_or_default();
     let known = text.lines().filter_map(|line| line.rsplit_once(' '));
@@ -35,7 +35,7 @@ fn check(found: &[(String, String)]) {
     let mut news = String::new();
     for (name, bytes) in found {
         match known.get(name) {
-            Some(known) => assert_eq!(bytes, known, "{name} is written in another way"),
+            Some(known) => assert_eq!(bytes, known, "the encoding of {name} has changed"),
             None => writeln!(news, "{name} {bytes}").expect("a string"),
         }
     }
@@ -59,7 +59,7 @@ fn entries() -> [Entry; 3] {
 }
 
 #[test]
-fn records_are_those_of_before() {
+fn record_encoding_is_stable() {
     let dir = tempfile::tempdir().expect("a directory");
     let store = Store::open(dir.path(), &Layout::new("test", 1, FAMILIES)).expect("opens");
     let state = StateRecords {
@@ -104,7 +104,7 @@ fn records_are_those_of_before() {
 }
 
 #[test]
-fn a_state_travels_as_before() {
+fn snapshot_encoding_is_stable() {
     let header = Header {
         recipient: Recipient { to: 3, from: 1, term: 7 },
         group: GROUP,
@@ -116,11 +116,11 @@ fn a_state_travels_as_before() {
     frame::put_record(&mut pairs, 0, b"key", b"value");
     frame::put_record(&mut pairs, 1, b"applied", &40_u64.to_be_bytes());
     let (first, rest) = (header.encode(), frame::rest(b" that goes on"));
-    let mut seal = Seal::default();
-    [&first, &pairs, &rest].into_iter().for_each(|frame| seal.add(frame));
-    seal.records += 2;
+    let mut checksum = Checksum::default();
+    [&first, &pairs, &rest].into_iter().for_each(|frame| checksum.add(frame));
+    checksum.records += 2;
     let frames =
-        [("header", &first), ("records", &pairs), ("rest", &rest), ("end", &frame::end(&seal))];
+        [("header", &first), ("records", &pairs), ("rest", &rest), ("end", &frame::end(&checksum))];
     check(&frames.map(|(name, frame)| (format!("frame {name}"), hex(frame))));
     assert_eq!(frame::decode(&first).expect("sound"), Frame::Header(header));
 }

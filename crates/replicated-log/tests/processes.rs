@@ -1,6 +1,6 @@
-//! `kill -9` of the process that holds the log: nothing that it delivered is lost.
+//! No delivered entry is lost when the log's process is killed with `kill -9`.
 //!
-//! The process is this test binary again, told by `MEZZO_LOG_CHILD` what directory to use.
+//! The child process is this test binary. `MEZZO_LOG_CHILD` gives it the directory.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -14,7 +14,7 @@ const MACHINE: &str = "machine";
 const DIRECTORY: &str = "MEZZO_LOG_CHILD";
 const MARK: &str = "child: ";
 
-/// Proposals that are under way at the same time.
+/// Number of proposals in flight.
 const WINDOW: u64 = 32;
 
 fn open(dir: &Path) -> (Store, u64) {
@@ -33,11 +33,11 @@ fn apply(store: &Store, index: u64, payload: Vec<u8>) {
 }
 
 #[test]
-#[ignore = "the other half of what_was_delivered_survives_kill_9"]
+#[ignore = "the child process of delivered_entries_survive_kill_9"]
 fn child() {
     let dir = std::env::var(DIRECTORY).expect("started by its parent");
     let (store, applied) = open(Path::new(&dir));
-    // Small enough that compactions are among what is interrupted.
+    // Keep the log small, so that kills also interrupt compactions.
     let config = Config { retain_bytes: 2000, ..Config::new(1) };
     let (log, mut events) = Log::start(store.clone(), &config, applied).expect("starts");
     let run = std::process::id();
@@ -63,7 +63,7 @@ fn child() {
 }
 
 #[test]
-fn what_was_delivered_survives_kill_9() {
+fn delivered_entries_survive_kill_9() {
     let dir = TempDir::new().expect("a directory");
     let mut delivered = Vec::new();
     for round in 0..4 {
@@ -93,7 +93,7 @@ fn what_was_delivered_survives_kill_9() {
                 assert!(index > applied);
                 apply(&store, index, payload);
             }
-            // One term for each life.
+            // Each start uses one term.
             LogEvent::Leader { term } => break assert_eq!(term, 5),
             other => panic!("{other:?}"),
         }

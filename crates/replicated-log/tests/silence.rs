@@ -1,5 +1,5 @@
-//! A leader that falls silent, without a connection that could break: the election timeout is what is left. The transport is a
-//! map in memory.
+//! The election timeout replaces a leader that falls silent without a broken connection. Uses an in-memory
+//! transport.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,7 +17,7 @@ const STATE: &str = "state";
 #[derive(Default)]
 struct Wires {
     inboxes: Mutex<BTreeMap<u64, Inbox>>,
-    /// The node that is not heard and hears nothing.
+    /// The node whose incoming and outgoing messages are dropped.
     silent: AtomicU64,
 }
 
@@ -69,7 +69,7 @@ fn leader(logs: &BTreeMap<u64, (Log, Events)>, not: u64) -> u64 {
 }
 
 #[test]
-fn a_silent_leader_is_given_up_and_gives_up() {
+fn silent_leader_is_replaced_and_steps_down() {
     let wires = Arc::new(Wires::default());
     let dirs = [1, 2, 3].map(|id| (id, TempDir::new().expect("a directory")));
     let mut logs = BTreeMap::new();
@@ -88,7 +88,7 @@ fn a_silent_leader_is_given_up_and_gives_up() {
             _ => {}
         }
     }
-    // The first finds out by itself that nobody follows it.
+    // The old leader steps down by itself, because it has no majority.
     let (_, events) = logs.get_mut(&first).expect("runs");
     let mut led = false;
     loop {

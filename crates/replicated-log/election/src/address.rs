@@ -1,35 +1,35 @@
-//! Addresses as people type them and as masters name them.
+//! Parses `host:port` addresses from users and from masters.
 
 use std::fmt;
 
-/// Where a server takes connections: a host (a name, an IPv4 address or an IPv6 address in brackets) and a port.
+/// A server address: a host (a name, an IPv4 address or an IPv6 address in brackets) and a port.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Address {
     text: String,
     host_bytes: usize,
 }
 
-/// The port that Mesos masters listen on, and Mezzo's.
+/// The default port of masters, the same as in Mesos.
 pub const MASTER_PORT: u16 = 5050;
 
-/// The metadata with which a master that does not lead refuses a gRPC call: `host:port` of the one that does.
+/// The gRPC metadata key in which a follower returns the leader's `host:port` when it rejects a call.
 pub const LEADER_METADATA: &str = "mezzo-leader";
 
-/// The rule that a text breaks. Fits "…is not of the form host:port: {rule}".
+/// Reason why an address is invalid. Completes the message "… is not of the form host:port: {reason}".
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct BadAddress(pub &'static str);
 
 impl Address {
-    /// Reads `host:port`. An `http://` in front and a `/` behind are tolerated, a missing port is `default_port`.
+    /// Parses `host:port`, with an optional `http://` prefix and trailing `/`. The port defaults to `default_port`.
     ///
     /// # Errors
-    /// The text has no host, a bad port, or more in it than both.
+    /// The host is missing, the port is invalid, or the text has other parts.
     pub fn parse(text: &str, default_port: u16) -> Result<Self, BadAddress> {
         let bare = text.trim();
         let bare = bare.strip_prefix("http://").unwrap_or(bare);
         if bare.contains("://") {
-            return Err(BadAddress("only http:// is spoken"));
+            return Err(BadAddress("only http:// is supported"));
         }
         let bare = bare.strip_suffix('/').unwrap_or(bare);
         if bare.is_empty() {
@@ -38,7 +38,7 @@ impl Address {
         if bare.contains(|c: char| {
             c.is_whitespace() || c.is_control() || matches!(c, '/' | '@' | '?' | '#')
         }) {
-            return Err(BadAddress("there is more in it than a host and a port"));
+            return Err(BadAddress("it must contain only a host and a port"));
         }
         let (host, port) =
             split(bare).ok_or(BadAddress("an IPv6 address goes in brackets, as in [::1]:5050"))?;
@@ -58,14 +58,14 @@ impl Address {
         Ok(Self::of(host, port))
     }
 
-    /// Host and port in a `Location`: `//host:port/…` as Mesos masters write it, or a whole address.
+    /// Parses a `Location` header: `//host:port/…` as Mesos masters send it, or a full URL.
     pub fn of_location(location: &str) -> Option<Self> {
         let rest = location.strip_prefix("http:").unwrap_or(location);
         let authority = rest.strip_prefix("//").unwrap_or(rest).split('/').next()?;
         Self::parse(authority, MASTER_PORT).ok()
     }
 
-    /// As if `host:port` had been read.
+    /// Creates an address without validation.
     pub(crate) fn of(host: &str, port: u16) -> Self {
         Address { text: format!("{host}:{port}"), host_bytes: host.len() }
     }
@@ -87,7 +87,7 @@ impl fmt::Display for Address {
     }
 }
 
-/// Host (with its brackets) and port. None for an IPv6 address without brackets.
+/// Splits an address into host (with brackets) and port. Returns `None` if IPv6 brackets are missing or malformed.
 fn split(bare: &str) -> Option<(&str, Option<&str>)> {
     if bare.starts_with('[') {
         let end = bare.find(']')?;
@@ -104,7 +104,7 @@ fn split(bare: &str) -> Option<(&str, Option<&str>)> {
     }
 }
 
-/// What stands between the brackets of `[::1]`; any other host as it is.
+/// Strips the brackets from an IPv6 host such as `[::1]`.
 fn without_brackets(host: &str) -> &str {
     host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
 }
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn good_addresses() {
+    fn parses_valid_addresses() {
         check("127.0.0.1:5050", Ok("127.0.0.1:5050"));
         check(" master.example\n", Ok("master.example:5050"));
         check("http://m:80/", Ok("m:80"));
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_addresses_say_why() {
+    fn rejects_invalid_addresses_with_reason() {
         check("", Err("it is empty"));
         check(":5050", Err("the host is missing"));
         check("[]:5050", Err("the host is missing"));
@@ -149,11 +149,11 @@ mod tests {
         check("]", Err("brackets go around"));
         check("[[::1]:5050", Err("brackets go around"));
         check("https://a", Err("only http://"));
-        check("a/b:1", Err("more in it"));
+        check("a/b:1", Err("only a host and a port"));
     }
 
     #[test]
-    fn locations_of_mesos_and_of_others() {
+    fn parses_location_headers() {
         let of = |text| Address::of_location(text).map(|address| address.to_string());
         assert_eq!(of("//10.0.0.1:5050/api/v1/scheduler").as_deref(), Some("10.0.0.1:5050"));
         assert_eq!(of("http://m:80/x").as_deref(), Some("m:80"));
@@ -164,7 +164,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_panics_and_what_was_read_is_read_again(text in "[ -~\\[\\]:./]{0,24}") {
+        fn parsing_never_panics_and_round_trips(text in "[ -~\\[\\]:./]{0,24}") {
             if let Ok(address) = Address::parse(&text, MASTER_PORT) {
                 prop_assert_eq!(Address::parse(address.as_str(), 1), Ok(address.clone()));
                 prop_assert!(!address.host().is_empty());

@@ -1,4 +1,4 @@
-//! The nodes by which masters announce themselves, as Mesos' masters do: names, order, content.
+//! Names, order and content of the znodes in which masters announce themselves. Compatible with Mesos.
 
 use std::net::Ipv4Addr;
 
@@ -8,16 +8,16 @@ use prost::Message;
 
 use crate::address::{Address, MASTER_PORT};
 
-/// What the name of a node begins with; ten digits that ZooKeeper counts follow.
+/// Prefix of a znode's name. ZooKeeper appends a sequence number.
 pub(crate) const PREFIX: &str = "json.info_";
 
-/// The same of masters before Mesos 0.24, whose content is no JSON.
+/// Prefix used before Mesos 0.24, when the content was protobuf instead of JSON.
 const OLD_PREFIX: &str = "info_";
 
-/// How many digits ZooKeeper counts with.
+/// Number of digits in a ZooKeeper sequence number.
 const DIGITS: usize = 10;
 
-/// A master's node. The one with the smallest number leads; what a node begins with has no part in the order.
+/// The name of a master's znode. The lowest sequence number marks the leader, regardless of the prefix.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct NodeName {
     sequence: u32,
@@ -25,13 +25,13 @@ pub(crate) struct NodeName {
 }
 
 impl NodeName {
-    /// None if it is no master's node, such as `log_replicas`.
+    /// Returns `None` for znodes that do not announce a master, such as `log_replicas`.
     pub fn parse(name: &str) -> Option<Self> {
         let digits = name.strip_prefix(PREFIX).or_else(|| name.strip_prefix(OLD_PREFIX))?;
         if digits.len() != DIGITS || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
             return None;
         }
-        // ZooKeeper counts in 31 bits, so ten digits that do not fit are none of its own.
+        // ZooKeeper's sequence numbers have 31 bits, so a number that overflows did not come from ZooKeeper.
         let sequence = digits.parse().ok()?;
         Some(NodeName { sequence, name: name.to_owned() })
     }
@@ -40,14 +40,14 @@ impl NodeName {
         &self.name
     }
 
-    /// The masters' nodes among `names`, the leader's first.
+    /// Returns the masters' znodes among `names`, with the leader first.
     pub fn in_order<'n>(names: impl IntoIterator<Item = &'n String>) -> Vec<Self> {
         let mut nodes = Vec::from_iter(names.into_iter().filter_map(|name| Self::parse(name)));
         nodes.sort();
         nodes
     }
 
-    /// Who announced itself by `content`; None if nobody can tell.
+    /// Decodes the znode's content. Returns `None` if it is malformed.
     pub fn read(&self, content: &[u8]) -> Option<MasterInfo> {
         match self.name.starts_with(PREFIX) {
             true => json::from_slice(content).ok(),
@@ -56,19 +56,20 @@ impl NodeName {
     }
 }
 
-/// What a master's node holds.
+/// Encodes the content of a master's znode.
 pub(crate) fn content(info: &MasterInfo) -> Vec<u8> {
     json::to_vec(info)
 }
 
-/// Where the master takes connections. Its name is not used: it need not mean anything where the client is.
+/// Returns the master's IP address and port. The host name is ignored, because the client may be unable to
+/// resolve it.
 pub(crate) fn address(info: &MasterInfo) -> Option<Address> {
     let given = info.address.as_ref().and_then(|address| {
         let ip = address.ip.as_deref()?.parse().ok()?;
         Some((ip, u16::try_from(address.port).ok()?))
     });
     let (ip, port) = given.or_else(|| {
-        // The bytes lie in memory in network order; whoever wrote the number read them on a little-endian machine.
+        // The field holds the address bytes in network order, read as a little-endian integer.
         let ip = Ipv4Addr::from(info.ip.to_le_bytes());
         Some((std::net::IpAddr::V4(ip), u16::try_from(info.port).ok()?))
     })?;
@@ -102,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn the_smallest_number_leads_and_other_nodes_are_none_of_masters() {
+    fn orders_by_sequence_number_and_ignores_other_nodes() {
         let names = [
             "json.info_0000000012",
             "log_replicas",
@@ -119,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn content_is_that_of_mesos() {
+    fn writes_content_in_mesos_format() {
         let text = String::from_utf8(content(&info())).expect("text");
         for part in [
             r#""address":{"hostname":"m1","ip":"10.0.0.1","port":5050}"#,
@@ -136,8 +137,8 @@ mod tests {
     }
 
     #[test]
-    fn content_of_mesos_is_read() {
-        // As Mesos 1.11 writes it, its own fields included.
+    fn reads_content_written_by_mesos() {
+        // Content from Mesos 1.11, including unknown fields.
         let text = br#"{"address":{"hostname":"m1","ip":"10.0.0.1","port":5050},"capabilities":[{"type":"AGENT_UPDATE"}],
             "hostname":"m1","id":"a","ip":16777226,"pid":"master@10.0.0.1:5050","port":5050,"version":"1.11.0","x":[1]}"#;
         let node = NodeName::parse("json.info_0000000001").expect("a name");
@@ -147,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn old_content_is_read() {
+    fn reads_old_protobuf_content() {
         let old = MasterInfo { address: None, ..info() };
         let node = NodeName::parse("info_0000000001").expect("a name");
         let read = node.read(&old.encode_to_vec()).expect("a master");
@@ -155,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_that_lead_nowhere_are_none() {
+    fn rejects_unspecified_address_and_accepts_ipv6() {
         let nowhere = MasterInfo { ip: 0, address: None, ..info() };
         assert_eq!(address(&nowhere), None);
         let mut six = info();

@@ -1,31 +1,30 @@
-//! Pauses between attempts: doubling, capped, and spread so that the clients of a failed master do not all come back
-//! in the same moment.
+//! Capped exponential backoff with jitter, so that the clients of a failed master do not all retry at once.
 
 use std::time::Duration;
 
 use mezzo_types::IdSource;
 
-/// The first pause and the longest.
+/// The initial and maximum backoff delays.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Pauses {
     pub first: Duration,
     pub longest: Duration,
 }
 
-/// The next pause. Sans-IO: chance comes from a seed.
+/// Backoff state. Deterministic: the jitter comes from a seed.
 #[derive(Debug, Clone)]
 pub(crate) struct Backoff {
     pauses: Pauses,
     next: Duration,
-    chance: IdSource,
+    random: IdSource,
 }
 
 impl Backoff {
     pub fn new(pauses: Pauses, seed: [u64; 2]) -> Self {
-        Backoff { pauses, next: pauses.first, chance: IdSource::new(seed) }
+        Backoff { pauses, next: pauses.first, random: IdSource::new(seed) }
     }
 
-    /// The next pause, less a random part of up to half.
+    /// Returns the next delay, randomly reduced by up to half.
     pub fn pause(&mut self) -> Duration {
         let pause = self.next;
         self.next = pause.saturating_mul(2).min(self.pauses.longest);
@@ -37,9 +36,9 @@ impl Backoff {
         self.next = self.pauses.first;
     }
 
-    /// A number in `0..limit`; 0 if the limit is.
+    /// Returns a random number in `0..limit`, or 0 if `limit` is 0.
     pub fn below(&mut self, limit: u64) -> u64 {
-        self.chance.next_u64() % limit.max(1)
+        self.random.next_u64() % limit.max(1)
     }
 }
 
@@ -48,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_double_up_to_the_longest_and_lose_at_most_half() {
+    fn delay_doubles_up_to_maximum_with_jitter() {
         let ms = Duration::from_millis;
         let mut backoff = Backoff::new(Pauses { first: ms(4), longest: ms(14) }, [1, 2]);
         for full in [4, 8, 14, 14].map(ms) {
@@ -60,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_of_nothing_stays_nothing() {
+    fn zero_delay_stays_zero() {
         let nothing = Pauses { first: Duration::ZERO, longest: Duration::ZERO };
         assert_eq!(Backoff::new(nothing, [0, 0]).pause(), Duration::ZERO);
     }

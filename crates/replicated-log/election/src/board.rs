@@ -1,12 +1,11 @@
-//! What a master does about its node, without any I/O.
+//! Decides how a master maintains its znode, without I/O.
 //!
-//! Level-triggered: it looks at the nodes that are there and at what the master wants, and says the one step that brings
-//! them closer. After each step, and whenever the nodes change, it is asked anew; so it does not matter which step was
-//! lost with a connection.
+//! The logic is level-triggered: it compares the existing znodes with the desired state and returns one step.
+//! It runs again after every step and every change, so a step that is lost with a connection does no harm.
 //!
-//! A leader removes the nodes that stand before its own: those of a dead leader, whose session has not ended yet, and
-//! those of live followers, which see it and put theirs behind. Two masters that both believe to lead (one has not
-//! heard of the other yet) do so once a while only: raft leaves one of them.
+//! A leader deletes the znodes ahead of its own. These belong to a dead leader whose session has not expired,
+//! or to live followers, which then recreate theirs at the end. If two masters both believe they are the
+//! leader, their deletions are rate-limited until raft deposes one of them.
 
 use std::time::Duration;
 
@@ -14,32 +13,32 @@ use mezzo_types::Now;
 
 use crate::announcement::NodeName;
 
-/// Whose a node is.
+/// The owner of a znode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Owner {
     /// Created in this session.
     Us,
-    /// Created by this master in a session before this one, by the address in it.
+    /// Created by this master in an earlier session, judging by the address in the znode.
     FormerUs,
     Other,
 }
 
-/// A master's node.
+/// A master's znode.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Node {
     pub name: NodeName,
     pub owner: Owner,
 }
 
-/// What the master wants of its node.
+/// The desired state of this master's znode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum Wish {
-    /// There is none.
+pub(crate) enum DesiredState {
+    /// The znode does not exist.
     #[default]
     Away,
-    /// There is one, anywhere.
+    /// The znode exists, at any position.
     Listed,
-    /// It is the first of all.
+    /// The znode is first.
     First,
 }
 
@@ -48,48 +47,49 @@ pub(crate) enum Wish {
 pub(crate) enum Step {
     Create,
     Delete(NodeName),
-    /// Nothing until something changes, or until then.
+    /// Wait for a change, or until the given time.
     Rest {
         until_mono_ns: Option<u64>,
     },
 }
 
-/// Between two times that a leader that was overtaken removes the nodes before its own.
+/// Time that a leader waits before deleting znodes again after another master deleted its znode.
 const DISPUTE: Duration = Duration::from_secs(1);
 
-/// What is remembered between the steps.
+/// State kept between steps.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Board {
-    /// Our node is to go to the end.
+    /// Set while our znode has to move to the end.
     steps_back: bool,
-    /// A leader whose node another one has removed does not remove that one's before then.
+    /// End of the [`DISPUTE`] wait, during which this leader leaves other masters' znodes alone.
     quiet_until_mono_ns: u64,
     /// Our node was the first when it was last seen.
     was_first: bool,
 }
 
 impl Board {
-    /// Our place, if we have one, is given up.
+    /// Requests that our znode move to the end.
     pub fn step_back(&mut self) {
         self.steps_back = true;
     }
 
-    /// The master has begun to lead: whoever stands before it is to go at once.
+    /// Records that this master became leader, so the znodes ahead of it are deleted immediately.
     pub fn begin_to_lead(&mut self) {
         self.quiet_until_mono_ns = 0;
         self.was_first = false;
     }
 
-    /// What our node was before is over with its session: whoever is first now has not overtaken us.
+    /// Records a new session. Our znode expired with the old session, so its absence does not indicate a rival
+    /// leader.
     pub fn begin_session(&mut self) {
         self.was_first = false;
     }
 
-    /// The next step towards the wish. `nodes` are in order.
-    pub fn step(&mut self, now: Now, wish: Wish, nodes: &[Node]) -> Step {
+    /// Returns the next step towards the desired state. `nodes` must be sorted.
+    pub fn step(&mut self, now: Now, desired: DesiredState, nodes: &[Node]) -> Step {
         let ours = |node: &&Node| node.owner == Owner::Us;
         let place = nodes.iter().position(|node| node.owner == Owner::Us);
-        // A create whose answer was lost with the connection may have left a second one.
+        // A create whose response was lost may have left a duplicate znode.
         if let Some(second) = nodes.iter().filter(ours).nth(1) {
             return Step::Delete(second.name.clone());
         }
@@ -98,10 +98,10 @@ impl Board {
         }
         let Some(place) = place else {
             self.steps_back = false;
-            return match wish {
-                Wish::Away => Step::Rest { until_mono_ns: None },
-                Wish::Listed => Step::Create,
-                Wish::First => {
+            return match desired {
+                DesiredState::Away => Step::Rest { until_mono_ns: None },
+                DesiredState::Listed => Step::Create,
+                DesiredState::First => {
                     if self.was_first {
                         self.was_first = false;
                         self.quiet_until_mono_ns = now.plus(DISPUTE);
@@ -111,18 +111,18 @@ impl Board {
             };
         };
         let rest = Step::Rest { until_mono_ns: None };
-        match wish {
-            Wish::Away => Step::Delete(nodes[place].name.clone()),
-            Wish::Listed if self.steps_back => Step::Delete(nodes[place].name.clone()),
-            Wish::Listed => rest,
-            Wish::First if place == 0 => {
+        match desired {
+            DesiredState::Away => Step::Delete(nodes[place].name.clone()),
+            DesiredState::Listed if self.steps_back => Step::Delete(nodes[place].name.clone()),
+            DesiredState::Listed => rest,
+            DesiredState::First if place == 0 => {
                 self.was_first = true;
                 rest
             }
-            Wish::First if !now.reached(self.quiet_until_mono_ns) => {
+            DesiredState::First if !now.reached(self.quiet_until_mono_ns) => {
                 Step::Rest { until_mono_ns: Some(self.quiet_until_mono_ns) }
             }
-            Wish::First => Step::Delete(nodes[0].name.clone()),
+            DesiredState::First => Step::Delete(nodes[0].name.clone()),
         }
     }
 }
@@ -146,7 +146,7 @@ mod tests {
         sequences.iter().map(|sequence| node(*sequence, Owner::Other)).collect()
     }
 
-    /// Whether `step` deletes that node.
+    /// Returns whether `step` deletes the znode with this sequence number.
     fn deletes(step: &Step, sequence: u32) -> bool {
         *step == Step::Delete(node(sequence, Owner::Other).name)
     }
@@ -154,81 +154,84 @@ mod tests {
     const REST: Step = Step::Rest { until_mono_ns: None };
 
     #[test]
-    fn a_follower_is_listed_once_and_leaves() {
+    fn follower_keeps_one_node_and_deletes_it_on_leaving() {
         let mut board = Board::default();
-        assert_eq!(board.step(at(0), Wish::Away, &others(&[1])), REST);
-        assert_eq!(board.step(at(0), Wish::Listed, &others(&[1])), Step::Create);
+        assert_eq!(board.step(at(0), DesiredState::Away, &others(&[1])), REST);
+        assert_eq!(board.step(at(0), DesiredState::Listed, &others(&[1])), Step::Create);
         let mut nodes = others(&[1]);
         nodes.push(node(2, Owner::Us));
-        assert_eq!(board.step(at(0), Wish::Listed, &nodes), REST);
+        assert_eq!(board.step(at(0), DesiredState::Listed, &nodes), REST);
         nodes.push(node(3, Owner::Us));
-        assert!(deletes(&board.step(at(0), Wish::Listed, &nodes), 3), "the second of ours");
+        assert!(deletes(&board.step(at(0), DesiredState::Listed, &nodes), 3), "the second of ours");
         nodes.pop();
-        assert!(deletes(&board.step(at(0), Wish::Away, &nodes), 2));
+        assert!(deletes(&board.step(at(0), DesiredState::Away, &nodes), 2));
     }
 
     #[test]
-    fn a_leader_removes_those_before_it() {
+    fn leader_deletes_earlier_nodes() {
         let mut board = Board::default();
         board.begin_to_lead();
         let mut nodes = others(&[1, 2]);
         nodes.push(node(3, Owner::Us));
-        assert!(deletes(&board.step(at(0), Wish::First, &nodes), 1));
+        assert!(deletes(&board.step(at(0), DesiredState::First, &nodes), 1));
         nodes.remove(0);
-        assert!(deletes(&board.step(at(0), Wish::First, &nodes), 2));
+        assert!(deletes(&board.step(at(0), DesiredState::First, &nodes), 2));
         nodes.remove(0);
-        assert_eq!(board.step(at(0), Wish::First, &nodes), REST);
+        assert_eq!(board.step(at(0), DesiredState::First, &nodes), REST);
     }
 
     #[test]
-    fn a_leader_that_was_overtaken_does_not_fight() {
+    fn displaced_leader_waits_before_deleting_nodes() {
         let mut board = Board::default();
         board.begin_to_lead();
-        assert_eq!(board.step(at(0), Wish::First, &[node(1, Owner::Us)]), REST);
-        // Another one, which leads as well, has removed our node.
-        assert_eq!(board.step(at(5), Wish::First, &others(&[2])), Step::Create);
+        assert_eq!(board.step(at(0), DesiredState::First, &[node(1, Owner::Us)]), REST);
+        // A rival leader has deleted our znode.
+        assert_eq!(board.step(at(5), DesiredState::First, &others(&[2])), Step::Create);
         let mut nodes = others(&[2]);
         nodes.push(node(3, Owner::Us));
         let until = at(5).plus(DISPUTE);
         assert_eq!(
-            board.step(at(6), Wish::First, &nodes),
+            board.step(at(6), DesiredState::First, &nodes),
             Step::Rest { until_mono_ns: Some(until) }
         );
         assert!(
-            deletes(&board.step(at(until), Wish::First, &nodes), 2),
+            deletes(&board.step(at(until), DesiredState::First, &nodes), 2),
             "the other one follows now"
         );
         board.begin_to_lead();
-        assert!(deletes(&board.step(at(6), Wish::First, &nodes), 2), "a new lead is told at once");
+        assert!(
+            deletes(&board.step(at(6), DesiredState::First, &nodes), 2),
+            "a new leader does not wait"
+        );
     }
 
     #[test]
-    fn a_leader_whose_session_was_lost_was_not_overtaken() {
+    fn leader_does_not_wait_after_session_loss() {
         let mut board = Board::default();
         board.begin_to_lead();
-        assert_eq!(board.step(at(0), Wish::First, &[node(1, Owner::Us)]), REST);
+        assert_eq!(board.step(at(0), DesiredState::First, &[node(1, Owner::Us)]), REST);
         board.begin_session();
-        assert_eq!(board.step(at(5), Wish::First, &others(&[2])), Step::Create);
+        assert_eq!(board.step(at(5), DesiredState::First, &others(&[2])), Step::Create);
         let nodes = [node(2, Owner::Other), node(3, Owner::Us)];
-        assert!(deletes(&board.step(at(6), Wish::First, &nodes), 2));
+        assert!(deletes(&board.step(at(6), DesiredState::First, &nodes), 2));
     }
 
     #[test]
-    fn a_place_is_given_up_once() {
+    fn step_back_moves_node_once() {
         let mut board = Board::default();
         board.step_back();
         let nodes = [node(1, Owner::Us), node(2, Owner::Other)];
-        assert!(deletes(&board.step(at(0), Wish::Listed, &nodes), 1));
-        assert_eq!(board.step(at(0), Wish::Listed, &nodes[1..]), Step::Create);
+        assert!(deletes(&board.step(at(0), DesiredState::Listed, &nodes), 1));
+        assert_eq!(board.step(at(0), DesiredState::Listed, &nodes[1..]), Step::Create);
         let nodes = [node(2, Owner::Other), node(3, Owner::Us)];
-        assert_eq!(board.step(at(0), Wish::Listed, &nodes), REST);
+        assert_eq!(board.step(at(0), DesiredState::Listed, &nodes), REST);
     }
 
     #[test]
-    fn a_node_of_a_former_life_goes() {
+    fn deletes_own_node_from_earlier_session() {
         let mut board = Board::default();
         let nodes = [node(1, Owner::FormerUs), node(2, Owner::Us)];
-        assert!(deletes(&board.step(at(0), Wish::Listed, &nodes), 1));
+        assert!(deletes(&board.step(at(0), DesiredState::Listed, &nodes), 1));
     }
 
     /// Masters that act in any order on the same nodes.
@@ -240,10 +243,10 @@ mod tests {
     }
 
     impl Ensemble {
-        fn step(&mut self, now: Now, who: usize, wish: Wish) -> Step {
+        fn step(&mut self, now: Now, who: usize, desired: DesiredState) -> Step {
             let owner = |of: usize| if of == who { Owner::Us } else { Owner::Other };
             let nodes = Vec::from_iter(self.nodes.iter().map(|(seq, of)| node(*seq, owner(*of))));
-            let step = self.boards[who].step(now, wish, &nodes);
+            let step = self.boards[who].step(now, desired, &nodes);
             match &step {
                 Step::Create => {
                     self.nodes.push((self.next, who));
@@ -260,7 +263,7 @@ mod tests {
     }
 
     proptest! {
-        /// From any list and any order of acting, one leader ends up first, with all others behind, and rests.
+        /// Steps in any order converge to a stable list with the leader first, followed by all other masters.
         #[test]
         fn the_leader_ends_up_first(
             acts in prop::collection::vec((0usize..4, 0u8..3, any::<bool>()), 0..60),
@@ -269,28 +272,28 @@ mod tests {
             let mut ensemble =
                 Ensemble { nodes: Vec::new(), next: 0, boards: vec![Board::default(); 4] };
             let mut now = at(0);
-            for (who, wish, expires) in acts {
+            for (who, desired, expires) in acts {
                 now = now.advanced(Duration::from_millis(10));
                 if expires {
                     ensemble.nodes.retain(|(_, of)| *of != who);
                 }
-                let wish = [Wish::Away, Wish::Listed, Wish::First][usize::from(wish)];
-                ensemble.step(now, who, wish);
+                let desired = [DesiredState::Away, DesiredState::Listed, DesiredState::First][usize::from(desired)];
+                ensemble.step(now, who, desired);
             }
             ensemble.boards[leader].begin_to_lead();
             for _ in 0..20 {
                 now = now.advanced(Duration::from_millis(200));
                 for who in 0..4 {
-                    let wish = if who == leader { Wish::First } else { Wish::Listed };
-                    ensemble.step(now, who, wish);
+                    let desired = if who == leader { DesiredState::First } else { DesiredState::Listed };
+                    ensemble.step(now, who, desired);
                 }
             }
             prop_assert_eq!(ensemble.nodes.len(), 4);
             prop_assert_eq!(ensemble.nodes[0].1, leader);
             let before = ensemble.nodes.clone();
             for who in 0..4 {
-                let wish = if who == leader { Wish::First } else { Wish::Listed };
-                prop_assert_eq!(ensemble.step(now, who, wish), REST);
+                let desired = if who == leader { DesiredState::First } else { DesiredState::Listed };
+                prop_assert_eq!(ensemble.step(now, who, desired), REST);
             }
             prop_assert_eq!(ensemble.nodes, before);
         }

@@ -1,21 +1,21 @@
-//! Who asks for votes under `--election zookeeper`, without any I/O.
+//! Decides which master campaigns under `--election zookeeper`, without I/O.
 //!
-//! The order of the masters' nodes says whose turn it is: the first one that does not lead asks for votes. Raft's quorum
-//! guards the log all the same: it refuses a candidate whose log is behind, and one that would depose a leader that is
-//! well. Whoever was refused, or was not answered twice, gives up its place, so that the next one's turn comes; all
-//! places come round, so the turn of one whose log is complete does.
+//! The master with the first znode campaigns, unless it is already the leader. Raft still protects the log: the
+//! quorum rejects a candidate whose log is behind or that would depose a healthy leader. A candidate that is
+//! rejected, or gets no response twice, moves its znode to the end. The order thus rotates until a master with
+//! a complete log is first.
 //!
 //! ```text
-//!              first, nobody leads: at once
-//!              first, another leads: after a while
+//!              first, no leader: at once
+//!              first, leader known: after a backoff
 //!   waiting ────────────────────────────────────▶ asking ──▶ leads
 //!      ▲                                            │
 //!      │   refused, or not answered twice           │
 //!      └────────── gives up its place ◀─────────────┘
 //! ```
 //!
-//! What a node believes of the leader decides only how long it waits: a node that has not heard of the leader's end
-//! asks all the same, and no node that asks in vain is in the way of others.
+//! A master's view of the leader only affects how long it waits. It campaigns even if it has not noticed the
+//! leader's failure, and a failed campaign never blocks other masters.
 
 #[cfg(test)]
 mod model;
@@ -27,32 +27,31 @@ use mezzo_types::Now;
 use crate::address::Address;
 use crate::backoff::{Backoff, Pauses};
 
-/// Campaigns without an answer, after which a place is given up: the quorum may be out of this node's reach, and in
-/// that of others.
+/// Number of unanswered campaigns after which a master moves to the end. Other masters may still reach the quorum.
 const UNANSWERED_MAX: u32 = 2;
 
-/// The wait of a first one while another leads grows up to so many times the settled one.
+/// Maximum backoff while another master leads, as a multiple of [`ContestSettings::settle`].
 const MAX_GROWTH: u32 = 16;
 
-/// How long things take.
+/// Timeouts of the ZooKeeper-ordered election.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ContestSettings {
-    /// After so long without a leader a campaign was in vain: twice the log's election timeout.
+    /// Time after which a campaign counts as unanswered: twice the log's election timeout.
     pub campaign: Duration,
-    /// How long a first one lets another lead before it asks for votes.
+    /// Initial time that the first master in the order waits before it campaigns against a known leader.
     pub settle: Duration,
 }
 
-/// A place in the order of the masters' nodes.
+/// An entry in the ordered list of masters' znodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Place {
-    /// Where that master takes connections; None if its node does not say.
+    /// The master's address, if its znode contains a valid address.
     pub address: Option<Address>,
-    /// It is this master's.
+    /// True for this master's znode.
     pub is_ours: bool,
 }
 
-/// What the log says of its leader.
+/// This node's view of raft leadership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum RaftView {
     /// No leader is known.
@@ -62,19 +61,19 @@ pub enum RaftView {
     Campaigning,
     /// This node leads.
     Leading,
-    /// Another one does.
+    /// Another node leads.
     Following,
 }
 
-/// What happened.
+/// An input to the state machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Input {
-    /// The order of the nodes; None while it is not known.
+    /// The order of the znodes, if known.
     Order(Option<Vec<Place>>),
     Raft(RaftView),
 }
 
-/// What is to be done.
+/// An action for the caller to perform.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Effect {
     Campaign,
@@ -83,13 +82,13 @@ pub(crate) enum Effect {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// It is not this node's turn, or it leads.
+    /// This node is not first, or is already the leader.
     Idle,
-    /// It is this node's turn from then on.
+    /// This node is first and will campaign at the given time.
     Waiting { until_mono_ns: u64 },
-    /// Votes were asked for. `is_under_way`: the log has begun to.
+    /// A campaign was requested. `is_under_way` is set once raft has started it.
     Asking { until_mono_ns: u64, is_under_way: bool },
-    /// The place is given up; if it is still ours by then, it starts anew.
+    /// This node is giving up its position. It starts over if it is still first at the given time.
     Leaving { until_mono_ns: u64 },
 }
 
@@ -98,7 +97,7 @@ enum State {
 pub(crate) struct Contest {
     settings: ContestSettings,
     backoff: Backoff,
-    /// Our place and how many there are; None if not known or if there is none of ours.
+    /// Our position and the number of znodes, if the order is known and includes us.
     place: Option<(usize, usize)>,
     raft: RaftView,
     state: State,
@@ -139,7 +138,7 @@ impl Contest {
         self.decide(now);
     }
 
-    /// When [`handle_timeout`](Self::handle_timeout) is due, on the monotonic clock.
+    /// Returns the monotonic time at which [`handle_timeout`](Self::handle_timeout) is due.
     pub fn poll_timeout(&self) -> Option<u64> {
         match self.state {
             State::Idle => None,
@@ -153,15 +152,15 @@ impl Contest {
         self.effect.take()
     }
 
-    /// What the log says of a campaign that was asked for.
+    /// Tracks the progress of a requested campaign.
     fn note_campaign(&mut self, now: Now, view: RaftView) {
         let State::Asking { is_under_way, .. } = &mut self.state else { return };
         match view {
             RaftView::Campaigning => *is_under_way = true,
             RaftView::Leading => {}
-            // A majority refused, or another one won.
+            // A majority rejected us, or another node won.
             RaftView::Leaderless | RaftView::Following if *is_under_way => self.give_up_place(now),
-            // Another one won meanwhile.
+            // Another node won before our campaign started.
             RaftView::Following if self.raft != view => self.state = State::Idle,
             RaftView::Leaderless | RaftView::Following => {}
         }
@@ -198,7 +197,7 @@ impl Contest {
         }
     }
 
-    /// It is our turn: at once if nobody leads.
+    /// Schedules a campaign: immediately if there is no leader, otherwise after a backoff.
     fn wait(&mut self, now: Now) {
         if self.raft == RaftView::Leaderless {
             return self.ask(now);
@@ -214,7 +213,7 @@ impl Contest {
 
     fn give_up_place(&mut self, now: Now) {
         self.unanswered = 0;
-        // The only contender has nobody to give it up for.
+        // A sole contender keeps its position.
         if self.place.is_some_and(|(_, of)| of > 1) {
             self.effect = Some(Effect::GiveUpPlace);
         }
@@ -248,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_campaigns_and_the_others_wait() {
+    fn only_first_contender_campaigns() {
         let mut contest = contest();
         assert_eq!(after(&mut contest, 0, order(1, 3)), None);
         assert_eq!(contest.poll_timeout(), None);
@@ -259,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_refused_gives_up_its_place() {
+    fn rejected_candidate_gives_up_position() {
         let mut contest = contest();
         after(&mut contest, 0, order(0, 3));
         after(&mut contest, 1, Input::Raft(RaftView::Campaigning));
@@ -270,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_not_answered_tries_twice() {
+    fn unanswered_candidate_tries_twice() {
         let mut contest = contest();
         after(&mut contest, 0, order(0, 3));
         contest.handle_timeout(at_ms(1999));
@@ -282,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn the_only_contender_keeps_its_place_and_goes_on() {
+    fn sole_contender_keeps_position_and_retries() {
         let mut contest = contest();
         assert_eq!(after(&mut contest, 0, order(0, 1)), Some(Effect::Campaign));
         after(&mut contest, 1, Input::Raft(RaftView::Campaigning));
@@ -292,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_is_well_is_let_lead_for_a_while_longer_each_time() {
+    fn backs_off_while_leader_is_healthy() {
         let mut contest = contest();
         after(&mut contest, 0, Input::Raft(RaftView::Following));
         let mut waits = Vec::new();
@@ -313,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_ends_ends_the_wait() {
+    fn campaigns_immediately_when_leader_is_lost() {
         let mut contest = contest();
         after(&mut contest, 0, Input::Raft(RaftView::Following));
         assert_eq!(after(&mut contest, 1, order(0, 3)), None);
@@ -324,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn without_an_order_nobody_campaigns() {
+    fn does_not_campaign_while_order_is_unknown() {
         let mut contest = contest();
         after(&mut contest, 0, order(0, 3));
         assert_eq!(after(&mut contest, 1, Input::Order(None)), None);

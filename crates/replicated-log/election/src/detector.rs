@@ -1,4 +1,4 @@
-//! Finding the leader: who may lead, as the forms of [`Locator`] say it, and whom to try next.
+//! Leader detection: resolves a [`Locator`] to candidate masters and chooses which to try next.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::net::SocketAddr;
@@ -19,25 +19,25 @@ use crate::zookeeper::{Sighting, Sightings};
 #[cfg(feature = "zookeeper")]
 use crate::zookeeper_url::ZooKeeperUrl;
 
-/// A file with addresses is short; of another one no more than this is read.
+/// Maximum number of bytes read from an address file.
 const MAX_FILE_BYTES: u64 = 64 << 10;
 
-/// How long the first answer of an ensemble is awaited.
+/// Timeout for ZooKeeper's first response.
 #[cfg(feature = "zookeeper")]
 const FIRST_LOOK: Duration = Duration::from_secs(10);
 
-/// An ensemble that names another leader than the one a client is connected to is believed after so long. Meanwhile a
-/// leader that lost its node puts it back in front, and a connection to a dead one breaks by itself.
+/// Time for which ZooKeeper must name a different leader before a connected client switches. Meanwhile a live
+/// leader can restore its lost znode, and a connection to a dead leader breaks by itself.
 const SETTLE: Duration = Duration::from_secs(1);
 
-/// How masters are looked for.
+/// Settings for finding masters.
 #[derive(Debug, Clone)]
 pub struct DetectorSettings {
-    /// The port of addresses that have none.
+    /// The port for addresses without a port.
     pub default_port: u16,
-    /// Of the session in which `zk://` is watched. A client has no node there, so only the ensemble's books depend on it.
+    /// Timeout of the ZooKeeper session. Clients own no znodes, so this affects only ZooKeeper's bookkeeping.
     pub session_timeout: Duration,
-    /// Asked for SRV records; empty: those of `/etc/resolv.conf`.
+    /// Name servers for SRV lookups. If empty, `/etc/resolv.conf` is used.
     pub name_servers: Vec<SocketAddr>,
 }
 
@@ -51,8 +51,8 @@ impl Default for DetectorSettings {
     }
 }
 
-/// Knows who may lead. Clones share what is behind it: an ensemble is watched once, from the first question on, for as
-/// long as any of them is there.
+/// Finds candidates for the leading master. Clones share one ZooKeeper watch, which starts with the first query
+/// and ends with the last clone.
 #[derive(Debug, Clone)]
 pub struct Detector {
     inner: Arc<Inner>,
@@ -64,27 +64,27 @@ struct Inner {
     settings: DetectorSettings,
     #[cfg(feature = "dns")]
     resolver: crate::dns::Resolver,
-    /// Of the ensemble that was asked last: a file may name another one at any time.
+    /// The watch on the most recently used ZooKeeper URL. An address file may name a different URL at any time.
     #[cfg(feature = "zookeeper")]
     watched: Mutex<Option<(ZooKeeperUrl, Sightings)>>,
-    /// The last good answer of name servers, which may be away when the leader is.
+    /// The last successful SRV result. DNS may fail at the same time as the leader.
     #[cfg(feature = "dns")]
     last_srv: Mutex<Vec<Address>>,
 }
 
 impl Detector {
-    /// Reads any of the forms, with the default settings.
+    /// Parses a [`Locator`] and uses the default settings.
     ///
     /// # Errors
-    /// As [`Locator::parse`].
+    /// See [`Locator::parse`].
     pub fn parse(text: &str) -> Result<Self, LocatorError> {
         Self::with_settings(text, DetectorSettings::default())
     }
 
-    /// Reads any of the forms.
+    /// Parses a [`Locator`] and uses the given settings.
     ///
     /// # Errors
-    /// As [`Locator::parse`].
+    /// See [`Locator::parse`].
     pub fn with_settings(text: &str, settings: DetectorSettings) -> Result<Self, LocatorError> {
         let locator = Locator::parse(text, settings.default_port)?;
         Ok(Detector {
@@ -101,16 +101,16 @@ impl Detector {
         })
     }
 
-    /// Where masters are looked for.
+    /// Returns the source of master addresses.
     pub fn locator(&self) -> &Locator {
         &self.inner.locator
     }
 
-    /// Who may lead, the likeliest first; never empty. Files are read and names looked up at each call; an ensemble's
-    /// answer is the present one, or the last one while it cannot be asked. Within a tokio runtime only. Cancel-safe.
+    /// Returns at least one candidate, the most likely leader first. Each call reads files and resolves names
+    /// again. While ZooKeeper is unreachable, its last result is used. Requires a tokio runtime. Cancel-safe.
     ///
     /// # Errors
-    /// [`DetectError`]: the file, the name servers or the ensemble do not say.
+    /// The file, DNS or ZooKeeper provides no address.
     pub async fn candidates(&self) -> Result<Vec<Address>, DetectError> {
         match &self.inner.locator {
             Locator::File(path) => match self.inner.read(path).await? {
@@ -121,15 +121,15 @@ impl Detector {
         }
     }
 
-    /// The leader, once an ensemble names another one than `known`. Of other forms there is no news: it waits for ever.
-    /// Within a tokio runtime only. Cancel-safe.
+    /// Waits until ZooKeeper names a leader other than `known`, and returns it. Never returns for other
+    /// locators. Requires a tokio runtime. Cancel-safe.
     pub async fn leader_other_than(&self, known: Option<&Address>) -> Address {
         #[cfg(feature = "zookeeper")]
         {
             if let Locator::ZooKeeper(url) = &self.inner.locator {
                 return self.inner.sightings(url).await.leader_other_than(known).await;
             }
-            // Of a file's ensemble there is news since it was asked first.
+            // A ZooKeeper URL from a file is watched only after the first query.
             let watched = self.inner.watched.lock().await.clone();
             if let Some((_, mut sightings)) = watched {
                 return sightings.leader_other_than(known).await;
@@ -140,8 +140,8 @@ impl Detector {
         std::future::pending().await
     }
 
-    /// Waits until an ensemble names another leader than `current`, and has done so for a second. `doubted`, which has
-    /// said that it does not lead, is not believed: ZooKeeper may be behind for long, or out of the leader's reach.
+    /// Waits until ZooKeeper has named a leader other than `current` for one second. Ignores `doubted`, a
+    /// master that denied being the leader: ZooKeeper may be stale, or unreachable for the real leader.
     /// Cancel-safe.
     pub async fn moved(&self, current: Option<&Address>, doubted: Option<&Address>) -> Address {
         loop {
@@ -151,7 +151,7 @@ impl Detector {
                 continue;
             }
             tokio::time::sleep(SETTLE).await;
-            // Level-triggered: what is the case now counts, whatever has been in between.
+            // Only the current value matters, not changes during the sleep.
             let still = self.leader_other_than(current);
             if let Ok(now) = tokio::time::timeout(Duration::ZERO, still).await
                 && now == leader
@@ -161,7 +161,7 @@ impl Detector {
         }
     }
 
-    /// A search among the candidates, with pauses of its own.
+    /// Starts a search for the leader, with its own backoff.
     pub fn hunt(&self, pauses: Pauses) -> Hunt {
         Hunt {
             detector: self.clone(),
@@ -190,7 +190,7 @@ impl Inner {
             Locator::ZooKeeper(url) => self.announced(url).await,
             #[cfg(not(feature = "zookeeper"))]
             Locator::ZooKeeper(_) => Err(DetectError::NotBuilt { what: "ZooKeeper" }),
-            // Its one caller has looked into the file.
+            // The only caller has already resolved files.
             Locator::File(path) => Err(DetectError::FileOfFile { path: path.clone() }),
         }
     }
@@ -245,25 +245,25 @@ impl Inner {
     }
 }
 
-/// A client's search for the leader: [`Search`] with a clock and the detector's answers.
+/// A client's search for the leader. Drives a [`Search`] with a clock and the detector's candidates.
 #[derive(Debug)]
 pub struct Hunt {
     detector: Detector,
     search: Search,
     /// The first candidate of this round.
     first: Option<Address>,
-    /// The one that was tried last.
+    /// The most recently tried candidate.
     current: Option<Address>,
-    /// The last one that did not lead. If an ensemble names it, nothing is gained by asking it again.
+    /// The last candidate that denied being the leader. Not worth switching to, even if ZooKeeper names it.
     doubted: Option<Address>,
 }
 
 impl Hunt {
-    /// Whom to try next. Waits between rounds, less long when an ensemble names another leader meanwhile. Cancel-safe:
-    /// at worst a round begins earlier or later than it would have.
+    /// Returns the next master to try. Backs off between rounds, unless ZooKeeper names a new leader.
+    /// Cancel-safe: at worst a round starts earlier or later.
     ///
     /// # Errors
-    /// The candidates are not known; call again, which waits as between rounds.
+    /// The candidates are unknown. Call again to retry with backoff.
     pub async fn next(&mut self) -> Result<Address, DetectError> {
         loop {
             match self.search.step() {
@@ -289,26 +289,26 @@ impl Hunt {
         }
     }
 
-    /// The one tried last leads.
+    /// Records that the last candidate is the leader.
     pub fn established(&mut self) {
         self.search.established();
     }
 
-    /// The one tried last does not lead; `leader`, a `host:port`, does as far as it knows.
+    /// Records that the last candidate is not the leader. `leader` is the `host:port` that it redirected to.
     pub fn refused(&mut self, leader: Option<&str>) {
         self.doubted.clone_from(&self.current);
         self.search.refused(leader.and_then(|text| Address::parse(text, MASTER_PORT).ok()));
     }
 
-    /// The connection to the one that led is lost, or it leads no more. Only one that did well (`was_good`) is a reason to
-    /// hurry: a server that takes clients and drops them would be asked without a pause.
+    /// Records that the leader disconnected or stepped down. The backoff is skipped only if the connection was
+    /// healthy (`was_good`); otherwise a server that accepts and drops clients would cause a busy loop.
     pub fn lost(&mut self, was_good: bool) {
         self.search.lost(was_good);
     }
 
-    /// As [`Detector::moved`], from the one that [`established`](Self::established) was told of, and the last one that
-    /// refused doubted. The caller gives its connection up, calls [`lost`](Self::lost), then [`refused`](Self::refused)
-    /// with the leader that this returns. Cancel-safe.
+    /// Calls [`Detector::moved`] with the current leader and the last candidate that refused. The caller should
+    /// then close its connection, call [`lost`](Self::lost), and pass the returned leader to
+    /// [`refused`](Self::refused). Cancel-safe.
     pub async fn moved(&self) -> Address {
         self.detector.moved(self.current.as_ref(), self.doubted.as_ref()).await
     }
@@ -321,7 +321,7 @@ async fn read_bounded(path: &Path) -> std::io::Result<String> {
     Ok(text)
 }
 
-/// Good enough to spread clients: the standard library seeds each `RandomState` differently.
+/// Returns a seed that is good enough for jitter: the standard library seeds each `RandomState` differently.
 fn entropy() -> [u64; 2] {
     [(); 2].map(|()| RandomState::new().build_hasher().finish())
 }
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_hunt_goes_round_and_follows_hints() {
+    async fn search_cycles_through_candidates_and_follows_hints() {
         let detector = Detector::parse("a:1,b:2").expect("a list");
         let pauses = Pauses { first: Duration::from_millis(4), longest: Duration::from_secs(1) };
         let mut hunt = detector.hunt(pauses);
@@ -382,15 +382,15 @@ mod tests {
 
     #[cfg(not(feature = "zookeeper"))]
     #[tokio::test]
-    async fn without_the_feature_it_says_so() {
+    async fn reports_missing_zookeeper_feature() {
         let error = found("zk://a/m").await.expect_err("not built");
         assert!(error.to_string().contains("without ZooKeeper"), "{error}");
     }
 
     #[cfg(feature = "zookeeper")]
     #[tokio::test]
-    async fn an_ensemble_that_is_not_there_is_named() {
-        // Bound and not listening: nobody else can answer there.
+    async fn error_names_unreachable_ensemble() {
+        // Bind without listening, so that no other process can take the port.
         let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
         socket.bind(([127, 0, 0, 1], 0).into()).expect("bound");
         let address = socket.local_addr().expect("an address");

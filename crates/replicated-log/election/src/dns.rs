@@ -1,4 +1,4 @@
-//! The targets of SRV records.
+//! Resolves DNS SRV records.
 
 use std::net::SocketAddr;
 
@@ -12,13 +12,13 @@ use tokio::sync::OnceCell;
 use crate::address::Address;
 use crate::error::DetectError;
 
-/// More masters than any quorum has; further records are not looked at.
+/// Maximum number of records used; more than any cluster has masters.
 const MAX_TARGETS: usize = 64;
 
-/// Asks the name servers of this machine, or those that it is given. Answers are kept as long as they allow.
+/// Queries the system's name servers or the configured ones. Results are cached for their TTL.
 #[derive(Debug)]
 pub(crate) struct Resolver {
-    /// Empty: those of `/etc/resolv.conf`.
+    /// The name servers to query. If empty, `/etc/resolv.conf` is used.
     name_servers: Vec<SocketAddr>,
     made: OnceCell<TokioResolver>,
 }
@@ -28,7 +28,7 @@ impl Resolver {
         Resolver { name_servers, made: OnceCell::new() }
     }
 
-    /// The targets of the name's SRV records, those of the lowest priority first, among them the heaviest first.
+    /// Returns the SRV targets of `name`, sorted by ascending priority, then by descending weight.
     pub async fn targets(&self, name: &str) -> Result<Vec<Address>, DetectError> {
         let failed =
             |source: NetError| DetectError::Srv { name: name.to_owned(), source: Box::new(source) };
@@ -76,7 +76,7 @@ impl Resolver {
     }
 }
 
-/// With a dot behind, so that the machine's search domains have no part in it.
+/// Appends a dot, so that the system's search domains do not apply.
 fn absolute(name: &str) -> String {
     format!("{}.", name.trim_end_matches('.'))
 }
@@ -94,7 +94,7 @@ mod tests {
         Name::from_ascii(text).expect("a name")
     }
 
-    /// Answers each question with these records, or that there is no such name, on a loopback port.
+    /// Starts a name server on loopback that answers every query with `records`, or with NXDOMAIN if that is empty.
     async fn name_server(records: Vec<(u16, u16, u16, &'static str)>) -> SocketAddr {
         let socket = tokio::net::UdpSocket::bind("127.0.0.1:0").await.expect("a port");
         let address = socket.local_addr().expect("an address");
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn targets_come_by_priority_and_weight() {
+    async fn sorts_targets_by_priority_and_weight() {
         let server = name_server(vec![
             (20, 0, 5050, "c.example.org."),
             (10, 1, 5051, "b.example.org."),
@@ -138,14 +138,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_name_that_does_not_exist_is_said() {
+    async fn unknown_name_is_permanent_error() {
         let error = detector(name_server(Vec::new()).await).candidates().await.expect_err("none");
         assert!(matches!(error, DetectError::NoSrv { .. }) && !error.is_temporary(), "{error:?}");
     }
 
     #[tokio::test]
-    async fn name_servers_that_do_not_answer_may_do_so_later() {
-        // Bound and never read: whatever is sent there is lost.
+    async fn unresponsive_name_server_is_temporary_error() {
+        // The socket is never read, so all queries time out.
         let silent = std::net::UdpSocket::bind("127.0.0.1:0").expect("a port");
         let error = detector(silent.local_addr().expect("an address")).candidates().await;
         let error = error.expect_err("silent");

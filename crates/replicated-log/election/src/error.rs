@@ -1,28 +1,28 @@
-//! Why it is not known whom to try.
+//! Errors of leader detection.
 
 use std::path::PathBuf;
 
 use crate::locator::LocatorError;
 
-/// The candidates are not known. Asking again may help, unless [`is_temporary`](DetectError::is_temporary) says no.
+/// Failure to find candidate masters. [`is_temporary`](DetectError::is_temporary) tells whether a retry can help.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DetectError {
-    #[error("{} cannot be read; it is to hold the address of the master", .path.display())]
+    #[error("cannot read the master address from {}", .path.display())]
     File {
         path: PathBuf,
         #[source]
         source: std::io::Error,
     },
-    #[error("{} is to hold the address of the master, and does not", .path.display())]
+    #[error("{} does not contain a valid master address", .path.display())]
     FileContent {
         path: PathBuf,
         #[source]
         source: LocatorError,
     },
-    #[error("{} names another file; a file holds host:port, srv:// or zk://", .path.display())]
+    #[error("{} names another file; it must contain host:port, srv:// or zk://", .path.display())]
     FileOfFile { path: PathBuf },
-    #[error("the name servers do not say where {name} is")]
+    #[error("could not look up the SRV records of {name}")]
     Srv {
         name: String,
         #[source]
@@ -30,17 +30,17 @@ pub enum DetectError {
     },
     #[error("{name} has no SRV record that names a host and a port")]
     NoSrv { name: String },
-    #[error("the ensemble {servers} cannot be asked who leads: {problem}")]
+    #[error("could not get the leader from ZooKeeper at {servers}: {problem}")]
     ZooKeeper { servers: String, problem: String },
     #[error("no master has announced itself at {url}")]
     NobodyAnnounced { url: String },
-    /// The feature is off.
+    /// The required Cargo feature is disabled.
     #[error("this program was built without {what}; name the masters by host:port,host:port")]
     NotBuilt { what: &'static str },
 }
 
 impl DetectError {
-    /// Whether the same question may be answered later without any change by whoever asks.
+    /// Returns whether a retry can succeed without a configuration change.
     pub fn is_temporary(&self) -> bool {
         match self {
             DetectError::Srv { .. }

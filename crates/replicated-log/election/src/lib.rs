@@ -1,18 +1,20 @@
-//! Who leads: clients find the master that does, masters announce themselves and say who may.
+//! Leader discovery: masters announce themselves, and clients find the leader.
 //!
-//! For clients (agents, frameworks, the command line), a [`Detector`] reads the forms in which `--master` says where
-//! masters are ([`Locator`]), and answers who may lead. A [`Hunt`] says whom to try next: the leader that a refusal named
-//! first, all others in turn, and at once those that remain when a leader is lost.
+//! For clients (agents, frameworks, the CLI), a [`Detector`] resolves the value of `--master` (a [`Locator`])
+//! to candidate masters. A [`Hunt`] chooses the next candidate: first the target of a redirect, then the rest
+//! in turn. After losing the leader it tries the remaining masters immediately.
 //!
-//! For masters, a [`NoticeBoard`] keeps a node in ZooKeeper by which Mesos' clients find the leader that raft elected, and
-//! a [`Contender`] lets the order of those nodes say who asks for votes. Neither elects anybody: that is the replicated
-//! log's quorum's, and a leader that has it leads without ZooKeeper.
+//! For masters, a [`NoticeBoard`] maintains a ZooKeeper node (znode) through which Mesos clients find the raft
+//! leader. A [`Contender`] uses the order of these znodes to decide which master campaigns. Only raft's quorum
+//! elects a leader, and a leader with a quorum keeps working without ZooKeeper.
 //!
-//! Map: `address`, `zookeeper_url`, `locator` (what people type); `search` (whom to try next) and `detector` (with a clock,
-//! files and the network around it), `dns`; `announcement` (a node's name and content), `board` (what a master does about its
-//! node) and `contest` (who campaigns), which do no I/O; `zookeeper` (sessions around those two), `backoff`, `error`.
+//! Modules:
+//! - `address`, `zookeeper_url`, `locator`: parsing of user input.
+//! - `search`: the order of connection attempts. `detector` and `dns` add time and I/O.
+//! - `announcement`, `board`, `contest`: znode format, znode maintenance and campaign decisions, without I/O.
+//! - `zookeeper`: the sessions that drive `board` and `contest`.
 //!
-//! Features: `zookeeper` and `dns`. Without them the forms are read, and refused when they are asked.
+//! Without the features `zookeeper` and `dns`, `zk://` and `srv://` still parse, but fail to resolve.
 
 mod address;
 #[cfg(feature = "zookeeper")]

@@ -1,4 +1,4 @@
-//! The forms in which `--master` says where masters are.
+//! Parses the value of `--master`.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -6,15 +6,15 @@ use std::path::PathBuf;
 use crate::address::{Address, BadAddress};
 use crate::zookeeper_url::{BadZooKeeperUrl, ZooKeeperUrl};
 
-/// More masters than any quorum has; a longer list is a mistake.
+/// Maximum length of an address list; more than any cluster has masters.
 const MAX_ADDRESSES: usize = 64;
 
-/// Where masters may be.
+/// A source of master addresses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Locator {
-    /// `host:port,host:port,…`: one at least.
+    /// `host:port,host:port,…`: at least one address.
     List(Vec<Address>),
-    /// `file:///path`: read anew at each attempt, it holds one of the other forms.
+    /// `file:///path`: a file that contains one of the other forms. It is read again for each attempt.
     File(PathBuf),
     /// `srv://name`: the targets of the name's SRV records.
     Srv(String),
@@ -22,14 +22,14 @@ pub enum Locator {
     ZooKeeper(ZooKeeperUrl),
 }
 
-/// A text is none of the forms.
+/// Failure to parse a [`Locator`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LocatorError {
     #[error("{text:?} is not of the form host:port")]
     Address { text: String, source: BadAddress },
     #[error("there are more than {MAX_ADDRESSES} addresses")]
     TooMany,
-    /// Without the text, in which there may be a password.
+    /// Omits the URL, which may contain a password.
     #[error("the address is not of the form zk://[user:password@]host:port,host:port,…/path")]
     ZooKeeper { source: BadZooKeeperUrl },
     #[error("the path after file:// is not absolute, as in file:///etc/mezzo/master")]
@@ -39,10 +39,10 @@ pub enum LocatorError {
 }
 
 impl Locator {
-    /// Reads any of the forms; the port of addresses without one is `default_port`.
+    /// Parses a locator. Addresses without a port use `default_port`.
     ///
     /// # Errors
-    /// The text is none of them; says which part is wrong.
+    /// The text is invalid. The error names the invalid part.
     pub fn parse(text: &str, default_port: u16) -> Result<Self, LocatorError> {
         let text = text.trim();
         if text.starts_with("zk://") {
@@ -76,7 +76,7 @@ impl Locator {
     }
 }
 
-/// As given, without the password.
+/// Formats the locator with its password hidden.
 impl fmt::Display for Locator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -90,7 +90,7 @@ impl fmt::Display for Locator {
     }
 }
 
-/// Labels of up to 63 characters with dots in between, 253 in all (RFC 1035), underscores allowed (RFC 2782).
+/// Checks for dot-separated labels of up to 63 characters, 253 in total (RFC 1035). Allows underscores (RFC 2782).
 fn is_domain_name(name: &str) -> bool {
     let label = |label: &str| {
         (1..=63).contains(&label.len())
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn one_and_several_addresses() {
+    fn parses_address_lists() {
         assert_eq!(list("a:1"), ["a:1"]);
         assert_eq!(list(" a:1, b ,http://[::1]:3/\n"), ["a:1", "b:5050", "[::1]:3"]);
         refused("a:1,,b", "it is empty");
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn files_names_and_ensembles() {
+    fn parses_file_srv_and_zookeeper_locators() {
         assert_eq!(read("file:///etc/m"), Ok(Locator::File("/etc/m".into())));
         refused("file://etc/m", "not absolute");
         assert_eq!(read("srv://_mezzo._tcp.x.org/"), Ok(Locator::Srv("_mezzo._tcp.x.org".into())));
@@ -152,7 +152,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_panics(text in "(zk://|file://|srv://)?[ -~]{0,40}") {
+        fn parsing_never_panics(text in "(zk://|file://|srv://)?[ -~]{0,40}") {
             let _ = read(&text);
         }
     }

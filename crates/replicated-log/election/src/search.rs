@@ -1,8 +1,8 @@
-//! Whom to try next, without any I/O.
+//! Chooses the next master to try, without I/O.
 //!
-//! A *round* asks each candidate once, beginning with the one that was hinted at. A round in vain is followed by a
-//! pause, a few milliseconds at first. A client whose link broke, and one that heard of a new leader, begins a round at
-//! once: masters that do not lead yet hold such a request until one does.
+//! A *round* tries each candidate once, and follows redirects (hints) first. A failed round is followed by a
+//! backoff that starts at a few milliseconds. After a disconnect or news of a new leader, a round starts
+//! immediately: masters hold such a request until a leader is elected.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,19 +10,19 @@ use std::time::Duration;
 use crate::address::Address;
 use crate::backoff::{Backoff, Pauses};
 
-/// Hints followed in one round. More go round in circles.
+/// Maximum number of hints followed per round, to end redirect loops.
 const MAX_HINTS: usize = 4;
 
-/// What to do now.
+/// The next action of a search.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Next {
-    /// Try this one, and tell how it went.
+    /// Try this address and report the result.
     Try(Address),
-    /// Ask for the candidates after so long, and hand them to [`Search::begin_round`].
+    /// Wait, then fetch the candidates and pass them to [`Search::begin_round`].
     Ask { after: Duration },
 }
 
-/// Which candidate is next, and how long to wait between rounds.
+/// Tracks the next candidate and the backoff between rounds.
 #[derive(Debug, Clone)]
 pub struct Search {
     backoff: Backoff,
@@ -31,16 +31,16 @@ pub struct Search {
     hint: Option<Address>,
     /// Candidates of this round that were not tried yet.
     waiting: VecDeque<Address>,
-    /// Those that were, the last one last.
+    /// Candidates already tried in this round, in order.
     tried: Vec<Address>,
     hints_followed: usize,
-    /// Led when last heard of: it begins the first round after its loss last.
+    /// The last known leader. After it is lost, the next round tries it last.
     established: Option<Address>,
     lost: Option<Address>,
 }
 
 impl Search {
-    /// `seed` spreads the pauses.
+    /// Creates a search. `seed` determines the jitter.
     pub fn new(pauses: Pauses, seed: [u64; 2]) -> Self {
         Search {
             backoff: Backoff::new(pauses, seed),
@@ -54,8 +54,8 @@ impl Search {
         }
     }
 
-    /// What to do now. Between two calls, [`established`](Self::established) or [`refused`](Self::refused) tell what
-    /// became of [`Next::Try`]; of one that did not answer nothing need be told.
+    /// Returns the next action. Report the result of [`Next::Try`] with [`established`](Self::established) or
+    /// [`refused`](Self::refused); an unresponsive candidate needs no report.
     pub fn step(&mut self) -> Next {
         let next = match self.hint.take() {
             Some(hint) => Some(hint),
@@ -72,8 +72,10 @@ impl Search {
         }
     }
 
-    /// The candidates, the likeliest first. After a loss the order is drawn, so that not all clients of a dead leader
-    /// ask the same master, and the lost one is last: it may be back, or lead although ZooKeeper names others.
+    /// Starts a round with `candidates`, the most likely leader first.
+    ///
+    /// After the leader is lost, the order is shuffled to spread clients over the masters. The old leader is
+    /// tried last: it may have restarted, or may still lead although ZooKeeper names another master.
     pub fn begin_round(&mut self, candidates: Vec<Address>) {
         self.tried.clear();
         self.hints_followed = 0;
@@ -93,14 +95,14 @@ impl Search {
         }
     }
 
-    /// The one tried last leads.
+    /// Records that the last candidate is the leader.
     pub fn established(&mut self) {
         self.established = self.tried.last().cloned();
         self.hint = None;
     }
 
-    /// The one that led does so no more, or cannot be reached. If it did well (`was_good`), the others are asked at once;
-    /// if not, as little is gained as from one that did not answer.
+    /// Records that the leader stepped down or disconnected. If the connection was healthy (`was_good`), a new
+    /// round starts immediately. Otherwise the master is treated as unresponsive.
     pub fn lost(&mut self, was_good: bool) {
         let lost = self.established.take();
         if was_good {
@@ -113,18 +115,17 @@ impl Search {
         }
     }
 
-    /// The one tried last does not lead; `leader` does, as far as it knows.
+    /// Records that the last candidate is not the leader. `leader` is the address that it redirected to.
     pub fn refused(&mut self, leader: Option<Address>) {
         let Some(leader) = leader else { return };
-        // A follower may not have heard yet that the leader is dead: who did not answer in this round is not asked
-        // again for a follower's word.
+        // A follower may still point to a dead leader, so ignore hints to masters already tried in this round.
         if self.hints_followed < MAX_HINTS && !self.tried.contains(&leader) {
             self.hints_followed += 1;
             self.hint = Some(leader);
         }
     }
 
-    /// There is news of the candidates: what is known of them is out of date.
+    /// Records that the candidates have changed, and ends the current round.
     pub fn news(&mut self) {
         self.waiting.clear();
         self.hint = None;
@@ -154,7 +155,7 @@ mod tests {
         Search::new(PAUSES, [1, 2])
     }
 
-    /// The addresses that are tried until the candidates are asked for, and the pause before that.
+    /// Runs a round. Returns the addresses tried and the delay before the next round.
     fn round(search: &mut Search) -> (Vec<String>, Duration) {
         let mut tried = Vec::new();
         loop {
@@ -166,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn candidates_are_tried_in_turn_and_rounds_are_apart() {
+    fn tries_candidates_in_order_with_backoff_between_rounds() {
         let mut search = search();
         assert_eq!(search.step(), Next::Ask { after: Duration::ZERO });
         for longest_ms in [4, 8, 16, 16] {
@@ -195,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn hints_that_lead_in_circles_end() {
+    fn limits_hints_per_round() {
         let mut search = search();
         search.begin_round(addresses("a"));
         for number in 0..=MAX_HINTS {
@@ -206,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_loss_the_others_are_asked_at_once_and_the_lost_one_last() {
+    fn retries_immediately_after_loss_with_old_leader_last() {
         let mut seconds = std::collections::BTreeSet::new();
         for seed in 0..20 {
             let mut search = Search::new(PAUSES, [seed, 0]);
@@ -237,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_takes_clients_and_drops_them_is_no_reason_to_hurry() {
+    fn backs_off_from_master_that_drops_clients() {
         let mut search = search();
         search.begin_round(addresses("a b"));
         search.step();
@@ -250,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_ends_may_name_the_next() {
+    fn follows_hint_from_former_leader() {
         let mut search = search();
         search.begin_round(addresses("a b c"));
         search.step();
@@ -261,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn news_end_a_round_and_its_pause() {
+    fn candidate_change_starts_new_round_immediately() {
         let mut search = search();
         search.begin_round(addresses("a b c"));
         search.step();
@@ -270,7 +271,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever happens, a round tries each address at most once and ends.
+        /// Every round ends and tries each address at most once.
         #[test]
         fn rounds_end(steps in prop::collection::vec((0u8..5, 0usize..6), 1..200)) {
             let names = ["a", "b", "c", "d", "e", "f"].map(address);

@@ -1,4 +1,4 @@
-//! `zk://[user:password@]host[:port],host[:port],…/path`, as Mesos writes it.
+//! Parses ZooKeeper URLs in Mesos' format: `zk://[user:password@]host[:port],host[:port],…/path`.
 
 use std::fmt;
 use std::io::Read;
@@ -6,20 +6,20 @@ use std::path::PathBuf;
 
 use crate::address::Address;
 
-/// The port of ZooKeeper's clients.
+/// ZooKeeper's default client port.
 const CLIENT_PORT: u16 = 2181;
 
-/// More servers than any ensemble has; a longer list is a mistake.
+/// Maximum number of servers; more than any ensemble has.
 const MAX_SERVERS: usize = 32;
 
-/// A file with a URL is short; of another one no more than this is read.
+/// Maximum number of bytes read from a file with a URL.
 const MAX_FILE_BYTES: u64 = 64 << 10;
 
-/// An ensemble, the node under which masters announce themselves, and who to be there.
+/// A ZooKeeper ensemble, the path under which masters announce themselves, and optional credentials.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ZooKeeperUrl {
     servers: Vec<Address>,
-    /// Begins with a slash, ends without one, and is not the root.
+    /// An absolute path without a trailing slash; never the root.
     path: String,
     credentials: Option<Credentials>,
 }
@@ -30,19 +30,20 @@ struct Credentials {
     password: String,
 }
 
-/// The rule that a text breaks. Fits "… is not of the form zk://…: {rule}".
+/// Reason why a URL is invalid. Completes the message "… is not of the form zk://…: {reason}".
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct BadZooKeeperUrl(pub &'static str);
 
-/// A flag does not name an ensemble.
+/// Failure to read a ZooKeeper URL from a flag.
 #[derive(Debug, thiserror::Error)]
 pub enum ZooKeeperFlagError {
     #[error(
-        "it is not of the form zk://[user:password@]host:port,host:port,…/path, nor file:///path of a file with one"
+        "must be zk://[user:password@]host:port,host:port,…/path, or file:///path of a file that \
+         contains such a URL"
     )]
     Url(#[source] BadZooKeeperUrl),
-    #[error("{} cannot be read; it is to hold zk://…/path", .path.display())]
+    #[error("cannot read the ZooKeeper URL (zk://…/path) from {}", .path.display())]
     File {
         path: PathBuf,
         #[source]
@@ -51,11 +52,11 @@ pub enum ZooKeeperFlagError {
 }
 
 impl ZooKeeperUrl {
-    /// Reads a flag: the form above, or `file:///path` of a file that holds it, which keeps a password out of the list of
-    /// processes.
+    /// Parses a flag that is a URL, or `file:///path` of a file with a URL. A file keeps the password out of
+    /// the process list.
     ///
     /// # Errors
-    /// The file cannot be read, or what the flag or the file has is no such URL.
+    /// The file cannot be read, or the URL is invalid.
     pub fn of_flag(text: &str) -> Result<Self, ZooKeeperFlagError> {
         let Some(path) = text.trim().strip_prefix("file://") else {
             return Self::parse(text).map_err(ZooKeeperFlagError::Url);
@@ -70,20 +71,20 @@ impl ZooKeeperUrl {
         Self::parse(&text).map_err(ZooKeeperFlagError::Url)
     }
 
-    /// Reads the form above. The default port is 2181; as in Mesos, the path must not be the root, and nothing in the
-    /// user or the password is decoded.
+    /// Parses a URL. The default port is 2181. As in Mesos, the path must not be the root, and the user and
+    /// password are not percent-decoded.
     ///
     /// # Errors
-    /// Which part is missing or wrong. The text is not repeated: there may be a password in it.
+    /// A part is missing or invalid. The error omits the text, which may contain a password.
     pub fn parse(text: &str) -> Result<Self, BadZooKeeperUrl> {
         let rest = text.trim().strip_prefix("zk://").ok_or(BadZooKeeperUrl("zk:// is missing"))?;
         // A password may have any character; host names and paths have no @.
         let (credentials, rest) = match rest.rsplit_once('@') {
             None => (None, rest),
             Some((pair, rest)) => {
-                let (user, password) = pair.split_once(':').ok_or(BadZooKeeperUrl(
-                    "what stands before @ is not of the form user:password",
-                ))?;
+                let (user, password) = pair
+                    .split_once(':')
+                    .ok_or(BadZooKeeperUrl("the part before @ is not of the form user:password"))?;
                 if user.is_empty() {
                     return Err(BadZooKeeperUrl("the user before @ is missing"));
                 }
@@ -114,7 +115,7 @@ impl ZooKeeperUrl {
         &self.servers
     }
 
-    /// The servers with commas in between.
+    /// Returns the servers as a comma-separated list.
     pub fn servers_text(&self) -> String {
         Vec::from_iter(self.servers.iter().map(Address::as_str)).join(",")
     }
@@ -130,7 +131,7 @@ impl ZooKeeperUrl {
         self.credentials.as_ref().map(|pair| format!("{}:{}", pair.user, pair.password))
     }
 
-    /// Whom the ensemble takes us for.
+    /// Returns the user name for authentication.
     pub(crate) fn user(&self) -> Option<&str> {
         self.credentials.as_ref().map(|pair| pair.user.as_str())
     }
@@ -151,7 +152,7 @@ fn check_path(path: &str) -> Result<String, BadZooKeeperUrl> {
     }
 }
 
-/// Without the password.
+/// Hides the password.
 impl fmt::Display for ZooKeeperUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let user = self.user().map(|user| format!("{user}:***@")).unwrap_or_default();
@@ -159,7 +160,7 @@ impl fmt::Display for ZooKeeperUrl {
     }
 }
 
-/// Without the password.
+/// Hides the password.
 impl fmt::Debug for ZooKeeperUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "ZooKeeperUrl({self})")
@@ -184,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn good_urls() {
+    fn parses_valid_urls() {
         check("zk://a/mezzo", Ok("zk://a:2181/mezzo"));
         check("zk://a:1,b,[::1]:3/x/y/", Ok("zk://a:1,b:2181,[::1]:3/x/y"));
         check("zk://me:s3@cr:et@a/m", Ok("zk://me:***@a:2181/m"));
@@ -208,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_urls_say_why_without_the_password() {
+    fn rejects_invalid_urls_without_leaking_password() {
         check("a/mezzo", Err("zk:// is missing"));
         check("zk://a", Err("the path is missing"));
         check("zk://a/", Err("the path is the root"));
@@ -225,7 +226,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_panics(text in "(zk://)?[ -~]{0,40}") {
+        fn parsing_never_panics(text in "(zk://)?[ -~]{0,40}") {
             if let Ok(url) = ZooKeeperUrl::parse(&text) {
                 prop_assert!(url.path().len() > 1 && url.path().starts_with('/'));
                 prop_assert!(!url.servers().is_empty());

@@ -1,4 +1,4 @@
-//! Keeps a stream to one node.
+//! Maintains the outgoing stream to one node.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -13,39 +13,39 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Status, Streaming};
 
 use super::hello::{hello, receive};
-use super::peers::Way;
+use super::peers::Connector;
 use super::proto::replicated_log_client::ReplicatedLogClient;
 use super::proto::{Hello, Message, message};
-use super::{FIRST_WORD, MESSAGE_BYTES};
+use super::{HANDSHAKE_TIMEOUT, MESSAGE_BYTES};
 use crate::transport::Inbox;
 
-/// Messages on their way into the connection.
+/// Number of messages buffered for the connection.
 const SENDING: usize = 16;
 
-/// Between attempts to reach a node that cannot be reached; doubled each time from the first to the last. A process that
-/// dies may still accept a connection for a moment.
+/// Initial and maximum reconnect delay; it doubles each time. The first retry is quick, because a dying process
+/// may briefly still accept connections.
 const RETRY_FIRST: Duration = Duration::from_millis(2);
 const RETRY_LAST: Duration = Duration::from_millis(128);
-/// Between attempts to reach a node that refuses to speak.
+/// Reconnect delay after a rejected handshake.
 const REFUSED_RETRY: Duration = Duration::from_secs(2);
 
 pub(super) struct Dialler {
     pub node_id: u64,
-    pub way: Way,
+    pub connector: Connector,
     pub inbox: Inbox,
     pub messages: mpsc::Receiver<Vec<u8>>,
     pub queued_bytes: Arc<AtomicUsize>,
 }
 
-/// How an attempt ended.
+/// The outcome of a connection attempt.
 enum Ended {
-    /// The process is not there, or its machine says so.
+    /// The peer's process or log is not running.
     NotThere,
-    /// It does not answer.
+    /// The peer does not respond.
     Silent,
-    /// It does not want to speak to this node, or this node not to it.
+    /// One side rejected the other.
     Refused(String),
-    /// There was a stream, and it broke.
+    /// An established stream broke.
     Broken,
     /// The log has ended.
     Closed,
@@ -57,7 +57,7 @@ impl From<Status> for Ended {
             Code::FailedPrecondition | Code::PermissionDenied | Code::Unauthenticated => {
                 Self::Refused(status.message().to_owned())
             }
-            // The process lives and says that its log does not.
+            // The process is running, but its log has stopped.
             Code::Aborted => Self::NotThere,
             _ => Self::Silent,
         }
@@ -78,7 +78,8 @@ impl Dialler {
                     was_up = true;
                     told.clear();
                     self.inbox.unreachable(self.node_id);
-                    // At once: whether it is refused is what matters. One that comes and goes is given more time each time.
+                    // Reconnect immediately, because a refusal proves that the peer is gone. Back off if the
+                    // connection flaps.
                     retry = RETRY_FIRST;
                     if begin.elapsed() < RETRY_LAST {
                         self.wait(shaky).await;
@@ -100,7 +101,11 @@ impl Dialler {
                 }
                 Ended::Refused(reason) => {
                     if reason != told {
-                        tracing::warn!(node = self.node_id, reason, "a node is not spoken to");
+                        tracing::warn!(
+                            node = self.node_id,
+                            reason,
+                            "the connection to a node was rejected"
+                        );
                         told = reason;
                     }
                     self.wait(REFUSED_RETRY).await;
@@ -109,7 +114,7 @@ impl Dialler {
         }
     }
 
-    /// Waits, and drops what was meant for the node meanwhile: it would be late.
+    /// Sleeps, and meanwhile discards messages for the node, which would be stale.
     async fn wait(&mut self, time: Duration) {
         let late = tokio::time::sleep(time);
         tokio::pin!(late);
@@ -131,7 +136,7 @@ impl Dialler {
     }
 
     async fn attempt(&mut self) -> Ended {
-        let channel = match tokio::time::timeout(FIRST_WORD, (self.way)()).await {
+        let channel = match tokio::time::timeout(HANDSHAKE_TIMEOUT, (self.connector)()).await {
             Err(_) => return Ended::Silent,
             Ok(Err(error)) => return connect_error(&error),
             Ok(Ok(channel)) => channel,
@@ -146,7 +151,7 @@ impl Dialler {
             let welcome = answers.message().await?;
             Ok::<_, Status>((answers, welcome))
         };
-        let (answers, welcome) = match tokio::time::timeout(FIRST_WORD, opening).await {
+        let (answers, welcome) = match tokio::time::timeout(HANDSHAKE_TIMEOUT, opening).await {
             Err(_) | Ok(Ok((_, None))) => return Ended::Silent,
             Ok(Err(status)) => return status.into(),
             Ok(Ok((answers, Some(welcome)))) => (answers, welcome),
@@ -157,7 +162,8 @@ impl Dialler {
         self.speak(is_introduced, welcome, answers, sending).await
     }
 
-    /// Sends what there is to send until the stream ends. `is_introduced` tells whether the other side knows this node's group.
+    /// Forwards messages until the stream ends. `is_introduced` is true if the peer already has this node's
+    /// group id.
     async fn speak(
         &mut self,
         mut is_introduced: bool,
@@ -171,7 +177,8 @@ impl Dialler {
         let mut next = None;
         loop {
             tokio::select! {
-                // Cancel-safe: a stream. The other side greets anew when it has learnt its group; its end is the end of both.
+                // Cancel-safe. The peer sends another hello when it learns its group id. If its side ends, the
+                // stream is over.
                 answer = answers.message() => match answer {
                     Ok(Some(hello)) => {
                         if let Err(reason) = receive(&self.inbox, &hello) {
@@ -182,7 +189,7 @@ impl Dialler {
                     Err(status) if status.code() == Code::FailedPrecondition => return status.into(),
                     Ok(None) | Err(_) => return Ended::Broken,
                 },
-                // Cancel-safe: the future stays. What was let in without being known is looked at again.
+                // Cancel-safe: the future is pinned. Check the peer again now that the group id is known.
                 () = &mut founded, if !is_introduced && next.is_none() => {
                     is_introduced = true;
                     if let Err(reason) = receive(&self.inbox, &welcome) {
@@ -190,13 +197,13 @@ impl Dialler {
                     }
                     next = Some(greeting(&self.inbox, self.node_id));
                 }
-                // Cancel-safe: a message is taken or it stays.
+                // Cancel-safe: `recv` loses no message.
                 message = self.messages.recv(), if next.is_none() => {
                     let Some(message) = message else { return Ended::Closed };
                     self.taken(&message);
                     next = Some(Message { part: Some(message::Part::Raft(Bytes::from(message))) });
                 }
-                // Cancel-safe: what is to be sent stays until there is a place for it.
+                // Cancel-safe: the message stays in `next` until there is capacity.
                 place = sending.reserve(), if next.is_some() => match (place, next.take()) {
                     (Ok(place), Some(next)) => place.send(next),
                     _ => return Ended::Broken,
@@ -206,7 +213,7 @@ impl Dialler {
     }
 }
 
-/// With what the other node's server may want to see.
+/// Builds a request with the configured `Authorization` header.
 pub(super) fn request<S>(inbox: &Inbox, stream: S) -> Request<S> {
     let mut request = Request::new(stream);
     if let Some(value) = &inbox.config.authorization {
@@ -219,7 +226,7 @@ fn greeting(inbox: &Inbox, to: u64) -> Message {
     Message { part: Some(message::Part::Hello(hello(inbox, to))) }
 }
 
-/// Tells from a failure to connect how the attempt ended.
+/// Classifies a connection error.
 fn connect_error(error: &(dyn std::error::Error + 'static)) -> Ended {
     let mut cause = Some(error);
     while let Some(error) = cause {
@@ -227,7 +234,7 @@ fn connect_error(error: &(dyn std::error::Error + 'static)) -> Ended {
             return match error.kind() {
                 // No process listens there.
                 ErrorKind::ConnectionRefused => Ended::NotThere,
-                // This node may not talk to who does.
+                // The listener is not trusted.
                 ErrorKind::PermissionDenied => Ended::Refused(error.to_string()),
                 _ => Ended::Silent,
             };

@@ -1,4 +1,4 @@
-//! Who may speak to whom.
+//! The handshake between nodes.
 
 use bytes::Bytes;
 
@@ -6,10 +6,10 @@ use super::proto::Hello;
 use crate::config::{FoundingTag, GroupId};
 use crate::transport::Inbox;
 
-/// Raised when nodes of before and after could not understand each other.
+/// Protocol version. Increase it for incompatible changes.
 const PROTOCOL: u32 = 2;
 
-/// What a node tells `to` of itself.
+/// Returns this node's handshake message for node `to`.
 pub(super) fn hello(inbox: &Inbox, to: u64) -> Hello {
     let Own { node_id, group, founding } = Own::of(inbox);
     Hello {
@@ -23,7 +23,7 @@ pub(super) fn hello(inbox: &Inbox, to: u64) -> Hello {
     }
 }
 
-/// What others are compared with.
+/// This node's identity, against which peers are checked.
 #[derive(Debug, Clone, Copy)]
 struct Own {
     node_id: u64,
@@ -36,26 +36,27 @@ impl Own {
         Self { node_id: inbox.node_id(), group: inbox.group(), founding: inbox.founding }
     }
 
-    /// Whether the node that said `hello` is one to speak to; if not, why, and what to do.
+    /// Checks that the sender of `hello` is a compatible peer. The error gives the reason and the remedy.
     fn check(&self, hello: &Hello) -> Result<(), String> {
         let Hello { protocol, group, from, to, founding, .. } = hello;
         let own = self.node_id;
         if *protocol != PROTOCOL {
             return Err(format!(
-                "node {from} speaks version {protocol} of the log's protocol, node {own} version {PROTOCOL}; run one release on all nodes"
+                "node {from} uses version {protocol} of the log's protocol, but node {own} uses \
+                 version {PROTOCOL}; run one release on all nodes"
             ));
         }
         if *to != own || *from == own {
             return Err(format!(
-                "node {from} wants to speak to node {to}, and this is node {own}; see the nodes' numbers and addresses"
+                "node {from} tried to reach node {to}, but this is node {own}; check the nodes' ids and addresses"
             ));
         }
         let group = known(group).map_err(|bytes| {
-            format!("node {from} names its group with {bytes} bytes; run one release on all nodes")
+            format!("node {from} sent a group id of {bytes} bytes; run one release on all nodes")
         })?;
         let founding = known(founding).map_err(|bytes| {
             format!(
-                "node {from} tells its founding with {bytes} bytes; run one release on all nodes"
+                "node {from} sent a founding tag of {bytes} bytes; run one release on all nodes"
             )
         })?;
         match (group.map(GroupId), self.group) {
@@ -63,11 +64,13 @@ impl Own {
                 "node {from} belongs to group {theirs}, node {own} to group {ours}: one of them has another cluster's data; start it with its own, or with an empty directory"
             )),
             (Some(_), Some(_)) => Ok(()),
-            // Until both know their group, those who founded it tell them apart. Whoever has founded nothing has nothing that
-            // could be mixed up.
+            // Until both nodes know their group id, compare the founders. A joining node has no data that could
+            // be mixed up.
             _ => match (founding.map(FoundingTag), self.founding) {
                 (Some(theirs), Some(ours)) if theirs != ours => Err(format!(
-                    "node {from} and node {own} were told of different founders: see the addresses of the nodes at both; a node with another cluster's data needs its own, or an empty directory"
+                    "node {from} and node {own} were configured with different founders: check the \
+                     node addresses on both; if a node has another cluster's data, start it with its \
+                     own data or an empty directory"
                 )),
                 _ => Ok(()),
             },
@@ -75,7 +78,8 @@ impl Own {
     }
 }
 
-/// Whether the node that said `hello` is one to speak to, and one that it was before; if not, why, and what to do.
+/// Checks a peer's handshake, and rejects a known member that has lost its log. The error gives the reason and
+/// the remedy.
 pub(super) fn receive(inbox: &Inbox, hello: &Hello) -> Result<(), String> {
     Own::of(inbox).check(hello)?;
     let from = hello.from;
@@ -85,16 +89,16 @@ pub(super) fn receive(inbox: &Inbox, hello: &Hello) -> Result<(), String> {
     if !hello.group.is_empty() {
         inbox.meet(from, &hello.life);
     } else if inbox.has_met(from) && !inbox.has_met_in(from, &hello.life) {
-        // A process that was met may have said this before it learnt its group: its streams overtake each other.
+        // A known process is exempt: its streams can be reordered, so its hello may predate learning the group id.
         return Err(format!(
-            "node {from} was in this group and has lost its log, and with it its votes; let it join anew, with an empty directory \
-             and a number of its own"
+            "node {from} was in this group but has lost its log and its votes; let it join again with \
+             an empty directory and a new id"
         ));
     }
     Ok(())
 }
 
-/// Bytes that are there whole, or not at all; else how many there are.
+/// Parses an optional field of `N` bytes. The error is the actual length.
 fn known<const N: usize>(bytes: &Bytes) -> Result<Option<[u8; N]>, usize> {
     match <[u8; N]>::try_from(&bytes[..]) {
         Ok(bytes) => Ok(Some(bytes)),
@@ -120,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn another_clusters_node_is_refused_and_a_fresh_one_is_not() {
+    fn rejects_node_of_other_cluster_and_accepts_new_node() {
         assert_eq!(refusal(&hello(&[7; 16], &[]), Some(7), None), "");
         assert_eq!(refusal(&hello(&[], &[]), Some(7), Some(1)), "");
         assert_eq!(refusal(&hello(&[7; 16], &[]), None, None), "");
@@ -136,11 +140,11 @@ mod tests {
     }
 
     #[test]
-    fn founders_that_were_told_of_others_are_refused_until_the_group_is_known() {
+    fn rejects_different_founders_until_group_is_known() {
         for group in [None, Some(7)] {
             assert!(refusal(&hello(&[], &[1; 32]), group, Some(2)).contains("different founders"));
             assert_eq!(refusal(&hello(&[], &[2; 32]), group, Some(2)), "");
-            // A node that joins was told of nobody.
+            // A joining node has no founders.
             assert_eq!(refusal(&hello(&[], &[]), group, Some(2)), "");
             assert_eq!(refusal(&hello(&[], &[1; 32]), group, None), "");
         }

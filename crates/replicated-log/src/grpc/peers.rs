@@ -1,4 +1,4 @@
-//! Dialling the other nodes.
+//! Outgoing connections to the other nodes.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,7 +15,7 @@ use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint, Error};
 
-use super::FIRST_WORD;
+use super::HANDSHAKE_TIMEOUT;
 use super::dialler::{Dialler, request};
 use super::hello::hello;
 use super::proto::replicated_log_client::ReplicatedLogClient;
@@ -23,16 +23,17 @@ use super::proto::{StateFrame, state_frame};
 use crate::error::StateError;
 use crate::transport::{Inbox, StateSink, Transport};
 
-/// Messages that may wait for one node, by number and bytes. Raft repeats what is dropped.
+/// Maximum number of queued messages per node, and of their bytes. Raft resends dropped messages.
 const QUEUED: usize = 1024;
 const QUEUED_BYTES: usize = 64 << 20;
 
-/// Frames of a state that may wait for the network.
+/// Maximum number of queued snapshot frames.
 const FRAMES: usize = 4;
 
-/// A machine that is gone without a word is noticed within twice this; its leader's silence is noticed before.
+/// Keepalive interval and timeout. A dead machine is detected within twice this time; the election timeout
+/// detects a dead leader sooner.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
-/// The other nodes, each with a connection of its own. Clones share them; the last one to go closes them.
+/// The connections to the other nodes. Clones share them, and dropping the last clone closes them.
 #[derive(Clone)]
 pub struct Peers {
     shared: Arc<Shared>,
@@ -51,21 +52,21 @@ struct Shared {
     peers: Mutex<BTreeMap<u64, Peer>>,
 }
 
-/// Connects to a node, or says why not.
+/// A connection attempt in progress.
 pub type Connecting = Pin<Box<dyn Future<Output = Result<Channel, Error>> + Send>>;
 
-/// Connects to the node that is at an endpoint.
+/// Connects to an endpoint.
 type Connect = dyn Fn(Endpoint) -> Connecting + Send + Sync;
 
 /// Connects to one node.
-pub(super) type Way = Arc<dyn Fn() -> Connecting + Send + Sync>;
+pub(super) type Connector = Arc<dyn Fn() -> Connecting + Send + Sync>;
 
 struct Peer {
-    way: Way,
+    connector: Connector,
     queue: mpsc::Sender<Vec<u8>>,
     queued_bytes: Arc<AtomicUsize>,
     dialling: JoinHandle<()>,
-    /// A state on its way.
+    /// The snapshot transfer in progress.
     sending: Option<JoinHandle<()>>,
 }
 
@@ -79,14 +80,14 @@ impl Drop for Peer {
 }
 
 impl Peers {
-    /// Dials from tasks of `runtime`. Messages go into `inbox`'s log; nodes are named with [`Peers::set`].
+    /// Creates the transport for `inbox`'s log, with tasks on `runtime`. Add nodes with [`Peers::set`].
     pub fn new(inbox: Inbox, runtime: Handle) -> Self {
         Self::connecting_by(inbox, runtime, |endpoint| {
             Box::pin(async move { endpoint.connect().await })
         })
     }
 
-    /// The same, for nodes that are not to be trusted before something was checked.
+    /// Like [`Peers::new`], with a custom `connect` function that can verify the peer.
     pub fn connecting_by(
         inbox: Inbox,
         runtime: Handle,
@@ -96,15 +97,15 @@ impl Peers {
         Self { shared: Arc::new(Shared { inbox, connect, runtime, peers: Mutex::default() }) }
     }
 
-    /// Node `node_id` is reached through `endpoint` from now on.
+    /// Sets the endpoint of node `node_id`.
     pub fn set(&self, node_id: u64, endpoint: Endpoint) {
         self.set_by(node_id, move || endpoint.clone());
     }
 
-    /// The same, with an endpoint that is made anew for each connection: what it shows to the other node may have changed.
+    /// Like [`Peers::set`], but builds the endpoint for each connection, so that it uses the current certificates.
     pub fn set_by(&self, node_id: u64, endpoint: impl Fn() -> Endpoint + Send + Sync + 'static) {
         let connect = Arc::clone(&self.shared.connect);
-        let way: Way = Arc::new(move || {
+        let connector: Connector = Arc::new(move || {
             let endpoint = endpoint()
                 .http2_keep_alive_interval(KEEP_ALIVE)
                 .keep_alive_timeout(KEEP_ALIVE)
@@ -119,16 +120,17 @@ impl Peers {
         let queued_bytes = Arc::new(AtomicUsize::new(0));
         let dialler = Dialler {
             node_id,
-            way: Arc::clone(&way),
+            connector: Arc::clone(&connector),
             inbox: self.shared.inbox.clone(),
             messages,
             queued_bytes: Arc::clone(&queued_bytes),
         };
         let dialling = self.shared.runtime.spawn(dialler.run());
-        self.peers().insert(node_id, Peer { way, queue, queued_bytes, dialling, sending: None });
+        self.peers()
+            .insert(node_id, Peer { connector, queue, queued_bytes, dialling, sending: None });
     }
 
-    /// Node `node_id` is not spoken to any more.
+    /// Disconnects from node `node_id` and forgets it.
     pub fn remove(&self, node_id: u64) {
         self.peers().remove(&node_id);
     }
@@ -153,15 +155,15 @@ impl Transport for Peers {
     fn open_state(&self, to: u64) -> Option<Box<dyn StateSink>> {
         let mut peers = self.peers();
         let peer = peers.get_mut(&to)?;
-        let connecting = (peer.way)();
+        let connecting = (peer.connector)();
         let (frames, receiver) = mpsc::channel(FRAMES);
         let (told, outcome) = oneshot::channel();
         let inbox = self.shared.inbox.clone();
         let sending = self.shared.runtime.spawn(async move {
-            // Whoever asked may have gone away.
+            // The sink may have been dropped.
             let _ = told.send(send_state(connecting, &inbox, to, receiver).await);
         });
-        // Raft asks for one at a time; an older one is of an older lead.
+        // Raft requests one transfer at a time, so an older transfer belongs to an earlier term.
         if let Some(older) = peer.sending.replace(sending) {
             older.abort();
         }
@@ -169,7 +171,7 @@ impl Transport for Peers {
     }
 }
 
-/// Sends what comes through `frames`; the connection is one of its own, so that messages do not wait behind frames.
+/// Sends snapshot frames on a dedicated connection, so that they do not delay raft messages.
 async fn send_state(
     connecting: Connecting,
     inbox: &Inbox,
@@ -177,7 +179,7 @@ async fn send_state(
     frames: mpsc::Receiver<StateFrame>,
 ) -> Result<(), StateError> {
     let sending = async {
-        let connecting = tokio::time::timeout(FIRST_WORD, connecting);
+        let connecting = tokio::time::timeout(HANDSHAKE_TIMEOUT, connecting);
         let Ok(Ok(channel)) = connecting.await else { return Err(StateError::Ended) };
         let mut client = ReplicatedLogClient::new(channel);
         let first = StateFrame { part: Some(state_frame::Part::Hello(hello(inbox, to))) };
@@ -188,9 +190,9 @@ async fn send_state(
         }
     };
     tokio::select! {
-        // Neither is used again.
+        // Cancellation is safe: neither future is resumed.
         sent = sending => sent,
-        // The end of the log waits for its senders.
+        // Abort on shutdown, because the log waits for its snapshot threads.
         () = inbox.ended() => Err(StateError::Ended),
     }
 }
@@ -214,7 +216,7 @@ impl StateSink for Sink {
 }
 
 impl Sink {
-    /// Why no more frames are taken.
+    /// Returns the error that ended the transfer.
     fn outcome(&mut self) -> Result<(), StateError> {
         match self.outcome.try_recv() {
             Ok(Err(error)) => Err(error),

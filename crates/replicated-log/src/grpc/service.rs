@@ -1,4 +1,4 @@
-//! Being dialled.
+//! Incoming streams from other nodes.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -10,47 +10,47 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::hello::{hello, receive};
-use super::lives::{Lives, Voice};
+use super::incarnations::{Incarnations, StreamPermit};
 use super::proto::replicated_log_server::{ReplicatedLog, ReplicatedLogServer};
 use super::proto::{Hello, Message, StateFrame, StateTaken, message, state_frame};
-use super::{FIRST_WORD, MESSAGE_BYTES};
+use super::{HANDSHAKE_TIMEOUT, MESSAGE_BYTES};
 use crate::error::StateError;
 use crate::transport::{Inbox, StateInbox};
 
-/// The gRPC service of a log, for a server of the caller's.
+/// Returns the log's gRPC service, to add to the caller's server.
 pub fn service(inbox: Inbox) -> ReplicatedLogServer<impl ReplicatedLog> {
-    ReplicatedLogServer::new(Service { inbox, lives: Lives::default() })
+    ReplicatedLogServer::new(Service { inbox, incarnations: Incarnations::default() })
         .max_decoding_message_size(MESSAGE_BYTES)
 }
 
-/// Between two frames of a state.
-const STATE_PATIENCE: Duration = Duration::from_secs(30);
+/// Timeout between two snapshot frames.
+const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Answers that may wait: a greeting, another one once the group is known, and why the stream ends.
+/// Capacity of the response channel. Fits a hello, a second hello once the group id is known, and a final error.
 const ANSWERS: usize = 4;
 
-/// The process lives, its log does not.
+/// Error text for a process whose log has stopped.
 const LOG_ENDED: &str = "the log has ended";
 
 struct Service {
     inbox: Inbox,
-    lives: Lives,
+    incarnations: Incarnations,
 }
 
 impl Service {
-    /// Checks who speaks; what both sides say of themselves.
+    /// Performs the handshake. Returns the caller's hello and this node's hello.
     async fn greet<M>(
         &self,
         incoming: &mut Streaming<M>,
         hello_of: impl FnOnce(M) -> Option<Hello>,
     ) -> Result<(Hello, Hello), Status> {
-        // A caller that is silent must not hold on to the stream.
-        let first = tokio::time::timeout(FIRST_WORD, incoming.message())
+        // A silent caller must not keep the stream open.
+        let first = tokio::time::timeout(HANDSHAKE_TIMEOUT, incoming.message())
             .await
-            .map_err(|_| Status::deadline_exceeded("the first message does not come"))??;
+            .map_err(|_| Status::deadline_exceeded("timed out waiting for the first message"))??;
         let said = first
             .and_then(hello_of)
-            .ok_or_else(|| Status::invalid_argument("the first message is no hello"))?;
+            .ok_or_else(|| Status::invalid_argument("the first message must be a hello"))?;
         if !self.inbox.is_running() {
             return Err(Status::aborted(LOG_ENDED));
         }
@@ -70,18 +70,18 @@ fn refused(from: u64, reason: String) -> Status {
     Status::failed_precondition(reason)
 }
 
-/// Hands the caller's messages to the log until either ends, or another process speaks as that node; an error is told to the
-/// caller.
+/// Passes the caller's messages to the log until the stream ends, the log stops, or another process takes over
+/// the node id. A returned error is sent to the caller.
 async fn listen(
     inbox: &Inbox,
     mut said: Hello,
     welcome: Hello,
-    mut voice: Voice,
+    mut permit: StreamPermit,
     mut incoming: Streaming<Message>,
     answers: &mpsc::Sender<Result<Hello, Status>>,
 ) -> Result<(), Status> {
     let mut is_introduced = !welcome.group.is_empty();
-    // There is room for all that is ever said.
+    // The channel has room for all responses.
     let _ = answers.try_send(Ok(welcome));
     let (ended, founded) = (inbox.ended(), inbox.founded());
     tokio::pin!(ended, founded);
@@ -89,17 +89,17 @@ async fn listen(
         let next = tokio::select! {
             // Cancel-safe: a stream.
             next = incoming.next() => next,
-            // Cancel-safe: the future stays. Who was let in without being known is looked at again.
+            // Cancel-safe: the future is pinned. Check the caller again now that the group id is known.
             () = &mut founded, if !is_introduced => {
                 is_introduced = true;
                 check(inbox, &said)?;
                 let _ = answers.try_send(Ok(hello(inbox, said.from)));
                 continue;
             }
-            // Cancel-safe: the future stays.
+            // Cancel-safe: the future is pinned.
             () = &mut ended => return Ok(()),
-            // Cancel-safe: a look at a value. If it lives, it comes back.
-            () = voice.replaced() => return Ok(()),
+            // Cancel-safe. If the replaced process is still alive, it reconnects.
+            () = permit.replaced() => return Ok(()),
         };
         match next {
             Some(Ok(Message { part: Some(message::Part::Raft(message)) })) => {
@@ -107,10 +107,10 @@ async fn listen(
                     return Ok(());
                 }
             }
-            // It has learnt its group.
+            // The caller has learned its group id.
             Some(Ok(Message { part: Some(message::Part::Hello(hello)) })) => {
                 if hello.from != said.from {
-                    return Err(Status::invalid_argument("the caller has become another node"));
+                    return Err(Status::invalid_argument("the caller changed its node id"));
                 }
                 check(inbox, &hello)?;
                 said = hello;
@@ -134,12 +134,12 @@ impl ReplicatedLog for Service {
             _ => None,
         });
         let (said, welcome) = greeted.await?;
-        let voice = self.lives.admit(&said).map_err(|reason| refused(said.from, reason))?;
+        let permit = self.incarnations.admit(&said).map_err(|reason| refused(said.from, reason))?;
         let (answers, receiver) = mpsc::channel(ANSWERS);
         let inbox = self.inbox.clone();
         tokio::spawn(async move {
-            // Ends with the caller's stream or with the log; either ends the answer, which tells the caller.
-            let listening = listen(&inbox, said, welcome, voice, incoming, &answers);
+            // When this task ends, the response stream closes, which notifies the caller.
+            let listening = listen(&inbox, said, welcome, permit, incoming, &answers);
             if let Err(status) = listening.await {
                 let _ = answers.try_send(Err(status));
             }
@@ -159,10 +159,10 @@ impl ReplicatedLog for Service {
         greeted.await?;
         let mut state = None;
         loop {
-            // A sender that hangs must not keep others from sending theirs.
-            let next = tokio::time::timeout(STATE_PATIENCE, incoming.message())
+            // A hung sender must not block transfers from other nodes.
+            let next = tokio::time::timeout(FRAME_TIMEOUT, incoming.message())
                 .await
-                .map_err(|_| Status::deadline_exceeded("the state does not go on"))??;
+                .map_err(|_| Status::deadline_exceeded("the snapshot transfer stalled"))??;
             let Some(next) = next else { break };
             let Some(state_frame::Part::Frame(frame)) = next.part else { break };
             let inbox = self.inbox.clone();
@@ -180,7 +180,7 @@ impl ReplicatedLog for Service {
             }
             state = Some(begun);
         }
-        Err(Status::invalid_argument("the state ended before its end"))
+        Err(Status::invalid_argument("the snapshot is incomplete"))
     }
 }
 
@@ -190,7 +190,7 @@ fn add(mut state: StateInbox, frame: &[u8]) -> Result<(StateInbox, bool), StateE
 }
 
 fn refusal(error: &StateError) -> Status {
-    tracing::warn!(error = %error, source = ?std::error::Error::source(error), "a state was not taken");
+    tracing::warn!(error = %error, source = ?std::error::Error::source(error), "rejected a snapshot");
     Status::failed_precondition(error.to_string())
 }
 
@@ -208,7 +208,7 @@ mod tests {
 
     const STATE: &str = "state";
 
-    /// A founder who hears nobody, served over loopback, and what is said to it.
+    /// An isolated founder that is served on loopback, and a client for it.
     struct Stage {
         _dir: TempDir,
         log: Log,
@@ -233,7 +233,7 @@ mod tests {
             Self { _dir: dir, log, _events: events, client: ReplicatedLogClient::new(channel) }
         }
 
-        /// Says hello; returns the way to say more, and the answers.
+        /// Opens a stream with `hello`. Returns the sender for further messages, and the responses.
         async fn greet(
             &mut self,
             hello: Hello,
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn streams_are_greeted_anew_when_the_group_is_known() {
+    async fn repeats_handshake_once_group_is_known() {
         let mut stage = Stage::new().await;
         let (_fresh, mut to_fresh) =
             stage.greet(Hello { from: 3, ..said(&[]) }).await.expect("let in");
@@ -273,14 +273,14 @@ mod tests {
         let refused = to_other.message().await.expect_err("refused");
         assert_eq!(refused.code(), Code::FailedPrecondition);
         assert!(refused.message().contains("another cluster's data"), "{refused}");
-        // The caller learns later where it belongs.
+        // The caller learns its group id later.
         let learnt = Message { part: Some(message::Part::Hello(said(&[9; 16]))) };
         same.send(learnt).await.expect("open");
         let refused = to_same.message().await.expect_err("refused");
         assert!(refused.message().contains("another cluster's data"), "{refused}");
     }
 
-    /// Also after this node has started again: it is written down.
+    /// Known members are persisted, so this also holds after a restart.
     #[tokio::test]
     async fn a_node_that_has_lost_its_log_is_refused() {
         let mut stage = Stage::new().await;
@@ -293,7 +293,7 @@ mod tests {
         }
         let refused = stage.greet(said(&[])).await.expect_err("refused");
         assert!(refused.message().contains("has lost its log"), "{refused}");
-        // What the process that was met said before it knew its group may come late.
+        // A known process's hello from before it learned its group id may arrive late.
         let life = Bytes::from_static(&[1; 16]);
         let living = |group: &[u8], life: &Bytes| Hello { life: life.clone(), ..said(group) };
         stage.greet(living(&[7; 16], &life)).await.expect("a member");
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_consumers_tell_is_kept_within_limits() {
+    async fn stores_peer_metadata_within_limits() {
         let mut stage = Stage::new().await;
         let heard = stage.log.heard();
         let telling = |about: &[u8]| Hello { about: Bytes::copy_from_slice(about), ..said(&[]) };
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_caller_that_says_nothing_is_not_waited_for() {
+    async fn silent_caller_times_out() {
         let mut stage = Stage::new().await;
         let (_silent, receiver) = mpsc::channel(1);
         let refused = stage.client.messages(ReceiverStream::new(receiver)).await;

@@ -1,4 +1,4 @@
-//! When a node asks for votes, and whom it takes for its leader.
+//! Elections and leader tracking.
 
 use raft::eraftpb::{Message, MessageType};
 
@@ -6,12 +6,12 @@ use super::{Node, raft_failed};
 use crate::config::Campaigns;
 use crate::error::LogError;
 
-/// Part of the election timeout that a node gives another one which asked for its vote first.
+/// A node that requested our vote first gets a head start of the election timeout divided by this number.
 const PATIENCE: usize = 50;
 
 impl Node {
-    /// Asks for votes, unless this node leads or has no vote. A group of one wins at once; the term is new and is synced
-    /// before anything is answered. To be called after a [`Node::drive`].
+    /// Starts an election, unless this node is the leader or not a voter. A sole voter wins immediately; its
+    /// new term is synced before any response. Call [`Node::drive`] first.
     pub fn campaign(&mut self) -> Result<(), LogError> {
         self.settle_writes()?;
         if self.raw.raft.promotable() {
@@ -21,23 +21,21 @@ impl Node {
         Ok(())
     }
 
-    /// Forgets the leader, whose connection broke and cannot be made again, and campaigns after `ticks` ticks (at least one)
-    /// unless a leader shows up before. The caller draws `ticks` so that two nodes that notice at the same moment do not
-    /// take each other's votes.
+    /// Forgets a leader whose process is gone, and campaigns after `ticks` ticks (at least one) unless a leader
+    /// appears. The caller staggers `ticks` to avoid split votes.
     ///
-    /// Without this, pre-vote and check-quorum would wait out the lease: a node that has heard of a leader within the
-    /// election timeout ignores requests for votes. Raft 0.7 holds a node to that lease as long as it knows a leader
-    /// (`leader_id`); so that is what is forgotten, here and at every node that notices the same.
+    /// With pre-vote and check-quorum, a node ignores vote requests for an election timeout after hearing from
+    /// a leader. Raft 0.7 enforces this lease only while `leader_id` is set, so every node that notices the
+    /// failure clears it.
     ///
-    /// It is safe. The lease only keeps a single node that hears nothing from disturbing a leader that the others hear;
-    /// nothing rests on it, since reads ask a majority and trust no clock. One leader per term rests on each node voting once
-    /// per term, and that what is committed stays rests on voting only for logs that are as complete as one's own; term,
-    /// vote and log are untouched here. In the term of the forgotten leader itself nobody else can win: a majority has
-    /// voted for it. If it is alive after all, its next message makes this node its follower again, and a pre-vote that
-    /// came to nothing has changed no term.
+    /// This is safe. The lease only stops an isolated node from disrupting a healthy leader; reads use a
+    /// quorum, not the lease. Raft's safety depends on voting once per term and only for up-to-date logs, and
+    /// this function leaves term, vote and log unchanged. No other node can win the old leader's term, because
+    /// a majority has already voted. If the leader is still alive, its next message makes this node follow it
+    /// again, and a failed pre-vote changes no term.
     ///
-    /// Another node may have noticed before this one, and have been ignored: it is answered now, and goes first. The answer
-    /// leaves with the next [`Node::drive`].
+    /// If another node noticed first and its pre-vote request was ignored, that node gets a head start. The
+    /// next [`Node::drive`] sends the response.
     pub fn forget_leader(&mut self, ticks: usize) {
         if self.is_leader() {
             return;
@@ -48,14 +46,14 @@ impl Node {
         self.election.hurry(ticks + patience);
         if let Some(request) = ignored {
             let from = request.from;
-            // What raft thinks of it, it tells the one who asked.
+            // Raft reports the outcome to the candidate.
             let _ = self.raw.step(request);
             self.stepped(from);
         }
     }
 
-    /// Keeps a question for this node's vote that raft is about to ignore, because this node has heard of a leader; until that
-    /// is heard again.
+    /// Saves a pre-vote request that raft will ignore because this node has a leader. The leader's next message
+    /// discards it.
     pub(super) fn note_ignored(&mut self, message: &Message) {
         match MessageType::from_i32(message.msg_type) {
             Some(MessageType::MsgRequestPreVote) if self.leader().is_some() => {
@@ -66,7 +64,8 @@ impl Node {
         }
     }
 
-    /// How many others with a vote are to campaign before this node when the leader is lost: whoever has a lower number.
+    /// Returns the number of voters that campaign before this node if the leader is lost: the followers with a
+    /// lower id.
     pub fn turn(&self) -> u32 {
         let (own, leader) = (self.config.node_id, self.leader());
         let voters = &self.raw.store().members().voters;
@@ -79,17 +78,17 @@ impl Node {
         (leader != raft::INVALID_ID).then_some(leader)
     }
 
-    /// Whether a campaign is due that [`Node::forget_leader`] asked for.
+    /// Returns whether [`Node::forget_leader`] has scheduled a campaign.
     pub fn is_hurried(&self) -> bool {
         self.election.is_hurried()
     }
 
-    /// A number of ticks from 1 to `limit`, from the seed.
+    /// Returns a seeded random number of ticks from 1 to `limit`.
     pub fn draw(&mut self, limit: usize) -> usize {
         self.election.draw_below(limit) + 1
     }
 
-    /// One tick of the clock.
+    /// Advances the clock by one tick.
     pub fn tick(&mut self) -> Result<(), LogError> {
         self.raw.tick();
         self.raw.mut_store().transfers.tick();
@@ -103,14 +102,14 @@ impl Node {
             self.election.draw();
             match self.config.campaigns {
                 Campaigns::OnItsOwn => self.campaign()?,
-                // The consumer hears that nobody leads, and others may win this node's vote.
+                // Forget the leader, so that the consumer is notified and this node can vote for another candidate.
                 Campaigns::WhenAsked => self.raw.raft.leader_id = raft::INVALID_ID,
             }
         }
         Ok(())
     }
 
-    /// Ticks until one of them does something, if nothing else happens; `None`: never.
+    /// Returns the number of ticks until the next timeout, if any.
     pub fn due_ticks(&self) -> Option<usize> {
         let raft = &self.raw.raft;
         if self.is_leader() {
@@ -122,7 +121,7 @@ impl Node {
         if raft.promotable() {
             return Some(self.election.due_ticks(raft.election_elapsed));
         }
-        // A learner may have got its vote without knowing it yet, and must not hold on to a leader that is silent.
+        // A learner may have been promoted without knowing it, so its lease on a silent leader must expire.
         let lease = raft.election_timeout().saturating_sub(raft.election_elapsed);
         (self.leader().is_some() && lease > 0).then_some(lease)
     }

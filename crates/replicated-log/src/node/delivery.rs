@@ -1,4 +1,4 @@
-//! What the consumer is told.
+//! Delivers events to the consumer.
 
 use raft::StateRole;
 use raft::eraftpb::{Entry, EntryType};
@@ -52,7 +52,7 @@ impl Node {
             {
                 self.raw.mut_store().set_group(group).map_err(LogError::Write)?;
             }
-            // Raft makes an empty entry of a change that came too early.
+            // Raft replaces a membership change with an empty entry while another change is pending.
             if let Some(token) = token {
                 let reason = DropReason::ChangeUnderWay;
                 emit(Effect::Tell(LogEvent::Dropped { token, reason }));
@@ -61,13 +61,13 @@ impl Node {
         Ok(())
     }
 
-    /// The first leader of a new group of several gives it its id, through the log.
+    /// Proposes the group id if this node is the first leader of a new multi-node group.
     pub(super) fn found_group(&mut self) {
         if self.group().is_some() || self.leading.is_none() || self.founding == self.leading {
             return;
         }
         let group = self.config.group_if_founded;
-        // Refused while the lead is handed over, it is tried again.
+        // This fails during a leadership transfer and is retried later.
         if self.raw.propose(group.0.to_vec(), Vec::new()).is_ok() {
             self.founding = self.leading;
         }

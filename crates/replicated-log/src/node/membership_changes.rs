@@ -1,7 +1,7 @@
-//! How a node changes the members of its group, one at a time.
+//! Membership changes, made one at a time.
 //!
-//! A change is an entry. It takes effect at each node when that node delivers it, and is on the disk, with the commit
-//! index that it rests on, before the node sends anything to or as the new group.
+//! A change is a log entry that takes effect on each node when that node delivers it. The node syncs the new
+//! membership and the commit index before it sends any message under that membership.
 
 use prost_raft::Message as _;
 use raft::ProgressState;
@@ -15,11 +15,11 @@ use crate::event::{DropReason, LogEvent};
 use crate::fault::step;
 use crate::membership::{Change, is_member, sorted};
 
-/// A learner has caught up if it lacks no more than this many entries: less than a second of a busy log.
+/// Maximum lag, in entries, of a learner that counts as caught up. Less than a second on a busy log.
 const CAUGHT_UP_ENTRIES: u64 = 1000;
 
 impl Node {
-    /// Proposes a change, or answers why it cannot be made. [`LogEvent::Members`] tells when it is.
+    /// Proposes a change, or emits the reason for rejecting it. [`LogEvent::Members`] reports success.
     pub fn propose_change(&mut self, token: u64, change: Change, emit: Emit<'_>) {
         if let Some(reason) = self.change_refusal(change) {
             return emit(Effect::Tell(LogEvent::Dropped { token, reason }));
@@ -36,7 +36,8 @@ impl Node {
         if let Some(reason) = self.refusal() {
             return Some(reason);
         }
-        // Raft would make an empty entry of it. At the start of a term this also waits for what earlier leaders have left.
+        // Raft would replace the change with an empty entry. A new leader also waits here for entries of
+        // earlier terms.
         if self.raw.raft.has_pending_conf() {
             return Some(DropReason::ChangeUnderWay);
         }
@@ -48,7 +49,7 @@ impl Node {
             Change::AddLearner(node_id) if is_member(members, node_id) => {
                 Some(DropReason::AlreadyMember)
             }
-            // Zero is raft's nobody.
+            // Zero is raft's invalid id.
             Change::AddLearner(0) => Some(DropReason::NoMember),
             Change::AddLearner(_) => (members.voters.len() + members.learners.len() >= MAX_MEMBERS)
                 .then_some(DropReason::TooManyMembers),
@@ -71,19 +72,19 @@ impl Node {
         }
     }
 
-    /// A change is committed. Called between raft's rounds.
+    /// Applies a committed membership change. Called between rounds.
     pub(super) fn change_members(
         &mut self,
         entry: &Entry,
         token: Option<u64>,
         emit: Emit<'_>,
     ) -> Result<(), LogError> {
-        // In a replay, or with a state that was newer than its own index: it is in effect already.
+        // The change is already applied: this is a replay, or a snapshot's membership was newer than its index.
         if entry.index <= self.raw.store().conf_index() {
             return Ok(());
         }
         let undecodable = |error: prost_raft::DecodeError| LogError::Raft {
-            what: format!("entry {} is no change of the members: {error}", entry.index),
+            what: format!("entry {} is not a valid membership change: {error}", entry.index),
         };
         let applied = if entry.entry_type() == EntryType::EntryConfChange {
             let change = ConfChange::decode(entry.data.as_slice()).map_err(undecodable)?;
@@ -96,7 +97,7 @@ impl Node {
         step("members.changing");
         self.raw.mut_store().set_members(members, entry.index).map_err(LogError::Write)?;
         step("members.changed");
-        // Another leader has proposed to take this node out, and this one got to commit it.
+        // A leader can commit its own removal if a previous leader proposed it.
         let is_out = !is_member(self.raw.store().members(), self.config().node_id);
         if is_out && self.is_leader() {
             let term = self.raw.raft.term;

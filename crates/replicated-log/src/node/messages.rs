@@ -1,4 +1,4 @@
-//! What other nodes send, and what of it raft gets to see.
+//! Validates messages from other nodes before raft processes them.
 
 use prost_raft::Message as _;
 use raft::eraftpb::{Message, MessageType};
@@ -11,8 +11,8 @@ use crate::records;
 use crate::storage::LogStorage;
 
 impl Node {
-    /// Takes a message of another node, which `sender` has brought if the network knows that. An error says why it was not
-    /// taken; the log goes on.
+    /// Processes a message from another node. `sender` is that node's id according to the transport, if known.
+    /// An error rejects only this message.
     pub fn step(
         &mut self,
         sender: Option<u64>,
@@ -32,13 +32,13 @@ impl Node {
             return Err(MessageError::Misattributed { from, sender });
         }
         let unexpected = MessageError::Unexpected { kind: message.msg_type, from };
-        // What raft takes for its own has no term. Proposals, reads and handing over the lead are asked of the leader by its
-        // own consumer only, and a snapshot comes with its state, through `restore`.
+        // Raft treats messages without a term as local. Proposals, reads and leadership transfers come only
+        // from the local consumer, and snapshots only through `restore`.
         if message.term == 0 || from == raft::INVALID_ID || from == node_id {
             return Err(unexpected);
         }
         match MessageType::from_i32(message.msg_type) {
-            // One of an earlier term's leader is answered by raft, with the term.
+            // Appends from an earlier term go to raft, which replies with the current term.
             Some(MessageType::MsgAppend)
                 if self.raw.store().members().voters.is_empty()
                     && message.term >= self.raw.raft.term =>
@@ -70,14 +70,14 @@ impl Node {
         self.stepped(from);
         match stepped {
             Err(raft::Error::StepPeerNotFound) => Err(MessageError::Stranger { from }),
-            // Raft has said all it has to say about the others.
+            // Other errors need no further handling.
             _ => Ok(()),
         }
     }
 
     pub(super) fn stepped(&mut self, from: u64) {
         self.election.note_term(self.raw.raft.term);
-        // Late rejections may take 0.7 back below what a follower has confirmed (raft-rs#555).
+        // In raft 0.7, late rejections can move `next_idx` below the follower's matched index (raft-rs#555).
         if let Some(progress) = self.raw.raft.mut_prs().get_mut(from) {
             progress.next_idx = progress.next_idx.max(progress.matched + 1);
             let matched = progress.matched;
@@ -85,8 +85,8 @@ impl Node {
         }
     }
 
-    /// A node that is in no group yet cannot make sense of entries: the members that a group began with are in none of
-    /// them. It asks for the state instead, which names the members.
+    /// Requests a snapshot. A joining node cannot start from entries, because only a snapshot lists the
+    /// founding members.
     fn ask_for_state(&mut self, append: &Message, emit: Emit<'_>) {
         let mut answer = Message {
             to: append.from,
@@ -101,21 +101,21 @@ impl Node {
         emit(Effect::Send { to: append.from, message: answer.encode_to_vec() });
     }
 
-    /// A message to `to` was lost for certain: raft goes back to what that node has confirmed.
+    /// Reports a lost message to `to`, so that raft resends from that node's matched index.
     pub fn unreachable(&mut self, to: u64) {
         self.raw.report_unreachable(to);
     }
 }
 
-/// Terms that a message may be ahead of this node. Raft counts them without looking for an overflow, and a term is for ever.
+/// Maximum number of terms that a message may be ahead. Raft does not check for overflow, and terms never decrease.
 const TERMS_AHEAD: u64 = 1 << 32;
 
-/// Why raft 0.7 would panic over a message, or believe something that cannot be. Another node of the group sends no such
-/// thing, unless this node or that one has lost its log.
+/// Returns the reason why a message would panic raft 0.7 or corrupt its state, if any. Members send such
+/// messages only if the sender or the receiver has lost its log.
 fn fault_of(message: &Message, raft: &raft::Raft<LogStorage>) -> Option<&'static str> {
     let last = raft.raft_log.last_index();
     if message.term > raft.term.saturating_add(TERMS_AHEAD) {
-        return Some("its term is far beyond all that this group has had");
+        return Some("its term is far beyond this group's term");
     }
     match MessageType::from_i32(message.msg_type) {
         Some(MessageType::MsgAppend) => {
@@ -124,7 +124,7 @@ fn fault_of(message: &Message, raft: &raft::Raft<LogStorage>) -> Option<&'static
                 if Some(entry.index) != before.0.checked_add(1)
                     || !(before.1..=message.term).contains(&entry.term)
                 {
-                    return Some("its entries do not follow each other");
+                    return Some("its entries are not consecutive");
                 }
                 before = (entry.index, entry.term);
             }
@@ -141,9 +141,9 @@ fn fault_of(message: &Message, raft: &raft::Raft<LogStorage>) -> Option<&'static
             (!message.reject && message.term >= raft.term && message.index > last)
                 .then_some("it has entries that this node has not sent")
         }
-        // Raft would have it campaign at once, and wants everything on the disk when it wins.
+        // Raft would campaign immediately, and requires the whole log to be persisted when it wins.
         Some(MessageType::MsgTimeoutNow) => (raft.raft_log.persisted < last)
-            .then_some("it hands over the lead before this node has confirmed all of the log"),
+            .then_some("it transfers leadership before this node has persisted the whole log"),
         _ => None,
     }
 }

@@ -1,4 +1,4 @@
-//! What this node's consumer asks to be appended, and handing the lead over.
+//! Proposals and leadership transfer.
 
 use raft::eraftpb::{Entry, Message, MessageType};
 
@@ -7,20 +7,20 @@ use crate::effect::{Effect, Emit};
 use crate::event::{DropReason, LogEvent};
 use crate::queue::Proposal;
 
-/// What a leader may have appended that a majority has not confirmed, in bytes and in proposals. Beyond that, proposals are
-/// dropped: with a majority out of reach, a leader stops being one within an election timeout or two.
+/// Maximum uncommitted bytes and proposals on a leader; further proposals are dropped. A leader without a
+/// majority steps down within two election timeouts.
 pub(super) const UNCOMMITTED_BYTES: u64 = 128 << 20;
 const UNCOMMITTED_PROPOSALS: usize = 1 << 18;
 
 impl Node {
-    /// As [`Node::propose_all`], for one.
+    /// Like [`Node::propose_all`], for a single proposal.
     #[cfg(test)]
     pub fn propose(&mut self, proposal: Proposal, emit: Emit<'_>) {
         self.propose_all(vec![proposal], emit);
     }
 
-    /// Appends proposals, or answers that they cannot be. [`Node::drive`] makes them durable and delivers them. They go to the
-    /// other nodes together, in as few messages as their size allows.
+    /// Appends proposals, or emits `Dropped` for them. [`Node::drive`] persists and delivers them. They are
+    /// replicated in as few messages as their size allows.
     pub fn propose_all(&mut self, proposals: Vec<Proposal>, emit: Emit<'_>) {
         if proposals.is_empty() {
             return;
@@ -32,7 +32,7 @@ impl Node {
             tokens.push(token);
             message.entries.push(Entry { data: payload, ..Entry::default() });
         }
-        // Raft would forward a proposal to a leader it knows of, and its outcome would be lost from sight.
+        // On a follower, raft would forward the proposal to the leader, and its outcome could not be tracked.
         let refusal = self.refusal().or_else(|| {
             let fits = self.pending.len() + tokens.len() <= UNCOMMITTED_PROPOSALS;
             (!fits || self.raw.raft.step(message).is_err()).then_some(DropReason::Full)
@@ -50,7 +50,7 @@ impl Node {
         }
     }
 
-    /// A node that was taken out of the group hears no more of what it has appended before.
+    /// Reports pending proposals as uncertain if this node was removed, because it will never learn their outcome.
     pub(super) fn abandon_proposals(&mut self, emit: Emit<'_>) {
         if self.told_removed {
             for token in self.pending.forget_to(u64::MAX) {
@@ -59,7 +59,7 @@ impl Node {
         }
     }
 
-    /// Why nothing can be appended here now, if so.
+    /// Returns the reason why this node cannot accept proposals now, if any.
     pub(super) fn refusal(&self) -> Option<DropReason> {
         if !self.is_leader() {
             Some(DropReason::NotLeader)
@@ -70,8 +70,8 @@ impl Node {
         }
     }
 
-    /// Hands the lead to `node_id`, a voter. It has it when this node is told so ([`LogEvent::NotLeader`]); within an election
-    /// timeout or not at all. Proposals are dropped meanwhile.
+    /// Transfers leadership to the voter `node_id`. [`LogEvent::NotLeader`] reports success. The transfer is
+    /// aborted after an election timeout; proposals are dropped in the meantime.
     pub fn transfer_leader(&mut self, node_id: u64) -> Result<(), DropReason> {
         if let Some(reason) = self.refusal() {
             return Err(reason);

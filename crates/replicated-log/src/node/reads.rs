@@ -1,5 +1,5 @@
-//! Linearizable reads: the leader notes its commit index, has a majority confirm that it still leads, and answers when
-//! everything up to that index has been delivered (raft's read index; no leases, so no clocks are trusted).
+//! Linearizable reads with raft's read index. The leader records its commit index, confirms its leadership with
+//! a majority, and responds once that index is delivered. No leases are used, so reads do not depend on clocks.
 
 use std::collections::VecDeque;
 
@@ -7,24 +7,25 @@ use super::Node;
 use crate::effect::{Effect, Emit};
 use crate::event::{DropReason, LogEvent};
 
-/// Reads that may be under way. Each costs a few dozen bytes.
+/// Maximum number of pending reads. Each takes a few dozen bytes.
 pub(crate) const MAX_READS: usize = 65_536;
 
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
-    /// Not asked about yet: they share the next question.
+    /// Tokens of reads that will share the next read index request.
     waiting: Vec<u64>,
-    /// Asked about, and not confirmed: number of the question and tokens.
+    /// Unconfirmed read index requests: request number and tokens.
     asked: VecDeque<(u64, Vec<u64>)>,
-    /// Confirmed, and not delivered up to the index yet.
+    /// Confirmed reads that wait for delivery: read index and tokens.
     confirmed: VecDeque<(u64, Vec<u64>)>,
-    /// Number of the last question. Raft tells answers apart by it within a term, and no node leads twice in one.
+    /// Number of the last request. It only has to be unique within a term, and a node never leads twice in one
+    /// term.
     questions: u64,
     count: usize,
 }
 
 impl Reads {
-    /// Whether there was room.
+    /// Queues a read. Returns `false` if the queue is full.
     pub fn add(&mut self, token: u64) -> bool {
         if self.count >= MAX_READS {
             return false;
@@ -34,8 +35,8 @@ impl Reads {
         true
     }
 
-    /// The context of a question about all that wait, if any do. A read must not join an earlier question: what was
-    /// committed meanwhile would be missing from its answer.
+    /// Starts a read index request for the waiting reads, if any, and returns its context. A read must not join
+    /// an earlier request, or it could miss entries committed since.
     pub fn ask(&mut self) -> Option<Vec<u8>> {
         if self.waiting.is_empty() {
             return None;
@@ -45,7 +46,7 @@ impl Reads {
         Some(self.questions.to_be_bytes().to_vec())
     }
 
-    /// A majority has answered the question with this context.
+    /// Records that a majority has confirmed the request with this context.
     pub fn confirm(&mut self, context: &[u8], index: u64) {
         let asked = |question: &u64| context == question.to_be_bytes();
         let found = self.asked.iter().position(|(question, _)| asked(question));
@@ -54,7 +55,7 @@ impl Reads {
         }
     }
 
-    /// Index and tokens of reads that can be answered when everything up to `delivered` has been.
+    /// Pops the next confirmed reads if their index is at most `delivered`. Returns the index and tokens.
     pub fn answer(&mut self, delivered: u64) -> Option<(u64, Vec<u64>)> {
         if self.confirmed.front()?.0 > delivered {
             return None;
@@ -64,7 +65,7 @@ impl Reads {
         Some((index, tokens))
     }
 
-    /// The lead is lost: those that are not confirmed never will be. What is confirmed stays so.
+    /// Removes and returns the unconfirmed reads after leadership is lost. Confirmed reads remain valid.
     pub fn abandon(&mut self) -> Vec<u64> {
         let asked = self.asked.drain(..).flat_map(|(_, tokens)| tokens);
         let tokens: Vec<u64> = asked.chain(self.waiting.drain(..)).collect();
@@ -88,7 +89,7 @@ impl Node {
         emit(Effect::Tell(LogEvent::Dropped { token, reason }));
     }
 
-    /// Answers reads of a lead that is over.
+    /// Drops unconfirmed reads from a term that this node no longer leads.
     pub(super) fn abandon_reads(&mut self, emit: Emit<'_>) {
         if self.is_leader() && self.raw.raft.term == self.reads_term {
             return;
@@ -99,7 +100,7 @@ impl Node {
     }
 
     pub(super) fn ask_reads(&mut self) {
-        // Before a leader has committed in its term, raft would drop the question.
+        // Raft drops read index requests until the leader has committed in its term.
         if self.leading == Some(self.raw.raft.term)
             && self.reads_term == self.raw.raft.term
             && self.is_leader()
@@ -126,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_read_never_joins_an_earlier_question() {
+    fn read_never_joins_earlier_request() {
         let mut reads = Reads::default();
         assert!(reads.add(1) && reads.add(2));
         let first = reads.ask().expect("two wait");

@@ -1,20 +1,19 @@
-//! How much of the log is kept.
+//! Log compaction policy.
 
 use mezzo_store::WriteError;
 
 use super::Node;
 
-/// While a state is on its way to a follower, the entries that it will need next are kept up to this many times
-/// [`Config::retain_bytes`].
+/// Multiple of [`Config::retain_bytes`] up to which entries are kept for a follower that is receiving a snapshot.
 const RETAIN_FOR_TRANSFERS: u64 = 4;
 
-/// What a group of one keeps at most. Nobody else reads its log, and what is dropped this soon the store never writes into a table.
+/// Maximum log size of a single-node group. No follower needs old entries, and entries deleted this early never
+/// reach an SST file.
 const RETAIN_ALONE: u64 = 256 << 10;
 
 impl Node {
-    /// The consumer has applied up to `index` and has written so into the store; entries up to there are dropped
-    /// once all kept ones take more than the configured size. A group of one drops all of them; in a larger one, the newer
-    /// half stays for followers that are a little behind.
+    /// Records the consumer's stored applied index, and compacts the log if it exceeds the configured size. A
+    /// single-node group drops all applied entries; a larger group keeps the newer half for lagging followers.
     pub fn applied(&mut self, index: u64) -> Result<(), WriteError> {
         self.applied = self.applied.max(index.min(self.raw.raft.raft_log.applied));
         let storage = self.raw.store();

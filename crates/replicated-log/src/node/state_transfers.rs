@@ -1,4 +1,4 @@
-//! States on their way: one that has arrived takes the place of this node's, and those that this node sends.
+//! Installs received snapshots and tracks sent snapshots.
 
 use raft::Ready;
 use raft::SnapshotStatus;
@@ -13,9 +13,9 @@ use crate::membership::is_member;
 use crate::spool::Spool;
 
 impl Node {
-    /// Takes over a state that has arrived whole, if raft still wants it.
+    /// Installs a fully received snapshot, if raft still needs it.
     pub fn restore(&mut self, state: Spool, emit: Emit<'_>) -> Result<(), LogError> {
-        // Nothing of before may share a round with it.
+        // Finish earlier work first: the snapshot needs its own round.
         self.drive(emit)?;
         let header = state.header().clone();
         let Recipient { to, from, term } = header.recipient;
@@ -32,17 +32,17 @@ impl Node {
             && self.group().is_none_or(|group| group == header.group);
         if is_fit {
             self.arrived = Some(state);
-            // A refused one is like a lost one.
+            // A rejected snapshot is treated as lost.
             let _ = self.raw.step(message);
             self.stepped(from);
         }
         let outcome = self.drive(emit);
-        // Raft had no use for it: the file goes.
+        // If raft did not use the snapshot, this frees its file.
         self.arrived = None;
         outcome
     }
 
-    /// The sending of a state to `to` has ended.
+    /// Reports the outcome of sending a snapshot.
     pub fn state_sent(&mut self, recipient: Recipient, is_whole: bool) {
         let Recipient { to, term, .. } = recipient;
         if !self.raw.mut_store().transfers.end(to, term, is_whole) {
@@ -52,9 +52,9 @@ impl Node {
         self.raw.report_snapshot(to, status);
     }
 
-    /// Puts an arrived state in the place of everything.
+    /// Replaces the state and the log with the received snapshot.
     pub(super) fn install(&mut self, ready: &Ready, emit: Emit<'_>) -> Result<(), LogError> {
-        assert!(ready.entries().is_empty(), "entries came in one round with a state");
+        assert!(ready.entries().is_empty(), "entries came in the same round as a snapshot");
         let metadata = ready.snapshot().metadata.clone().unwrap_or_default();
         let state = self.arrived.take().ok_or_else(|| LogError::Raft {
             what: format!("a snapshot at entry {} came without its state", metadata.index),
@@ -64,7 +64,7 @@ impl Node {
         emit(Effect::Tell(LogEvent::Restoring { hold }));
         wait().map_err(|()| LogError::StateHeld)?;
         let store = self.raw.store().store().clone();
-        // The consumer's last writes may wait for the disk; what is deleted has to be there.
+        // Flush the consumer's buffered writes, so that the range deletions cover them.
         store.write_and_sync(mezzo_store::Batch::new()).map_err(LogError::Write)?;
         step("state.released");
         step("state.synced");
@@ -90,7 +90,7 @@ impl Node {
         Ok(())
     }
 
-    /// Forgets transfers to nodes that are no members any more, or that a leader began that this node no longer is.
+    /// Forgets transfers to removed nodes, and transfers from a term that this node no longer leads.
     pub(super) fn forget_transfers(&mut self) {
         let (leads, term) = (self.is_leader(), self.raw.raft.term);
         let members = self.raw.store().members().clone();

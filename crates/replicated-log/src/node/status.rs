@@ -1,4 +1,4 @@
-//! Where the node stands.
+//! The node's status report.
 
 use raft::{ProgressState, StateRole};
 
@@ -35,7 +35,7 @@ impl Node {
         }
     }
 
-    /// The term in which this node counts itself the leader, which it tells nobody before its first entry is committed.
+    /// Returns the term in which raft considers this node the leader, even before its first commit is announced.
     #[cfg(feature = "simulation")]
     pub fn term_led(&self) -> Option<u64> {
         self.is_leader().then_some(self.raw.raft.term)

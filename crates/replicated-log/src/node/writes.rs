@@ -1,4 +1,4 @@
-//! What a leader has written and the disk does not have yet: it goes on meanwhile.
+//! Pipelined writes: a leader keeps working while its entries are being synced.
 
 use mezzo_store::Unsynced;
 
@@ -6,7 +6,7 @@ use super::Node;
 use crate::effect::Emit;
 use crate::error::LogError;
 
-/// Rounds that are under way at most: one that the disk writes, and one that it finds when it is through with that.
+/// Maximum number of unsynced rounds: one being synced and one queued.
 const AHEAD: usize = 2;
 
 /// The entries of one of raft's rounds.
@@ -15,28 +15,28 @@ pub(super) struct Write {
     /// Raft's number of the round.
     pub number: u64,
     pub unsynced: Unsynced,
-    /// Whether somebody else syncs it.
+    /// True if the store's sync thread is syncing this write.
     pub is_begun: bool,
 }
 
 impl Node {
-    /// Whether [`Node::drive_ahead`] has left something to the disk.
+    /// Returns whether [`Node::drive_ahead`] has left unsynced rounds.
     pub fn is_writing(&self) -> bool {
         !self.writes.is_empty()
     }
 
-    /// Whether [`Node::finish_write`] is to be called before anything else is proposed.
+    /// Returns whether [`Node::finish_write`] must be called before the next proposal.
     pub fn is_far_ahead(&self) -> bool {
         self.writes.len() >= AHEAD
     }
 
-    /// Whether nobody syncs the newest round yet: it is for [`Node::begin_write`] or [`Node::finish_write`].
+    /// Returns whether the newest round still needs [`Node::begin_write`] or [`Node::finish_write`] to sync it.
     pub fn is_to_be_synced(&self) -> bool {
         self.writes.back().is_some_and(|write| !write.is_begun)
     }
 
-    /// Has the disk begin with the newest round. `then` is called with its number when it is through; returns whether it will be,
-    /// which takes room on the disk.
+    /// Starts syncing the newest round in the background, and calls `then` with its number when done. Returns
+    /// whether the sync was started, which requires free disk space.
     pub fn begin_write(&mut self, then: impl FnOnce(u64) + Send + 'static) -> bool {
         let Some(write) = self.writes.back_mut() else { return false };
         let number = write.number;
@@ -44,8 +44,8 @@ impl Node {
         write.is_begun
     }
 
-    /// Waits until the disk has the oldest round that is under way, and delivers what is committed by that. A round that was not
-    /// begun is synced by this thread.
+    /// Waits until the oldest pending round is durable, and delivers the newly committed entries. Syncs on this
+    /// thread if no background sync was started.
     pub fn finish_write(&mut self, emit: Emit<'_>) -> Result<(), LogError> {
         if let Some(Write { number, unsynced, .. }) = self.writes.pop_front() {
             unsynced.wait().map_err(LogError::Write)?;
@@ -55,12 +55,12 @@ impl Node {
         self.drive_ahead(emit)
     }
 
-    /// Whether the oldest round that is under way is this one or an earlier one.
+    /// Returns whether the oldest pending round is round `number` or earlier.
     pub fn is_written(&self, number: u64) -> bool {
         self.writes.front().is_some_and(|write| write.number <= number)
     }
 
-    /// Waits for all of them. Raft is yet to be told; returns the number of the last round.
+    /// Waits for all pending rounds and returns the last round's number. The caller must notify raft.
     pub(super) fn await_writes(&mut self) -> Result<Option<u64>, LogError> {
         let mut last = None;
         for Write { number, unsynced, .. } in self.writes.drain(..) {
@@ -70,7 +70,7 @@ impl Node {
         Ok(last)
     }
 
-    /// As a leader no more, this node has nothing under way when it campaigns: raft counts on that.
+    /// Finishes a former leader's pending writes, which raft requires before a campaign.
     pub(super) fn settle_writes(&mut self) -> Result<(), LogError> {
         if !self.is_leader()
             && let Some(number) = self.await_writes()?

@@ -1,11 +1,11 @@
-//! The example `counter`, which runs three nodes: each comes to the same number.
+//! Runs the `counter` example and checks that all three nodes reach the same count.
 
 use std::path::Path;
 use std::process::Command;
 
 #[test]
 fn the_example_counts_to_ten_at_every_node() {
-    // Cargo builds examples with the tests, unless it is told which of them to build.
+    // Cargo builds examples along with the tests, unless specific targets are selected.
     let own = std::env::current_exe().expect("known");
     let target = own.parent().and_then(Path::parent).expect("target directory");
     let program = target.join("examples/counter");

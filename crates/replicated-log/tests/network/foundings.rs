@@ -18,21 +18,21 @@ fn start(
 }
 
 #[test]
-fn groups_of_mixed_up_addresses_do_not_mingle() {
+fn groups_with_mixed_up_addresses_do_not_merge() {
     let (mut here, addresses_here) = listeners(&FOUNDERS);
     let (mut there, addresses_there) = listeners(&FOUNDERS);
     let dirs = [(); 4].map(|()| TempDir::new().expect("a directory"));
     let mut listener = |of_here: bool, id: u64| {
         if of_here { &mut here } else { &mut there }.remove(&id).expect("bound")
     };
-    // The first of one group and the second of the other know each other, and nobody else.
+    // Node 1 of one group and node 2 of the other know only each other's address.
     let mixed = Addresses::from([(1, addresses_here[&1]), (2, addresses_there[&2])]);
     let first_here = start(1, &dirs[0], &mixed, "here", listener(true, 1));
     let second_there = start(2, &dirs[1], &mixed, "there", listener(false, 2));
-    // Their true partners come, and know the right addresses.
+    // Their real partners start with the correct addresses.
     let second_here = start(2, &dirs[2], &addresses_here, "here", listener(true, 2));
     let first_there = start(1, &dirs[3], &addresses_there, "there", listener(false, 1));
-    // Nobody hears both ways: there is no leader anywhere. Whoever is told the right addresses makes a group.
+    // No pair can communicate both ways, so there is no leader. Correcting the addresses lets each group form.
     for (node, addresses) in [(&first_here, &addresses_here), (&second_there, &addresses_there)] {
         node.connect(addresses);
     }

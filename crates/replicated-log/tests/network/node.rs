@@ -20,14 +20,14 @@ const PATIENCE: Duration = Duration::from_secs(60);
 pub struct Node {
     runtime: Option<Runtime>,
     peers: Peers,
-    /// Shared with the consumer; taken away, the log ends.
+    /// The log handle, shared with the consumer. Removing it stops the log.
     log: Arc<Mutex<Option<Log>>>,
     store: Store,
     consumer: Option<std::thread::JoinHandle<()>>,
     seen: mpsc::Receiver<u64>,
 }
 
-/// How a node reaches the others, and is reached.
+/// A node's client and server configuration.
 pub struct Wiring {
     pub endpoints: BTreeMap<u64, Endpoint>,
     pub server: Server,
@@ -46,7 +46,7 @@ impl Wiring {
     }
 }
 
-/// Listeners of nodes with these numbers, and where they are.
+/// Returns a listener and its address for each node id.
 pub fn listeners(ids: &[u64]) -> (BTreeMap<u64, TcpListener>, Addresses) {
     let listeners = BTreeMap::from_iter(ids.iter().map(|id| (*id, listen("127.0.0.1:0"))));
     let address =
@@ -84,7 +84,7 @@ impl Node {
             founding,
             state: Some(StateFamilies { families: vec![STATE], applied: (STATE, b"") }),
             retain_bytes: 500,
-            // So that a silent leader could not explain what the test sees.
+            // Use a long timeout, so that it cannot be the cause of a failover in the tests.
             election_ticks: 5000,
             ..Config::new(id)
         };
@@ -128,7 +128,7 @@ impl Node {
                         if let Some(log) = &*log.lock().expect("unharmed") {
                             log.applied(index);
                         }
-                        // The test may have seen enough.
+                        // The test may have stopped listening.
                         let _ = tell.send(token.unwrap_or(0));
                     }
                     LogEvent::Restoring { hold } => hold.release(),
@@ -145,7 +145,7 @@ impl Node {
         self.log.lock().expect("unharmed").clone().expect("alive")
     }
 
-    /// The others are here from now on.
+    /// Sets the addresses of the other nodes.
     pub fn connect(&self, addresses: &Addresses) {
         for (id, endpoint) in Wiring::plain(addresses).endpoints {
             self.peers.set(id, endpoint);
@@ -160,7 +160,7 @@ impl Node {
         self.store.get(STATE, payload).expect("reads").is_some()
     }
 
-    /// Proposes until it is committed.
+    /// Proposes a payload and waits until it is committed.
     pub fn commit(&self, token: u64) {
         self.log().propose(token, payload(token).into_bytes()).expect("runs");
         let deadline = Instant::now() + PATIENCE;
@@ -169,7 +169,7 @@ impl Node {
         }
     }
 
-    /// Its thread and all its sockets are gone at once.
+    /// Stops the node's thread and closes all its sockets at once.
     pub fn kill(mut self) {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
@@ -186,7 +186,7 @@ pub fn payload(token: u64) -> String {
 pub fn until(what: &str, mut done: impl FnMut() -> bool) {
     let deadline = Instant::now() + PATIENCE;
     while !done() {
-        assert!(Instant::now() < deadline, "{what} does not come");
+        assert!(Instant::now() < deadline, "timed out waiting for {what}");
         std::thread::yield_now();
     }
 }

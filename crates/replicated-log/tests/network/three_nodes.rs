@@ -1,4 +1,4 @@
-//! Three nodes elect, commit, lose their leader with all its sockets, and take it back.
+//! Three nodes elect a leader, commit, fail over when the leader dies, and let it rejoin.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use crate::node::{Node, Wiring, leader_of, listen, listeners, payload, until};
 
 #[test]
-fn three_nodes_lose_their_leader_and_take_it_back_and_a_fourth_joins() {
+fn group_fails_over_readmits_old_leader_and_adds_fourth_node() {
     let ids = [1, 2, 3, 4];
     let dirs = BTreeMap::from(ids.map(|id| (id, TempDir::new().expect("a directory"))));
     let (mut listeners, addresses) = listeners(&ids);
@@ -32,10 +32,10 @@ fn three_nodes_lose_their_leader_and_take_it_back_and_a_fourth_joins() {
     // The shortest election timeout is five seconds.
     let took = begin.elapsed();
     assert!(took < Duration::from_secs(4), "{took:?}");
-    // More than is kept, so that the first leader comes back to a log that has gone on without it.
+    // Commit more than the log retains, so that the old leader needs a snapshot.
     (21..60).for_each(|token| nodes[&second].commit(token));
     let status = nodes[&second].status();
-    assert!(status.first_index > 25, "the others keep all of it: {status:?}");
+    assert!(status.first_index > 25, "the log was not compacted: {status:?}");
 
     let listener = listen(&addresses[&first].to_string());
     let dir = dirs[&first].path();
@@ -52,7 +52,7 @@ fn three_nodes_lose_their_leader_and_take_it_back_and_a_fourth_joins() {
     until("the fourth's vote", || {
         let leader = leader_of(&nodes);
         let asked = nodes[&leader].log().change_members(2, Change::Promote(4));
-        // Too many of these may wait for a slow disk.
+        // With a slow disk, these requests can fill the queue.
         assert!(matches!(asked, Ok(()) | Err(ProposeError::Full)), "{asked:?}");
         nodes[&4].status().voters == [1, 2, 3, 4]
     });

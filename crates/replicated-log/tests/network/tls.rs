@@ -1,4 +1,4 @@
-//! Nodes that show each other certificates, and one whose certificate is of another authority.
+//! Mutual TLS between nodes, including a node with a certificate from another CA.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity, Server,
 
 use crate::node::{Addresses, Node, Wiring, leader_of, listeners, payload, until};
 
-/// Signs what nodes show each other.
+/// A CA that issues node certificates.
 struct Authority {
     certificate: Certificate,
     issuer: Issuer<'static, KeyPair>,
@@ -31,7 +31,7 @@ impl Authority {
         Identity::from_pem(certificate.pem(), key.serialize_pem())
     }
 
-    /// Node `id` trusts this authority, and shows what `signer` has signed.
+    /// Configures node `id` to trust this CA and to use a certificate issued by `signer`.
     fn wiring(&self, id: u64, addresses: &Addresses, signer: &Authority) -> Wiring {
         let identity = signer.identity(id);
         let serving = ServerTlsConfig::new()
@@ -58,7 +58,7 @@ fn name(id: u64) -> String {
 }
 
 #[test]
-fn nodes_speak_over_tls_and_a_stranger_is_not_heard() {
+fn replicates_over_tls_and_rejects_untrusted_node() {
     let (ours, others) = (Authority::new(), Authority::new());
     let founders = [1, 2, 3];
     let (mut listeners, addresses) = listeners(&founders);
@@ -71,13 +71,13 @@ fn nodes_speak_over_tls_and_a_stranger_is_not_heard() {
         nodes.insert(id, Node::start(id, &founders, dirs[&id].path(), wiring, listener));
     }
     let leader = leader_of(&nodes);
-    assert_ne!(leader, 3, "nobody hears it");
+    assert_ne!(leader, 3, "the untrusted node cannot lead");
     (1..10).for_each(|token| nodes[&leader].commit(token));
     until("the last entry", || [1, 2].iter().all(|id| nodes[id].has(&payload(9))));
-    // Its own certificate is refused by whoever it dials, and whoever dials it refuses what it shows.
+    // Node 3's certificate is rejected both as a client and as a server.
     assert_eq!(nodes[&3].status().last_index, 1, "it has heard nothing");
 
-    // With a certificate of theirs it is one of them, and gets what the others do not keep any more, over TLS as well.
+    // With a trusted certificate, node 3 catches up over TLS.
     nodes.remove(&3).expect("runs").kill();
     let listener = crate::node::listen(&addresses[&3].to_string());
     let wiring = ours.wiring(3, &addresses, &ours);

@@ -1,9 +1,9 @@
-//! Whole groups of contenders under faults, from seeds, in virtual time: whatever happened before, once a majority of
-//! the nodes reach each other and ZooKeeper, one of them leads and goes on doing so.
+//! Seeded simulation of contenders under faults, in virtual time. Checks that a stable leader emerges once a
+//! majority of the nodes can reach each other and ZooKeeper.
 //!
-//! Raft is reduced to what an election depends on: terms, logs that end at (term, index), votes, a leader's lease
-//! (check-quorum and pre-vote) and its end. The order of nodes is that of ZooKeeper, seen late; who acts on it are
-//! [`Contest`] and [`Board`] themselves.
+//! Raft is reduced to the parts that elections depend on: terms, the last (term, index) of each log, votes, and
+//! the leader's lease (check-quorum and pre-vote). Nodes see ZooKeeper's order with a delay, and run the real
+//! [`Contest`] and [`Board`].
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use mezzo_types::{IdSource, Now};
 
 use super::{Contest, ContestSettings, Effect, Input, Place, RaftView};
 use crate::announcement::NodeName;
-use crate::board::{Board, Node as BoardNode, Owner, Step, Wish};
+use crate::board::{Board, DesiredState, Node as BoardNode, Owner, Step};
 
 const STEP: Duration = Duration::from_millis(50);
 const ELECTION_TIMEOUT_STEPS: u64 = 20;
@@ -20,12 +20,12 @@ const SETTINGS: ContestSettings =
     ContestSettings { campaign: Duration::from_secs(2), settle: Duration::from_secs(1) };
 
 const CHAOS_STEPS: u64 = 1200;
-/// A round of all places while everybody believes in a leader that is gone, with the longest waits.
+/// Enough steps for a full rotation at maximum backoff, while all nodes still believe in a dead leader.
 const HEALED_STEPS: u64 = 6000;
-/// How long the leader at the end has led without a change.
+/// Number of steps for which the final leader must have been stable.
 const STABLE_STEPS: u64 = 600;
 
-/// The end of a log, as votes compare it.
+/// Term and index of the last log entry, which voters compare.
 type LogEnd = (u64, u64);
 
 struct Node {
@@ -36,39 +36,39 @@ struct Node {
     term: u64,
     voted_in: u64,
     is_leading: bool,
-    /// The leader was last heard of then, and which one.
+    /// The step at which this node last heard from a leader, and that leader.
     heard: Option<(u64, usize)>,
-    /// Asks for votes that nobody answers, until then.
+    /// The step at which an unanswered campaign ends.
     asks_until: u64,
-    /// A leader was last able to reach a majority then.
+    /// The last step at which this node, as leader, reached a majority.
     reached_majority: u64,
     has_session: bool,
-    /// What it sees of the order, and when it looks next.
+    /// The step at which this node next reads the order, and the order that it saw last.
     looks_at: u64,
     seen: Option<Vec<u32>>,
 }
 
 struct World {
-    chance: IdSource,
+    random: IdSource,
     step: u64,
     nodes: Vec<Node>,
     /// Pairs that do not reach each other.
     cut: BTreeSet<(usize, usize)>,
     zookeeper_is_up: bool,
-    /// Numbers and owners of the masters' nodes.
+    /// Sequence numbers and owners of the znodes.
     order: Vec<(u32, usize)>,
     next_number: u32,
     /// A follower never notices that its leader is gone.
     believes_for_ever: bool,
-    /// The mistake that the test must find: nobody gives up a place.
+    /// A deliberate bug that the test must find: contenders never give up their position.
     keeps_places: bool,
     leaders: Vec<(u64, usize)>,
 }
 
 impl World {
     fn new(seed: u64) -> Self {
-        let mut chance = IdSource::new([seed, 7]);
-        let size = if chance.next_u64().is_multiple_of(2) { 3 } else { 5 };
+        let mut random = IdSource::new([seed, 7]);
+        let size = if random.next_u64().is_multiple_of(2) { 3 } else { 5 };
         let node = |number: u64| Node {
             contest: Contest::new(SETTINGS, [seed, number]),
             board: Board::default(),
@@ -86,8 +86,8 @@ impl World {
         };
         World {
             nodes: (0..size).map(node).collect(),
-            believes_for_ever: chance.next_u64().is_multiple_of(3),
-            chance,
+            believes_for_ever: random.next_u64().is_multiple_of(3),
+            random,
             step: ELECTION_TIMEOUT_STEPS,
             cut: BTreeSet::new(),
             zookeeper_is_up: true,
@@ -99,7 +99,7 @@ impl World {
     }
 
     fn below(&mut self, limit: u64) -> u64 {
-        self.chance.next_u64() % limit
+        self.random.next_u64() % limit
     }
 
     fn now(&self) -> Now {
@@ -118,7 +118,7 @@ impl World {
         (0..self.nodes.len()).filter(|other| self.reaches(who, *other)).collect()
     }
 
-    /// A leader of a term that somebody reachable has passed, or without a majority, ends.
+    /// Runs one step of a leader. It steps down if it sees a higher term or has lost its majority.
     fn lead(&mut self, who: usize) {
         let reached = self.reached_from(who);
         let term = self.nodes[who].term;
@@ -133,7 +133,7 @@ impl World {
             self.nodes[who].heard = None;
             return;
         }
-        // Some rounds commit something; whoever is not reached falls behind.
+        // Some rounds commit an entry; unreachable nodes fall behind.
         if reached.len() >= self.majority() && self.below(4) == 0 {
             self.nodes[who].log = (term, self.nodes[who].log.1 + 1);
         }
@@ -147,7 +147,7 @@ impl World {
         }
     }
 
-    /// Whether `voter` still believes in a leader that is not `candidate`.
+    /// Returns whether `voter` still believes in a leader other than `candidate`.
     fn has_lease(&self, voter: usize, candidate: usize) -> bool {
         let node = &self.nodes[voter];
         let hears = node.heard.is_some_and(|(step, leader)| {
@@ -166,7 +166,7 @@ impl World {
         };
         let voters = Vec::from_iter(reached.iter().copied().filter(|voter| would(self, voter)));
         if voters.len() < self.majority() {
-            // Without a majority's answer nobody says no.
+            // If no majority is reachable, the campaign times out instead of being rejected.
             let waits = if reached.len() < self.majority() { ELECTION_TIMEOUT_STEPS } else { 0 };
             self.nodes[who].asks_until = self.step + waits;
             return;
@@ -197,7 +197,7 @@ impl World {
         node.log = (term, node.log.1 + 1);
     }
 
-    /// What the node believes of the leader.
+    /// Returns the node's view of leadership.
     fn view(&self, who: usize) -> RaftView {
         let node = &self.nodes[who];
         let believes = node.heard.is_some_and(|(step, _)| {
@@ -216,7 +216,7 @@ impl World {
         self.nodes[who].contest.handle(now, Input::Raft(view));
     }
 
-    /// A look at the order, and a step of the node's own.
+    /// Reads the order and performs one step on the node's znode.
     fn look(&mut self, who: usize) {
         let now = self.now();
         self.nodes[who].looks_at = self.step + 1 + self.below(6);
@@ -233,7 +233,7 @@ impl World {
                 .iter()
                 .map(|(number, of)| BoardNode { name: name(*number), owner: owner(*of) }),
         );
-        match self.nodes[who].board.step(now, Wish::Listed, &nodes) {
+        match self.nodes[who].board.step(now, DesiredState::Listed, &nodes) {
             Step::Create => {
                 self.order.push((self.next_number, who));
                 self.next_number += 1;
@@ -288,7 +288,7 @@ impl World {
 
     fn stop(&mut self, who: usize) {
         self.end_session(who);
-        let seed = self.chance.next_u64();
+        let seed = self.random.next_u64();
         let node = &mut self.nodes[who];
         node.is_up = false;
         node.is_leading = false;
@@ -316,7 +316,7 @@ impl World {
         }
     }
 
-    /// A majority that is well; the others are down, or up and cut off from raft while ZooKeeper hears them.
+    /// Restores a healthy majority and returns it. The remaining nodes are down, or can reach only ZooKeeper.
     fn heal(&mut self) -> Vec<usize> {
         let mut well = Vec::from_iter(0..self.nodes.len());
         while well.len() > self.majority() && self.below(2) == 0 {
@@ -339,7 +339,7 @@ impl World {
         well
     }
 
-    /// Chaos, then a majority that is well. Returns whether one of it led for long at the end.
+    /// Injects faults, then heals a majority. Fails unless that majority ends with a stable leader.
     fn run(mut self) -> Result<(), String> {
         for _ in 0..CHAOS_STEPS {
             if self.below(12) == 0 {
@@ -361,7 +361,10 @@ impl World {
         }
         match led_since {
             Some((since, _)) if self.step - since >= STABLE_STEPS => Ok(()),
-            other => Err(format!("of {well:?} led at the end, since: {other:?} of {}", self.step)),
+            other => Err(format!(
+                "no stable leader among {well:?}: (since, leader) is {other:?} at step {}",
+                self.step
+            )),
         }
     }
 }
@@ -376,7 +379,7 @@ fn from_any_state_a_node_with_a_complete_log_ends_up_leading() {
 }
 
 #[test]
-fn the_model_finds_the_deadlock_of_contenders_that_keep_their_places() {
+fn finds_deadlock_if_contenders_keep_their_position() {
     let stuck = (0..100).filter(|seed| {
         let world = World { keeps_places: true, ..World::new(*seed) };
         world.run().is_err()
@@ -385,7 +388,7 @@ fn the_model_finds_the_deadlock_of_contenders_that_keep_their_places() {
 }
 
 #[test]
-fn the_same_seed_goes_the_same_way() {
+fn same_seed_gives_same_run() {
     let trace = |seed| {
         let mut world = World::new(seed);
         for _ in 0..CHAOS_STEPS {

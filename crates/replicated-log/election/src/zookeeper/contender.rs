@@ -1,4 +1,4 @@
-//! A master among those whose nodes' order says who asks for votes.
+//! A master's participation in the ZooKeeper-ordered election.
 
 use std::time::Duration;
 
@@ -12,27 +12,27 @@ use super::notice_board::{BoardSettings, BoardStatus, NoticeBoard};
 use crate::contest::{Contest, ContestSettings, Effect, Input, RaftView};
 use crate::zookeeper_url::ZooKeeperUrl;
 
-/// `--election zookeeper`: tells the master when it is to ask for votes. Its node is on the notice board, and gives up its
-/// place when its log cannot win; the board's rules for a leader do not apply, for whoever leads was first.
+/// Tells the master when to campaign under `--election zookeeper`. Its znode moves to the end if it cannot win.
+/// A leader does not delete other znodes in this mode, because it was already first.
 ///
-/// Dropping it ends the session, and the node with it.
+/// Dropping the contender ends the session, which deletes the znode.
 #[derive(Debug)]
 pub struct Contender {
-    raft: watch::Sender<Told>,
+    raft: watch::Sender<RaftReport>,
     turns: mpsc::Receiver<()>,
     status: watch::Receiver<BoardStatus>,
     task: JoinHandle<()>,
 }
 
-/// What the log said. Campaigns that were lost are counted: one may begin and end between two looks.
+/// The latest raft view. Lost campaigns are counted, because a campaign can start and end between two reads.
 #[derive(Debug, Clone, Copy, Default)]
-struct Told {
+struct RaftReport {
     view: RaftView,
     lost: u64,
 }
 
 impl Contender {
-    /// Announces the master and begins to compete. Within a tokio runtime only.
+    /// Announces the master and joins the election. Requires a tokio runtime.
     pub fn start(
         url: ZooKeeperUrl,
         info: &MasterInfo,
@@ -43,15 +43,14 @@ impl Contender {
         let board = NoticeBoard::start(url, info, board);
         board.follow();
         let status = board.status();
-        let (raft, views) = watch::channel(Told::default());
-        // One turn that was not taken is as good as several.
+        let (raft, views) = watch::channel(RaftReport::default());
+        // Pending turns are coalesced.
         let (teller, turns) = mpsc::channel(1);
         let task = tokio::spawn(compete(contest, board, views, teller));
         Contender { raft, turns, status, task }
     }
 
-    /// What the log says of its leader, whenever that changes. A leader that was not heard of for an election timeout is
-    /// none.
+    /// Reports a change of raft leadership. A leader that is silent for an election timeout counts as lost.
     pub fn raft(&self, view: RaftView) {
         self.raft.send_modify(|told| {
             let ends = matches!(view, RaftView::Leaderless | RaftView::Following);
@@ -67,12 +66,12 @@ impl Contender {
         }
     }
 
-    /// What the board looks like.
+    /// Returns a watch on the order of the znodes.
     pub fn status(&self) -> watch::Receiver<BoardStatus> {
         self.status.clone()
     }
 
-    /// Removes the node and ends; takes a second or two at most.
+    /// Deletes the znode and stops. Takes at most a second or two.
     pub async fn close(self) {
         let Contender { raft, task, .. } = self;
         drop(raft);
@@ -83,7 +82,7 @@ impl Contender {
 async fn compete(
     mut contest: Contest,
     board: NoticeBoard,
-    mut views: watch::Receiver<Told>,
+    mut views: watch::Receiver<RaftReport>,
     turns: mpsc::Sender<()>,
 ) {
     let zero = Instant::now();
@@ -93,7 +92,7 @@ async fn compete(
     loop {
         let due = contest.poll_timeout().map(|ns| zero + Duration::from_nanos(ns));
         let inputs = tokio::select! {
-            // All are cancel-safe: what changed is looked up, and a time that has come stays so.
+            // All arms are cancel-safe: watches keep their value, and an expired deadline stays expired.
             changed = status.changed() => match changed {
                 Ok(()) => vec![Input::Order(status.borrow_and_update().order.clone())],
                 Err(_) => break,
@@ -113,12 +112,12 @@ async fn compete(
         while let Some(effect) = contest.poll_effect() {
             match effect {
                 Effect::Campaign => {
-                    tracing::info!("this master's node is the first: it asks for votes");
-                    // A turn that waits to be taken is this one.
+                    tracing::info!("this master is first in ZooKeeper; starting an election");
+                    // If the channel is full, a turn is already pending.
                     let _ = turns.try_send(());
                 }
                 Effect::GiveUpPlace => {
-                    tracing::info!("this master cannot win now and gives up its place to the next");
+                    tracing::info!("this master cannot win now; letting the next master campaign");
                     board.step_back();
                 }
             }
@@ -127,8 +126,8 @@ async fn compete(
     board.close().await;
 }
 
-/// A campaign that began and was lost since the last look is told as if both had been seen.
-fn seen(told: Told, lost: &mut u64) -> Vec<Input> {
+/// Converts a view to inputs. Inserts the start of a campaign that was lost since the last read.
+fn seen(told: RaftReport, lost: &mut u64) -> Vec<Input> {
     let missed = std::mem::replace(lost, told.lost) != told.lost;
     let campaign = missed.then_some(Input::Raft(RaftView::Campaigning));
     campaign.into_iter().chain([Input::Raft(told.view)]).collect()

@@ -1,10 +1,10 @@
-//! What is done with a session of ZooKeeper.
+//! Code that uses a ZooKeeper session.
 //!
 //! ```text
-//!   session          one session, and what its errors mean
+//!   session          opens sessions and classifies their errors
 //!   sighting         a client's view of the masters that announced themselves
-//!   notice_board     a master's own node among them
-//!   contender        a master whose node's place says when it asks for votes
+//!   notice_board     maintains a master's own znode
+//!   contender        tells a master when to campaign
 //! ```
 
 mod contender;

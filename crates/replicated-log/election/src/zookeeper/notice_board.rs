@@ -1,4 +1,4 @@
-//! A master's own node among those of the others.
+//! Maintains a master's znode in ZooKeeper.
 
 use std::time::Duration;
 
@@ -9,121 +9,122 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use zookeeper_client::{Acl, Acls, Client, CreateMode, Error, OneshotWatcher};
 
-use super::session::{self, Trouble};
+use super::session::{self, SessionError};
 use crate::address::Address;
 use crate::announcement::{self, NodeName, PREFIX};
 use crate::backoff::Backoff;
-use crate::board::{Board, Node, Owner, Step, Wish};
+use crate::board::{Board, DesiredState, Node, Owner, Step};
 use crate::contest::Place;
 use crate::zookeeper_url::ZooKeeperUrl;
 
-/// More masters than any quorum has; with more nodes somebody else uses the path.
+/// Maximum number of znodes read. More znodes mean that another application uses the path.
 const MAX_NODES: usize = 64;
 
-/// Steps without a rest. A leader takes one for each node before its own; more are a quarrel that time ends.
+/// Maximum number of consecutive steps before backing off. A leader needs one step per znode ahead of its own;
+/// more steps indicate a conflict between masters.
 const MAX_STEPS: u32 = 2 * MAX_NODES as u32;
 
-/// How long a master that ends waits for its node to be gone. Its session's end removes it otherwise.
+/// Timeout for deleting the znode on shutdown. Otherwise it expires with the session.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How a master's node is kept.
+/// Settings for a master's znode.
 #[derive(Debug, Clone)]
 pub struct BoardSettings {
-    /// `--zk_session_timeout`: a master that is silent for so long loses its node. The ensemble bounds it, to 2..20 of
-    /// its ticks unless told otherwise.
+    /// The value of `--zk_session_timeout`: a master that is silent for this long loses its znode. By default
+    /// ZooKeeper clamps it to between 2 and 20 ticks.
     pub session_timeout: Duration,
-    /// Spreads the pauses.
+    /// Seed for the backoff jitter.
     pub seed: [u64; 2],
 }
 
-/// What the board looks like to this master.
+/// This master's view of the masters' znodes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct BoardStatus {
-    /// The nodes in order, the first leads; None while the ensemble cannot be asked.
+    /// The znodes in order, leader first; `None` while ZooKeeper is unreachable.
     pub order: Option<Vec<Place>>,
-    /// Why the node is not as it should be.
+    /// The error that keeps this master's znode from its desired state.
     pub problem: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-struct Orders {
-    wish: Wish,
-    /// Counts the leads that have begun.
+struct Requests {
+    desired: DesiredState,
+    /// Number of times that this master became leader.
     leads: u64,
-    /// Counts the places that were to be given up.
+    /// Number of requests to move to the end.
     steps_back: u64,
 }
 
-/// A master's node in ZooKeeper, as Mesos' masters have one. Nothing here waits for ZooKeeper or tells the master what to
-/// do: orders are noted, carried out when they can be, and carried out again when a session was lost.
+/// Announces a master in ZooKeeper, as Mesos does. Requests never wait for ZooKeeper: a background task applies
+/// them when it can, and again after a session is lost. ZooKeeper does not control the master.
 ///
-/// Dropping it ends the session, and the node with it.
+/// Dropping this handle ends the session, which deletes the znode.
 #[derive(Debug)]
 pub struct NoticeBoard {
-    orders: watch::Sender<Orders>,
+    requests: watch::Sender<Requests>,
     status: watch::Receiver<BoardStatus>,
     task: JoinHandle<()>,
 }
 
 impl NoticeBoard {
-    /// Opens a session, and announces nothing before [`lead`](Self::lead) or [`follow`](Self::follow). Within a tokio
-    /// runtime only.
+    /// Opens a session. The master is announced only after [`lead`](Self::lead) or [`follow`](Self::follow).
+    /// Requires a tokio runtime.
     pub fn start(url: ZooKeeperUrl, info: &MasterInfo, settings: BoardSettings) -> Self {
-        let (orders, noted) = watch::channel(Orders::default());
+        let (requests, noted) = watch::channel(Requests::default());
         let (teller, status) = watch::channel(BoardStatus::default());
         let keeper = Keeper {
             url,
             address: announcement::address(info),
             content: announcement::content(info),
             session_timeout: settings.session_timeout,
-            orders: noted,
+            requests: noted,
             status: teller,
             board: Board::default(),
-            noted: Orders::default(),
+            noted: Requests::default(),
             zero: Instant::now(),
             backoff: Backoff::new(session::PAUSES, settings.seed),
         };
         let task = tokio::spawn(keeper.run());
-        NoticeBoard { orders, status, task }
+        NoticeBoard { requests, status, task }
     }
 
-    /// This master leads: its node is to be the first, and those before it are to go.
+    /// Announces this master as the leader by deleting the znodes ahead of its own.
     pub fn lead(&self) {
-        self.orders.send_modify(|orders| {
-            orders.wish = Wish::First;
-            orders.leads += 1;
+        self.requests.send_modify(|requests| {
+            requests.desired = DesiredState::First;
+            requests.leads += 1;
         });
     }
 
-    /// This master does not lead: its node is to be there, anywhere.
+    /// Announces this master as a follower, at any position.
     pub fn follow(&self) {
-        self.orders.send_if_modified(|orders| {
-            std::mem::replace(&mut orders.wish, Wish::Listed) != Wish::Listed
+        self.requests.send_if_modified(|requests| {
+            std::mem::replace(&mut requests.desired, DesiredState::Listed) != DesiredState::Listed
         });
     }
 
-    /// This master is not to be found: its node is to go.
+    /// Withdraws the announcement by deleting the znode.
     pub fn leave(&self) {
-        self.orders.send_if_modified(|orders| {
-            std::mem::replace(&mut orders.wish, Wish::Away) != Wish::Away
+        self.requests.send_if_modified(|requests| {
+            std::mem::replace(&mut requests.desired, DesiredState::Away) != DesiredState::Away
         });
     }
 
-    /// The node of this master, which does not lead, is to go to the end.
+    /// Moves this follower's znode to the end.
     pub fn step_back(&self) {
-        self.orders.send_modify(|orders| orders.steps_back += 1);
+        self.requests.send_modify(|requests| requests.steps_back += 1);
     }
 
-    /// What the board looks like.
+    /// Returns a watch on the order of the znodes.
     pub fn status(&self) -> watch::Receiver<BoardStatus> {
         self.status.clone()
     }
 
-    /// Removes the node and ends; takes a second at most.
+    /// Deletes the znode and stops. Takes at most a second.
     pub async fn close(self) {
-        let NoticeBoard { orders, task, .. } = self;
-        drop(orders);
-        // Whatever is left goes with the session.
+        let NoticeBoard { requests, task, .. } = self;
+        drop(requests);
+        // After a timeout, the znode expires with the session.
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, task).await;
     }
 }
@@ -133,16 +134,16 @@ struct Keeper {
     address: Option<Address>,
     content: Vec<u8>,
     session_timeout: Duration,
-    orders: watch::Receiver<Orders>,
+    requests: watch::Receiver<Requests>,
     status: watch::Sender<BoardStatus>,
     board: Board,
-    /// The orders that the board knows of.
-    noted: Orders,
+    /// The requests already passed to `board`.
+    noted: Requests,
     zero: Instant,
     backoff: Backoff,
 }
 
-/// The handle is gone.
+/// The [`NoticeBoard`] was dropped.
 struct HandleGone;
 
 impl Keeper {
@@ -151,9 +152,9 @@ impl Keeper {
             let opened = {
                 let opening = session::open(&self.url, self.session_timeout);
                 tokio::select! {
-                    // Cancel-safe: a session that was not opened leaves nothing.
+                    // Cancel-safe: an unfinished session has no znodes.
                     opened = opening => opened,
-                    () = gone(&mut self.orders) => return,
+                    () = gone(&mut self.requests) => return,
                 }
             };
             match opened {
@@ -162,7 +163,7 @@ impl Keeper {
                         return;
                     }
                 }
-                Err(error) => self.tell_trouble(Trouble::of(&error, &self.url)),
+                Err(error) => self.tell_trouble(SessionError::of(&error, &self.url)),
             }
             if self.pause().await.is_err() {
                 return;
@@ -170,7 +171,7 @@ impl Keeper {
         }
     }
 
-    /// One session, to its end.
+    /// Runs one session until it ends.
     async fn session(&mut self, client: &Client) -> Result<(), HandleGone> {
         let mut steps = 0;
         self.board.begin_session();
@@ -182,9 +183,9 @@ impl Keeper {
                     return Err(HandleGone);
                 }
                 Err(Interrupted::By(error)) => {
-                    let trouble = Trouble::of(&error, &self.url);
-                    let is_over = matches!(trouble, Trouble::Over(_));
-                    let is_cut = matches!(trouble, Trouble::Cut(_));
+                    let trouble = SessionError::of(&error, &self.url);
+                    let is_over = matches!(trouble, SessionError::Over(_));
+                    let is_cut = matches!(trouble, SessionError::Cut(_));
                     self.tell_trouble(trouble);
                     if is_over {
                         return Ok(());
@@ -192,7 +193,7 @@ impl Keeper {
                     if is_cut {
                         tokio::select! {
                             () = session::settled(client) => {}
-                            () = gone(&mut self.orders) => return Err(HandleGone),
+                            () = gone(&mut self.requests) => return Err(HandleGone),
                         }
                     }
                     self.pause().await?;
@@ -201,27 +202,27 @@ impl Keeper {
         }
     }
 
-    /// Looks, and takes one step or rests until something has changed.
+    /// Reads the znodes, then performs one step or waits for a change.
     async fn tend(&mut self, client: &Client, steps: &mut u32) -> Result<(), Interrupted> {
-        let orders = *self.orders.borrow_and_update();
-        if orders.leads != self.noted.leads {
+        let requests = *self.requests.borrow_and_update();
+        if requests.leads != self.noted.leads {
             self.board.begin_to_lead();
         }
-        if orders.steps_back != self.noted.steps_back {
+        if requests.steps_back != self.noted.steps_back {
             self.board.step_back();
         }
-        self.noted = orders;
-        let Some((nodes, contents, changed)) = self.look(client, orders.wish).await? else {
-            // There is no path and no wish for one.
+        self.noted = requests;
+        let Some((nodes, contents, changed)) = self.look(client, requests.desired).await? else {
+            // The parent path does not exist and is not needed.
             self.tell(BoardStatus { order: Some(Vec::new()), problem: None });
-            return match self.orders.changed().await {
+            return match self.requests.changed().await {
                 Ok(()) => Ok(()),
                 Err(_) => Err(Interrupted::HandleGone),
             };
         };
         self.tell(BoardStatus { order: Some(places(&nodes, contents)), problem: None });
         let now = Now { mono_ns: self.mono_ns(), unix_ns: 0 };
-        let step = self.board.step(now, orders.wish, &nodes);
+        let step = self.board.step(now, requests.desired, &nodes);
         if matches!(step, Step::Rest { .. }) {
             *steps = 0;
             self.backoff.reset();
@@ -246,12 +247,12 @@ impl Keeper {
             Step::Rest { until_mono_ns } => {
                 let until = until_mono_ns.map(|ns| self.zero + Duration::from_nanos(ns));
                 tokio::select! {
-                    // All are cancel-safe; what woke us is looked up again.
+                    // All arms are cancel-safe: the state is read again after waking.
                     _ = changed.changed() => Ok(()),
                     () = session::cut(client) => {
                         Err(Interrupted::By(Error::ConnectionLoss))
                     }
-                    changed = self.orders.changed() => match changed {
+                    changed = self.requests.changed() => match changed {
                         Ok(()) => Ok(()),
                         Err(_) => Err(Interrupted::HandleGone),
                     },
@@ -261,16 +262,16 @@ impl Keeper {
         }
     }
 
-    /// The nodes in order, who announced itself by each, and their next change. None without a path that is not wished
-    /// for; otherwise it is made.
+    /// Returns the sorted znodes, their addresses, and a watcher for changes. If the parent path is missing,
+    /// creates it, or returns `None` if this master should not be announced.
     async fn look(
         &self,
         client: &Client,
-        wish: Wish,
+        desired: DesiredState,
     ) -> Result<Option<(Vec<Node>, Vec<Option<Address>>, OneshotWatcher)>, Interrupted> {
         let (names, changed) = match client.list_and_watch_children(self.url.path()).await {
             Ok(found) => found,
-            Err(Error::NoNode) if wish == Wish::Away => return Ok(None),
+            Err(Error::NoNode) if desired == DesiredState::Away => return Ok(None),
             Err(Error::NoNode) => {
                 let acl = self.acl();
                 let options = CreateMode::Persistent.with_acls(Acls::new(&acl));
@@ -284,7 +285,7 @@ impl Keeper {
         for name in NodeName::in_order(&names).into_iter().take(MAX_NODES) {
             let (content, stat) = match client.get_data(&self.path_of(&name)).await {
                 Ok(found) => found,
-                // Gone since: the children have changed.
+                // The znode was deleted after the listing; the watcher will fire.
                 Err(Error::NoNode) => continue,
                 Err(error) => return Err(Interrupted::By(error)),
             };
@@ -302,11 +303,11 @@ impl Keeper {
         Ok(Some((nodes, addresses, changed)))
     }
 
-    /// The last act: clients see the node go at once, not when the session times out.
+    /// Deletes our znodes on shutdown, so that clients need not wait for the session timeout.
     async fn remove_ours(&mut self, client: &Client) {
-        if let Ok(Some((nodes, _, _))) = self.look(client, Wish::Away).await {
+        if let Ok(Some((nodes, _, _))) = self.look(client, DesiredState::Away).await {
             for node in nodes.iter().filter(|node| node.owner == Owner::Us) {
-                // It goes with the session otherwise.
+                // On failure, the znode expires with the session.
                 let _ = client.delete(&self.path_of(&node.name), None).await;
             }
         }
@@ -316,7 +317,7 @@ impl Keeper {
         format!("{}/{}", self.url.path(), name.as_str())
     }
 
-    /// As Mesos: with credentials everybody may read and their holders may do all; without, all is open.
+    /// Returns the same ACL as Mesos: world-readable and creator-writable with credentials, otherwise open.
     fn acl(&self) -> Vec<Acl> {
         match self.url.user() {
             None => Acls::anyone_all().to_vec(),
@@ -332,26 +333,26 @@ impl Keeper {
         let pause = self.backoff.pause();
         tokio::select! {
             () = tokio::time::sleep(pause) => Ok(()),
-            () = gone(&mut self.orders) => Err(HandleGone),
+            () = gone(&mut self.requests) => Err(HandleGone),
         }
     }
 
-    fn tell_trouble(&self, trouble: Trouble) {
-        // A refusal is an answer: the order stays known.
+    fn tell_trouble(&self, trouble: SessionError) {
+        // After a refusal ZooKeeper is still reachable, so the order stays valid.
         let order = match &trouble {
-            Trouble::Refused(_) => self.status.borrow().order.clone(),
-            Trouble::Over(_) | Trouble::Cut(_) => None,
+            SessionError::Refused(_) => self.status.borrow().order.clone(),
+            SessionError::Over(_) | SessionError::Cut(_) => None,
         };
         self.tell(BoardStatus { order, problem: Some(trouble.sentence().to_owned()) });
     }
 
-    /// Publishes, and logs once when trouble begins or ends.
+    /// Publishes the status, and logs when a problem starts or ends.
     fn tell(&self, status: BoardStatus) {
         self.status.send_if_modified(|known| {
             match (&known.problem, &status.problem) {
                 (None, Some(problem)) => tracing::warn!(
                     zookeeper = %self.url, problem,
-                    "the master is not announced as it should be; it goes on all the same, and is as soon as it can"
+                    "could not announce the master in ZooKeeper; the master keeps running and will retry"
                 ),
                 (Some(_), None) => {
                     tracing::info!(zookeeper = %self.url, "the master is announced again");
@@ -363,7 +364,7 @@ impl Keeper {
     }
 }
 
-/// What kept a step from being taken.
+/// Reason why a step was not completed.
 enum Interrupted {
     By(Error),
     HandleGone,
@@ -374,10 +375,10 @@ fn places(nodes: &[Node], addresses: Vec<Option<Address>>) -> Vec<Place> {
     nodes.iter().zip(addresses).map(place).collect()
 }
 
-/// Waits for the end of the handle; new orders meanwhile are seen later.
-async fn gone(orders: &mut watch::Receiver<Orders>) {
-    let mut orders = orders.clone();
-    while orders.changed().await.is_ok() {}
+/// Waits until the handle is dropped, without marking new requests as seen.
+async fn gone(requests: &mut watch::Receiver<Requests>) {
+    let mut requests = requests.clone();
+    while requests.changed().await.is_ok() {}
 }
 
 async fn sleep_until(until: Option<Instant>) {

@@ -1,4 +1,4 @@
-//! One session, and what its errors mean.
+//! Opens ZooKeeper sessions and classifies their errors.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use zookeeper_client::{Client, Error, SessionState};
 use crate::backoff::Pauses;
 use crate::zookeeper_url::ZooKeeperUrl;
 
-/// Between attempts to reach an ensemble: it may come back any moment, and an election of its own takes it a while.
+/// Backoff for reconnecting. ZooKeeper may return at once, or only after its own election.
 pub(super) const PAUSES: Pauses =
     Pauses { first: Duration::from_millis(50), longest: Duration::from_secs(5) };
 
@@ -20,44 +20,46 @@ pub(super) async fn open(url: &ZooKeeperUrl, timeout: Duration) -> Result<Client
     connector.connect(&url.servers_text()).await
 }
 
-/// What an error means for the session.
+/// The effect of an error on the session.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Trouble {
-    /// The session has ended: another one is opened.
+pub(super) enum SessionError {
+    /// The session has ended, and a new session must be opened.
     Over(String),
     /// The connection is lost, and the client looks for another server by itself.
     Cut(String),
-    /// The ensemble answered that it will not.
+    /// ZooKeeper rejected the request.
     Refused(String),
 }
 
-impl Trouble {
+impl SessionError {
     pub fn of(error: &Error, url: &ZooKeeperUrl) -> Self {
         let text = error.to_string();
         match error {
-            Error::NoHosts | Error::Timeout => Trouble::Over("no server answers".to_owned()),
+            Error::NoHosts | Error::Timeout => SessionError::Over("no server answers".to_owned()),
             Error::SessionExpired | Error::SessionMoved | Error::ClientClosed => {
-                Trouble::Over(text)
+                SessionError::Over(text)
             }
-            Error::AuthFailed => Trouble::Over(format!(
-                "it does not take the credentials of {}",
+            Error::AuthFailed => SessionError::Over(format!(
+                "authentication failed for user {}",
                 url.user().map_or("nobody", |user| user)
             )),
-            Error::NoAuth => Trouble::Refused(refusal(url)),
-            Error::InvalidAcl => Trouble::Refused(refusal(url)),
+            Error::NoAuth => SessionError::Refused(refusal(url)),
+            Error::InvalidAcl => SessionError::Refused(refusal(url)),
             Error::NoNode
             | Error::NodeExists
             | Error::NoChildrenForEphemerals
             | Error::QuotaExceeded
             | Error::NotReadOnly
-            | Error::BadArguments(_) => Trouble::Refused(text),
-            _ => Trouble::Cut(text),
+            | Error::BadArguments(_) => SessionError::Refused(text),
+            _ => SessionError::Cut(text),
         }
     }
 
     pub fn sentence(&self) -> &str {
         match self {
-            Trouble::Over(text) | Trouble::Cut(text) | Trouble::Refused(text) => text,
+            SessionError::Over(text) | SessionError::Cut(text) | SessionError::Refused(text) => {
+                text
+            }
         }
     }
 }
@@ -66,12 +68,12 @@ fn refusal(url: &ZooKeeperUrl) -> String {
     let path = url.path();
     match url.user() {
         Some(user) => format!(
-            "{path} belongs to others than {user} with the given password; give zk:// the credentials with which \
-             it was created"
+            "access to {path} is denied for {user} with the given password; put the credentials with \
+             which it was created in the zk:// URL"
         ),
         None => format!(
-            "{path} belongs to a user with a password; give zk://user:password@… the credentials with which it was \
-             created"
+            "access to {path} requires a password; use zk://user:password@… with the credentials with \
+             which it was created"
         ),
     }
 }

@@ -5,35 +5,35 @@ use std::time::Duration;
 use tokio::sync::watch;
 use zookeeper_client::{Client, Error};
 
-use super::session::{self, Trouble};
+use super::session::{self, SessionError};
 use crate::address::Address;
 use crate::announcement::{self, NodeName};
 use crate::backoff::Backoff;
 use crate::zookeeper_url::ZooKeeperUrl;
 
-/// More masters than any quorum has; further nodes are not looked at.
+/// Maximum number of znodes read; more than any cluster has masters.
 const MAX_NODES: usize = 16;
 
-/// What is known.
+/// The latest known list of masters.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Sighting {
-    /// In order, the leader first: as last seen. When the last node goes, those that were there are still the likeliest:
-    /// the nodes of an ensemble that was away for long are gone, its masters are not.
+    /// The last non-empty list of masters, leader first. It is kept when all znodes disappear, because after a
+    /// long ZooKeeper outage the znodes expire although the masters still run.
     pub masters: Vec<Address>,
-    /// The nodes were looked at in the present session, and there were some.
+    /// True if the last read found at least one master.
     pub is_current: bool,
-    /// They were looked at, ever.
+    /// True once the znodes have been read.
     pub has_looked: bool,
-    /// Why they cannot be looked at now.
+    /// The error that currently prevents reading the znodes.
     pub problem: Option<String>,
 }
 
-/// A task that looks, for as long as anybody wants to know.
+/// Handle of a task that watches the znodes until all clones are dropped.
 #[derive(Debug, Clone)]
 pub(crate) struct Sightings(watch::Receiver<Sighting>);
 
 impl Sightings {
-    /// Begins to look.
+    /// Starts watching.
     pub fn start(url: ZooKeeperUrl, session_timeout: Duration, seed: [u64; 2]) -> Self {
         let (sender, receiver) = watch::channel(Sighting::default());
         let watcher = Watcher { url, session_timeout, sender };
@@ -41,13 +41,13 @@ impl Sightings {
         Sightings(receiver)
     }
 
-    /// What is known once anything is. Cancel-safe.
+    /// Waits for the first result or error, and returns the latest state. Cancel-safe.
     pub async fn first(&mut self) -> Sighting {
         let is_known = |sighting: &Sighting| sighting.has_looked || sighting.problem.is_some();
         self.wait_for(is_known).await
     }
 
-    /// The leader, once it is another one than `known`. Cancel-safe.
+    /// Waits for a leader other than `known`, and returns it. Cancel-safe.
     pub async fn leader_other_than(&mut self, known: Option<&Address>) -> Address {
         loop {
             let is_other = |sighting: &Sighting| {
@@ -64,7 +64,7 @@ impl Sightings {
         let seen = self.0.wait_for(|sighting| wanted(sighting)).await.ok().map(|seen| seen.clone());
         match seen {
             Some(sighting) => sighting,
-            // The task ends after its last receiver only.
+            // Unreachable in practice: the task outlives all receivers.
             None => std::future::pending().await,
         }
     }
@@ -81,7 +81,7 @@ impl Watcher {
         let closed = async |sender: &watch::Sender<Sighting>| sender.closed().await;
         loop {
             let trouble = tokio::select! {
-                // Nothing is kept between the two: either may be dropped anywhere.
+                // Both arms are cancel-safe.
                 () = closed(&self.sender) => return,
                 trouble = self.session(&mut backoff) => trouble,
             };
@@ -93,23 +93,23 @@ impl Watcher {
         }
     }
 
-    /// One session, to its end. Returns why it ended.
+    /// Runs one session and returns the reason why it ended.
     async fn session(&self, backoff: &mut Backoff) -> String {
         let client = match session::open(&self.url, self.session_timeout).await {
             Ok(client) => client,
-            Err(error) => return Trouble::of(&error, &self.url).sentence().to_owned(),
+            Err(error) => return SessionError::of(&error, &self.url).sentence().to_owned(),
         };
         loop {
             match self.look(&client).await {
                 Ok(()) => backoff.reset(),
-                Err(error) => match Trouble::of(&error, &self.url) {
-                    Trouble::Over(sentence) => return sentence,
-                    Trouble::Cut(sentence) => {
+                Err(error) => match SessionError::of(&error, &self.url) {
+                    SessionError::Over(sentence) => return sentence,
+                    SessionError::Cut(sentence) => {
                         self.tell(sentence);
                         session::settled(&client).await;
                         tokio::time::sleep(backoff.pause()).await;
                     }
-                    Trouble::Refused(sentence) => {
+                    SessionError::Refused(sentence) => {
                         self.tell(sentence);
                         tokio::time::sleep(backoff.pause()).await;
                     }
@@ -118,7 +118,7 @@ impl Watcher {
         }
     }
 
-    /// Looks at the nodes and waits until they have changed.
+    /// Reads the znodes and waits until they change.
     async fn look(&self, client: &Client) -> Result<(), Error> {
         let (names, changed) = match client.list_and_watch_children(self.url.path()).await {
             Ok(found) => found,
@@ -140,11 +140,11 @@ impl Watcher {
                     match node.read(&content).as_ref().and_then(announcement::address) {
                         Some(address) => masters.push(address),
                         None => {
-                            tracing::debug!(path, "a master's node says nothing that can be read")
+                            tracing::debug!(path, "ignoring a master's znode with invalid content")
                         }
                     }
                 }
-                // Gone since: the children have changed.
+                // The znode was deleted after the listing; the watcher will fire.
                 Err(Error::NoNode) => {}
                 Err(error) => return Err(error),
             }
@@ -166,7 +166,7 @@ impl Watcher {
                 now.masters.clone_from(&sighting.masters);
             }
             if sighting.problem.is_some() {
-                tracing::info!(zookeeper = %self.url, "the ensemble answers again");
+                tracing::info!(zookeeper = %self.url, "ZooKeeper is available again");
             }
             std::mem::replace(sighting, now.clone()) != now
         });
@@ -177,7 +177,7 @@ impl Watcher {
             if sighting.problem.is_none() {
                 tracing::warn!(
                     zookeeper = %self.url, problem,
-                    "the ensemble cannot be asked who leads; whoever led last is tried until it can"
+                    "could not get the leader from ZooKeeper; using the last known leader meanwhile"
                 );
             }
             let was = sighting.problem.replace(problem.clone());

@@ -1,4 +1,4 @@
-//! Carries out what the node wants done.
+//! Executes the node's effects.
 
 use std::sync::PoisonError;
 use std::thread::JoinHandle;
@@ -10,28 +10,28 @@ use crate::events::{EventSender, bytes_of};
 use crate::source;
 use crate::transport::{Inbox, Transport};
 
-/// Events that are told at once, at most: those of a longer round come in parts, so that they do not gather here.
+/// Maximum events and bytes per batch. Larger rounds are delivered in several batches, to bound the buffer.
 const TOLD_AT_ONCE: usize = 1024;
 const TOLD_BYTES_AT_ONCE: usize = 1 << 20;
 
-/// Where effects go: to the consumer, to other nodes.
-pub(crate) struct Carrier {
+/// Routes effects to the consumer and to other nodes.
+pub(crate) struct Dispatcher {
     pub events: EventSender,
-    /// What this round has to tell.
+    /// Buffered events of the current round.
     told: Vec<LogEvent>,
     told_bytes: usize,
     transport: Box<dyn Transport>,
     inbox: Inbox,
-    /// Threads that send states.
+    /// Threads that send snapshots.
     senders: Vec<JoinHandle<()>>,
 }
 
-impl Carrier {
+impl Dispatcher {
     pub fn new(events: EventSender, transport: Box<dyn Transport>, inbox: Inbox) -> Self {
         Self { events, told: Vec::new(), told_bytes: 0, transport, inbox, senders: Vec::new() }
     }
 
-    pub fn carry_out(&mut self, effect: Effect) {
+    pub fn dispatch(&mut self, effect: Effect) {
         match effect {
             Effect::Tell(event) => {
                 // The node waits for the consumer's answer.
@@ -49,7 +49,7 @@ impl Carrier {
         }
     }
 
-    /// Hands the consumer what there is to tell. To be called at the end of a round.
+    /// Sends the buffered events to the consumer. Call this at the end of each round.
     pub fn tell(&mut self) {
         if !self.told.is_empty() {
             self.events.send(self.told.drain(..));
@@ -57,7 +57,7 @@ impl Carrier {
         }
     }
 
-    /// Sends the state on a thread of its own: reading and sending it takes as long as it takes.
+    /// Sends a snapshot on a separate thread, because the transfer can take a long time.
     fn send_state(&mut self, recipient: Recipient) {
         let to = recipient.to;
         let inbox = self.inbox.clone();
@@ -78,26 +78,26 @@ impl Carrier {
                 _ => Err(StateError::Ended),
             };
             if let Err(error) = &sent {
-                tracing::warn!(to, error = %error, source = ?std::error::Error::source(error), "the state could not be sent; it is tried again");
+                tracing::warn!(to, error = %error, source = ?std::error::Error::source(error), "could not send the snapshot; will retry");
             }
             inbox.queue.state_sent(recipient, sent.is_ok());
         };
         self.senders.retain(|sender| !sender.is_finished());
         match std::thread::Builder::new().name("log-state".to_owned()).spawn(send) {
             Ok(sender) => self.senders.push(sender),
-            // There is a next time.
+            // Raft retries the transfer.
             Err(_) => self.inbox.queue.state_sent(recipient, false),
         }
     }
 
-    /// Lets go of the network and waits for those who send states: with the queue closed they end at their next frame.
-    /// What is left is the way to the consumer.
+    /// Drops the transport, joins the snapshot threads, and returns the event sender. The threads stop at their
+    /// next frame because the queue is closed.
     pub fn end(self) -> EventSender {
         let Self { events, mut told, transport, senders, .. } = self;
         events.send(told.drain(..));
         drop(transport);
         for sender in senders {
-            // A panic there has ended one transfer.
+            // A panic in that thread only aborted its transfer.
             let _ = sender.join();
         }
         events

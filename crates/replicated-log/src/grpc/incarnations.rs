@@ -1,0 +1,140 @@
+//! Detects two processes that use the same node id.
+//!
+//! This happens if a node's directory is copied and both copies are started; each would then vote and
+//! acknowledge entries as the same member. At first a copy looks like a restart, so the newest process wins. If
+//! the replaced process reconnects, it is evidently alive, and the newer process is rejected for as long as the
+//! older stays connected.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use tokio::sync::watch;
+
+use super::proto::Hello;
+
+/// Maximum number of tracked nodes, far more than a group has. Needed because callers can claim any id.
+const NODES_MAX: usize = 64;
+
+/// The accepted process of each node id.
+#[derive(Debug, Default)]
+pub(super) struct Incarnations {
+    nodes: Mutex<BTreeMap<u64, Speaker>>,
+}
+
+#[derive(Debug)]
+struct Speaker {
+    /// The id of the accepted process. Each of its streams holds a receiver.
+    life: watch::Sender<Bytes>,
+    before: Bytes,
+    /// A process that was connected at the same time as the accepted process.
+    rival: Option<Bytes>,
+}
+
+/// Permission for one stream to send as a node.
+#[derive(Debug)]
+pub(super) struct StreamPermit {
+    own: Bytes,
+    current: Option<watch::Receiver<Bytes>>,
+}
+
+impl StreamPermit {
+    /// Waits until another process replaces this process.
+    pub async fn replaced(&mut self) {
+        let is_replaced = match &mut self.current {
+            // An error means that the node is no longer tracked.
+            Some(current) => current.wait_for(|life| *life != self.own).await.is_ok(),
+            None => false,
+        };
+        if !is_replaced {
+            std::future::pending().await
+        }
+    }
+}
+
+impl Incarnations {
+    /// Admits the process that sent `hello`, unless it is a duplicate. The error gives the reason and the remedy.
+    pub fn admit(&self, hello: &Hello) -> Result<StreamPermit, String> {
+        let Hello { from, life, .. } = hello;
+        let own = life.clone();
+        if life.is_empty() {
+            return Ok(StreamPermit { own, current: None });
+        }
+        let mut nodes = self.nodes();
+        if nodes.len() >= NODES_MAX {
+            nodes.retain(|_, speaker| speaker.life.receiver_count() > 0);
+        }
+        if nodes.len() >= NODES_MAX && !nodes.contains_key(from) {
+            return Ok(StreamPermit { own, current: None });
+        }
+        let speaker = nodes.entry(*from).or_insert_with(|| Speaker {
+            life: watch::Sender::new(life.clone()),
+            before: Bytes::new(),
+            rival: None,
+        });
+        let current = speaker.life.borrow().clone();
+        if current != *life {
+            let speaks = speaker.life.receiver_count() > 0;
+            if speaks && speaker.rival.as_ref() == Some(life) {
+                return Err(format!(
+                    "two processes run as node {from}: one of them has a copy of the other's \
+                     directory; stop the duplicate, delete its directory, and let it join again"
+                ));
+            }
+            speaker.rival = (speaks && speaker.before == *life).then(|| current.clone());
+            speaker.before = current;
+            speaker.life.send_replace(own.clone());
+        }
+        Ok(StreamPermit { own, current: Some(speaker.life.subscribe()) })
+    }
+
+    fn nodes(&self) -> MutexGuard<'_, BTreeMap<u64, Speaker>> {
+        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hello(from: u64, life: u8) -> Hello {
+        let life = Bytes::copy_from_slice(&[life; 16]);
+        Hello { from, life, ..Hello::default() }
+    }
+
+    #[tokio::test]
+    async fn rejects_copy_while_original_is_connected() {
+        let incarnations = Incarnations::default();
+        let mut first = incarnations.admit(&hello(2, 1)).expect("the first one");
+        let mut copy =
+            incarnations.admit(&hello(2, 2)).expect("may be the first one, started again");
+        first.replaced().await;
+        drop(first);
+        let first = incarnations.admit(&hello(2, 1)).expect("it lives");
+        copy.replaced().await;
+        drop(copy);
+        let refused = incarnations.admit(&hello(2, 2)).expect_err("a copy");
+        assert!(refused.contains("two processes run as node 2"), "{refused}");
+        // Other node ids are unaffected, and the copy is accepted once the original disconnects.
+        incarnations.admit(&hello(3, 2)).expect("another node");
+        drop(first);
+        incarnations.admit(&hello(2, 2)).expect("the only one");
+    }
+
+    #[test]
+    fn accepts_repeated_restarts() {
+        let incarnations = Incarnations::default();
+        let mut open = Vec::new();
+        for life in 1..9 {
+            // The streams of earlier processes may still be open.
+            open.push(incarnations.admit(&hello(2, life)).expect("the newest"));
+        }
+    }
+
+    #[test]
+    fn bounds_number_of_tracked_nodes() {
+        let incarnations = Incarnations::default();
+        (0..1000).for_each(|from| drop(incarnations.admit(&hello(from, 1)).expect("let in")));
+        assert!(incarnations.nodes().len() <= NODES_MAX);
+    }
+}
