@@ -1,14 +1,14 @@
-//! How long an unanswered update waits for its next sending.
+//! Retry delays for unacknowledged updates.
 
 use std::time::Duration;
 
-/// The backstop timer's bounds. The timer is for losses that nobody notices: a broken connection is
-/// noticed, and its return sends everything again without waiting.
+/// Bounds of the retry timer. The timer only covers silent losses: after a reconnect, updates are resent
+/// immediately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backoff {
-    /// Wait after the first sending.
+    /// Delay before the first retry.
     pub first: Duration,
-    /// Each wait is twice the one before, up to this.
+    /// Maximum delay. The delay doubles after each retry.
     pub longest: Duration,
 }
 

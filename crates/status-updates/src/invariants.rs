@@ -1,4 +1,4 @@
-//! What always holds.
+//! Invariant checks.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -21,10 +21,10 @@ pub enum Violation {
 }
 
 impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
-    /// Checks every stream: O(updates). For tests and simulations.
+    /// Checks every stream in O(updates). Intended for tests and simulations.
     ///
     /// # Errors
-    /// The first thing found that must never be.
+    /// The first violation found.
     pub fn check_invariants(&self) -> Result<(), Violation> {
         let mut armed = 0;
         for (key, stream) in &self.streams {
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
     use crate::{Backoff, Update};
 
-    /// What the check says of a sound pair of streams after `ruin`.
+    /// Corrupts two valid streams with `ruin` and checks the invariants.
     fn check(ruin: impl FnOnce(&mut UpdateStreams<u8, ()>)) -> Result<(), Violation> {
         let mut streams = UpdateStreams::new(Backoff::default());
         streams.connected(Now::default());
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_broken_on_purpose_is_noticed() {
+    fn detects_each_violation() {
         assert_eq!(check(|_| {}), Ok(()));
         let stream = || "1".to_owned();
         assert_eq!(

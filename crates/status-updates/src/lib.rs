@@ -1,18 +1,16 @@
-//! Reliable updates, without I/O: each stream (a task's, an operation's) has a queue of updates, of
-//! which the first is in flight until it is acknowledged by its uuid.
+//! Reliable delivery of status updates, without I/O. Each task or operation has a stream: a queue whose first
+//! update is in flight until it is acknowledged by its uuid.
 //!
-//! [`UpdateStreams`] holds the streams of one sender. What it promises:
+//! [`UpdateStreams`] holds the streams of one sender, and guarantees:
 //!
-//! - Updates of one stream arrive in order: the next one leaves after the acknowledgement of the one
-//!   before.
-//! - An update is sent again at once when the connection returns, and by a backstop timer that
-//!   doubles from [`Backoff::first`] to [`Backoff::longest`], until it is acknowledged. So it arrives
-//!   at least once.
-//! - A stream ends with the acknowledgement of its terminal update and is forgotten.
-//! - Handing in an update twice, or acknowledging one twice, changes nothing.
+//! - Updates of a stream arrive in order. Each is sent only after the previous update is acknowledged.
+//! - Updates arrive at least once. They are resent on reconnect, and by a timer that doubles from
+//!   [`Backoff::first`] to [`Backoff::longest`].
+//! - A stream is removed when its terminal update is acknowledged.
+//! - Duplicate updates and acknowledgements have no effect.
 //!
-//! It stores nothing: whoever owns it writes an update down before it hands it in, and hands in
-//! again what was not acknowledged when it starts anew. Every step costs O(log streams).
+//! This crate persists nothing. The owner must checkpoint each update before pushing it, and push
+//! unacknowledged updates again after a restart. Each step costs O(log streams).
 
 mod backoff;
 mod invariants;

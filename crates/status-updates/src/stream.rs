@@ -1,34 +1,34 @@
-//! One stream: its queue, its timer and what it remembers.
+//! The queue, timer and recent acknowledgements of one stream.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use mezzo_types::Uuid16;
 
-/// How many acknowledged uuids a living stream remembers, to tell a repeated update or a repeated
-/// acknowledgement from a wrong one. A sender repeats what it has in flight, which is little.
+/// Number of acknowledged uuids that a stream remembers, to recognise duplicate updates and acknowledgements. A
+/// small number is enough, because senders repeat only updates in flight.
 pub const REMEMBERED_ACKNOWLEDGEMENTS: usize = 32;
 
-/// One update, and whatever its owner wants back when it is to be sent.
+/// An update, with a body that is returned to the owner for sending.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Update<B> {
     pub uuid: Uuid16,
-    /// Nothing can follow it; its acknowledgement ends the stream.
+    /// Marks the last update. Its acknowledgement ends the stream.
     pub terminal: bool,
     pub body: B,
 }
 
 #[derive(Debug)]
 pub(crate) struct Stream<B> {
-    /// The first one is in flight.
+    /// Unacknowledged updates; the first is in flight.
     pub(crate) queue: VecDeque<Update<B>>,
-    /// Oldest first.
+    /// Recently acknowledged uuids, oldest first.
     pub(crate) acknowledged: VecDeque<Uuid16>,
-    /// A terminal update was handed in.
+    /// True once a terminal update was pushed.
     pub(crate) ending: bool,
-    /// Wait that follows the next sending.
+    /// The retry delay to use after the next send.
     pub(crate) wait: Duration,
-    /// Monotonic time of the next sending; set while an update is in flight on a connection.
+    /// Monotonic time of the next retry; set while an update is in flight on a connection.
     pub(crate) due_ns: Option<u64>,
 }
 

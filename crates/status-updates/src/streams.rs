@@ -9,7 +9,7 @@ use mezzo_types::{Now, Uuid16};
 use crate::backoff::Backoff;
 use crate::stream::{Stream, Update};
 
-/// The streams of one sender to one receiver. `K` names a stream, `B` is what travels.
+/// The streams from one sender to one receiver. `K` is the stream key and `B` the update body.
 #[derive(Debug)]
 pub struct UpdateStreams<K, B> {
     pub(crate) backoff: Backoff,
@@ -20,40 +20,40 @@ pub struct UpdateStreams<K, B> {
     pub(crate) effects: VecDeque<Effect<K, B>>,
 }
 
-/// What the owner must do.
+/// An action for the owner to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect<K, B> {
     Send { stream: K, update: Update<B> },
 }
 
-/// What became of an update that was handed in.
+/// The result of pushing an update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pushed {
-    /// It is in the queue.
+    /// The update was queued.
     Queued,
-    /// It was handed in before.
+    /// The update was pushed before.
     Duplicate,
 }
 
-/// Why an update was not taken.
+/// Reason why an update was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PushError {
     #[error("the stream already has its terminal update")]
     AfterTerminal,
 }
 
-/// What an acknowledgement did.
+/// The result of a valid acknowledgement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acknowledged {
     /// The update left the queue; the stream goes on.
     Advanced,
-    /// It was the terminal update: the stream is over and forgotten.
+    /// The update was terminal, and the stream was removed.
     Closed,
     /// The update was acknowledged before.
     Duplicate,
 }
 
-/// An acknowledgement that acknowledges nothing: to be dropped and counted.
+/// An acknowledgement that matches no update. The owner should count and drop it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidAcknowledgement {
     #[error("there is no such stream of updates")]
@@ -75,10 +75,10 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
         }
     }
 
-    /// Hands an update in; its stream begins with its first one.
+    /// Queues an update, and creates its stream if needed.
     ///
     /// # Errors
-    /// The stream already has its terminal update and this is another one.
+    /// The stream already has a different terminal update.
     pub fn push(&mut self, now: Now, key: K, update: Update<B>) -> Result<Pushed, PushError> {
         let first_wait = self.backoff.first;
         let stream = self.streams.entry(key.clone()).or_insert_with(|| Stream::new(first_wait));
@@ -96,10 +96,10 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
         Ok(Pushed::Queued)
     }
 
-    /// The receiver has the update with this uuid for good.
+    /// Acknowledges the update with this uuid and sends the next update.
     ///
     /// # Errors
-    /// The uuid is not that of the update in flight (nor of one that was acknowledged before).
+    /// The uuid belongs neither to the update in flight nor to a recently acknowledged update.
     pub fn acknowledge(
         &mut self,
         now: Now,
@@ -130,7 +130,7 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
         Ok(Acknowledged::Advanced)
     }
 
-    /// The receiver can be reached (anew): everything in flight leaves at once.
+    /// Records a new connection to the receiver, and sends the first update of every stream.
     pub fn connected(&mut self, now: Now) {
         self.disconnected();
         self.connected = true;
@@ -143,7 +143,7 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
         }
     }
 
-    /// The receiver cannot be reached: nothing is sent and no timer runs.
+    /// Records a disconnect, which stops all sending and all timers.
     pub fn disconnected(&mut self) {
         self.connected = false;
         self.timers.clear();
@@ -154,7 +154,7 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
         }
     }
 
-    /// Drops a stream with everything in it. Returns whether there was one.
+    /// Removes a stream with its updates. Returns whether the stream existed.
     pub fn forget(&mut self, key: &K) -> bool {
         let Some(stream) = self.streams.remove(key) else { return false };
         if let Some(due) = stream.due_ns {
@@ -164,7 +164,7 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
         true
     }
 
-    /// Sends again what has waited long enough.
+    /// Resends the updates whose timers have expired.
     pub fn handle_timeout(&mut self, now: Now) {
         while let Some((due, key)) = self.timers.first().cloned() {
             if !now.reached(due) {
@@ -187,13 +187,12 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
         self.effects.pop_front()
     }
 
-    /// What a stream still has to deliver, in order; the first one is in flight. Empty for a
-    /// stream that does not exist.
+    /// Returns a stream's unacknowledged updates in order; the first is in flight. Empty for an unknown stream.
     pub fn pending(&self, key: &K) -> impl Iterator<Item = &Update<B>> {
         self.streams.get(key).into_iter().flat_map(|stream| &stream.queue)
     }
 
-    /// Whether a stream has, or lately had, the update with this uuid.
+    /// Returns whether the update with this uuid is queued or was recently acknowledged.
     pub fn knows(&self, key: &K, uuid: Uuid16) -> bool {
         self.streams.get(key).is_some_and(|stream| stream.knows(uuid))
     }
@@ -202,7 +201,7 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
         self.streams.contains_key(key)
     }
 
-    /// Number of living streams.
+    /// Returns the number of open streams.
     pub fn len(&self) -> usize {
         self.streams.len()
     }
@@ -211,8 +210,7 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
         self.streams.is_empty()
     }
 
-    /// Sends the first update of a stream, if there is one and someone to send it to, and sets its
-    /// timer.
+    /// Sends a stream's first update and sets its timer. Does nothing while disconnected.
     fn send_first(&mut self, now: Now, key: &K) {
         if !self.connected {
             return;

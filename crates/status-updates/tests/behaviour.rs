@@ -1,4 +1,4 @@
-//! One test per promise.
+//! One test for each guarantee.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ fn connected() -> Streams {
     streams
 }
 
-/// Bodies of what is to be sent.
+/// Drains the effects and returns the bodies to send.
 fn sent(streams: &mut Streams) -> Vec<u32> {
     streams.check_invariants().unwrap();
     let mut bodies = Vec::new();
@@ -53,7 +53,7 @@ fn one_update_is_in_flight_and_the_next_follows_its_acknowledgement() {
 }
 
 #[test]
-fn the_backstop_doubles_from_ten_seconds_to_ten_minutes_and_starts_anew_per_update() {
+fn retry_delay_doubles_up_to_ten_minutes_and_resets_per_update() {
     let mut streams = connected();
     streams.push(START, "a", update(1)).unwrap();
     streams.push(START, "a", update(2)).unwrap();
@@ -75,7 +75,7 @@ fn the_backstop_doubles_from_ten_seconds_to_ten_minutes_and_starts_anew_per_upda
 }
 
 #[test]
-fn a_returning_connection_sends_at_once_and_a_broken_one_not_at_all() {
+fn sends_nothing_while_disconnected_and_resends_on_reconnect() {
     let mut streams = connected();
     streams.push(START, "a", update(1)).unwrap();
     assert_eq!(sent(&mut streams), [1]);
@@ -105,7 +105,7 @@ fn the_acknowledged_terminal_update_closes_the_stream() {
 }
 
 #[test]
-fn what_comes_twice_changes_nothing() {
+fn ignores_duplicate_updates_and_acknowledgements() {
     let mut streams = connected();
     streams.push(START, "a", update(1)).unwrap();
     assert_eq!(streams.push(START, "a", update(1)), Ok(Pushed::Duplicate));
@@ -116,7 +116,7 @@ fn what_comes_twice_changes_nothing() {
 }
 
 #[test]
-fn acknowledgements_of_something_else_are_told_apart() {
+fn rejects_unmatched_acknowledgements() {
     let mut streams = connected();
     let (in_flight, acknowledged) = (uuid(1), uuid(2));
     streams.push(START, "a", update(1)).unwrap();
@@ -135,7 +135,7 @@ fn acknowledgements_of_something_else_are_told_apart() {
 }
 
 #[test]
-fn a_forgotten_stream_is_silent() {
+fn forgotten_stream_sends_nothing() {
     let mut streams = connected();
     streams.push(START, "a", update(1)).unwrap();
     assert!(streams.forget(&"a"));

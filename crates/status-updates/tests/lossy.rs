@@ -1,6 +1,5 @@
-//! A sender and a receiver with a network between them that loses, repeats and breaks, and a sender
-//! that dies and starts anew from what it wrote down. First whatever the seed brings, then a sound
-//! network: everything must have arrived, in order, and be forgotten.
+//! Simulates a lossy network, disconnects, and a sender that restarts from its checkpoint. After the seeded
+//! faults the network heals; all updates must then have arrived in order and been removed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -15,7 +14,7 @@ struct World {
     seed: IdSource,
     now: Now,
     streams: UpdateStreams<Key, u32>,
-    /// What the owner wrote down: updates handed in and not acknowledged.
+    /// The owner's checkpoint of unacknowledged updates.
     stored: BTreeMap<Key, VecDeque<Update<u32>>>,
     /// Next body of each stream; `None` after its terminal update.
     next: BTreeMap<Key, Option<u32>>,
@@ -56,7 +55,7 @@ impl World {
         self.streams.push(self.now, key, update).unwrap();
     }
 
-    /// The sender dies and starts anew.
+    /// Restarts the sender from its checkpoint.
     fn restart(&mut self) {
         self.streams = UpdateStreams::new(Backoff::default());
         for (key, updates) in &self.stored {
@@ -91,7 +90,7 @@ impl World {
                     let first = self.stored.get_mut(&key).and_then(VecDeque::pop_front).unwrap();
                     assert_eq!(first.uuid, uuid);
                 }
-                // A late acknowledgement of what was acknowledged already.
+                // A late duplicate acknowledgement.
                 Err(_) => assert!(
                     self.stored.get(&key).is_none_or(|s| s.front().is_none_or(|u| u.uuid != uuid))
                 ),
@@ -138,7 +137,7 @@ impl World {
 
 proptest! {
     #[test]
-    fn everything_arrives_in_order_whatever_is_lost(seed: u64, steps in 1usize..400) {
+    fn all_updates_arrive_in_order_despite_losses(seed: u64, steps in 1usize..400) {
         let mut world = World::new(seed);
         for _ in 0..steps {
             world.step();
