@@ -1,10 +1,10 @@
-//! What one write changes.
+//! Atomic write batches.
 
 use rocksdb::DEFAULT_COLUMN_FAMILY_NAME;
 
 use crate::layout::{FORMAT_KEY, Marker};
 
-/// Changes that land together or not at all, applied in the order they were added.
+/// Changes that are applied atomically, in the order in which they were added.
 ///
 /// Families are the constants of the [`Layout`](crate::Layout) that the store was opened with.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -36,7 +36,7 @@ impl Batch {
         Self::default()
     }
 
-    /// Adds a put and hands the batch on, for building in one expression.
+    /// Adds a put and returns the batch, for chaining.
     #[must_use]
     pub fn put(
         mut self,
@@ -48,7 +48,7 @@ impl Batch {
         self
     }
 
-    /// Adds a delete and hands the batch on.
+    /// Adds a delete and returns the batch, for chaining.
     #[must_use]
     pub fn delete(mut self, family: &'static str, key: impl Into<Vec<u8>>) -> Self {
         self.add_delete(family, key);
@@ -65,14 +65,14 @@ impl Batch {
         self.changes.push(Change::Put { family, key: key.into(), value: value.into() });
     }
 
-    /// Marks the store of this `kind` with a newer format, along with the first change that needs it: binaries that read
-    /// older ones only refuse it from then on. It is for the caller never to lower it.
+    /// Raises the store's format version. Use it in the batch with the first change that needs the new format;
+    /// older binaries then refuse the store. The caller must never lower the version.
     pub fn add_format(&mut self, kind: &str, version: u32) {
         let marker = Marker { version, kind: kind.to_owned() };
         self.add_put(DEFAULT_COLUMN_FAMILY_NAME, FORMAT_KEY, marker.encode());
     }
 
-    /// Adds a delete in place; deleting what is not there is no error.
+    /// Adds a delete in place. Deleting a missing key is not an error.
     pub fn add_delete(&mut self, family: &'static str, key: impl Into<Vec<u8>>) {
         self.changes.push(Change::Delete { family, key: key.into() });
     }
@@ -90,20 +90,20 @@ impl Batch {
         }
     }
 
-    /// Deletes every key that starts with `prefix`, which must not be empty or all `0xff`: such a
-    /// prefix has no end that a range could name.
+    /// Deletes every key that starts with `prefix`. Panics if the prefix is empty or all `0xff`, because such a
+    /// prefix has no upper bound.
     pub fn add_delete_prefix(&mut self, family: &'static str, prefix: impl Into<Vec<u8>>) {
         let from = prefix.into();
         let to = prefix_end(&from).expect("a prefix to delete has a byte below 0xff");
         self.changes.push(Change::DeleteRange { family, from, to });
     }
 
-    /// Appends the changes of `other` after the own ones.
+    /// Appends the changes of `other`.
     pub fn append(&mut self, other: Batch) {
         self.changes.extend(other.changes);
     }
 
-    /// Bytes of its keys and values.
+    /// Returns the total size of the keys and values.
     pub(crate) fn bytes(&self) -> usize {
         let of = |change: &Change| match change {
             Change::Put { key, value, .. } => key.len() + value.len(),
@@ -138,7 +138,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn prefix_end_separates(prefix in prop::collection::vec(any::<u8>(), 0..6),
+        fn prefix_end_bounds_exactly_the_prefixed_keys(prefix in prop::collection::vec(any::<u8>(), 0..6),
                                 key in prop::collection::vec(any::<u8>(), 0..8)) {
             match prefix_end(&prefix) {
                 Some(end) => prop_assert_eq!(key.starts_with(&prefix), key >= prefix && key < end),

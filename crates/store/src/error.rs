@@ -1,9 +1,9 @@
-//! What can go wrong, one enum per kind of operation.
+//! Errors of the store, one type per kind of operation.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// RocksDB's own words about a failure. Kept as the source of the errors below, for the log.
+/// RocksDB's error message. Kept as the source of the store's errors, for logging.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct EngineError(Arc<str>);
@@ -21,7 +21,7 @@ impl EngineError {
     }
 }
 
-/// Why a store could not be opened. Each sentence names the directory and what to do next.
+/// Failure to open a store. The messages name the directory and, where possible, the remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     #[error(
@@ -38,12 +38,14 @@ pub enum OpenError {
     Locked { dir: PathBuf, holder: String },
 
     #[error(
-        "store directory {dir} may not be written by this user; correct its owner and mode (drwx for this user), or take its write protection off (chattr -i)"
+        "store directory {dir} is not writable by this user; correct its owner and mode (drwx for \
+         this user), or remove its write protection (chattr -i)"
     )]
     Denied { dir: PathBuf },
 
     #[error(
-        "store directory {dir} lies on a file system that is mounted read-only; remount it or name another directory"
+        "store directory {dir} is on a file system that is mounted read-only; remount it or name \
+         another directory"
     )]
     ReadOnly { dir: PathBuf },
 
@@ -56,7 +58,7 @@ pub enum OpenError {
     NewerFormat { dir: PathBuf, found: u32, supported: u32 },
 
     #[error(
-        "store {dir} is that of Mezzo's {found}, not of its {expected}; name the {expected}'s own directory"
+        "store {dir} belongs to a Mezzo {found}, not to a Mezzo {expected}; use the {expected}'s own directory"
     )]
     OtherKind { dir: PathBuf, found: String, expected: &'static str },
 
@@ -76,7 +78,9 @@ pub enum OpenError {
     },
 
     #[error(
-        "the write-ahead log of store {dir} is damaged at byte {offset} of {log}, before records that were on the disk for certain; `mezzo {kind} repair` shows what can be saved and saves it, or restore it from a copy"
+        "the write-ahead log of store {dir} is damaged at byte {offset} of {log}, which affects \
+         records that were already synced; `mezzo {kind} repair` shows what can be saved and saves \
+         it, or restore the store from a copy"
     )]
     DamagedLog { dir: PathBuf, kind: &'static str, log: String, offset: u64 },
 
@@ -102,12 +106,13 @@ pub enum OpenError {
     },
 }
 
-/// Why a batch was not written. After any of these the store takes no more writes until it is opened again.
-/// A full disk is none of them: writes wait for it.
+/// Failure to write a batch. Afterwards the store rejects all writes until it is reopened. A full disk alone is
+/// not an error: writes wait for space.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
     #[error(
-        "the file system of store {dir} is full, or its disk too slow, and too much waits in memory for it; free some space there or mend the disk, and start this process again"
+        "the file system of store {dir} is full, or its disk too slow, and too many writes are \
+         waiting in memory; free some space there or repair the disk, and start this process again"
     )]
     TooMuchHeld { dir: PathBuf },
 
@@ -117,7 +122,8 @@ pub enum WriteError {
     Gone { dir: PathBuf },
 
     #[error(
-        "the file system of store {dir} became read-only, which is what the kernel does after a failure of the disk; see its log (dmesg), remount it writable and start this process again"
+        "the file system of store {dir} became read-only, as happens after a disk failure; check the \
+         kernel's log (dmesg), remount it writable and start this process again"
     )]
     ReadOnly {
         dir: PathBuf,
@@ -126,7 +132,8 @@ pub enum WriteError {
     },
 
     #[error(
-        "store {dir} could not be written; see the kernel's log (dmesg) for a failure of its disk, and start this process again when that is mended"
+        "store {dir} could not be written; see the kernel's log (dmesg) for a disk failure, repair \
+         it, and start this process again"
     )]
     Failed {
         dir: PathBuf,
@@ -134,15 +141,15 @@ pub enum WriteError {
         source: EngineError,
     },
 
-    /// RocksDB goes on by itself after a full disk, but not after a quota that was used up.
+    /// RocksDB recovers by itself from a full disk, but not from an exceeded quota.
     #[error(
-        "the quota of store {dir} was used up and has room again; start this process again, so that it opens the store anew and goes on"
+        "the quota of store {dir} was used up and has room again; start this process again to reopen the store"
     )]
     Reopen { dir: PathBuf },
 
-    /// A write or sync failed before this one was tried.
+    /// An earlier write or sync failed.
     #[error(
-        "store {dir} takes no writes since an earlier one failed; see its first failure, then restart this process"
+        "store {dir} rejects writes because an earlier write failed; see that failure, then restart this process"
     )]
     Refusing {
         dir: PathBuf,
@@ -152,7 +159,7 @@ pub enum WriteError {
 }
 
 impl WriteError {
-    /// What the disk lacks, if that is why a write failed: it passes.
+    /// Classifies an out-of-space error, which is temporary. Returns `None` for other errors.
     pub(crate) fn lack(error: &rocksdb::Error) -> Option<Lack> {
         Lack::of(error.as_ref())
     }
@@ -162,19 +169,20 @@ impl WriteError {
         let source = EngineError::from(error);
         match cause {
             Cause::ReadOnly => Self::ReadOnly { dir, source },
-            // What was on its way when the file system turned read-only fails with EIO.
+            // Writes in progress fail with EIO when the file system turns read-only.
             Cause::Other if turned_read_only(&dir) => Self::ReadOnly { dir, source },
             _ => Self::Failed { dir, source },
         }
     }
 }
 
-/// Whether nothing can be made in a directory any more. The mount's flags do not tell: ext4 leaves them as they were.
+/// Returns whether creating a file in `dir` fails with EROFS. The mount flags cannot tell, because ext4 leaves
+/// them unchanged.
 fn turned_read_only(dir: &Path) -> bool {
     let probe = dir.join("probe");
     match std::fs::File::create(&probe) {
         Ok(_) => {
-            // Whoever lists the directory takes it for nothing.
+            // A leftover probe file is harmless.
             let _ = std::fs::remove_file(&probe);
             false
         }
@@ -182,7 +190,7 @@ fn turned_read_only(dir: &Path) -> bool {
     }
 }
 
-/// Why a read failed: the disk, or a checksum.
+/// A read failed because of a disk error or a bad checksum.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("store {dir} could not be read")]
 pub struct ReadError {
@@ -218,12 +226,12 @@ impl OpenError {
     }
 }
 
-/// What there is too little of.
+/// The kind of an out-of-space error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Lack {
-    /// On the file system.
+    /// The file system is full.
     Space,
-    /// Of what this user, project or subvolume may use of it.
+    /// The quota of the user, project or subvolume is exceeded.
     Quota,
 }
 
@@ -236,7 +244,7 @@ impl Lack {
     }
 }
 
-/// The causes that have their own sentence.
+/// Causes of RocksDB errors that have a dedicated message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Cause {
     Locked,
@@ -248,12 +256,12 @@ enum Cause {
 }
 
 impl Cause {
-    /// RocksDB hands out a kind and a sentence that ends with `strerror`'s text; the subcode is lost on
-    /// the way through its C interface, so the sentence has to be read.
+    /// Classifies an error by its text, which ends with `strerror`'s message. RocksDB's C interface drops the
+    /// subcode.
     fn of(error: &rocksdb::Error) -> Self {
         let text = error.as_ref();
         let has = |part: &str| text.contains(part);
-        // The lock is asked first: "No locks available" comes with it.
+        // Check for a lock error first; its `strerror` text is "No locks available".
         if has("lock hold by current process")
             || has("While lock file") && has("temporarily unavailable")
         {
@@ -277,7 +285,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_disk_and_a_used_up_quota_pass_and_a_broken_disk_does_not() {
+    fn only_full_disk_and_exceeded_quota_are_temporary() {
         let of = |errno: nix::errno::Errno| {
             let error = std::io::Error::from(errno);
             Lack::of(&format!("IO error: While appending to file: /data/000004.log: {error}"))

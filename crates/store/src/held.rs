@@ -1,23 +1,22 @@
-//! Writes that wait in memory because the disk cannot take them now.
+//! Writes that wait in memory because the disk is full or slow.
 
 use std::collections::VecDeque;
 
 use crate::batch::Batch;
-use crate::group::Callback;
+use crate::group_commit::Callback;
 
-/// Most that may wait. What waits was caused by things that were promised before, so it is bounded by
-/// them already; this bounds it also where that reasoning is wrong. A batch that is larger waits alone: its writer
-/// made it, and it takes no less memory elsewhere. An agent that is given large tasks writes each down several times within
-/// one slow sync.
+/// Maximum bytes and number of held batches. Held writes stem from work already accepted, so these limits are
+/// only a safety net. They allow for an agent that checkpoints large tasks several times during one slow sync.
+/// A single larger batch is accepted, because its memory is already allocated.
 const HELD_BYTES_MAX: usize = 128 << 20;
 const HELD_MAX: usize = 65_536;
 
-/// Who wants to know what about a write.
+/// The notification that a writer requested.
 pub(crate) enum Notice {
     Nobody,
-    /// When it is in the log.
+    /// Call back once the batch is in the write-ahead log.
     Logged(Callback),
-    /// When it is on the disk.
+    /// Call back once the batch is durable.
     Synced(Callback),
 }
 
@@ -46,7 +45,7 @@ impl Held {
         self.batches.len()
     }
 
-    /// Takes a batch; gives the notice back if there are too many.
+    /// Queues a batch. Returns the notice as an error if the queue is full.
     pub fn push(&mut self, batch: Batch, notice: Notice) -> Result<(), Notice> {
         let bytes = batch.bytes();
         let is_first = self.batches.is_empty();
@@ -64,13 +63,13 @@ impl Held {
         Some((batch, notice))
     }
 
-    /// Puts back what was popped last.
+    /// Returns the last popped batch to the front.
     pub fn unpop(&mut self, batch: Batch, notice: Notice) {
         self.bytes += batch.bytes();
         self.batches.push_front((batch, notice));
     }
 
-    /// Everybody who waits, in order; the batches are dropped.
+    /// Discards all batches and returns their callbacks in order.
     pub fn drain(&mut self) -> Vec<Callback> {
         self.bytes = 0;
         self.batches.drain(..).filter_map(|(_, notice)| notice.into_callback()).collect()
@@ -82,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_waits_is_bounded_and_keeps_its_order() {
+    fn queue_is_bounded_and_ordered() {
         let mut held = Held::default();
         let large = || Batch::new().put("f", "k", vec![0; HELD_BYTES_MAX / 2]);
         assert!(held.push(Batch::new().put("f", "first", "x"), Notice::Nobody).is_ok());

@@ -1,17 +1,18 @@
-//! What a directory must hold to be this daemon's store.
+//! The expected kind, format and column families of a store.
 
 /// Kind, format version and families of a store. A store remembers kind and version from its creation;
 /// opening checks them, so that an agent never opens a master's directory, nor an old binary a new format.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layout {
-    /// Who the store belongs to, such as `master`; one word of lowercase letters and `-`.
+    /// The kind of daemon that owns the store, such as `master`; one word of lowercase letters and `-`.
     pub kind: &'static str,
-    /// The newest format that this binary reads. Raise it when an older binary could no longer read what this one writes.
+    /// The newest format that this binary reads. Raise it when older binaries can no longer read the data.
     pub version: u32,
-    /// What a new store is marked with: `version`, if nothing else is said. See [`Batch::add_format`](crate::Batch::add_format).
+    /// The format version of a new store; defaults to `version`. See
+    /// [`Batch::add_format`](crate::Batch::add_format).
     pub first_version: u32,
-    /// Names of the key spaces. Missing ones are created; ones that only the directory has are kept. New ones
-    /// go to the end: a repair knows the old ones by their place.
+    /// Names of the column families. Missing families are created, and unlisted families are kept. Add new
+    /// names at the end, because repair identifies families by position.
     pub families: Vec<&'static str>,
 }
 
@@ -25,7 +26,7 @@ impl Layout {
         Self { kind, version, first_version: version, families }
     }
 
-    /// For a daemon that goes on writing an older format until it is told otherwise.
+    /// Sets the format of new stores, for a daemon that writes an older format until it is upgraded explicitly.
     #[must_use]
     pub fn begun_with(mut self, version: u32) -> Self {
         self.first_version = version;
@@ -33,16 +34,16 @@ impl Layout {
     }
 }
 
-/// Key of the format marker in RocksDB's default family, which nothing else uses.
-/// Value: `<version in decimal> <kind>`, ASCII. Written, synced, before anything else, and again where a format is raised.
+/// Key of the format marker in RocksDB's default family, which is reserved for this crate. The value is
+/// `<version in decimal> <kind>` in ASCII. It is synced at creation, and rewritten when the format is raised.
 pub(crate) const FORMAT_KEY: &[u8] = b"mezzo.format";
 
-/// Key of the owner: whatever [`Store::claim`](crate::Store::claim) was first given, UTF-8.
+/// Key of the owner: the first value passed to [`Store::claim`](crate::Store::claim), in UTF-8.
 pub(crate) const OWNER_KEY: &[u8] = b"mezzo.owner";
 
-/// Key of the mark that tells how far the log was synced before this write: the sequence number of the last
-/// write that was on the disk, 8 bytes big-endian. Always the first change of its batch. Whoever finds it behind
-/// a damaged place of the log knows whether something is lost that somebody relied on.
+/// Key of the sync marker: the sequence number of the last durable write, 8 bytes big-endian. Always the first
+/// change of its batch. A marker after a damaged part of the write-ahead log shows whether synced data was
+/// lost.
 pub(crate) const SYNCED_KEY: &[u8] = b"mezzo.synced";
 
 pub(crate) fn synced_value(sequence: u64) -> [u8; 8] {
@@ -57,7 +58,7 @@ pub(crate) struct Marker {
 }
 
 impl Marker {
-    /// Of a new store.
+    /// Returns the marker of a new store.
     pub fn of(layout: &Layout) -> Self {
         Self { version: layout.first_version, kind: layout.kind.to_owned() }
     }

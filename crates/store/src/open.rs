@@ -1,4 +1,4 @@
-//! Finding out what is in the directory before and while RocksDB opens it.
+//! Validates a store's directory and opens RocksDB.
 
 use std::fs;
 use std::os::linux::fs::MetadataExt;
@@ -7,17 +7,19 @@ use std::path::Path;
 
 use rocksdb::{ColumnFamilyDescriptor, DB, DEFAULT_COLUMN_FAMILY_NAME, WriteOptions};
 
+use crate::disk_space;
 use crate::error::OpenError;
 use crate::layout::{FORMAT_KEY, Layout, Marker};
-use crate::room;
 use crate::tuning;
 use crate::wal;
 
-/// Creates what is missing, refuses what is not ours, and returns the open database with its marker checked.
-/// On a full disk the store's reserve is given up for it.
+/// Opens or creates the database and checks its format marker. Rejects directories with other content. On a
+/// full disk, deletes the reserve file and retries.
 pub(crate) fn open(dir: &Path, layout: &Layout) -> Result<DB, OpenError> {
     match try_open(dir, layout) {
-        Err(OpenError::OutOfSpace { .. }) if room::give_up(dir) => try_open(dir, layout),
+        Err(OpenError::OutOfSpace { .. }) if disk_space::release_reserve(dir) => {
+            try_open(dir, layout)
+        }
         outcome => outcome,
     }
 }
@@ -53,7 +55,7 @@ fn try_open(dir: &Path, layout: &Layout) -> Result<DB, OpenError> {
     Ok(db)
 }
 
-/// Makes sure that `dir` is a directory that holds a database or nothing. Returns whether it holds one.
+/// Ensures that `dir` is a directory that is empty or holds a database. Returns whether it holds a database.
 fn prepare_directory(dir: &Path) -> Result<bool, OpenError> {
     let io = |source| OpenError::from_io(dir.to_owned(), source);
     match fs::metadata(dir) {
@@ -63,7 +65,7 @@ fn prepare_directory(dir: &Path) -> Result<bool, OpenError> {
         Ok(_) => {}
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
             fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(io)?;
-            // The new name itself must outlive a power loss too.
+            // Sync the parent, so that the new directory survives a power loss.
             if let Some(parent) = dir.canonicalize().map_err(io)?.parent() {
                 fs::File::open(parent).and_then(|parent| parent.sync_all()).map_err(io)?;
             }
@@ -86,10 +88,9 @@ fn prepare_directory(dir: &Path) -> Result<bool, OpenError> {
     }
 }
 
-/// Files that an interrupted creation leaves behind (`CURRENT` is its last step), and the directory that
-/// `mkfs` puts at the root of a file system of its own.
+/// Returns whether a file may be left by an interrupted creation (which writes `CURRENT` last) or by `mkfs`.
 fn is_left_by_creation(name: &str) -> bool {
-    matches!(name, "LOCK" | "LOG" | "IDENTITY" | "lost+found" | room::RESERVE_NAME)
+    matches!(name, "LOCK" | "LOG" | "IDENTITY" | "lost+found" | disk_space::RESERVE_NAME)
         || ["LOG.old.", "MANIFEST-", "OPTIONS-"].iter().any(|prefix| name.starts_with(prefix))
         || name.ends_with(".dbtmp")
         || name.ends_with(".log")
@@ -98,7 +99,7 @@ fn is_left_by_creation(name: &str) -> bool {
 fn check_marker(db: &DB, dir: &Path, layout: &Layout) -> Result<(), OpenError> {
     let engine = |error| OpenError::from_engine(dir.to_owned(), layout.kind, error);
     let Some(value) = db.get(FORMAT_KEY).map_err(engine)? else {
-        // Nothing was ever written: creation got as far as this at most.
+        // A database without a marker is ours only if nothing was ever written to it.
         if db.latest_sequence_number() != 0 {
             return Err(OpenError::NotAStore {
                 dir: dir.to_owned(),
@@ -116,7 +117,7 @@ fn check_marker(db: &DB, dir: &Path, layout: &Layout) -> Result<(), OpenError> {
     check_fit(marker, dir, layout)
 }
 
-/// Whether a store with this marker may be opened as `layout` says.
+/// Checks the marker's kind and version against `layout`.
 pub(crate) fn check_fit(marker: Marker, dir: &Path, layout: &Layout) -> Result<(), OpenError> {
     if marker.kind != layout.kind {
         return Err(OpenError::OtherKind {
@@ -135,8 +136,8 @@ pub(crate) fn check_fit(marker: Marker, dir: &Path, layout: &Layout) -> Result<(
     Ok(())
 }
 
-/// Who holds the lock on `dir`, as words. The kernel's list is read instead of asking for the lock, because
-/// opening and closing the lock file in the process that holds it would drop it (POSIX record locks).
+/// Describes the process that holds the lock on `dir`. Reads `/proc/locks` instead of the lock file, because
+/// closing that file would release a POSIX record lock held by this process.
 pub(crate) fn lock_holder(dir: &Path) -> String {
     let holder = fs::metadata(dir.join("LOCK"))
         .ok()
@@ -176,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn an_interrupted_creation_is_no_foreign_directory() {
+    fn recognises_files_of_interrupted_creation() {
         for name in [
             "LOCK",
             "MANIFEST-000001",

@@ -1,32 +1,32 @@
-//! What a repair found and did, in plain words.
+//! The human-readable report of a repair.
 
 use std::fmt;
 use std::path::PathBuf;
 
-/// Lines of one kind that are printed; the rest is counted.
+/// Maximum number of printed lines per category; further lines are only counted.
 const LINES_MAX: usize = 1000;
 
-/// The outcome of a repair, printed as it stands.
+/// The outcome of a repair, ready to print.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RepairReport {
-    /// The store.
+    /// The store's directory.
     pub dir: PathBuf,
-    /// What is damaged.
+    /// Descriptions of the damage.
     pub damage: Vec<String>,
-    /// What could be read and makes sense: a number of each kind.
+    /// Number of valid records recovered, by kind.
     pub kept: Vec<(&'static str, usize)>,
-    /// What is lost, or was put together from what is left.
+    /// Data that was lost or reconstructed.
     pub lost: Vec<String>,
-    /// What follows from that for tasks and frameworks.
+    /// Consequences for tasks and frameworks.
     pub consequences: Vec<String>,
-    /// Where the damaged store is kept, if it was replaced.
+    /// The new path of the damaged store, if it was replaced.
     pub replaced: Option<PathBuf>,
-    /// What to do instead, where a repaired store would do harm.
+    /// An alternative remedy, if using a repaired store would be unsafe.
     pub instead: Option<String>,
 }
 
 impl RepairReport {
-    /// Nothing is damaged and nothing lost.
+    /// Returns whether nothing is damaged or lost.
     pub fn is_sound(&self) -> bool {
         self.damage.is_empty() && self.lost.is_empty()
     }
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_report_says_what_is_lost_and_what_to_do() {
+    fn report_lists_losses_and_backup_path() {
         let mut report = RepairReport {
             dir: "/w/meta".into(),
             kept: vec![("tasks", 3), ("containers", 2)],

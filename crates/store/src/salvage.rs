@@ -1,9 +1,8 @@
-//! Getting out of a damaged store what can still be read, and making a sound one of it.
+//! Recovers the readable records of a damaged store and builds a new store from them.
 //!
-//! [`Salvage::read`] only reads: the damaged directory stays as it is, also in [`Salvage::replace`], which
-//! builds a new store beside it and exchanges the two in one step. RocksDB's own repair is not enough: it
-//! forgets families that are in the write-ahead log only. It is used, on a copy, for what it does well:
-//! finding out what tables there are when the manifest does not say.
+//! The damaged data is never modified. [`Salvage::read`] only reads, and [`Salvage::replace`] builds a new
+//! store and swaps the directories atomically. RocksDB's own repair loses column families that exist only in
+//! the write-ahead log. It is therefore used only on a copy, to find the tables if the manifest is damaged.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -24,10 +23,10 @@ use crate::{Store, open, tuning};
 /// Keys and values of one family.
 pub type Records = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// Records that one batch of the new store takes.
+/// Number of records per batch when filling the new store.
 const BATCH_RECORDS: usize = 1000;
 
-/// Why a store could not be repaired. The damaged one is as it was.
+/// Failure to repair a store. The damaged store is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum SalvageError {
     #[error(
@@ -38,7 +37,7 @@ pub enum SalvageError {
     #[error("store {dir} is in use by {holder}; stop that process first")]
     Locked { dir: PathBuf, holder: String },
 
-    /// Another kind, or a newer format: sound, but not for this program.
+    /// The store is not damaged, but has another kind or a newer format.
     #[error(transparent)]
     NotOurs(OpenError),
 
@@ -56,22 +55,22 @@ pub enum SalvageError {
     Write(#[source] WriteError),
 }
 
-/// What could be read, and what was in the way.
+/// The recovered records of a store and the damage found.
 #[derive(Debug, Default)]
 pub struct Salvage {
     families: BTreeMap<&'static str, Records>,
     owner: Option<Vec<u8>>,
-    /// One sentence for each thing that is damaged.
+    /// A description of each damaged part.
     damage: Vec<String>,
     /// Holds the lock of the damaged store.
     _lock: Option<File>,
 }
 
 impl Salvage {
-    /// Reads all that can be read of the store in `dir`, which nobody may have open. Writes only beside it.
+    /// Reads all readable records of the closed store in `dir`. Temporary files go into a sibling directory.
     ///
     /// # Errors
-    /// There is no store, it is in use, or it is not of this kind; or a copy could not be made.
+    /// The store is missing, in use or of another kind, or it could not be copied.
     pub fn read(dir: &Path, layout: &Layout) -> Result<Self, SalvageError> {
         if !dir.is_dir() || !looks_like_a_store(dir) {
             return Err(SalvageError::Nothing { dir: dir.to_owned() });
@@ -95,7 +94,7 @@ impl Salvage {
         Ok(salvage)
     }
 
-    /// One sentence for each thing that is damaged; empty for a sound store.
+    /// Returns a description of each damaged part; empty for an intact store.
     pub fn damage(&self) -> &[String] {
         &self.damage
     }
@@ -105,19 +104,19 @@ impl Salvage {
         self.families.get_mut(name)
     }
 
-    /// Makes a new store of what was read and puts it in the place of the damaged one, which is kept under the
-    /// name that is returned.
+    /// Replaces the damaged store with a new store of the recovered records. Returns the new path of the
+    /// damaged store.
     ///
     /// # Errors
-    /// The new store could not be written; the damaged one is in its place then.
+    /// The new store could not be written. The damaged store then stays in place.
     pub fn replace(self, dir: &Path, layout: &Layout) -> Result<PathBuf, SalvageError> {
         self.replace_and_keep(dir, layout, "damaged")
     }
 
-    /// As [`Salvage::replace`], for a store that was not damaged: `was` is part of the name that it is kept under.
+    /// Like [`Salvage::replace`], but keeps the old store under a name that contains `was` instead of "damaged".
     ///
     /// # Errors
-    /// As there.
+    /// See [`Salvage::replace`].
     pub fn replace_and_keep(
         self,
         dir: &Path,
@@ -147,7 +146,7 @@ impl Salvage {
         drop(store);
         let facts = fs::metadata(dir).map_err(file(dir))?;
         fs::set_permissions(&fresh, facts.permissions()).map_err(file(&fresh))?;
-        // In one step: at no moment is there no store, which a daemon would take for its first start.
+        // Swap atomically: a daemon would mistake a missing store for its first start.
         renameat2(AT_FDCWD, &fresh, AT_FDCWD, dir, RenameFlags::RENAME_EXCHANGE)
             .map_err(|errno| file(dir)(errno.into()))?;
         let mut number = 1;
@@ -165,7 +164,7 @@ impl Salvage {
         Ok(kept)
     }
 
-    /// Opens the store for reading, passing over what is damaged. Returns whether nothing was.
+    /// Reads the store in place and skips damaged parts. Returns whether everything was readable.
     fn read_as_it_is(&mut self, dir: &Path, layout: &Layout) -> Result<bool, SalvageError> {
         let db = match open_for_reading(dir) {
             Ok(db) => db,
@@ -180,7 +179,8 @@ impl Salvage {
         Ok(self.damage.len() == before)
     }
 
-    /// Puts the store together from its tables and logs, on a copy. What is there already stays.
+    /// Recovers records from a copy of the tables and from the logs. Records that were already read take
+    /// precedence.
     fn read_pieces(&mut self, dir: &Path, layout: &Layout) -> Result<(), SalvageError> {
         let copy = beside(dir, "salvage");
         remove_leftover(&copy)?;
@@ -195,7 +195,7 @@ impl Salvage {
             }
             Err(error) => self.damage.push(format!("no table can be read: {error}")),
         }
-        // Left behind, it only takes space.
+        // A leftover copy only wastes space.
         let _ = fs::remove_dir_all(&copy);
         pieces.replay(dir, layout);
         self.damage.append(&mut pieces.damage);
@@ -216,7 +216,7 @@ impl Salvage {
         for family in &layout.families {
             let Some(handle) = db.cf_handle(family) else { continue };
             let records = self.families.entry(family).or_default();
-            // From both ends: what lies between two damaged places is the price.
+            // Scan from both ends. Only records between two damaged blocks are lost.
             let mut damaged = None;
             for mode in [IteratorMode::Start, IteratorMode::End] {
                 for item in db.iterator_cf(handle, mode) {
@@ -240,7 +240,7 @@ impl Salvage {
         }
     }
 
-    /// Applies what the logs hold.
+    /// Replays the write-ahead logs.
     fn replay(&mut self, dir: &Path, layout: &Layout) {
         // Families are numbered as they were created: in the order of the layout.
         let name = |number: u32| layout.families.get((number as usize).checked_sub(1)?).copied();
@@ -275,7 +275,7 @@ impl Salvage {
     }
 }
 
-/// As the store's own, but for what it refuses.
+/// Returns the store's options, changed to tolerate corruption and to create nothing.
 fn options() -> Options {
     let mut options = tuning::database();
     options.create_if_missing(false);
@@ -294,7 +294,7 @@ fn open_for_reading(dir: &Path) -> Result<DB, rocksdb::Error> {
     DB::open_cf_descriptors_read_only(&options, dir, families, false)
 }
 
-/// A store that is another daemon's, or a newer one's, is not damaged.
+/// Rejects a store of another kind or a newer format, which must not be treated as damaged.
 fn check_marker(db: &DB, dir: &Path, layout: &Layout) -> Result<(), SalvageError> {
     let marker = db.get(FORMAT_KEY).ok().flatten().and_then(|value| Marker::decode(&value));
     match marker {
@@ -313,13 +313,13 @@ fn looks_like_a_store(dir: &Path) -> bool {
     })
 }
 
-/// Takes the lock that RocksDB takes. It is let go of when the file is closed.
+/// Takes RocksDB's lock on `dir`. Closing the file releases it.
 fn lock(dir: &Path) -> Result<File, SalvageError> {
     let path = dir.join("LOCK");
     let failed = |source| SalvageError::File { path: path.clone(), source };
     let file = File::options().write(true).create(true).truncate(false).open(&path);
     let file = file.map_err(failed)?;
-    // The whole file, whatever its length.
+    // A length of 0 locks the whole file.
     let whole = nix::libc::flock {
         l_type: nix::libc::F_WRLCK as nix::libc::c_short,
         l_whence: nix::libc::SEEK_SET as nix::libc::c_short,
@@ -336,7 +336,7 @@ fn lock(dir: &Path) -> Result<File, SalvageError> {
     }
 }
 
-/// `<dir>.<what>`.
+/// Returns the sibling path `<dir>.<what>`.
 fn beside(dir: &Path, what: &str) -> PathBuf {
     let mut name = dir.file_name().unwrap_or_default().to_owned();
     name.push(".");
@@ -344,7 +344,7 @@ fn beside(dir: &Path, what: &str) -> PathBuf {
     dir.with_file_name(name)
 }
 
-/// Removes what an interrupted repair left: only directories that it makes itself have such names.
+/// Removes a directory left by an interrupted repair. Only repair uses these names.
 fn remove_leftover(dir: &Path) -> Result<(), SalvageError> {
     match fs::remove_dir_all(dir) {
         Err(source) if source.kind() != io::ErrorKind::NotFound => {
@@ -354,7 +354,8 @@ fn remove_leftover(dir: &Path) -> Result<(), SalvageError> {
     }
 }
 
-/// RocksDB's repair would drop the logs of families that have no table; they are read without it.
+/// Copies only the SST files. The logs are replayed separately, because RocksDB's repair drops families without
+/// a table.
 fn copy_tables(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir(to)?;
     for entry in fs::read_dir(from)? {

@@ -1,11 +1,14 @@
-//! A disk that is only thought of, for simulations: it is as quick as memory, knows what was synced, and can lose
-//! its power, fill up, fail, or take the process with it in the midst of a write.
+//! An in-memory disk for simulations. It tracks syncs, and can lose power, fill up, fail, or kill the process
+//! during a write.
 //!
-//! [`Store::open_simulated`](crate::Store::open_simulated) opens a store on it whose callers see no difference. The
-//! promises are those that the store makes with RocksDB, and no better: batches land whole and in their order; the death
-//! of the process loses nothing that was written; a loss of power takes any number of the youngest batches that no sync has
-//! covered, of which a torn one counts as gone; what is found when the store is opened is on the disk from then on, as
-//! RocksDB writes it into a file of its own first. `tests` holds the two engines against each other.
+//! [`Store::open_simulated`](crate::Store::open_simulated) opens a store on it with exactly the guarantees of
+//! the RocksDB store:
+//! - Batches are atomic and ordered.
+//! - A process crash loses no written batch.
+//! - A power loss loses any number of the newest unsynced batches; a torn batch counts as lost.
+//! - Opening the store makes all recovered data durable, as RocksDB's flush on recovery does.
+//!
+//! The `tests` module compares the two engines.
 
 mod tables;
 #[cfg(test)]
@@ -16,12 +19,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::batch::Batch;
+use crate::disk_space::Shortage;
 use crate::error::{EngineError, WriteError};
-use crate::room::Shortage;
 
 pub(crate) use tables::{Record, Tables};
 
-/// See the module. Clones are the same disk, which outlives the stores that are opened on it.
+/// A simulated disk, shared by its clones. It outlives the stores that are opened on it.
 #[derive(Debug, Clone)]
 pub struct Disk {
     dir: Arc<Path>,
@@ -30,11 +33,11 @@ pub struct Disk {
 
 #[derive(Debug, Default)]
 struct State {
-    /// What readers see.
+    /// The data visible to readers.
     present: Arc<Tables>,
-    /// What is there whatever happens.
+    /// The durable data.
     synced: Tables,
-    /// Written since, oldest first.
+    /// Batches written since the last sync, oldest first.
     unsynced: Vec<Batch>,
     full: bool,
     failing: bool,
@@ -42,57 +45,57 @@ struct State {
     steps: u64,
 }
 
-/// The process died in the midst of a write: what the unwinding carries that [`Disk::die_after`] asked for.
+/// The panic payload of a simulated crash; see [`Disk::die_after`].
 #[derive(Debug)]
 pub struct Died;
 
 impl Disk {
-    /// An empty disk. `dir` is where its store says that it is: a directory for what callers put beside it.
+    /// Creates an empty disk. The store reports `dir` as its directory, where callers may put their own files.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
         Self { dir: dir.into().into(), state: Arc::default() }
     }
 
-    /// Batches that a loss of power would put at risk.
+    /// Returns the number of unsynced batches.
     pub fn unsynced(&self) -> usize {
         self.state().unsynced.len()
     }
 
-    /// The machine loses its power: the oldest `kept` of the batches that no sync has covered were on the disk by then.
+    /// Simulates a power loss that only the oldest `kept` unsynced batches survive.
     pub fn lose_power(&self, kept: usize) {
         let State { present, synced, unsynced, .. } = &mut *self.state();
         unsynced.drain(..).take(kept).for_each(|batch| synced.apply(batch));
         *present = Arc::new(synced.clone());
     }
 
-    /// Whether there is no room for anything new. What was promised before is written regardless: the real store holds it
-    /// until there is room, and whoever waits for a sync stands still meanwhile, which is for the simulation to play.
+    /// Sets whether the disk is too full for new work. Writes still succeed. The real store would hold them and
+    /// block syncs; the simulation has to model that stall itself.
     pub fn set_full(&self, full: bool) {
         self.state().full = full;
     }
 
-    /// Has the next write fail, and every later one until the store is opened again.
+    /// Makes all writes fail until the store is reopened.
     pub fn fail(&self) {
         self.state().failing = true;
     }
 
-    /// Whether writes are refused since [`Disk::fail`].
+    /// Returns whether writes are failing because of [`Disk::fail`].
     pub fn has_failed(&self) -> bool {
         self.state().failing
     }
 
-    /// Takes back whatever was to go wrong.
+    /// Clears all injected faults.
     pub fn mend(&self) {
         let mut state = self.state();
         (state.full, state.failing, state.death) = (false, false, None);
     }
 
-    /// Ends the process that writes by unwinding with [`Died`], when `steps` more steps are done: a write is one before it is
-    /// made, one when it is written and, if it is synced, one when it is on the disk. `None` calls it off.
+    /// Simulates a crash by unwinding with [`Died`] after `steps` more steps. There is a step before each
+    /// write, after each write, and after each sync. `None` cancels the crash.
     pub fn die_after(&self, steps: Option<u32>) {
         self.state().death = steps;
     }
 
-    /// Steps, as [`Disk::die_after`] counts them, that were ever done.
+    /// Returns the total number of steps, as counted by [`Disk::die_after`].
     pub fn steps(&self) -> u64 {
         self.state().steps
     }
@@ -128,7 +131,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Puts all that was written on the disk.
+    /// Makes all written batches durable.
     pub(crate) fn sync(&self) -> Result<(), WriteError> {
         let mut state = self.state();
         self.check(&state)?;
@@ -147,7 +150,7 @@ impl Disk {
         Err(WriteError::Failed { dir: self.dir.to_path_buf(), source })
     }
 
-    /// Nothing is locked when this unwinds.
+    /// Counts a step and crashes if scheduled. Releases the lock before unwinding.
     fn step(&self) {
         let mut state = self.state();
         state.steps += 1;

@@ -9,29 +9,29 @@ use std::time::Duration;
 use rocksdb::DEFAULT_COLUMN_FAMILY_NAME;
 
 use crate::batch::Batch;
+use crate::disk_space::Shortage;
 use crate::error::{OpenError, ReadError, WriteError};
-use crate::group::{Counts, Group};
+use crate::group_commit::{Counts, GroupCommit};
 use crate::held::Notice;
 use crate::layout::{Layout, OWNER_KEY};
 use crate::open;
-use crate::pace::Slowness;
-use crate::room::Shortage;
+use crate::sync_latency::Slowness;
 use crate::ticket::{self, Ticket};
 use crate::unsynced::Unsynced;
 use crate::view::{self, Scan, Snapshot};
 
-/// An open store. Clones share it; the last one to go syncs what is unsynced and closes it.
+/// An open store. Dropping the last clone syncs pending writes and closes the store.
 #[derive(Clone)]
 pub struct Store {
     engine: Arc<Engine>,
 }
 
-/// What became of a plain write.
+/// The outcome of a plain write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Progress {
-    /// It survives the death of this process.
+    /// The batch is in the write-ahead log and survives a crash of this process.
     Logged,
-    /// It waits in memory; the callback tells.
+    /// The batch is held in memory. The callback reports when it is written.
     Held,
 }
 
@@ -42,11 +42,12 @@ enum Engine {
 }
 
 struct Rocks {
-    group: Arc<Group>,
+    group: Arc<GroupCommit>,
     syncer: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// Has the simulated disk answer that a test has put under the store, if there is one. Nothing at all in products.
+/// Returns early with the simulated disk's result, if the store uses that disk. Expands to nothing in release
+/// builds.
 macro_rules! simulated {
     ($store:ident, $disk:ident => $answer:expr) => {
         #[cfg(any(test, feature = "simulated"))]
@@ -62,7 +63,7 @@ impl Store {
     pub fn open(dir: impl AsRef<Path>, layout: &Layout) -> Result<Self, OpenError> {
         let dir = dir.as_ref();
         let db = open::open(dir, layout)?;
-        let group = Arc::new(Group::new(db, dir.to_owned()));
+        let group = Arc::new(GroupCommit::new(db, dir.to_owned()));
         let syncer = std::thread::Builder::new()
             .name("store-sync".to_owned())
             .spawn({
@@ -74,18 +75,18 @@ impl Store {
         Ok(Self { engine: Arc::new(Engine::Rocks(rocks)) })
     }
 
-    /// Opens what is on a simulated disk.
+    /// Opens a store on a simulated disk.
     #[cfg(any(test, feature = "simulated"))]
     pub fn open_simulated(disk: &crate::simulated::Disk, layout: &Layout) -> Self {
         disk.open(&layout.families);
         Self { engine: Arc::new(Engine::Simulated(disk.clone())) }
     }
 
-    pub(crate) fn group(&self) -> &Group {
+    pub(crate) fn group(&self) -> &GroupCommit {
         match &*self.engine {
             Engine::Rocks(rocks) => &rocks.group,
             #[cfg(any(test, feature = "simulated"))]
-            Engine::Simulated(_) => panic!("a simulated disk does not know of this"),
+            Engine::Simulated(_) => panic!("the simulated disk does not support this operation"),
         }
     }
 
@@ -95,15 +96,15 @@ impl Store {
         self.group().dir()
     }
 
-    /// Whom the store was claimed for, if anybody.
+    /// Returns the owner set by [`Store::claim`], if any.
     pub fn owner(&self) -> Result<Option<String>, ReadError> {
         let value =
             self.group().db.get(OWNER_KEY).map_err(|error| view::read_error(self.dir(), error))?;
         Ok(value.map(|value| String::from_utf8_lossy(&value).into_owned()))
     }
 
-    /// Writes `owner` (a cluster id, an agent id) into the store, synced, or compares it with the one that is
-    /// there already: an error if they differ.
+    /// Durably records `owner`, such as a cluster id or an agent id. Fails if the store already has a different
+    /// owner.
     pub fn claim(&self, owner: &str) -> Result<(), ClaimError> {
         match self.owner()? {
             Some(found) if found == owner => Ok(()),
@@ -120,12 +121,12 @@ impl Store {
         }
     }
 
-    /// Writes `batch` without waiting for the disk. When this returns, the batch is visible to readers and
-    /// survives the death of this process; a power loss within [`FLUSH_INTERVAL`](crate::FLUSH_INTERVAL) may take it,
-    /// together with everything written later.
+    /// Writes `batch` without waiting for the disk. On return, the batch is visible to readers and survives a
+    /// crash of this process. A power loss within [`FLUSH_INTERVAL`](crate::FLUSH_INTERVAL) may lose it and all
+    /// later writes.
     ///
-    /// While the disk is full or too slow, the batch is held in memory instead and written, in its turn, as soon
-    /// as that is possible: for writers to whom it does not matter when. Others use [`Store::write_or_hold`].
+    /// While the disk is full or slow, the batch is instead held in memory and written later, in order. Use
+    /// [`Store::write_or_hold`] to find out when that happens.
     pub fn write(&self, batch: Batch) -> Result<(), WriteError> {
         simulated!(self, disk => disk.write(batch));
         if self.group().log(batch, Notice::Nobody)?.is_some() {
@@ -134,16 +135,16 @@ impl Store {
         Ok(())
     }
 
-    /// As [`Store::write`], for what can be made again from what is synced: it causes no sync of its own, and the
-    /// next one covers it.
+    /// Like [`Store::write`], but schedules no sync; the next sync covers the batch. Use it for data that can
+    /// be rebuilt from synced data.
     pub fn write_derived(&self, batch: Batch) -> Result<(), WriteError> {
         simulated!(self, disk => disk.write(batch));
         self.group().log(batch, Notice::Nobody)?;
         Ok(())
     }
 
-    /// As [`Store::write`], and tells which of the two it was. `callback` is called if the batch was held, as soon
-    /// as it survives the death of this process. It must neither block nor panic.
+    /// Like [`Store::write`], but reports whether the batch was written or held. For a held batch, `callback`
+    /// runs once it is in the write-ahead log. The callback must not block or panic.
     pub fn write_or_hold(
         &self,
         batch: Batch,
@@ -156,17 +157,17 @@ impl Store {
         Ok(Progress::Logged)
     }
 
-    /// Writes `batch`; the ticket tells when it is on the disk. The batch is visible to readers at once, or when the
-    /// disk has room for it. An error here means that the batch was not written.
+    /// Writes `batch` and returns a ticket that resolves when it is durable. The batch is visible to readers
+    /// immediately, unless it is held for a full or slow disk. An error means that it was not written.
     pub fn write_synced(&self, batch: Batch) -> Result<Ticket, WriteError> {
         let (ticket, fill) = ticket::ticket();
         self.write_synced_then(batch, fill)?;
         Ok(ticket)
     }
 
-    /// As [`Store::write_synced`], with a callback instead of a ticket. It runs on the sync thread (or on that of a
-    /// [`Store::write_and_sync`]) and must neither block nor panic. Callbacks run in the order of their writes when
-    /// those were made by one thread.
+    /// Like [`Store::write_synced`], with a callback instead of a ticket. The callback runs on the sync thread
+    /// or in a [`Store::write_and_sync`] call, and must not block or panic. Callbacks for one thread's writes
+    /// run in order.
     pub fn write_synced_then(
         &self,
         batch: Batch,
@@ -179,15 +180,14 @@ impl Store {
         Ok(())
     }
 
-    /// Writes `batch` and syncs it on the calling thread, along with everybody who waits for a sync. Spares two
-    /// thread switches: right for a thread that can do nothing else until the disk has answered. While the disk is
-    /// full, this waits until it has room.
+    /// Writes `batch` and syncs on the calling thread, also for other waiting writers. This saves two context
+    /// switches for a caller that would block anyway. On a full disk, blocks until there is space.
     pub fn write_and_sync(&self, batch: Batch) -> Result<(), WriteError> {
         self.write_unsynced(batch)?.wait()
     }
 
-    /// Writes `batch` for a thread that will wait for the disk, and may have something to do until then. The batch is visible
-    /// to readers at once, or when the disk has room for it. An error here means that it was not written.
+    /// Writes `batch` and lets the caller decide later how to sync it. The batch is visible to readers
+    /// immediately, unless it is held for a full or slow disk. An error means that it was not written.
     pub fn write_unsynced(&self, batch: Batch) -> Result<Unsynced, WriteError> {
         simulated!(self, disk => disk.write(batch).map(|()| Unsynced::simulated(disk.clone())));
         let (ticket, fill) = ticket::ticket();
@@ -195,26 +195,25 @@ impl Store {
         Ok(Unsynced::new(self.clone(), ticket, logged.and_then(Notice::into_callback)))
     }
 
-    /// Whether something new may be promised: there is room for it, and for what it will lead to. Costs one system
-    /// call. What was promised before is written regardless.
+    /// Checks that there is enough disk space to accept and finish new work. Costs one system call. Writes do
+    /// not depend on this check.
     pub fn check_room(&self) -> Result<(), Shortage> {
         simulated!(self, disk => disk.check_room());
         self.group().check_room()
     }
 
-    /// Whether the disk is slow now: a sync has taken a second or more, and none was quicker since. Nothing is refused
-    /// for it, as everything is still written.
+    /// Returns details if a running or the latest sync took a second or more. A slow disk causes no rejections.
     pub fn slowness(&self) -> Option<Slowness> {
         self.group().slowness()
     }
 
-    /// The failure after which the store takes no more writes, if there was one.
+    /// Returns the error that stopped all writes, if any.
     pub fn failure(&self) -> Option<WriteError> {
         self.group().failure()
     }
 
-    /// Has the duration of every sync told to `observer`, which must neither block nor panic. Only the first one
-    /// that is given counts.
+    /// Reports the duration of every sync to `observer`, which must not block or panic. Only the first observer
+    /// is kept.
     pub fn observe_syncs(&self, observer: impl Fn(Duration) + Send + Sync + 'static) {
         self.group().observe(Box::new(observer));
     }
@@ -256,7 +255,7 @@ impl Store {
         Snapshot::of(&self.group().db, self.dir())
     }
 
-    /// What the store has done since it was opened, for metrics and tests.
+    /// Returns statistics since the store was opened, for metrics and tests.
     pub fn counts(&self) -> Counts {
         self.group().counts()
     }
@@ -272,7 +271,8 @@ impl Drop for Rocks {
     fn drop(&mut self) {
         self.group.stop();
         let syncer = self.syncer.get_mut().unwrap_or_else(PoisonError::into_inner).take();
-        // A callback may own the last handle; the sync thread cannot wait for itself, and ends right after.
+        // A callback may drop the last handle on the sync thread, which cannot join itself and exits right
+        // afterwards.
         if let Some(syncer) =
             syncer.filter(|syncer| syncer.thread().id() != std::thread::current().id())
             && syncer.join().is_err()
@@ -282,10 +282,10 @@ impl Drop for Rocks {
     }
 }
 
-/// Why a store could not be claimed.
+/// Failure to claim a store.
 #[derive(Debug, thiserror::Error)]
 pub enum ClaimError {
-    /// It belongs to somebody else.
+    /// The store has a different owner.
     #[error(transparent)]
     Owned(OpenError),
     #[error(transparent)]

@@ -1,5 +1,5 @@
-//! Behaviour of one open store, and of opening what should not be opened. What needs a second process
-//! (locks, `kill -9`, full and read-only file systems) is in `tests/processes.rs`.
+//! Single-process tests of the store. Tests of locks, `kill -9`, and full or read-only file systems are in
+//! `tests/processes.rs`.
 
 use std::fs;
 use std::path::Path;
@@ -33,7 +33,7 @@ fn keys(store: &Store, family: &str, prefix: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_store_keeps_what_it_was_given() {
+fn data_survives_reopening() {
     let dir = TempDir::new().expect("a directory");
     let nested = dir.path().join("new/store");
     let store = open(&nested);
@@ -96,7 +96,7 @@ fn scans_end_with_their_prefix_and_ranges_with_their_end() {
 }
 
 #[test]
-fn a_snapshot_does_not_move() {
+fn snapshot_ignores_later_writes() {
     let dir = TempDir::new().expect("a directory");
     let store = open(dir.path());
     store.write(Batch::new().put(NAMES, "a", "1")).expect("writes");
@@ -111,7 +111,7 @@ fn a_snapshot_does_not_move() {
 fn writers_that_wait_together_share_one_sync() {
     let dir = TempDir::new().expect("a directory");
     let store = open(dir.path());
-    // The first round's callback holds the sync thread, so the next group gathers behind it.
+    // The first callback blocks the sync thread, so the following writes form one group.
     let (held, holds) = mpsc::channel();
     let (release, released) = mpsc::channel::<()>();
     store
@@ -149,14 +149,14 @@ fn derived_writes_cause_no_sync() {
     store.write_and_sync(Batch::new().put(NUMBERS, "a", "1")).expect("syncs");
     store.write_derived(Batch::new().put(NUMBERS, "b", "2")).expect("writes");
     assert_eq!(store.get(NUMBERS, "b").expect("reads").as_deref(), Some(&b"2"[..]));
-    // At its end a store syncs whatever waits for a sync.
+    // Closing the store runs any scheduled sync.
     drop(store);
     assert_eq!(syncs.load(Ordering::Relaxed), 1);
     assert_eq!(keys(&open(dir.path()), NUMBERS, ""), ["a", "b"]);
 }
 
 #[test]
-fn a_synchronous_writer_takes_the_waiting_ones_along() {
+fn synchronous_write_also_syncs_waiting_writers() {
     let dir = TempDir::new().expect("a directory");
     let store = open(dir.path());
     let (held, holds) = mpsc::channel();
@@ -170,14 +170,14 @@ fn a_synchronous_writer_takes_the_waiting_ones_along() {
     holds.recv().expect("the first round is over");
     let ticket = store.write_synced(Batch::new().put(NUMBERS, "second", "")).expect("writes");
     store.write_and_sync(Batch::new().put(NUMBERS, "third", "")).expect("syncs");
-    // The sync thread is still held: only the synchronous writer can have answered this.
+    // The sync thread is still blocked, so only the synchronous writer can have completed this ticket.
     ticket.wait().expect("syncs");
     release.send(()).expect("the sync thread waits");
     assert_eq!(store.counts().syncs, 2);
 }
 
 #[test]
-fn a_writer_may_go_on_until_the_disk_answers() {
+fn unsynced_write_syncs_in_background_or_on_wait() {
     let dir = TempDir::new().expect("a directory");
     let store = open(dir.path());
     let mut begun = store.write_unsynced(Batch::new().put(NUMBERS, "1", "x")).expect("writes");
@@ -189,7 +189,7 @@ fn a_writer_may_go_on_until_the_disk_answers() {
     assert_eq!(store.counts().syncs, 1);
     begun.wait().expect("is on the disk");
 
-    // Nobody else syncs this one.
+    // The calling thread syncs this write.
     store
         .write_unsynced(Batch::new().put(NUMBERS, "2", "x"))
         .expect("writes")
@@ -210,7 +210,7 @@ fn unsynced_writes_are_flushed_once_and_soon() {
         assert!(Instant::now() < deadline, "no flush came");
         std::thread::yield_now();
     }
-    // A thousand writes took some intervals on a slow machine, never a sync each.
+    // On a slow machine the writes span several flush intervals, but never need one sync each.
     let counts = store.counts();
     assert_eq!((counts.writes, counts.synced_writes), (1000, 0));
     assert!(counts.syncs < 100, "{counts:?}");
@@ -233,7 +233,7 @@ fn a_callback_may_hold_the_last_handle() {
 }
 
 #[test]
-fn a_store_knows_whose_it_is() {
+fn rejects_claim_by_another_owner() {
     let dir = TempDir::new().expect("a directory");
     let store = open(dir.path());
     assert_eq!(store.owner().expect("reads"), None);
@@ -280,7 +280,7 @@ fn a_foreign_directory_is_refused_and_left_alone() {
 }
 
 #[test]
-fn a_database_without_any_record_is_a_creation_that_was_interrupted() {
+fn treats_empty_database_as_interrupted_creation() {
     let dir = TempDir::new().expect("a directory");
     drop(rocksdb::DB::open(&crate::tuning::database(), dir.path()).expect("opens"));
     let store = open(dir.path());
@@ -292,7 +292,7 @@ fn kind_and_format_are_checked() {
     let dir = TempDir::new().expect("a directory");
     drop(open(dir.path()));
     let text = refusal(dir.path(), &Layout::new("other", 2, [NUMBERS]));
-    assert!(text.contains("is that of Mezzo's test, not of its other"), "{text}");
+    assert!(text.contains("belongs to a Mezzo test, not to a Mezzo other"), "{text}");
     let text = refusal(dir.path(), &Layout::new("test", 1, [NUMBERS]));
     assert!(
         text.contains("has format 2, written by a newer Mezzo; this one reads formats up to 1"),
@@ -304,7 +304,7 @@ fn kind_and_format_are_checked() {
 }
 
 #[test]
-fn a_format_is_raised_along_with_what_needs_it() {
+fn batch_raises_format_version() {
     let dir = TempDir::new().expect("a directory");
     let newer = || Layout::new("test", 3, [NUMBERS, NAMES]).begun_with(2);
     {
@@ -325,7 +325,7 @@ fn a_format_is_raised_along_with_what_needs_it() {
 }
 
 #[test]
-fn a_damaged_store_says_so() {
+fn damaged_store_error_suggests_repair() {
     let dir = TempDir::new().expect("a directory");
     drop(open(dir.path()));
     for entry in fs::read_dir(dir.path()).expect("lists") {
@@ -368,7 +368,7 @@ fn copy_with_log_cut(from: &Path, to: &Path, length: u64) {
     }
 }
 
-/// Bytes that are written of all logs.
+/// Returns the total written bytes of all logs.
 pub(crate) fn log_length(dir: &Path) -> u64 {
     written_logs(dir).expect("reads").iter().map(|(_, written)| written).sum()
 }
@@ -407,11 +407,11 @@ fn a_log_torn_anywhere_yields_a_prefix_of_the_writes() {
             lengths.iter().filter(|whole| **whole <= length).count(),
             "cut to {length}"
         );
-        assert_eq!(store.scan(NAMES, "").count(), found, "a batch lands whole, over families too");
+        assert_eq!(store.scan(NAMES, "").count(), found, "a batch is atomic across families");
     }
 }
 
-/// Copies a store as it lies, with a byte turned in the files whose names begin or end as told.
+/// Copies a store and corrupts one byte in each file whose name starts or ends with `name`.
 fn copy_with_byte_turned(from: &Path, to: &Path, name: &str, offset: u64) {
     copy_with_log_cut(from, to, u64::MAX);
     for entry in fs::read_dir(to).expect("lists") {
@@ -428,7 +428,7 @@ fn copy_with_byte_turned(from: &Path, to: &Path, name: &str, offset: u64) {
 }
 
 #[test]
-fn damage_in_the_midst_of_the_log_is_no_torn_tail() {
+fn distinguishes_corrupt_synced_records_from_torn_tail() {
     for synced in [true, false] {
         let dir = TempDir::new().expect("a directory");
         let store = open(dir.path());
@@ -442,7 +442,7 @@ fn damage_in_the_midst_of_the_log_is_no_torn_tail() {
             ends.push(log_length(dir.path()));
         }
         if !synced && store.counts().syncs > 0 {
-            // The flush came too early on this machine: the log says so, and rightly.
+            // A background flush synced the writes, so the unsynced case cannot be tested.
             continue;
         }
         for (number, end) in ends[1..].iter().enumerate() {
@@ -450,7 +450,7 @@ fn damage_in_the_midst_of_the_log_is_no_torn_tail() {
             copy_with_byte_turned(dir.path(), turned.path(), ".log", end - 10);
             match Store::open(turned.path(), &layout()) {
                 Ok(store) => {
-                    // Nothing says that the damaged record was on the disk.
+                    // No sync marker covers the damaged record.
                     assert!(!synced || number + 2 >= ends[1..].len(), "{number} was relied on");
                     assert_eq!(store.scan(NUMBERS, "").count(), number);
                 }
@@ -464,9 +464,9 @@ fn damage_in_the_midst_of_the_log_is_no_torn_tail() {
     }
 }
 
-/// A disk may write what nobody waited for in any order, and what it did not write reads as zeros.
+/// A disk may persist unsynced blocks in any order, and unwritten blocks read as zeros.
 #[test]
-fn behind_a_gap_in_the_log_nothing_counts() {
+fn discards_records_after_gap_in_log() {
     const BLOCK: u64 = 32_768;
     const RECORD: u64 = 1024;
     let dir = TempDir::new().expect("a directory");
@@ -476,7 +476,7 @@ fn behind_a_gap_in_the_log_nothing_counts() {
         store.write_derived(batch).expect("writes");
         log_length(dir.path())
     };
-    // Records end where blocks end: the next block begins with a whole one, which looks as if nothing were amiss.
+    // Align records to blocks, so that the block after a gap starts with a valid record.
     let before = write(0, 200);
     let overhead = write(1, 200) - before - 200;
     let begin = (before + 200 + overhead).next_multiple_of(RECORD) + RECORD;
@@ -504,7 +504,7 @@ fn keys_of_numbers(store: &Store) -> Vec<u32> {
 }
 
 #[test]
-fn a_log_is_as_long_as_its_room_and_holds_what_was_written() {
+fn extended_log_file_keeps_all_writes() {
     let dir = TempDir::new().expect("a directory");
     let store = open(dir.path());
     let length = || -> u64 {
@@ -515,12 +515,12 @@ fn a_log_is_as_long_as_its_room_and_holds_what_was_written() {
             .sum()
     };
     let mut number = 0_u32;
-    // The look for it is taken now and then.
+    // The file is extended only periodically.
     while length() < 1 << 20 {
         store.write_and_sync(Batch::new().put(NUMBERS, number.to_be_bytes(), "x")).expect("syncs");
         number += 1;
     }
-    // What comes now lies in front of the zeros.
+    // These writes go into the zero-filled part.
     for _ in 0..50 {
         store.write_and_sync(Batch::new().put(NUMBERS, number.to_be_bytes(), "x")).expect("syncs");
         number += 1;
@@ -550,7 +550,7 @@ fn filled(dir: &Path) {
         .expect("syncs");
 }
 
-/// What a repair of `dir` keeps of `NUMBERS`, all of it true.
+/// Repairs `dir`, verifies the recovered `NUMBERS` records, and returns their count.
 fn saved(dir: &Path) -> usize {
     let salvage = Salvage::read(dir, &layout()).expect("reads");
     assert!(!salvage.damage().is_empty());
@@ -568,7 +568,7 @@ fn saved(dir: &Path) -> usize {
 }
 
 #[test]
-fn without_its_manifest_everything_is_found_again() {
+fn salvage_recovers_everything_without_manifest() {
     let dir = TempDir::new().expect("a directory");
     filled(dir.path());
     let turned = TempDir::new().expect("a directory");
@@ -583,7 +583,7 @@ fn without_its_manifest_everything_is_found_again() {
 }
 
 #[test]
-fn a_damaged_table_costs_no_more_than_it_must_and_nothing_is_made_up() {
+fn salvage_recovers_only_valid_records_of_damaged_table() {
     let dir = TempDir::new().expect("a directory");
     filled(dir.path());
     for offset in [1000, 9000] {
@@ -597,7 +597,7 @@ fn a_damaged_table_costs_no_more_than_it_must_and_nothing_is_made_up() {
 }
 
 #[test]
-fn a_sound_store_is_read_whole_and_one_in_use_is_left_alone() {
+fn salvage_reads_intact_store_and_rejects_other_directories() {
     let dir = TempDir::new().expect("a directory");
     filled(dir.path());
     let mut salvage = Salvage::read(dir.path(), &layout()).expect("reads");

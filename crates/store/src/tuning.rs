@@ -2,19 +2,18 @@
 
 use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, LogLevel, Options};
 
-/// Shared by all families: hot blocks. The daemons keep their working state in their own memory, so the
-/// store is read at start and seldom after.
+/// Size of the block cache that all families share. Daemons keep their state in memory and rarely read after
+/// startup.
 const BLOCK_CACHE_BYTES: usize = 8 << 20;
 
-/// Memtable of one family, and how many may wait for their flush.
+/// Size of a memtable, and the maximum number of memtables per family.
 const WRITE_BUFFER_BYTES: usize = 4 << 20;
 const WRITE_BUFFERS: i32 = 2;
 
-/// All memtables of the store together.
+/// Maximum total size of all memtables.
 const ALL_WRITE_BUFFERS_BYTES: usize = 24 << 20;
 
-/// Beyond this much write-ahead log, families that were written long ago are flushed so that it can be dropped:
-/// bounds the disk it takes and the time of a restart.
+/// Write-ahead log size that triggers a flush of stale families. Bounds disk usage and restart time.
 const WAL_BYTES: u64 = 32 << 20;
 
 /// Bounds the table cache, and with it descriptors and memory.
@@ -23,10 +22,10 @@ const OPEN_FILES: i32 = 64;
 /// One flush and one compaction at a time.
 const BACKGROUND_JOBS: i32 = 2;
 
-/// The manifest begins anew beyond this.
+/// Size at which the manifest is rotated.
 const MANIFEST_BYTES: usize = 4 << 20;
 
-/// RocksDB's own log files.
+/// Size and number of RocksDB's info log files.
 const INFO_LOG_BYTES: usize = 1 << 20;
 const INFO_LOGS: usize = 2;
 
@@ -34,13 +33,12 @@ pub(crate) fn database() -> Options {
     let mut options = Options::default();
     options.create_if_missing(true);
     options.create_missing_column_families(true);
-    // A power loss leaves a torn or zeroed tail in the log. Everything before the first damaged record is
-    // taken, in order; what was acknowledged as synced lies before it. Recycled log files would put old
-    // records behind that tail, so they are off (their default).
+    // A power loss leaves a torn or zeroed tail. Recover all records before the first damaged record, which
+    // include all synced writes. Log recycling stays off, because it would leave old records after the tail.
     options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     options.set_paranoid_checks(true);
-    // After a full disk RocksDB flushes all families and begins a new log. A crash in the midst of that must not
-    // leave some families ahead of the log's torn end and others behind: the store could not be opened.
+    // After a full disk, RocksDB flushes all families and starts a new log. If a crash left only some families
+    // ahead of the torn log, the store could not be opened.
     options.set_atomic_flush(true);
     options.set_db_write_buffer_size(ALL_WRITE_BUFFERS_BYTES);
     options.set_max_total_wal_size(WAL_BYTES);
@@ -68,7 +66,7 @@ pub(crate) fn family(cache: &Cache) -> Options {
     options.set_write_buffer_size(WRITE_BUFFER_BYTES);
     options.set_max_write_buffer_number(WRITE_BUFFERS);
     options.set_block_based_table_factory(&blocks);
-    // The default is Snappy if the library has it. Packages are built without, and must read what a development build wrote.
+    // The default is Snappy, if available. Packages lack it, but must read stores written by development builds.
     options.set_compression_type(DBCompressionType::None);
     options
 }

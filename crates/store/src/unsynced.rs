@@ -1,24 +1,24 @@
-//! A write that is not on the disk yet, and whose writer decides who syncs it.
+//! An unsynced write whose writer chooses the thread that syncs it.
 
 use std::fmt;
 
 use crate::error::WriteError;
-use crate::group::Callback;
+use crate::group_commit::Callback;
 use crate::store::Store;
 use crate::ticket::Ticket;
 
-/// What [`Store::write_unsynced`](crate::Store::write_unsynced) has written. Dropping it leaves the batch to whatever is synced
-/// next.
+/// A batch written by [`Store::write_unsynced`](crate::Store::write_unsynced). If this is dropped, the next
+/// sync covers the batch.
 #[must_use = "the write is durable only when this has been waited for"]
 pub struct Unsynced {
-    way: Way,
+    backend: Backend,
 }
 
-enum Way {
+enum Backend {
     Rocks {
         store: Store,
         ticket: Ticket,
-        /// To be called after the sync, as long as nobody was asked for one.
+        /// The callback for after the sync; taken once a sync is requested.
         callback: Option<Callback>,
     },
     #[cfg(any(test, feature = "simulated"))]
@@ -27,19 +27,19 @@ enum Way {
 
 impl Unsynced {
     pub(crate) fn new(store: Store, ticket: Ticket, callback: Option<Callback>) -> Self {
-        Self { way: Way::Rocks { store, ticket, callback } }
+        Self { backend: Backend::Rocks { store, ticket, callback } }
     }
 
     #[cfg(any(test, feature = "simulated"))]
     pub(crate) fn simulated(disk: crate::simulated::Disk) -> Self {
-        Self { way: Way::Simulated(disk) }
+        Self { backend: Backend::Simulated(disk) }
     }
 
-    /// Has the store's thread sync it, and then call `then`, which must neither block nor panic. Returns whether it does: not if
-    /// the batch waits for room on the disk.
+    /// Syncs the batch on the store's thread, then calls `then`, which must not block or panic. Returns `false`
+    /// and does nothing if the batch is held in memory.
     pub fn begin(&mut self, then: impl FnOnce() + Send + 'static) -> bool {
-        match &mut self.way {
-            Way::Rocks { store, callback, .. } => {
+        match &mut self.backend {
+            Backend::Rocks { store, callback, .. } => {
                 let Some(callback) = callback.take() else { return false };
                 store.group().joined(Box::new(move |outcome| {
                     callback(outcome);
@@ -48,22 +48,22 @@ impl Unsynced {
                 true
             }
             #[cfg(any(test, feature = "simulated"))]
-            Way::Simulated(_) => false,
+            Backend::Simulated(_) => false,
         }
     }
 
-    /// Returns when the write is on the disk. Unless it was begun, the calling thread syncs it itself, along with everybody who
-    /// waits: that spares two thread switches. While the disk is full, this waits until it has room.
+    /// Waits until the write is durable. Unless [`begin`](Self::begin) was called, the calling thread syncs for
+    /// all waiters, which saves two context switches. On a full disk, blocks until there is space.
     pub fn wait(self) -> Result<(), WriteError> {
-        match self.way {
-            Way::Rocks { store, ticket, callback } => {
+        match self.backend {
+            Backend::Rocks { store, ticket, callback } => {
                 if let Some(callback) = callback {
                     store.group().joined_as_syncer(callback);
                 }
                 ticket.wait()
             }
             #[cfg(any(test, feature = "simulated"))]
-            Way::Simulated(disk) => disk.sync(),
+            Backend::Simulated(disk) => disk.sync(),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Reading: the present state, or a frozen one.
+//! Scans and snapshots.
 
 use std::path::Path;
 
@@ -35,8 +35,7 @@ impl Iterator for Scan<'_> {
     }
 }
 
-/// A frozen view: all reads through it see the same moment. Holds back the cleaning of old versions, so
-/// do not keep it longer than the work takes.
+/// A consistent point-in-time view. It prevents compaction of old versions, so drop it promptly.
 pub struct Snapshot<'a> {
     frozen: Frozen<'a>,
 }
@@ -56,7 +55,7 @@ impl<'a> Snapshot<'a> {
         Self { frozen: Frozen::Rocks { inner: db.snapshot(), db, dir } }
     }
 
-    /// As [`Store::get`](crate::Store::get).
+    /// Like [`Store::get`](crate::Store::get), at the time of the snapshot.
     pub fn get(&self, family: &str, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, ReadError> {
         match &self.frozen {
             Frozen::Rocks { inner, db, dir } => {
@@ -67,7 +66,7 @@ impl<'a> Snapshot<'a> {
         }
     }
 
-    /// As [`Store::scan`](crate::Store::scan).
+    /// Like [`Store::scan`](crate::Store::scan), at the time of the snapshot.
     pub fn scan(&self, family: &str, prefix: impl AsRef<[u8]>) -> Scan<'_> {
         match &self.frozen {
             Frozen::Rocks { inner, db, dir } => {
@@ -95,7 +94,7 @@ impl From<std::sync::Arc<crate::simulated::Tables>> for Snapshot<'_> {
     }
 }
 
-/// The family's handle. Families are constants of the program, so one that is missing is a bug of the caller.
+/// Returns a family's handle. Panics on an unknown family, which is a bug because family names are constants.
 pub(crate) fn handle<'a>(db: &'a DB, family: &str) -> &'a ColumnFamily {
     match db.cf_handle(family) {
         Some(handle) => handle,

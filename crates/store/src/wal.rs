@@ -1,14 +1,14 @@
-//! RocksDB's write-ahead log, read without RocksDB.
+//! A parser for RocksDB's write-ahead log.
 //!
-//! RocksDB replays the log up to the first damaged record and takes what follows for the rest of a torn
-//! tail. That is right after a loss of power, and wrong when something in the midst of the log went bad:
-//! records that were on the disk, and relied on, would vanish without a word. Which of the two it is tell
-//! the marks in later batches ([`SYNCED_KEY`]): how far the log was on the disk before them.
+//! RocksDB replays the log up to the first damaged record and discards the rest as a torn tail. That is correct
+//! after a power loss, but corruption in the middle would silently lose synced records. The sync markers in
+//! later batches ([`SYNCED_KEY`]) distinguish the two cases.
 //!
-//! The format is that of RocksDB's `db/log_format.h` and `db/write_batch.cc`: blocks of 32 KiB with records
-//! of checksum (4 bytes, masked CRC-32C of what follows the length), length (2), type (1) and data; a batch
-//! that does not fit is cut into a first, middle and last record. A batch is its sequence number (8 bytes), its
-//! number of changes (4), and the changes. Numbers are little-endian.
+//! The format is defined in RocksDB's `db/log_format.h` and `db/write_batch.cc`. Numbers are little-endian.
+//! - A file consists of 32 KiB blocks of records.
+//! - A record has a checksum (4 bytes, masked CRC-32C of type and data), a length (2), a type (1) and data.
+//! - A batch has a sequence number (8 bytes), a change count (4) and the changes. A batch that does not fit in
+//!   a block is split into first, middle and last records.
 
 use std::fs;
 use std::io;
@@ -21,7 +21,7 @@ const BLOCK: usize = 32_768;
 const RECORD_HEADER: usize = 7;
 const BATCH_HEADER: usize = 12;
 
-/// The header of an empty record, with a checksum that is not its own.
+/// The header of an empty record with an invalid checksum.
 const UNSOUND: [u8; RECORD_HEADER] = [0xff, 0xff, 0xff, 0xff, 0, 0, FULL];
 
 const FULL: u8 = 1;
@@ -29,12 +29,12 @@ const FIRST: u8 = 2;
 const MIDDLE: u8 = 3;
 const LAST: u8 = 4;
 
-/// A place of the log that cannot be read although something follows it.
+/// An unreadable part of the log that is followed by valid records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Damage {
     pub path: PathBuf,
     pub offset: u64,
-    /// What is missing was on the disk, and relied on.
+    /// True if the damaged records had been synced.
     pub is_loss: bool,
 }
 
@@ -44,15 +44,15 @@ impl Damage {
         self.path.file_name().unwrap_or_default().to_string_lossy().into_owned()
     }
 
-    /// Has RocksDB end there. It stops at a record whose checksum is wrong, but passes over zeros, which are what a disk leaves
-    /// that has written later blocks and not this one: what follows would count without what it follows.
+    /// Writes an invalid record at the damage, so that RocksDB stops replaying there. RocksDB would skip the
+    /// zeros of an unwritten block, and apply later batches without their predecessors.
     pub fn end_log(&self) -> io::Result<()> {
         let log = fs::File::options().write(true).open(&self.path)?;
         log.write_all_at(&UNSOUND, self.offset)
     }
 }
 
-/// What a batch does, in order. Families are numbers here, in the order in which they were created.
+/// One change in a batch. Families are numbered in order of creation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Operation {
     Put { family: u32, key: Vec<u8>, value: Vec<u8> },
@@ -74,16 +74,16 @@ pub(crate) fn files(dir: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(numbered.into_iter().map(|(_, path)| path).collect())
 }
 
-/// The log files of a store, oldest first, each with the bytes that are written of it: what follows them is only room. For tests that
-/// cut logs, as a loss of power does.
+/// Returns a store's log files, oldest first, each with its written length excluding preallocation. For tests
+/// that simulate a power loss.
 #[cfg(any(test, feature = "simulated"))]
 pub fn written_logs(dir: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
     let with_length = |path: PathBuf| fs::read(&path).map(|bytes| (path, written(&bytes) as u64));
     files(dir)?.into_iter().map(with_length).collect()
 }
 
-/// Copies the files of a store as they lie, to an empty directory, without the last `lost` bytes of its logs. With none lost it is what
-/// a death of the process leaves, else what a loss of power may leave.
+/// Copies a store to an empty directory and cuts `lost` bytes off its logs. Zero simulates a process crash;
+/// more simulates a power loss.
 #[cfg(any(test, feature = "simulated"))]
 pub fn crashed_copy(from: &Path, to: &Path, lost: u64) -> io::Result<()> {
     for entry in fs::read_dir(from)? {
@@ -96,7 +96,7 @@ pub fn crashed_copy(from: &Path, to: &Path, lost: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Where the last record of a log ends, sound or not.
+/// Returns the end offset of a log's last record, valid or not.
 #[cfg(any(test, feature = "simulated"))]
 fn written(bytes: &[u8]) -> usize {
     let (mut at, mut end) = (0, 0);
@@ -115,12 +115,12 @@ fn written(bytes: &[u8]) -> usize {
     }
 }
 
-/// Looks for damage that opening the store would pass over.
+/// Looks for damage that RocksDB would silently ignore on opening.
 pub(crate) fn check(dir: &Path) -> io::Result<Option<Damage>> {
-    // The last change that will be replayed, and the place where replaying ends.
+    // The sequence number of the last change to be replayed, and the position where replay stops.
     let mut last: Option<u64> = None;
     let mut damage: Option<Damage> = None;
-    // Whether anything follows the damage that does not follow the last change.
+    // True if a batch after the damage leaves a gap in the sequence numbers.
     let mut is_gap = false;
     for path in files(dir)? {
         let bytes = fs::read(&path)?;
@@ -137,7 +137,7 @@ pub(crate) fn check(dir: &Path) -> io::Result<Option<Damage>> {
                 }
             };
             let Some(header) = header else { continue };
-            // A full disk tears the log too, and RocksDB goes on in the next file with nothing lost.
+            // A full disk also tears the log, but RocksDB continues in the next file without loss.
             if damage.is_none() || last.is_some_and(|last| header.sequence <= last + 1) {
                 (damage, is_gap) = (None, false);
                 last = last.max(Some(header.last()));
@@ -151,11 +151,11 @@ pub(crate) fn check(dir: &Path) -> io::Result<Option<Damage>> {
     Ok(damage.filter(|_| is_gap))
 }
 
-/// What a batch begins with.
+/// The header of a batch.
 struct Header {
     sequence: u64,
     changes: u32,
-    /// How far the log was on the disk, if the batch says so.
+    /// The batch's sync marker, if any.
     synced: Option<u64>,
 }
 
@@ -181,7 +181,7 @@ impl Header {
     }
 }
 
-/// The changes of a whole batch, in order, up to the first that this program does not know.
+/// Iterates over a batch's changes, up to the first change of an unknown type.
 pub(crate) fn operations(batch: &[u8]) -> impl Iterator<Item = Operation> + '_ {
     Changes { rest: batch.get(BATCH_HEADER..).unwrap_or_default() }
 }
@@ -197,7 +197,7 @@ impl Changes<'_> {
         Some(*first)
     }
 
-    /// Seven bits a byte, the lowest first.
+    /// Reads a varint.
     fn number(&mut self) -> Option<u32> {
         let mut number = 0_u32;
         for shift in (0..32).step_by(7) {
@@ -222,7 +222,7 @@ impl Iterator for Changes<'_> {
     type Item = Operation;
 
     fn next(&mut self) -> Option<Operation> {
-        // RocksDB's ValueType; with a family's number where it is not the default one.
+        // The tag is RocksDB's `ValueType`. A family number follows, except for the default family.
         let tag = self.byte()?;
         let family = if matches!(tag, 0x04 | 0x05 | 0x0e) { self.number()? } else { 0 };
         match tag {
@@ -236,10 +236,10 @@ impl Iterator for Changes<'_> {
     }
 }
 
-/// The batches of one file in order; for each damaged place, its offset.
+/// Returns the batches of one file in order, with an error offset for each damaged part.
 pub(crate) fn batches(bytes: &[u8]) -> Vec<Result<Vec<u8>, usize>> {
     let mut found = Vec::new();
-    // The batch that is being put together, and where it begins.
+    // The start offset and data of the batch being reassembled.
     let mut partial: Option<(usize, Vec<u8>)> = None;
     let mut at = 0;
     while at < bytes.len() {
@@ -250,7 +250,7 @@ pub(crate) fn batches(bytes: &[u8]) -> Vec<Result<Vec<u8>, usize>> {
         }
         let Some((kind, data)) = record(bytes, at) else {
             found.push(Err(partial.take().map_or(at, |(began, _)| began)));
-            // Most files end with room that was never written.
+            // Most files end with preallocated zeros.
             if bytes[at..].iter().all(|byte| *byte == 0) {
                 return found;
             }
@@ -265,7 +265,7 @@ pub(crate) fn batches(bytes: &[u8]) -> Vec<Result<Vec<u8>, usize>> {
         match (kind, partial.take()) {
             (FULL | FIRST, Some((began, _))) => {
                 found.push(Err(began));
-                // Looked at again, without what was cut off.
+                // Process this record again, now that the incomplete batch is dropped.
                 continue;
             }
             (FULL, None) => found.push(Ok(data.to_owned())),
@@ -279,7 +279,7 @@ pub(crate) fn batches(bytes: &[u8]) -> Vec<Result<Vec<u8>, usize>> {
                 found.push(Ok(batch));
             }
             (MIDDLE | LAST, None) => found.push(Err(at)),
-            // Facts about the file.
+            // Other record types hold file metadata.
             (_, kept) => partial = kept,
         }
         at += RECORD_HEADER + data.len();
@@ -290,7 +290,7 @@ pub(crate) fn batches(bytes: &[u8]) -> Vec<Result<Vec<u8>, usize>> {
     found
 }
 
-/// Type and data of the sound record at `at`.
+/// Returns the type and data of the record at `at`, if it is valid.
 fn record(bytes: &[u8], at: usize) -> Option<(u8, &[u8])> {
     let left = BLOCK - at % BLOCK;
     let header = bytes.get(at..at + RECORD_HEADER)?;
@@ -304,12 +304,12 @@ fn record(bytes: &[u8], at: usize) -> Option<(u8, &[u8])> {
     (masked(crc32c(crc32c(0, &[kind]), data)) == checksum).then_some((kind, data))
 }
 
-/// RocksDB keeps checksums in this form, so that checksums of data that holds checksums are no special case.
+/// Masks a checksum as RocksDB does, which keeps CRCs effective on data that contains CRCs.
 fn masked(crc: u32) -> u32 {
     crc.rotate_right(15).wrapping_add(0xa282_ead8)
 }
 
-/// CRC-32C (Castagnoli) of what `before` is the checksum of, followed by `bytes`.
+/// Extends the CRC-32C (Castagnoli) checksum `before` with `bytes`.
 fn crc32c(before: u32, bytes: &[u8]) -> u32 {
     let step =
         |crc: u32, byte: &u8| CRC_TABLE[((crc ^ u32::from(*byte)) & 0xff) as usize] ^ crc >> 8;
@@ -337,7 +337,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_checksum_is_castagnolis() {
+    fn checksum_matches_crc32c_test_vectors() {
         // RFC 3720, B.4.
         assert_eq!(crc32c(0, &[0; 32]), 0x8a91_36aa);
         assert_eq!(crc32c(0, b"123456789"), 0xe306_9283);
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn garbage_is_no_batch_and_ends() {
+    fn garbage_yields_no_batches() {
         for bytes in [vec![], vec![0; 100_000], vec![0xff; 70_000]] {
             assert!(batches(&bytes).iter().all(Result::is_err));
         }

@@ -1,7 +1,7 @@
-//! What takes a second process to show: the lock, `kill -9`, file systems that are full, read-only or gone.
+//! Tests that need a child process: locking, `kill -9`, and file systems that are full, read-only or gone.
 //!
-//! The second process is this test binary again, told by `MEZZO_STORE_CHILD` what directory to use; its parts
-//! are the ignored tests in `child`.
+//! The child is this test binary, running one of the ignored tests in `child`. `MEZZO_STORE_CHILD` gives it the
+//! directory.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Lines};
@@ -16,7 +16,7 @@ const SYNCED: &str = "synced";
 const PLAIN: &str = "plain";
 const DIRECTORY: &str = "MEZZO_STORE_CHILD";
 
-/// Lines for the parent start with this; the test harness prints others.
+/// Prefix of lines for the parent, to separate them from the test harness's output.
 const MARK: &str = "child: ";
 
 fn layout() -> Layout {
@@ -59,7 +59,7 @@ mod child {
         drop(store);
     }
 
-    /// Takes all that is left on the file system of the store.
+    /// Fills the store's file system.
     fn fill(path: &Path) {
         let mut file = fs::File::create(path).expect("creates");
         for size in [1 << 20, 1 << 12, 1] {
@@ -88,7 +88,7 @@ mod child {
     }
 
     #[test]
-    #[ignore = "the other half of a_full_disk_is_waited_for"]
+    #[ignore = "the other half of writes_wait_for_space_on_full_disk"]
     fn outlives_a_full_disk() {
         let store = store().expect("opens");
         let filler = store.dir().with_file_name("filler");
@@ -98,7 +98,7 @@ mod child {
         say(store.check_room().expect_err("no room for promises"));
         let (tell, told) = std::sync::mpsc::channel();
         let held = write_until_held(&store, &tell);
-        // Everything from here on waits, in order, and nobody else is kept.
+        // All further writes are held in order, without blocking the caller.
         let ticket = store
             .write_synced(Batch::new().put(PLAIN, (held + 1).to_be_bytes(), "y"))
             .expect("waits");
@@ -127,7 +127,7 @@ mod child {
     }
 
     #[test]
-    #[ignore = "the other half of a_used_up_quota_is_waited_for_and_the_store_opened_anew"]
+    #[ignore = "the other half of exceeded_quota_holds_writes_and_requires_reopen"]
     fn outlives_a_used_up_quota() {
         let store = store().expect("opens");
         let filler = store.dir().with_file_name("filler");
@@ -143,7 +143,7 @@ mod child {
                 store.write_or_hold(batch, told).expect("never fails") == Progress::Held
             })
             .expect("the quota is small");
-        // Everything from here on waits, and nothing new may be promised.
+        // All further writes are held, and new work is rejected.
         store
             .write_synced_then(Batch::new().put(SYNCED, "late", "x"), move |outcome| {
                 tell_reopen.send(outcome).expect("the test listens");
@@ -163,7 +163,7 @@ mod child {
         let store = Store::open(dir, &layout()).expect("opens again");
         let found: Vec<u64> =
             store.scan(PLAIN, []).map(|item| number_of(&item.expect("reads"))).collect();
-        // The first that was held may be in the log after all, whole.
+        // The first held batch may have reached the log in full.
         assert!(found.len() as u64 == held || found.len() as u64 == held + 1, "{found:?}");
         assert_eq!(found, (0..found.len() as u64).collect::<Vec<_>>(), "no hole");
         assert!(store.get(SYNCED, "kept").expect("reads").is_some());
@@ -173,7 +173,7 @@ mod child {
     }
 
     #[test]
-    #[ignore = "the first half of a_full_disk_and_kill_9_lose_nothing_and_leave_no_half"]
+    #[ignore = "the first half of kill_9_on_full_disk_keeps_logged_batches_intact"]
     fn waits_on_a_full_disk_until_killed() {
         let store = store().expect("opens");
         fill(&store.dir().with_file_name("filler"));
@@ -183,9 +183,9 @@ mod child {
     }
 
     #[test]
-    #[ignore = "the second half of a_full_disk_and_kill_9_lose_nothing_and_leave_no_half"]
+    #[ignore = "the second half of kill_9_on_full_disk_keeps_logged_batches_intact"]
     fn opens_on_a_full_disk() {
-        // The file system is as full as the other left it, and the reserve is used up.
+        // The first child left the file system full and used up the reserve.
         say(store().expect_err("full"));
         let dir = PathBuf::from(std::env::var(DIRECTORY).expect("started by its parent"));
         fs::remove_file(dir.with_file_name("filler")).expect("removes");
@@ -212,7 +212,7 @@ mod child {
         let error = (0..1000)
             .find_map(|_| {
                 let written = store.write_and_sync(Batch::new().put(SYNCED, "late", "x"));
-                // The directory is looked at now and then only.
+                // The store checks its directory only periodically.
                 std::thread::sleep(std::time::Duration::from_millis(5));
                 written.err()
             })
@@ -241,7 +241,7 @@ impl Other {
             None => Command::new(executable),
             Some(setup) => {
                 let mut command = Command::new("unshare");
-                // Root needs no user namespace of its own; others get one, in which they may mount.
+                // A non-root user needs a user namespace in order to mount.
                 if fs::metadata("/proc/self").expect("exists").uid() != 0 {
                     command.arg("--map-root-user");
                 }
@@ -263,7 +263,7 @@ impl Other {
         Self { child, lines }
     }
 
-    /// The next line that the child says, or nothing at its end.
+    /// Returns the child's next line, or `None` after it has exited.
     fn next(&mut self) -> Option<String> {
         // The harness prints `test … ... ` without a line end before the first one.
         self.lines
@@ -275,7 +275,7 @@ impl Other {
 
 impl Drop for Other {
     fn drop(&mut self) {
-        // Already gone in the good case.
+        // Normally the child has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -292,7 +292,7 @@ fn acknowledged_writes_survive_kill_9() {
                 .max(Some(other.next().expect("goes on").parse::<u64>().expect("a number")));
         }
         other.child.kill().expect("SIGKILL");
-        // What it said before it died counts too.
+        // Include acknowledgements that the child printed just before it died.
         while let Some(said) = other.next() {
             acknowledged = acknowledged.max(Some(said.parse().expect("a number")));
         }
@@ -325,7 +325,7 @@ fn the_lock_names_its_holder() {
     Store::open(dir.path(), &layout()).expect("free again");
 }
 
-/// Mounts the ext4 image beside `dir` on `dir`; the mount and its loop device go with the namespace.
+/// Returns a command that mounts an ext4 image on `dir`. The mount and its loop device end with the namespace.
 fn ext4(dir: &Path) -> String {
     let image = dir.with_extension("image");
     if !image.exists() {
@@ -336,7 +336,7 @@ fn ext4(dir: &Path) -> String {
     format!("mount -o loop '{}' '{}'", image.display(), dir.display())
 }
 
-/// A directory to mount on, and the place of a store in it.
+/// Returns a temporary directory, a mount point in it, and a store path below that.
 fn mountable() -> (TempDir, PathBuf, PathBuf) {
     let dir = TempDir::new().expect("a directory");
     let mounted = dir.path().join("disk");
@@ -346,21 +346,20 @@ fn mountable() -> (TempDir, PathBuf, PathBuf) {
 }
 
 #[test]
-fn a_full_disk_is_waited_for() {
+fn writes_wait_for_space_on_full_disk() {
     let (_dir, mounted, store) = mountable();
     let mut other = Other::start("outlives_a_full_disk", &store, Some(&ext4(&mounted)));
     let low = other.next().expect("fills it");
-    assert!(low.contains("are kept for what runs already: nothing new is taken"), "{low}");
+    assert!(low.contains("are reserved for running work: nothing new is accepted"), "{low}");
     let full = other.next().expect("writes on");
     assert!(full.contains("is full (") && full.contains("no restart is needed"), "{full}");
     assert_eq!(other.next().as_deref(), Some("done"));
     assert!(other.child.wait().expect("ends").success());
 }
 
-/// RocksDB cannot go on by itself after a used-up quota. Nothing is lost, and what is written waits until it is worth
-/// to open it anew.
+/// RocksDB cannot recover from an exceeded quota by itself. Writes wait until there is space to reopen the store.
 #[test]
-fn a_used_up_quota_is_waited_for_and_the_store_opened_anew() {
+fn exceeded_quota_holds_writes_and_requires_reopen() {
     let (_dir, mounted, store) = mountable();
     let image = mounted.with_extension("image");
     fs::File::create(&image).expect("creates").set_len(256 << 20).expect("sparse");
@@ -380,7 +379,7 @@ fn a_used_up_quota_is_waited_for_and_the_store_opened_anew() {
 }
 
 #[test]
-fn a_full_disk_and_kill_9_lose_nothing_and_leave_no_half() {
+fn kill_9_on_full_disk_keeps_logged_batches_intact() {
     let (_dir, mounted, store) = mountable();
     let mount = ext4(&mounted);
     let mut other = Other::start("waits_on_a_full_disk_until_killed", &store, Some(&mount));
@@ -410,9 +409,9 @@ fn a_read_only_file_system_is_named() {
     let dir = TempDir::new().expect("a directory");
     let mount = format!("mount -t tmpfs -o ro tmpfs '{}'", dir.path().display());
     let text = Other::start("opens_read_only", dir.path(), Some(&mount)).next().expect("answers");
-    assert!(text.contains("lies on a file system that is mounted read-only"), "{text}");
+    assert!(text.contains("is on a file system that is mounted read-only"), "{text}");
 
     let below = dir.path().join("new");
     let text = Other::start("opens_read_only", &below, Some(&mount)).next().expect("answers");
-    assert!(text.contains("lies on a file system that is mounted read-only"), "{text}");
+    assert!(text.contains("is on a file system that is mounted read-only"), "{text}");
 }

@@ -56,7 +56,7 @@ impl Tables {
         self.table(family).last_key_value().map(|(key, _)| key.clone())
     }
 
-    /// The records of `from..to`, or all from there on.
+    /// Returns the records in `from..to`, or in `from..` without an upper bound.
     pub fn range(&self, family: &str, from: &[u8], to: Option<&[u8]>) -> Vec<Record> {
         let end = to.map_or(Bound::Unbounded, Bound::Excluded);
         let table = self.table(family);

@@ -1,4 +1,4 @@
-//! The simulated disk against the real engine: the same operations, the same answers.
+//! Checks that the simulated disk and RocksDB give the same results for the same operations.
 
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -29,7 +29,7 @@ fn everything(store: &Store) -> [Vec<Record>; 2] {
     FAMILIES.map(|family| store.scan(family, b"").map(|item| item.expect("reads")).collect())
 }
 
-/// A short key: they are to meet.
+/// Generates short keys, so that they often collide.
 fn key() -> impl Strategy<Value = Vec<u8>> {
     prop::collection::vec(prop_oneof![Just(0), Just(1), Just(0xff)], 0..4)
 }
@@ -93,7 +93,7 @@ proptest! {
     }
 }
 
-/// What a loss of power leaves of the store in `dir` when it takes the last bytes of the log.
+/// Returns the contents of the store in `dir` after a power loss cuts `lost` bytes off the log.
 fn without_power(dir: &Path, lost: u64) -> [Vec<Record>; 2] {
     let copy = TempDir::new().expect("a directory");
     for entry in fs::read_dir(dir).expect("lists") {
@@ -113,14 +113,14 @@ fn numbered(number: u8) -> Batch {
 }
 
 #[test]
-fn a_loss_of_power_takes_the_youngest_batches_from_both_engines() {
+fn power_loss_drops_newest_batches_in_both_engines() {
     let dir = TempDir::new().expect("a directory");
     let store = real(dir.path());
     store.write_and_sync(numbered(0)).expect("writes");
     let synced = log_length(dir.path());
     (1..5).for_each(|number| store.write_derived(numbered(number)).expect("writes"));
     let unsynced = log_length(dir.path()) - synced;
-    // Each of them takes more bytes than a step.
+    // Each batch is larger than the step size, so every prefix is covered.
     let cuts = (0..unsynced).step_by(16).chain([unsynced]);
     let mut found = Vec::from_iter(cuts.map(|lost| without_power(dir.path(), lost)));
     found.dedup();
@@ -138,7 +138,7 @@ fn a_loss_of_power_takes_the_youngest_batches_from_both_engines() {
 }
 
 #[test]
-fn what_is_found_at_the_opening_is_on_the_disk() {
+fn opening_makes_recovered_data_durable() {
     let dir = TempDir::new().expect("a directory");
     real(dir.path()).write_derived(numbered(1)).expect("writes");
     let store = real(dir.path());
@@ -153,7 +153,7 @@ fn what_is_found_at_the_opening_is_on_the_disk() {
 }
 
 #[test]
-fn a_death_comes_before_within_or_after_a_write() {
+fn crashes_before_during_or_after_write() {
     let disk = Disk::new("/nowhere");
     let batch = Batch::new().put("one", "k", "v");
     // Steps, whether it is written, and whether it is synced.

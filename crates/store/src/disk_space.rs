@@ -1,10 +1,9 @@
-//! How much room the file system of a store has, and what is kept of it.
+//! Monitors free disk space, and keeps enough to finish accepted work when the disk fills up.
 //!
-//! Two things are kept back, so that what was promised can still be brought to its end when the disk
-//! fills up. The *headroom* is left alone by new promises: below it [`Store::check_room`](crate::Store::check_room)
-//! refuses them, while endings and acknowledgements are still written. It does not help against others on
-//! the same file system; for that there is the *reserve*, a file of allocated blocks that is deleted when
-//! the last room is gone, and made again when there is room.
+//! - The *headroom* is a threshold. Below it, [`Store::check_room`](crate::Store::check_room) rejects new work,
+//!   while task exits and acknowledgements are still written.
+//! - The *reserve* is a preallocated file that protects against other writers on the same file system. It is
+//!   deleted when the disk is full, and recreated when space is available.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -18,35 +17,35 @@ use crate::error::Lack;
 
 const MIB: u64 = 1 << 20;
 
-/// New promises leave this much alone, or an eighth of a small file system: some hundred thousand endings,
-/// and what RocksDB takes for a while to rewrite its files.
+/// Size of the headroom, at most an eighth of the file system. Enough for several hundred thousand task exits
+/// and for RocksDB's compactions.
 const HEADROOM_BYTES: u64 = 64 * MIB;
 const HEADROOM_SHARE: u64 = 8;
 
-/// Size of the reserve, or a sixteenth of a small file system: RocksDB wants one memtable's size (4 MiB)
-/// to go on after a full disk, and some for its manifest and the log's next file.
+/// Size of the reserve, at most a sixteenth of the file system. To recover from a full disk, RocksDB needs
+/// space for one memtable (4 MiB), its manifest and a new log file.
 const RESERVE_BYTES: u64 = 16 * MIB;
 const RESERVE_SHARE: u64 = 16;
 
-/// The reserve is given up when less than this is left.
+/// Free space below which the reserve is deleted.
 const LAST_BYTES: u64 = MIB;
 
-/// Name of the reserve in the store's directory. RocksDB leaves names alone that it does not know.
+/// Name of the reserve file in the store's directory. RocksDB ignores unknown files.
 pub(crate) const RESERVE_NAME: &str = "mezzo.reserve";
 
-/// Name of the file that is allocated and deleted to learn what is left of a quota.
+/// Name of a temporary file that tests whether a quota has space.
 const PROBE_NAME: &str = "mezzo.probe";
 
-/// The room that a file system has, in bytes.
+/// The free and total bytes of a file system.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Room {
-    /// For everybody, without what the file system keeps for root.
+pub(crate) struct DiskSpace {
+    /// Free bytes, excluding the blocks reserved for root.
     pub free: u64,
     pub total: u64,
 }
 
-impl Room {
-    /// Asks the kernel; nothing if it does not say.
+impl DiskSpace {
+    /// Queries the file system. Returns `None` if `statvfs` fails.
     pub fn of(dir: &Path) -> Option<Self> {
         let facts = statvfs(dir).ok()?;
         let unit = facts.fragment_size();
@@ -64,29 +63,28 @@ impl Room {
         RESERVE_BYTES.min(self.total / RESERVE_SHARE)
     }
 
-    /// A quarter above the headroom, so that promises are not refused and taken by turns.
+    /// Returns whether free space is at least 25 % above the headroom. This hysteresis prevents flapping.
     fn is_comfortable(self) -> bool {
         self.free >= self.headroom() + self.headroom() / 4
     }
 }
 
-/// Returns whether the file system of `dir` has too little space for new promises. A store that refused them takes them again when
-/// it has enough.
+/// Returns whether the file system of `dir` is below the free space at which a store accepts new work again.
 pub fn lacks_room(dir: &Path) -> bool {
-    Room::of(dir).is_some_and(|room| !room.is_comfortable())
+    DiskSpace::of(dir).is_some_and(|room| !room.is_comfortable())
 }
 
-/// Why nothing new may be promised: one sentence for whoever asked for it.
+/// The error for new work that is rejected for lack of disk space.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Shortage {
     pub dir: PathBuf,
-    /// What is left, in bytes.
+    /// Free space in bytes.
     pub free: u64,
-    /// What new promises leave alone, in bytes.
+    /// Space kept for existing work, in bytes.
     pub headroom: u64,
-    /// Not even what was promised before can be written any more; it waits in memory.
+    /// True if even the writes of existing work have to wait in memory.
     pub full: bool,
-    /// It is a quota that is used up, of which `free` knows nothing.
+    /// True if a quota is exceeded. `free` does not reflect quotas.
     pub quota: bool,
 }
 
@@ -102,43 +100,43 @@ impl fmt::Display for Shortage {
             let headroom = mib(self.headroom);
             write!(
                 f,
-                "the file system of {dir} has {free} MiB left, and {headroom} MiB are kept for what runs already"
+                "the file system of {dir} has {free} MiB left, and {headroom} MiB are reserved for running work"
             )?;
         }
         f.write_str(
-            ": nothing new is taken; free some space there and try again, no restart is needed",
+            ": nothing new is accepted; free some space there and try again, no restart is needed",
         )
     }
 }
 
 impl std::error::Error for Shortage {}
 
-/// In MiB with one decimal.
+/// Formats bytes as MiB with one decimal.
 fn mib(bytes: u64) -> String {
     let tenths = bytes * 10 / MIB;
     format!("{}.{}", tenths / 10, tenths % 10)
 }
 
-/// Watches the room of one store.
+/// Monitors a store's free space and manages its reserve file.
 #[derive(Debug)]
-pub(crate) struct Keeper {
+pub(crate) struct SpaceMonitor {
     dir: PathBuf,
-    /// New promises are refused.
+    /// True while new work is rejected.
     low: AtomicBool,
     has_reserve: AtomicBool,
 }
 
-impl Keeper {
+impl SpaceMonitor {
     pub fn new(dir: PathBuf) -> Self {
         let has_reserve = AtomicBool::new(dir.join(RESERVE_NAME).exists());
-        let keeper = Self { dir, low: AtomicBool::new(false), has_reserve };
-        keeper.look();
-        keeper
+        let space_monitor = Self { dir, low: AtomicBool::new(false), has_reserve };
+        space_monitor.look();
+        space_monitor
     }
 
-    /// Whether new promises may be made, as of now.
+    /// Checks whether there is enough space for new work.
     pub fn check(&self, lack: Option<Lack>) -> Result<(), Shortage> {
-        let Some(room) = Room::of(&self.dir) else { return Ok(()) };
+        let Some(room) = DiskSpace::of(&self.dir) else { return Ok(()) };
         let full = lack.is_some();
         let was_low = self.low.load(Ordering::Relaxed);
         let low = full || room.free < room.headroom() || was_low && !room.is_comfortable();
@@ -153,53 +151,53 @@ impl Keeper {
             if low {
                 tracing::warn!("{shortage}");
             } else {
-                tracing::info!(store = %self.dir.display(), free_bytes = room.free, "there is room again for new promises");
+                tracing::info!(store = %self.dir.display(), free_bytes = room.free, "there is room again for new work");
             }
         }
         if low { Err(shortage) } else { Ok(()) }
     }
 
-    /// Gives the reserve up when the last room goes, and makes it when there is room. To be called while
-    /// writing, now and then.
+    /// Deletes the reserve if the disk is full, and recreates it once there is space. Call this periodically
+    /// while writing.
     pub fn look(&self) {
-        let Some(room) = Room::of(&self.dir) else { return };
+        let Some(room) = DiskSpace::of(&self.dir) else { return };
         if self.has_reserve.load(Ordering::Relaxed) {
             if room.free < LAST_BYTES {
-                self.give_up();
+                self.release_reserve();
             }
         } else if room.free >= room.headroom() + room.headroom() / 4 + room.reserve() {
             match allocate(&self.dir.join(RESERVE_NAME), room.reserve()) {
                 Ok(()) => self.has_reserve.store(true, Ordering::Relaxed),
-                // Without it the store works as well; only a full disk is harder on it.
+                // The store works without a reserve; it only copes less well with a full disk.
                 Err(error) => {
-                    tracing::debug!(store = %self.dir.display(), %error, "no reserve could be made");
-                    self.give_up();
+                    tracing::debug!(store = %self.dir.display(), %error, "could not create the reserve file");
+                    self.release_reserve();
                 }
             }
         }
     }
 
-    /// Whether as much as the reserve can be had beside it: the only way to learn what is left of a quota.
+    /// Returns whether another file of the reserve's size can be allocated. This is the only way to test a quota.
     pub fn has_quota(&self) -> bool {
-        let Some(room) = Room::of(&self.dir) else { return false };
+        let Some(room) = DiskSpace::of(&self.dir) else { return false };
         let probe = self.dir.join(PROBE_NAME);
         let had = allocate(&probe, room.reserve());
-        // Also what was had of it in vain.
+        // Also remove a partial allocation.
         let removed = fs::remove_file(&probe);
         had.is_ok() && removed.is_ok()
     }
 
-    /// Deletes the reserve: its blocks are there for the next write.
-    pub fn give_up(&self) {
-        if give_up(&self.dir) {
+    /// Deletes the reserve to free space for the next writes.
+    pub fn release_reserve(&self) {
+        if release_reserve(&self.dir) {
             tracing::warn!(store = %self.dir.display(), "the disk is full: the store's reserve is used now");
         }
         self.has_reserve.store(false, Ordering::Relaxed);
     }
 }
 
-/// Deletes the reserve of the store in `dir`; whether there was one.
-pub(crate) fn give_up(dir: &Path) -> bool {
+/// Deletes the reserve of the store in `dir`. Returns whether it existed.
+pub(crate) fn release_reserve(dir: &Path) -> bool {
     fs::remove_file(dir.join(RESERVE_NAME)).is_ok()
 }
 
@@ -215,15 +213,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn small_file_systems_keep_their_share() {
-        let small = Room { free: 0, total: 80 * MIB };
+    fn scales_headroom_and_reserve_on_small_file_systems() {
+        let small = DiskSpace { free: 0, total: 80 * MIB };
         assert_eq!((small.headroom(), small.reserve()), (10 * MIB, 5 * MIB));
-        let large = Room { free: 0, total: 1 << 40 };
+        let large = DiskSpace { free: 0, total: 1 << 40 };
         assert_eq!((large.headroom(), large.reserve()), (64 * MIB, 16 * MIB));
     }
 
     #[test]
-    fn the_sentence_says_where_how_much_and_what_to_do() {
+    fn message_names_directory_space_and_remedy() {
         let low = Shortage {
             dir: "/data/store".into(),
             free: 5 * MIB + MIB / 2,
@@ -233,8 +231,8 @@ mod tests {
         };
         assert_eq!(
             low.to_string(),
-            "the file system of /data/store has 5.5 MiB left, and 64.0 MiB are kept for what runs already: \
-             nothing new is taken; free some space there and try again, no restart is needed"
+            "the file system of /data/store has 5.5 MiB left, and 64.0 MiB are reserved for running \
+             work: nothing new is accepted; free some space there and try again, no restart is needed"
         );
         let full = Shortage { full: true, free: 0, ..low };
         assert!(full.to_string().contains("/data/store is full (0.0 MiB left): nothing new"));
@@ -249,7 +247,7 @@ mod tests {
         allocate(&dir.path().join(RESERVE_NAME), 3 * MIB).expect("allocates");
         let found = fs::metadata(dir.path().join(RESERVE_NAME)).expect("exists");
         assert!(std::os::unix::fs::MetadataExt::blocks(&found) * 512 >= 3 * MIB);
-        assert!(give_up(dir.path()));
-        assert!(!give_up(dir.path()));
+        assert!(release_reserve(dir.path()));
+        assert!(!release_reserve(dir.path()));
     }
 }

@@ -1,23 +1,23 @@
-//! Whether the directory is still the one that was opened.
+//! Detects that the store's directory was removed, replaced or unmounted.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// The directory as it was when the store was opened. Open files of a directory that was deleted or
-/// unmounted go on as if nothing had happened, and what is written to them is lost.
+/// The device and inode of the directory when the store was opened. Writes to open files in a deleted or
+/// unmounted directory still succeed, but their data is lost.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct DirectoryIdentity {
     dir: PathBuf,
     identity: Option<(u64, u64)>,
 }
 
-impl Place {
+impl DirectoryIdentity {
     pub fn of(dir: &Path) -> Self {
         Self { dir: dir.to_owned(), identity: identity(dir) }
     }
 
-    /// Whether the path leads to another directory now, or to none, or to one without the store.
+    /// Returns whether the path is missing, leads to another directory, or no longer contains the store.
     pub fn is_gone(&self) -> bool {
         self.identity.is_some()
             && (identity(&self.dir) != self.identity || !self.dir.join("CURRENT").exists())
@@ -33,17 +33,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_that_is_replaced_is_not_the_same() {
+    fn detects_replaced_directory() {
         let parent = tempfile::TempDir::new().expect("a directory");
         let dir = parent.path().join("store");
         fs::create_dir(&dir).expect("creates");
         fs::write(dir.join("CURRENT"), "").expect("writes");
-        let place = Place::of(&dir);
-        assert!(!place.is_gone());
+        let directory = DirectoryIdentity::of(&dir);
+        assert!(!directory.is_gone());
         fs::rename(&dir, parent.path().join("away")).expect("renames");
-        assert!(place.is_gone());
+        assert!(directory.is_gone());
         fs::create_dir(&dir).expect("creates");
         fs::write(dir.join("CURRENT"), "").expect("writes");
-        assert!(place.is_gone());
+        assert!(directory.is_gone());
     }
 }

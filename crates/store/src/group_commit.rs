@@ -1,15 +1,14 @@
-//! The shared sync: one thread that syncs the write-ahead log for everybody who waits.
+//! Group commit: one thread syncs the write-ahead log (WAL) for all waiting writers.
 //!
-//! A writer first puts its batch into the log (not synced) and then joins the group. A round takes
-//! everybody who has joined so far, syncs once and answers all of them. While a round runs, the next
-//! group gathers; under load the batch size therefore adapts itself to the speed of the disk, and an idle
-//! store syncs a lone writer at once. Writes that nobody waits for make the log dirty; it is synced at
-//! latest [`FLUSH_INTERVAL`] later. When the log is clean and nobody waits, the thread sleeps for good.
+//! A writer appends its batch to the WAL and joins the group. Each round syncs once and notifies all writers
+//! that have joined. The next group forms during the sync, so its size adapts to the disk's speed, and a lone
+//! writer is synced immediately. Writes without a waiter are synced within [`FLUSH_INTERVAL`]. With nothing to
+//! sync, the thread sleeps.
 //!
-//! When the disk cannot keep up, or is full, writers do not wait for it: their batches are held in memory,
-//! in order, and the thread writes them as soon as it can. After a full disk RocksDB goes on by itself when
-//! there is room: it puts its memtables into files and begins a new log, so the torn record that the failed
-//! write may have left counts for nothing. The thread notices by trying again, and only then are there wake-ups.
+//! If the disk is slow or full, writers do not block: their batches are held in memory, in order, until the
+//! thread can write them. RocksDB recovers from a full disk by flushing its memtables and starting a new WAL,
+//! so a torn record from the failed write does no harm. The thread polls for that recovery, and polls at no
+//! other time.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,52 +18,51 @@ use std::time::{Duration, Instant};
 use rocksdb::{DB, WriteBatch, WriteOptions};
 
 use crate::batch::{Batch, Change};
+use crate::directory::DirectoryIdentity;
+use crate::disk_space::{Shortage, SpaceMonitor};
 use crate::error::{Lack, WriteError};
 use crate::held::{Held, Notice};
 use crate::layout::{SYNCED_KEY, synced_value};
-use crate::length;
-use crate::pace::{Pace, Slowness};
-use crate::place::Place;
-use crate::room::{Keeper, Shortage};
+use crate::preallocation;
+use crate::sync_latency::{Slowness, SyncLatency};
 use crate::view;
 
-/// Longest time that a plain write stays unsynced: what a power loss may take.
+/// Maximum time that a plain write stays unsynced, and can therefore be lost in a power failure.
 pub const FLUSH_INTERVAL: Duration = Duration::from_millis(200);
 
-/// While a sync takes longer than this, writers hand their batches to the thread: the kernel may make
-/// whoever appends to the file wait as long as the sync does.
+/// Sync duration after which new batches are held for the thread. The kernel may block appends for the whole sync.
 const SYNC_PATIENCE: Duration = Duration::from_millis(50);
 
-/// How often a full disk is tried again. RocksDB itself looks every five seconds.
+/// Retry interval on a full disk. RocksDB itself checks every five seconds.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
-/// What RocksDB writes of a change beside its key and value, about.
+/// Approximate overhead per change in a RocksDB batch, in bytes.
 const CHANGE_BYTES: usize = 16;
 
-/// How often the room is looked at while writing, at most.
+/// Minimum interval between checks of the free space and the directory.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) type Callback = Box<dyn FnOnce(Result<(), WriteError>) + Send>;
 type Observer = Box<dyn Fn(Duration) + Send + Sync>;
 
-/// What the store has done since it was opened.
+/// Statistics of the store since it was opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Counts {
-    /// Batches put into the log, whether anybody waited for their sync or not.
+    /// Number of batches written to the WAL.
     pub writes: u64,
-    /// Of these, batches that somebody waited for.
+    /// Number of batches whose writer waited for a sync.
     pub synced_writes: u64,
-    /// Syncs of the log.
+    /// Number of WAL syncs.
     pub syncs: u64,
-    /// Batches that wait in memory now, as the disk is full or too slow.
+    /// Number of batches currently held in memory because the disk is full or slow.
     pub held: u64,
 }
 
-pub(crate) struct Group {
+pub(crate) struct GroupCommit {
     pub db: DB,
     pub dir: PathBuf,
-    place: Place,
-    keeper: Keeper,
+    directory: DirectoryIdentity,
+    space_monitor: SpaceMonitor,
     state: Mutex<State>,
     wake: Condvar,
     observer: OnceLock<Observer>,
@@ -73,27 +71,27 @@ pub(crate) struct Group {
     syncs: AtomicU64,
 }
 
-/// What became of a sync.
+/// The outcome of a sync.
 enum Synced {
-    /// The last write that is on the disk for certain.
+    /// The sequence number of the last durable write.
     To(u64),
     Lacks(Lack),
 }
 
 #[derive(Default)]
 struct State {
-    /// When the oldest write was made that no round has taken yet.
+    /// Time of the oldest write that no round covers yet.
     dirty_since: Option<Instant>,
     waiting: Vec<Callback>,
     held: Held,
-    /// The thread is writing what was held: later writes wait behind it.
+    /// True while the thread writes held batches. New writes queue behind them.
     draining: bool,
-    /// Since when there is no space, if so.
+    /// The time at which the disk became full, while it is full.
     full_since: Option<Instant>,
-    /// What there is too little of then.
+    /// The kind of the current out-of-space error.
     lack: Option<Lack>,
-    pace: Pace,
-    /// The last write that is on the disk, and whether the log says so already.
+    latency: SyncLatency,
+    /// Sequence numbers of the last durable write, and of the last sync marker in the WAL.
     synced_sequence: u64,
     marked_sequence: u64,
     looked: Option<Instant>,
@@ -103,20 +101,20 @@ struct State {
 }
 
 impl State {
-    /// Whether a write has to wait behind others, or for the disk.
+    /// Returns whether a new write must be held in memory.
     fn holds(&self) -> bool {
         self.draining
             || self.full_since.is_some()
             || !self.held.is_empty()
-            || self.pace.waiting(Instant::now()).is_some_and(|waiting| waiting > SYNC_PATIENCE)
+            || self.latency.waiting(Instant::now()).is_some_and(|waiting| waiting > SYNC_PATIENCE)
     }
 }
 
-impl Group {
+impl GroupCommit {
     pub fn new(db: DB, dir: PathBuf) -> Self {
         Self {
-            place: Place::of(&dir),
-            keeper: Keeper::new(dir.clone()),
+            directory: DirectoryIdentity::of(&dir),
+            space_monitor: SpaceMonitor::new(dir.clone()),
             db,
             dir,
             state: Mutex::default(),
@@ -132,9 +130,9 @@ impl Group {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Has every sync's duration told.
+    /// Sets the observer of sync durations.
     pub fn observe(&self, observer: Observer) {
-        // The first one stays.
+        // Only the first observer is kept.
         let _ = self.observer.set(observer);
     }
 
@@ -142,19 +140,19 @@ impl Group {
         let state = self.state();
         let lack = state.full_since.and(state.lack);
         drop(state);
-        self.keeper.check(lack)
+        self.space_monitor.check(lack)
     }
 
-    /// The disk is slow, if it is. Logged now and then, by whoever notices it.
+    /// Returns details if the disk is slow, and logs a rate-limited warning.
     pub fn slowness(&self) -> Option<Slowness> {
         self.note_slowness(&mut self.state())
     }
 
     fn note_slowness(&self, state: &mut State) -> Option<Slowness> {
         let now = Instant::now();
-        let (sync, under_way) = state.pace.slowness(now)?;
+        let (sync, under_way) = state.latency.slowness(now)?;
         let slow = Slowness { dir: self.dir.clone(), sync, under_way };
-        if state.pace.is_news(now) {
+        if state.latency.is_news(now) {
             tracing::warn!("{slow}");
         }
         Some(slow)
@@ -168,8 +166,8 @@ impl Group {
         WriteError::Refusing { dir: self.dir.clone(), first: Box::new(first.clone()) }
     }
 
-    /// Puts a batch into the write-ahead log and the memtables: in the page cache when this returns. Gives
-    /// the notice back if it was done; otherwise the batch is held, and the notice with it.
+    /// Writes a batch to the WAL (in the page cache) and the memtables, and returns the notice. If the batch
+    /// must be held instead, keeps the notice and returns `None`.
     pub fn log(&self, batch: Batch, notice: Notice) -> Result<Option<Notice>, WriteError> {
         let mut state = self.state();
         if let Some(first) = &state.failure {
@@ -181,7 +179,7 @@ impl Group {
         let mark = state.take_mark();
         drop(state);
         let mut options = WriteOptions::default();
-        // Rather than to wait for a memtable to be written, the batch is held.
+        // Hold the batch instead of waiting for a memtable flush.
         options.set_no_slowdown(true);
         let logged = self.put(&batch, mark, &options);
         mezzo_fault_points::hit!("store.logged");
@@ -222,7 +220,7 @@ impl Group {
         }
     }
 
-    /// Writes changes into RocksDB, with a mark of what is on the disk.
+    /// Writes a batch to RocksDB, with an optional sync marker.
     fn put(
         &self,
         batch: &Batch,
@@ -231,7 +229,7 @@ impl Group {
     ) -> Result<(), rocksdb::Error> {
         let room = batch.bytes() + CHANGE_BYTES * batch.len();
         let mut compiled = WriteBatch::with_capacity_bytes(room);
-        // First, so that whoever reads the log finds it without understanding the rest.
+        // The marker comes first, so that `wal` finds it without parsing the rest of the batch.
         if let Some(sequence) = mark {
             compiled.put(SYNCED_KEY, synced_value(sequence));
         }
@@ -251,12 +249,12 @@ impl Group {
         self.db.write_opt(compiled, options)
     }
 
-    /// What the disk lacks, if that is the failure, as it passes; any other one is remembered and returned.
+    /// Classifies a temporary out-of-space error. Any other error is recorded as fatal and returned.
     fn lack(&self, error: rocksdb::Error) -> Result<Lack, WriteError> {
         if let Some(lack) = WriteError::lack(&error) {
             return Ok(lack);
         }
-        // Who comes second hears that the file failed before, and not why; RocksDB itself knows.
+        // A concurrent writer only learns that the file failed earlier. A probe write gets the cause from RocksDB.
         let mark = self.state().synced_sequence;
         let probe = self.put(&Batch::new(), Some(mark), &WriteOptions::default());
         if let Some(lack) = probe.err().and_then(|cause| WriteError::lack(&cause)) {
@@ -276,14 +274,14 @@ impl Group {
         state.full_since = Some(Instant::now());
         let what = match lack {
             Lack::Space => {
-                self.keeper.give_up();
+                self.space_monitor.release_reserve();
                 "no space left on the file system of the store"
             }
-            // The reserve is for whoever opens the store anew.
+            // Keep the reserve for reopening the store.
             Lack::Quota => "the quota of the store is used up",
         };
         tracing::error!(store = %self.dir.display(),
-            "{what}: what has to be written waits in memory; free some, no restart is needed");
+            "{what}: writes are waiting in memory; free some space, no restart is needed");
     }
 
     /// Remembers the first failure; every later write is refused with it.
@@ -297,7 +295,7 @@ impl Group {
         error
     }
 
-    /// A batch has gone into the log and nobody waits for it.
+    /// Schedules a sync for a logged batch that has no waiter.
     pub fn joined_without_waiting(&self) {
         let mut state = self.state();
         if state.dirty_since.is_none() {
@@ -310,20 +308,20 @@ impl Group {
         }
     }
 
-    /// A batch has gone into the log; `callback` is called after the sync that covers it.
+    /// Schedules a sync for a logged batch, and calls `callback` afterwards.
     pub fn joined(&self, callback: Callback) {
         self.synced_writes.fetch_add(1, Ordering::Relaxed);
         let mut state = self.state();
         state.dirty_since.get_or_insert_with(Instant::now);
         state.waiting.push(callback);
-        // Later joiners find the thread already woken.
+        // Only the first waiter has to wake the thread.
         if state.waiting.len() == 1 {
             drop(state);
             self.wake.notify_one();
         }
     }
 
-    /// A batch has gone into the log, and the calling thread syncs it itself, along with everybody who waits.
+    /// Syncs a logged batch on the calling thread, together with the batches of all other waiters.
     pub fn joined_as_syncer(&self, callback: Callback) {
         self.synced_writes.fetch_add(1, Ordering::Relaxed);
         let mut state = self.state();
@@ -335,7 +333,7 @@ impl Group {
         self.round(state);
     }
 
-    /// One sync, answered to all who wait. Their batches were in the log before they joined.
+    /// Syncs once and notifies all waiters. Their batches were in the WAL before they joined.
     fn round<'a>(&'a self, mut state: MutexGuard<'a, State>) {
         state.dirty_since = None;
         let waiting = std::mem::take(&mut state.waiting);
@@ -343,7 +341,7 @@ impl Group {
             Some(first) => Err(self.refusing(first)),
             None => {
                 let began = Instant::now();
-                state.pace.begin(began);
+                state.latency.begin(began);
                 let looks = state.looked.is_none_or(|at| at.elapsed() >= LOOK_INTERVAL);
                 if looks {
                     state.looked = Some(began);
@@ -358,12 +356,12 @@ impl Group {
                         Ok(())
                     }
                     Ok(Synced::Lacks(lack)) => {
-                        // Everybody goes on waiting, in front of those who came meanwhile.
+                        // Requeue the waiters ahead of any that joined during the sync.
                         self.enter_full(&mut state, lack);
                         state.dirty_since.get_or_insert(began);
                         state.waiting.splice(0..0, waiting);
                         drop(state);
-                        // If this is another thread, the store's own has to look for room from now on.
+                        // This may run on a writer's thread, so wake the sync thread to poll for space.
                         self.wake.notify_one();
                         return;
                     }
@@ -385,21 +383,22 @@ impl Group {
         let flushed = self.db.flush_wal(true);
         mezzo_fault_points::hit!("store.synced");
         if let Err(error) = flushed {
-            // A quota that shows only now (that of a file server): nobody knows what of the log is lost.
+            // A quota error at sync time, as on a network file system, is fatal: an unknown part of the WAL is
+            // lost.
             if WriteError::lack(&error) == Some(Lack::Quota) {
                 return Err(WriteError::from_engine(self.dir.clone(), error));
             }
             return Ok(Synced::Lacks(self.lack(error)?));
         }
         if looks {
-            // A sync of files that no path leads to any more succeeds.
-            if self.place.is_gone() {
+            // Syncing deleted or unmounted files succeeds, so check the path.
+            if self.directory.is_gone() {
                 return Err(WriteError::Gone { dir: self.dir.clone() });
             }
-            self.keeper.look();
-            // Without it syncs only take longer.
-            if let Err(error) = length::extend(&self.dir) {
-                tracing::debug!(store = %self.dir.display(), %error, "the log's file stays short");
+            self.space_monitor.look();
+            // A failure only makes syncs slower.
+            if let Err(error) = preallocation::extend(&self.dir) {
+                tracing::debug!(store = %self.dir.display(), %error, "could not extend the write-ahead log file");
             }
         }
         Ok(Synced::To(sequence))
@@ -409,18 +408,18 @@ impl Group {
         if let Some(observer) = self.observer.get() {
             observer(began.elapsed());
         }
-        if state.pace.end(began, Instant::now()) {
+        if state.latency.end(began, Instant::now()) {
             tracing::info!(store = %self.dir.display(), "the disk of the store is not slow any more");
         }
         self.note_slowness(state);
     }
 
-    /// The sync thread: rounds until [`Group::stop`], with everything synced at the end.
+    /// The sync thread: rounds until [`GroupCommit::stop`], with everything synced at the end.
     pub fn run(&self) {
         let mut state = self.state();
         loop {
             if let Some(first) = state.failure.clone() {
-                // Nothing that waits can be written any more.
+                // Held batches can no longer be written.
                 let waiting = state.held.drain();
                 state.full_since = None;
                 drop(state);
@@ -467,14 +466,14 @@ impl Group {
         self.wake.wait_timeout(state, time).unwrap_or_else(PoisonError::into_inner).0
     }
 
-    /// Looks whether RocksDB takes writes again, by a write that changes nothing. After a quota it takes none until it
-    /// is opened anew, which is worth it as soon as there is room.
+    /// Probes with a no-op write whether RocksDB accepts writes again. After a quota error it never does, so
+    /// request a reopen once the quota has space.
     fn try_again(&self) {
         let state = self.state();
         let (lack, mark) = (state.lack, state.synced_sequence);
         drop(state);
         if lack == Some(Lack::Quota) {
-            if self.keeper.has_quota() {
+            if self.space_monitor.has_quota() {
                 let error = WriteError::Reopen { dir: self.dir.clone() };
                 self.remember(&mut self.state(), error);
             }
@@ -489,9 +488,9 @@ impl Group {
                 state.dirty_since.get_or_insert_with(Instant::now);
                 drop(state);
                 let seconds = since.map(|since| since.elapsed().as_secs()).unwrap_or_default();
-                tracing::info!(store = %self.dir.display(), seconds, held, waiting, "there is space again: the store goes on");
+                tracing::info!(store = %self.dir.display(), seconds, held, waiting, "there is space again: the store resumes writing");
             }
-            // Another failure than want of space is remembered; the loop sees it.
+            // Record errors other than out-of-space as fatal; the main loop handles them.
             Err(error) => {
                 let mut state = self.state();
                 match WriteError::lack(&error) {
@@ -505,7 +504,7 @@ impl Group {
         }
     }
 
-    /// Writes what was held, in order. Meanwhile later writes are held behind it.
+    /// Writes the held batches in order. New writes queue behind them.
     fn drain(&self) {
         loop {
             let mut state = self.state();
@@ -570,7 +569,7 @@ impl Group {
 }
 
 impl State {
-    /// What the next write should say of the one before, if that is news.
+    /// Returns the sync marker for the next write, if the synced sequence number has advanced.
     fn take_mark(&mut self) -> Option<u64> {
         let news = self.synced_sequence > self.marked_sequence;
         news.then(|| {

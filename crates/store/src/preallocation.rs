@@ -1,0 +1,34 @@
+//! Extends the write-ahead log file to its preallocated size, to speed up syncs.
+//!
+//! RocksDB preallocates blocks but not the file length, so every sync also writes the new length. On ext4 that
+//! is a fifth of the sync time. RocksDB has no option for this ("faster if fallocate_with_keep_size is false",
+//! `env/fs_posix.cc`). The unwritten part reads as zeros, which RocksDB skips, and truncates when it closes the
+//! file.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use nix::fcntl::{FallocateFlags, fallocate};
+
+use crate::wal;
+
+/// Unit of `st_blocks`.
+const BLOCK: u64 = 512;
+
+/// Minimum unused allocation worth extending for. Every file has some slack at its end.
+const WORTHWHILE: u64 = 64 << 10;
+
+/// Extends the newest log file to its allocated size. Concurrent writes are unaffected. If RocksDB has just
+/// closed the file, the extra space stays allocated until the file is deleted.
+pub(crate) fn extend(dir: &Path) -> io::Result<()> {
+    let Some(path) = wal::files(dir)?.pop() else { return Ok(()) };
+    let log = File::options().write(true).open(path)?;
+    let facts = log.metadata()?;
+    let room = facts.blocks() * BLOCK;
+    if room >= facts.len() + WORTHWHILE {
+        fallocate(&log, FallocateFlags::empty(), 0, room as i64)?;
+    }
+    Ok(())
+}

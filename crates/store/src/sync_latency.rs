@@ -1,0 +1,161 @@
+//! Detects and reports slow syncs.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+/// Duration from which a sync counts as slow. A healthy disk takes milliseconds.
+const SLOW_SYNC: Duration = Duration::from_secs(1);
+
+/// Time for which a slow sync marks the disk as slow, if no other sync follows. Also the minimum interval
+/// between warnings.
+const MEMORY: Duration = Duration::from_secs(60);
+
+/// Details of a slow disk, displayed as a message for operators.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Slowness {
+    pub dir: PathBuf,
+    /// Duration of the sync, or its elapsed time if it is still running.
+    pub sync: Duration,
+    /// True if the sync is still running.
+    pub under_way: bool,
+}
+
+impl fmt::Display for Slowness {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (dir, seconds) = (self.dir.display(), self.sync.as_secs_f64());
+        match self.under_way {
+            true => write!(
+                f,
+                "the disk of {dir} is slow: a sync has been under way for {seconds:.1} s"
+            )?,
+            false => write!(f, "the disk of {dir} is slow: its latest sync took {seconds:.1} s")?,
+        }
+        f.write_str("; writes are delayed, nothing is lost, no restart is needed")
+    }
+}
+
+/// Tracks the sync durations of one store. The caller supplies the time.
+#[derive(Debug, Default)]
+pub(crate) struct SyncLatency {
+    /// Start times of the running syncs, at most one per thread.
+    under_way: Vec<Instant>,
+    /// End time and duration of the latest sync.
+    latest: Option<(Instant, Duration)>,
+    warned: Option<Instant>,
+    /// True if slowness was logged and recovery was not logged yet.
+    told: bool,
+}
+
+impl SyncLatency {
+    pub fn begin(&mut self, now: Instant) {
+        self.under_way.push(now);
+    }
+
+    /// Records the end of the sync that started at `began`. Returns whether to log that the disk has recovered.
+    pub fn end(&mut self, began: Instant, now: Instant) -> bool {
+        if let Some(at) = self.under_way.iter().position(|other| *other == began) {
+            self.under_way.swap_remove(at);
+        }
+        self.latest = Some((now, now.saturating_duration_since(began)));
+        let recovered = self.told && self.slowness(now).is_none();
+        self.told &= !recovered;
+        recovered
+    }
+
+    /// Returns the elapsed time of the oldest running sync, if any.
+    pub fn waiting(&self, now: Instant) -> Option<Duration> {
+        self.under_way.iter().min().map(|began| now.saturating_duration_since(*began))
+    }
+
+    /// Returns the duration of a current or recent slow sync, and whether it is still running.
+    pub fn slowness(&self, now: Instant) -> Option<(Duration, bool)> {
+        let slow = |sync: &Duration| *sync >= SLOW_SYNC;
+        if let Some(sync) = self.waiting(now).filter(slow) {
+            return Some((sync, true));
+        }
+        let (ended, sync) = self.latest?;
+        let speaks = slow(&sync) && now.saturating_duration_since(ended) < MEMORY;
+        speaks.then_some((sync, false))
+    }
+
+    /// Returns whether to log a slow-disk warning now.
+    pub fn is_news(&mut self, now: Instant) -> bool {
+        let lately =
+            self.warned.is_some_and(|warned| now.saturating_duration_since(warned) < MEMORY);
+        if lately || self.slowness(now).is_none() {
+            return false;
+        }
+        self.warned = Some(now);
+        self.told = true;
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(began: Instant, seconds: f64) -> Instant {
+        began + Duration::from_secs_f64(seconds)
+    }
+
+    #[test]
+    fn running_sync_counts_as_slow_until_fast_sync_follows() {
+        let (mut latency, zero) = (SyncLatency::default(), Instant::now());
+        latency.begin(zero);
+        assert_eq!(latency.slowness(at(zero, 0.9)), None);
+        assert!(!latency.is_news(at(zero, 0.9)));
+        assert_eq!(latency.slowness(at(zero, 3.0)), Some((Duration::from_secs(3), true)));
+        assert!(latency.is_news(at(zero, 3.0)));
+        assert!(!latency.is_news(at(zero, 4.0)), "said lately");
+        assert!(!latency.end(zero, at(zero, 5.0)), "it was slow to its end");
+        assert_eq!(latency.slowness(at(zero, 6.0)), Some((Duration::from_secs(5), false)));
+        latency.begin(at(zero, 6.0));
+        assert!(latency.end(at(zero, 6.0), at(zero, 6.1)), "it has recovered");
+        assert_eq!(latency.slowness(at(zero, 6.1)), None);
+        latency.begin(at(zero, 7.0));
+        assert!(!latency.end(at(zero, 7.0), at(zero, 7.1)), "said once");
+    }
+
+    #[test]
+    fn slowness_and_warning_limit_expire_after_a_minute() {
+        let (mut latency, zero) = (SyncLatency::default(), Instant::now());
+        latency.begin(zero);
+        latency.end(zero, at(zero, 2.0));
+        assert!(latency.is_news(at(zero, 2.0)));
+        assert!(latency.slowness(at(zero, 61.9)).is_some());
+        assert_eq!(latency.slowness(at(zero, 62.1)), None);
+        latency.begin(at(zero, 70.0));
+        assert!(latency.is_news(at(zero, 72.0)));
+    }
+
+    #[test]
+    fn the_oldest_of_several_syncs_counts() {
+        let (mut latency, zero) = (SyncLatency::default(), Instant::now());
+        latency.begin(zero);
+        latency.begin(at(zero, 1.0));
+        assert_eq!(latency.waiting(at(zero, 2.0)), Some(Duration::from_secs(2)));
+        latency.end(zero, at(zero, 2.0));
+        assert_eq!(latency.waiting(at(zero, 2.0)), Some(Duration::from_secs(1)));
+    }
+
+    #[test]
+    fn message_names_directory_duration_and_effect() {
+        let slow = Slowness {
+            dir: "/data/store".into(),
+            sync: Duration::from_millis(3240),
+            under_way: true,
+        };
+        assert_eq!(
+            slow.to_string(),
+            "the disk of /data/store is slow: a sync has been under way for 3.2 s; writes are \
+             delayed, nothing is lost, no restart is needed"
+        );
+        let ended = Slowness { under_way: false, ..slow };
+        assert!(
+            ended.to_string().contains("is slow: its latest sync took 3.2 s; writes"),
+            "{ended}"
+        );
+    }
+}
