@@ -7,7 +7,7 @@ use std::fmt;
 #[derive(Clone, Copy)]
 pub struct Chain<'a>(&'a (dyn Error + 'static));
 
-/// The error with everything that led to it, for logs and for the last line of a command.
+/// Formats an error with all its sources, for logs and command-line errors.
 pub fn chain<'a>(error: &'a (dyn Error + 'static)) -> Chain<'a> {
     Chain(error)
 }
@@ -19,7 +19,7 @@ impl fmt::Display for Chain<'_> {
         let mut at = self.0;
         while let Some(source) = at.source() {
             let text = source.to_string();
-            // Foreign errors often print their source themselves.
+            // Errors of other crates often include their source in their own message.
             if !said.ends_with(&text) {
                 write!(f, ": {text}")?;
             }

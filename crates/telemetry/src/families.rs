@@ -1,4 +1,4 @@
-//! Metrics of many like things, told apart by labels: tasks, roles. Only Prometheus sees them.
+//! Labelled metric families, for example per task or per role. They are exported only to Prometheus.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,11 +9,11 @@ use prometheus_client::encoding::{
 };
 use prometheus_client::metrics::MetricType;
 
-/// What tells one thing from the others. Cheap to clone.
+/// The labels of a time series. Cheap to clone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Labels {
     of: Arc<Vec<(&'static str, String)>>,
-    /// What tells apart the parts of one thing.
+    /// Additional labels that subdivide an object's metric, such as a traffic direction.
     part: Vec<(&'static str, &'static str)>,
 }
 
@@ -23,7 +23,7 @@ impl Labels {
         Labels { of: Arc::new(owned.collect()), part: Vec::new() }
     }
 
-    /// These and more, for one part of the same thing.
+    /// Returns a copy with additional labels.
     #[must_use]
     pub fn with(&self, part: impl IntoIterator<Item = (&'static str, &'static str)>) -> Self {
         let mut labels = self.clone();
@@ -48,7 +48,7 @@ impl EncodeLabelSet for Labels {
     }
 }
 
-/// Values read for one rendering. Names are without the common beginning `mezzo_`, and counters without `_total`.
+/// The values collected for one scrape. Names omit the prefix `mezzo_` and, for counters, the suffix `_total`.
 #[derive(Debug, Default)]
 pub struct Families {
     all: BTreeMap<&'static str, Family>,
@@ -67,18 +67,18 @@ enum Value {
 }
 
 impl Families {
-    /// An amount that only grows.
+    /// Adds a counter sample.
     pub fn counter(&mut self, name: &'static str, labels: &Labels, value: f64) {
         self.add(name, MetricType::Counter, labels, Value::Number(value));
     }
 
-    /// A value that may rise and fall.
+    /// Adds a gauge sample.
     pub fn gauge(&mut self, name: &'static str, labels: &Labels, value: f64) {
         self.add(name, MetricType::Gauge, labels, Value::Number(value));
     }
 
-    /// Observations by size, with their sum. A bucket is its upper bound and the number of observations that are in no bucket
-    /// before it; bounds rise, and what is above the last one has the bound [`f64::INFINITY`].
+    /// Adds a histogram. Each bucket is an upper bound and a non-cumulative count, in ascending order. The
+    /// overflow bucket has the bound [`f64::INFINITY`].
     pub fn histogram(
         &mut self,
         name: &'static str,
@@ -86,7 +86,7 @@ impl Families {
         sum: f64,
         mut buckets: Vec<(f64, u64)>,
     ) {
-        // Without it the text would not be a histogram to Prometheus.
+        // Prometheus requires a `+Inf` bucket.
         if buckets.last().is_none_or(|(bound, _)| bound.is_finite()) {
             buckets.push((f64::INFINITY, 0));
         }
@@ -135,7 +135,7 @@ mod tests {
     use crate::Metrics;
 
     #[test]
-    fn parts_and_histograms_have_their_labels() {
+    fn renders_additional_labels_and_histograms() {
         let metrics = Metrics::new();
         metrics.family_source(|families| {
             let task = Labels::new([("task", "a")]);

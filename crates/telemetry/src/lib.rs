@@ -1,13 +1,10 @@
-//! What a process tells its operator.
+//! Logging, metrics and service manager notifications.
 //!
-//! * Logs: [`init_logging`] sends `tracing` events to stderr, for people; [`Verbosity`] changes for a
-//!   while how many.
-//! * Metrics: a [`Metrics`] is made by the shell and passed to whoever has something to count.
-//!   Every metric has the name that Mesos' monitoring gives it (`master/tasks_running`), and is
-//!   shown twice: as Mesos' flat JSON and, under a derived name, to Prometheus.
-//! * Service manager: a [`ServiceManager`] hears when a daemon serves and when it ends, and gets a
-//!   [`Heartbeat`] from its main loop.
-//! * [`chain`] prints an error with all its sources.
+//! - [`init_logging`] writes `tracing` events to stderr. [`Verbosity`] raises the log level temporarily.
+//! - [`Metrics`] is the registry that a daemon passes to its components. Metrics have their Mesos names, such
+//!   as `master/tasks_running`. They are exported as Mesos' flat JSON and, under derived names, to Prometheus.
+//! - [`ServiceManager`] reports readiness and shutdown to systemd, and [`Heartbeat`] feeds its watchdog.
+//! - [`chain`] prints an error with all its sources.
 
 mod chain;
 mod families;

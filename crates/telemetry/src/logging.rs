@@ -10,18 +10,19 @@ use tracing_subscriber::{fmt, prelude::*, reload};
 
 use crate::verbosity::Verbosity;
 
-/// What is logged when nobody says what to log.
+/// The filter used without `--log-level` and `RUST_LOG`.
 const DEFAULT_FILTER: &str = "info";
 
-/// Libraries whose warnings are shown only on request. ZooKeeper's client warns of each attempt to reach an ensemble that is
-/// away; Mezzo says once that it is. h2 warns of odd frames, so that anybody who reaches a port could fill the disk with lines.
+/// Libraries whose warnings are hidden by default. The ZooKeeper client warns on every failed connection, which
+/// Mezzo reports once. h2 warns about odd frames, which would let any client fill the disk.
 const QUIET: &str = "zookeeper_client=error,h2=error";
 
-/// Why logging could not be set up.
+/// Failure to set up logging.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
     #[error(
-        "the log level `{filter}` from {origin} is not one; use error, warn, info, debug, trace or off, or directives such as `info,mezzo_master=debug`"
+        "invalid log level `{filter}` from {origin}; use error, warn, info, debug, trace or off, or \
+         directives such as `info,mezzo_master=debug`"
     )]
     Filter {
         filter: String,
@@ -33,12 +34,11 @@ pub enum LogError {
     Twice(#[source] TryInitError),
 }
 
-/// Sends the process's `tracing` events to stderr, one line each. What is shown is decided by
-/// `level` (the flag `--log-level`), else by the environment variable `RUST_LOG`, else it is
-/// everything from `info` up.
+/// Writes `tracing` events to stderr, one per line. The filter is `level` (from `--log-level`), otherwise
+/// `RUST_LOG`, otherwise `info`.
 ///
 /// # Errors
-/// If the level is no level, or if a subscriber has been installed already.
+/// The filter is invalid, or a subscriber is already installed.
 pub fn init_logging(level: Option<&str>) -> Result<(), LogError> {
     let from_environment = std::env::var("RUST_LOG").ok();
     let filter = choose_filter(level, from_environment.as_deref())?;
@@ -61,7 +61,7 @@ fn choose_filter(flag: Option<&str>, environment: Option<&str>) -> Result<EnvFil
         (None, Some(filter)) => (filter, "RUST_LOG"),
         (None, None) => (DEFAULT_FILTER.to_owned(), "the default"),
     };
-    // A lone word that is no level would be taken for the name of a crate, and silence the rest.
+    // `EnvFilter` would treat a misspelled level as a crate name and silence everything else.
     let is_word = filter.bytes().all(|byte| byte.is_ascii_alphanumeric());
     let read = match is_word.then(|| filter.parse::<LevelFilter>()) {
         Some(Ok(level @ (LevelFilter::INFO | LevelFilter::WARN))) => {
@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_flag_comes_before_the_environment() {
+    fn flag_overrides_environment() {
         let choose = |flag, environment| {
             let filter = choose_filter(flag, environment).unwrap().to_string();
             let mut directives = Vec::from_iter(filter.split(',').map(str::to_owned));
@@ -103,7 +103,7 @@ mod tests {
         let refuse = |flag, environment| choose_filter(flag, environment).unwrap_err().to_string();
         assert!(
             refuse(Some("loud"), None)
-                .starts_with("the log level `loud` from --log-level is not one; use error,")
+                .starts_with("invalid log level `loud` from --log-level; use error,")
         );
         assert!(refuse(None, Some("mezzo=loud")).contains("`mezzo=loud` from RUST_LOG"));
     }

@@ -18,8 +18,8 @@ use crate::readings::{Reading, Readings};
 use crate::system;
 use crate::timer::Timer;
 
-/// Metrics by their Mesos names. Cheap to clone; clones share everything. A handle once obtained
-/// is an atomic: using it takes no lock.
+/// A registry of metrics, keyed by their Mesos names and shared by its clones. Counter and gauge handles are
+/// lock-free.
 #[derive(Clone, Default)]
 pub struct Metrics {
     shared: Arc<Shared>,
@@ -74,7 +74,7 @@ impl Gauge {
     /// Adds `change`, which may be negative.
     pub fn add(&self, change: f64) {
         let update = |bits| Some((f64::from_bits(bits) + change).to_bits());
-        // The closure always answers, so the update cannot fail.
+        // The closure always returns `Some`, so the update cannot fail.
         let _ = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, update);
     }
 
@@ -88,10 +88,10 @@ impl Metrics {
         Metrics::default()
     }
 
-    /// The counter of that name, made on first use.
+    /// Returns the counter with this name, creating it if needed.
     ///
     /// # Panics
-    /// If the name belongs to a metric of another kind: a mistake in the program.
+    /// The name belongs to a metric of another kind.
     pub fn counter(&self, name: &str) -> Counter {
         match self.hold(name, || Held::Counter(Counter::default())) {
             Held::Counter(counter) => counter,
@@ -99,10 +99,10 @@ impl Metrics {
         }
     }
 
-    /// The gauge of that name, made on first use; 0 until set.
+    /// Returns the gauge with this name, creating it with the value 0 if needed.
     ///
     /// # Panics
-    /// If the name belongs to a metric of another kind: a mistake in the program.
+    /// The name belongs to a metric of another kind.
     pub fn gauge(&self, name: &str) -> Gauge {
         match self.hold(name, || Held::Gauge(Gauge::default())) {
             Held::Gauge(gauge) => gauge,
@@ -110,10 +110,10 @@ impl Metrics {
         }
     }
 
-    /// The timer of that name, made on first use. Names end in `_ms`.
+    /// Returns the timer with this name, creating it if needed. Names end in `_ms`.
     ///
     /// # Panics
-    /// If the name belongs to a metric of another kind: a mistake in the program.
+    /// The name belongs to a metric of another kind.
     pub fn timer(&self, name: &str) -> Timer {
         match self.hold(name, || Held::Timer(Timer::new())) {
             Held::Timer(timer) => timer,
@@ -121,35 +121,37 @@ impl Metrics {
         }
     }
 
-    /// Shows a timer that is kept elsewhere, under that name.
+    /// Registers an existing timer under `name`.
     pub fn show_timer(&self, name: &str, timer: &Timer) {
         self.hold(name, || Held::Timer(timer.clone()));
     }
 
-    /// A gauge that is computed whenever metrics are read.
+    /// Registers a gauge that is computed whenever metrics are read.
     pub fn gauge_fn(&self, name: &str, read: impl Fn() -> f64 + Send + Sync + 'static) {
         let name = name.to_owned();
         self.source(move |readings| readings.gauge(name.as_str(), read()));
     }
 
-    /// Metrics that are kept elsewhere: `read` is called whenever metrics are read, and fills in
-    /// as many as there are just then. It should be quick and must not register metrics.
+    /// Registers a callback that adds values whenever metrics are read. It should be fast and must not register
+    /// metrics.
     pub fn source(&self, read: impl Fn(&mut Readings) + Send + Sync + 'static) {
         lock(&self.shared.sources).push(Arc::new(read));
     }
 
-    /// The same for names that contain names of other things, such as frameworks. Prometheus would keep each for ever, so it gets
-    /// them with labels instead, by [`family_source`](Self::family_source).
+    /// Like [`source`](Self::source), but only for the JSON snapshot. Use it for names that embed other names,
+    /// such as a framework's. Prometheus would keep such names forever; give it labels with
+    /// [`family_source`](Self::family_source).
     pub fn snapshot_source(&self, read: impl Fn(&mut Readings) + Send + Sync + 'static) {
         lock(&self.shared.snapshot_sources).push(Arc::new(read));
     }
 
-    /// Metrics with labels, read whenever Prometheus asks. May block for a while: [`Metrics::render_prometheus`] then does.
+    /// Registers a callback that adds labelled metrics on each Prometheus scrape. It may block
+    /// [`Metrics::render_prometheus`].
     pub fn family_source(&self, read: impl Fn(&mut Families) + Send + Sync + 'static) {
         lock(&self.shared.family_sources).push(Arc::new(read));
     }
 
-    /// The machine's `system/…` gauges.
+    /// Registers the machine's `system/…` gauges.
     pub fn register_system(&self) {
         self.source(|readings| system::read(Path::new("/proc"), Path::new("/sys"), readings));
     }
@@ -159,7 +161,7 @@ impl Metrics {
         register(&mut lock(&self.shared.native));
     }
 
-    /// Every metric by its Mesos name; what is not a finite number is left out.
+    /// Returns every metric by its Mesos name, omitting non-finite values.
     pub fn snapshot(&self) -> BTreeMap<String, f64> {
         let mut all: BTreeMap<String, f64> = BTreeMap::new();
         let sources = [&self.shared.sources, &self.shared.snapshot_sources];
@@ -211,7 +213,7 @@ impl Metrics {
         lock(&self.shared.held).entry(name.to_owned()).or_insert_with(make).clone()
     }
 
-    /// A copy, so that nothing is computed under the lock.
+    /// Returns a copy of the handles, so that nothing is computed under the lock.
     fn held(&self) -> Vec<(String, Held)> {
         let held = lock(&self.shared.held);
         held.iter().map(|(name, held)| (name.clone(), held.clone())).collect()
@@ -242,7 +244,7 @@ impl fmt::Debug for Metrics {
     }
 }
 
-/// A registry is still whole when a thread panicked while it held the lock.
+/// Locks a mutex and ignores poisoning: a panic cannot leave the registry inconsistent.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -258,7 +260,7 @@ impl Collector for Rendering {
             readings.remove(&name);
             all.insert(name, held);
         }
-        // Two Mesos names may derive the same name; the text may have it only once.
+        // Two Mesos names can map to the same Prometheus name, which must appear only once.
         let mut written = BTreeSet::new();
         let mut one = |mesos_name: &str, metric: &dyn Encodable| {
             let name = prometheus_name(mesos_name, metric.kind());
@@ -353,7 +355,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "the metric master/elected is not a counter")]
-    fn a_name_has_one_kind() {
+    fn reusing_name_for_another_kind_panics() {
         let metrics = Metrics::new();
         metrics.gauge("master/elected");
         metrics.counter("master/elected");
@@ -411,7 +413,7 @@ mod tests {
         for line in [
             "# TYPE mezzo_master_tasks_finished counter",
             "mezzo_master_tasks_finished_total 3",
-            // The one that sorts first wins where two derive the same name.
+            // If two names collide, the first in sort order wins.
             "mezzo_master_tasks_running 9.0",
             "# TYPE mezzo_registrar_state_store_seconds histogram",
             "mezzo_registrar_state_store_seconds_count 1",

@@ -1,14 +1,14 @@
-//! Values read for one rendering.
+//! Values collected for one read of the metrics.
 
 use std::collections::BTreeMap;
 
-/// What a source of metrics fills in when it is read; names are Mesos'.
+/// The values that a metrics source reports, keyed by Mesos name.
 #[derive(Debug, Default)]
 pub struct Readings {
     pub(crate) values: BTreeMap<String, Reading>,
 }
 
-/// One value and what it is to Prometheus.
+/// A value with its Prometheus type.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Reading {
     Counter(f64),
@@ -16,12 +16,12 @@ pub(crate) enum Reading {
 }
 
 impl Readings {
-    /// A number of events since the process began; never falls.
+    /// Adds a counter: the number of events since the process started.
     pub fn counter(&mut self, name: impl Into<String>, value: u64) {
         self.values.insert(name.into(), Reading::Counter(value as f64));
     }
 
-    /// A value that may rise and fall.
+    /// Adds a gauge.
     pub fn gauge(&mut self, name: impl Into<String>, value: f64) {
         self.values.insert(name.into(), Reading::Gauge(value));
     }

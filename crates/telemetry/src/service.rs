@@ -1,7 +1,6 @@
-//! What a daemon tells the service manager that started it: the protocol of sd_notify(3).
+//! Notifies the service manager, using the protocol of sd_notify(3).
 //!
-//! A manager that wants to hear names a datagram socket in `NOTIFY_SOCKET`. One that watches over the daemon
-//! says in `WATCHDOG_USEC` how long it may be silent.
+//! The manager passes a datagram socket in `NOTIFY_SOCKET`, and optionally a watchdog timeout in `WATCHDOG_USEC`.
 
 use std::ffi::OsString;
 use std::io;
@@ -13,16 +12,16 @@ use std::time::Duration;
 
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-/// Why the service manager cannot be told anything.
+/// Failure to set up notifications from the environment.
 #[derive(Debug, thiserror::Error)]
 pub enum ServiceError {
     #[error("could not use NOTIFY_SOCKET, {0:?}")]
     Socket(OsString, #[source] io::Error),
-    #[error("{name} is {value:?}, not a number of its kind")]
+    #[error("invalid {name} {value:?}: must be a non-negative integer")]
     Number { name: &'static str, value: OsString },
 }
 
-/// The service manager, if there is one that wants to hear.
+/// Sends notifications to the service manager. Does nothing if `NOTIFY_SOCKET` is not set.
 #[derive(Clone, Debug, Default)]
 pub struct ServiceManager {
     peer: Option<Arc<Peer>>,
@@ -36,10 +35,10 @@ struct Peer {
 }
 
 impl ServiceManager {
-    /// As the environment of this process has it.
+    /// Reads the configuration from this process's environment.
     ///
     /// # Errors
-    /// If it is there and cannot be understood: the manager would wait for a word in vain.
+    /// A variable is invalid. Ignoring it would leave the manager waiting for a notification.
     pub fn from_environment() -> Result<Self, ServiceError> {
         Self::from_variables(std::env::var_os, std::process::id())
     }
@@ -57,23 +56,23 @@ impl ServiceManager {
             let read = value.to_str().and_then(|value| value.parse::<u64>().ok());
             read.map(Some).ok_or(ServiceError::Number { name, value })
         };
-        // Meant for another process where a shell stands between.
+        // The watchdog may be meant for another process, such as a wrapper shell.
         let meant = number("WATCHDOG_PID")?.is_none_or(|pid| pid == u64::from(own_pid));
         let watchdog = number("WATCHDOG_USEC")?.filter(|_| meant).filter(|limit| *limit > 0);
         Ok(Self { peer: Some(Arc::new(peer)), watchdog: watchdog.map(Duration::from_micros) })
     }
 
-    /// The daemon serves; `status` is a line for people.
+    /// Reports that the daemon is ready. `status` is a human-readable line.
     pub fn ready(&self, status: &str) {
         self.tell(&format!("READY=1\nSTATUS={status}"));
     }
 
-    /// The daemon is about to end.
+    /// Reports that the daemon is shutting down.
     pub fn stopping(&self) {
         self.tell("STOPPING=1\nSTATUS=ending");
     }
 
-    /// For the daemon's main loop.
+    /// Returns the watchdog heartbeat for the daemon's main loop.
     pub fn heartbeat(&self) -> Heartbeat {
         match (&self.peer, self.watchdog) {
             (Some(peer), Some(limit)) => {
@@ -107,19 +106,18 @@ impl Peer {
 
     fn tell(&self, message: &str) {
         if let Err(error) = self.socket.send_to_addr(message.as_bytes(), &self.address) {
-            tracing::debug!(%error, "could not tell the service manager");
+            tracing::debug!(%error, "could not notify the service manager");
         }
     }
 }
 
-/// The sign of life of a main loop. It comes from the loop itself, so that a loop that hangs gives none
-/// and the manager starts the daemon anew.
+/// The watchdog heartbeat. The main loop itself sends it, so the manager restarts a daemon whose loop hangs.
 #[derive(Debug, Default)]
 pub struct Heartbeat(Option<(Interval, Arc<Peer>)>);
 
 impl Heartbeat {
-    /// Waits until it is time for a sign, and gives it; for ever where nobody asks for one. To be polled in each
-    /// round of the loop; cancel-safe.
+    /// Waits until the next heartbeat is due and sends it. Never returns without a watchdog. Poll this in each
+    /// iteration of the main loop. Cancel-safe.
     pub async fn due(&mut self) {
         match &mut self.0 {
             Some((ticks, peer)) => {
@@ -169,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn the_manager_hears_when_the_daemon_serves_and_ends() {
+    fn notifies_readiness_and_shutdown() {
         let manager = Manager::new();
         let service = manager.service(&[]).unwrap();
         service.ready("serving at 127.0.0.1:1");
@@ -182,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn abstract_names_are_reached() {
+    fn supports_abstract_socket_names() {
         let name = format!("mezzo-telemetry-{}", std::process::id());
         let address = SocketAddr::from_abstract_name(&name).unwrap();
         let socket = UnixDatagram::bind_addr(&address).unwrap();
@@ -191,7 +189,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_watchdog_is_fed_where_there_is_one() {
+    async fn sends_heartbeats_only_if_watchdog_is_enabled() {
         let manager = Manager::new();
         let watched = manager.service(&[("WATCHDOG_USEC", "2000"), ("WATCHDOG_PID", "42")]);
         let mut heartbeat = watched.unwrap().heartbeat();
@@ -207,6 +205,9 @@ mod tests {
             assert!(manager.service(unwatched).unwrap().heartbeat().0.is_none());
         }
         let error = manager.service(&[("WATCHDOG_USEC", "soon")]).unwrap_err();
-        assert_eq!(error.to_string(), "WATCHDOG_USEC is \"soon\", not a number of its kind");
+        assert_eq!(
+            error.to_string(),
+            "invalid WATCHDOG_USEC \"soon\": must be a non-negative integer"
+        );
     }
 }

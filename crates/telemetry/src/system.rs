@@ -1,10 +1,10 @@
-//! The machine: processors, load and memory, read when asked for.
+//! System metrics: CPUs, load and memory, read on demand.
 
 use std::path::Path;
 
 use crate::readings::Readings;
 
-/// Fills in `system/…` from the files of a `/proc` and a `/sys`; what cannot be read is left out.
+/// Reads the `system/…` gauges from the given `/proc` and `/sys` directories. Omits unreadable values.
 pub(crate) fn read(proc: &Path, sys: &Path, readings: &mut Readings) {
     let file = |path: &Path| std::fs::read_to_string(path).ok();
     if let Some(cpus) =
@@ -28,7 +28,7 @@ pub(crate) fn read(proc: &Path, sys: &Path, readings: &mut Readings) {
     }
 }
 
-/// `0-3,8` is five.
+/// Counts the CPUs in a list such as `0-3,8`.
 fn count_cpus(online: &str) -> Option<u64> {
     online.trim().split(',').try_fold(0, |count, part| {
         let (first, last) = part.split_once('-').unwrap_or((part, part));

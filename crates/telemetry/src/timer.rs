@@ -1,4 +1,4 @@
-//! How long things take.
+//! Duration metrics.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 
-/// Statistics are of the latest so many durations.
+/// Number of recent durations used for the statistics.
 const WINDOW: usize = 1000;
 
-/// Percentiles that Mesos shows, with the ends of their names.
+/// The percentiles that Mesos reports, with their name suffixes.
 const PERCENTILES: [(&str, f64); 6] =
     [("p50", 0.5), ("p90", 0.9), ("p95", 0.95), ("p99", 0.99), ("p999", 0.999), ("p9999", 0.9999)];
 
@@ -29,7 +29,7 @@ pub struct Timing<'a> {
 }
 
 impl Timer {
-    /// A timer that is in no registry.
+    /// Creates an unregistered timer.
     pub fn new() -> Timer {
         // 0.1 ms to 1.6 s by doubling, then on to 105 s by fours.
         let buckets =
@@ -46,13 +46,13 @@ impl Timer {
         latest.push_back(duration.as_secs_f64() * 1000.0);
     }
 
-    /// Measures until the answer is dropped.
+    /// Measures until the returned guard is dropped.
     pub fn start(&self) -> Timing<'_> {
         Timing { timer: self, since: Instant::now() }
     }
 
-    /// Mesos' names below `name` with their values, in milliseconds. Without any durations there
-    /// are no statistics either.
+    /// Returns the statistics in milliseconds, under Mesos' names below `name`. Without samples, returns only
+    /// the count.
     pub(crate) fn statistics(&self, name: &str) -> Vec<(String, f64)> {
         let latest = self.latest();
         let Some(&last) = latest.back() else {
@@ -90,7 +90,7 @@ impl Drop for Timing<'_> {
     }
 }
 
-/// Interpolated between the two values around the place, as Mesos does.
+/// Returns a percentile, interpolated between the two nearest values as in Mesos.
 fn percentile(sorted: &[f64], share: f64) -> f64 {
     let place = share * (sorted.len() - 1) as f64;
     let below = place as usize;
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn statistics_are_of_the_latest_durations() {
+    fn statistics_cover_latest_durations() {
         let timer = Timer::new();
         assert_eq!(timer.statistics("x_ms"), [("x_ms/count".to_owned(), 0.0)]);
         // The first hundred are forgotten.

@@ -1,4 +1,4 @@
-//! How much is logged, changed for a while by an operator.
+//! Temporary changes of the log level by an operator.
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
@@ -6,10 +6,10 @@ use std::time::Duration;
 use tracing_subscriber::filter::EnvFilter;
 use tracing_subscriber::{Registry, reload};
 
-/// The control of this process's log. There is one log, as there is one stderr.
+/// The process-wide control. It is global because the subscriber is global.
 static CONTROL: OnceLock<Verbosity> = OnceLock::new();
 
-/// Mesos' verbosity of a process: 0 is what it was started with, more is more.
+/// Controls the log verbosity with Mesos' numeric levels. Level 0 is the configuration at startup.
 ///
 /// | level | what is logged |
 /// |---|---|
@@ -20,7 +20,7 @@ static CONTROL: OnceLock<Verbosity> = OnceLock::new();
 #[derive(Clone, Debug)]
 pub struct Verbosity {
     filter: reload::Handle<EnvFilter, Registry>,
-    /// What the process was started with, as directives.
+    /// The filter directives at startup.
     original: Arc<str>,
     state: Arc<Mutex<State>>,
 }
@@ -28,12 +28,12 @@ pub struct Verbosity {
 #[derive(Debug, Default)]
 struct State {
     level: u32,
-    /// Counts orders, so that an older one does not end a newer.
+    /// Number of the latest request, so that an older request's timer cannot reset a newer level.
     order: u64,
 }
 
 impl Verbosity {
-    /// Takes the control of the log into keeping.
+    /// Installs the process-wide control.
     pub(crate) fn install(filter: reload::Handle<EnvFilter, Registry>, original: String) {
         let state = Arc::default();
         CONTROL.set(Verbosity { filter, original: original.into(), state }).ok();
@@ -44,13 +44,13 @@ impl Verbosity {
         CONTROL.get()
     }
 
-    /// The level in force.
+    /// Returns the current level.
     pub fn level(&self) -> u32 {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).level
     }
 
-    /// Sets the level; after `duration` it is as at the start again. The newest order counts. Call it in
-    /// a tokio runtime, which keeps the time.
+    /// Sets the level for `duration`, then resets it to 0. A newer call overrides this call. Requires a tokio
+    /// runtime.
     pub fn set(&self, level: u32, duration: Duration) {
         let order = self.apply(level, None);
         if level == 0 {
@@ -63,7 +63,7 @@ impl Verbosity {
         });
     }
 
-    /// Puts a level in force, unless it follows an order that was overtaken. Returns the order's number.
+    /// Applies a level, unless `follows` names a superseded request. Returns the number of the latest request.
     fn apply(&self, level: u32, follows: Option<u64>) -> u64 {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if follows.is_some_and(|order| order != state.order) {
@@ -72,7 +72,7 @@ impl Verbosity {
         state.order += 1;
         if state.level != level {
             state.level = level;
-            // It fails only once the subscriber is gone, which is the end of the process.
+            // This fails only if the subscriber is gone, at process exit.
             self.filter.reload(filter(&self.original, level)).ok();
             tracing::info!(level, "the verbosity of the log was set");
         }
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn more_is_more() {
+    fn higher_levels_log_more() {
         let shown = |level| filter("warn", level).to_string();
         assert_eq!(shown(0), "warn");
         assert_eq!(shown(1), "mezzo=debug,warn");
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn it_ends_by_itself_unless_a_newer_order_came() {
+    fn level_expires_unless_superseded() {
         let (_layer, handle) = reload::Layer::<EnvFilter, Registry>::new(filter("info", 0));
         let control = Verbosity { filter: handle, original: "info".into(), state: Arc::default() };
         let first = control.apply(1, None);
