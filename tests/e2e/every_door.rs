@@ -540,7 +540,7 @@ fn every_door_opens_for_those_who_may_pass_it() {
     // Somebody else finds out why, and who tried.
     let asked = house.masters.mezzo(&["can-i", &house.as_ops, "guest", "run_tasks", "root"]);
     let asked = asked.expect("runs");
-    let said = "no: no rule of run_tasks is about it, and permissive is false\n";
+    let said = "no: no rule of run_tasks matches, and permissive is false\n";
     assert_eq!((asked.status.code(), &*asked.stdout), (Some(1), said.as_bytes()));
     let log = house.masters.logs();
     let tried = |line: &&str| {

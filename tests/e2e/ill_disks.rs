@@ -80,7 +80,7 @@ fn may_not_write(cluster: &mut Cluster) {
     };
     protect("+i");
     cluster.start_agent_alone().expect_err("may not write");
-    assert!(cluster.logs().contains("may not be written by this user"), "{}", cluster.logs());
+    assert!(cluster.logs().contains("is not writable by this user"), "{}", cluster.logs());
     protect("-i");
     cluster.start_agent().expect("starts");
 }
@@ -214,7 +214,7 @@ async fn a_used_up_quota_of_the_agent_is_waited_for() {
     let looking = tokio::task::spawn_blocking(move || {
         let used_up = |cluster: &Cluster| {
             let health = cluster.get(cluster.agent_address(), "/health").ok()?;
-            health.contains("is used up: nothing new is taken").then_some(())
+            health.contains("is used up: nothing new is accepted").then_some(())
         };
         (cluster.wait("the quota to be used up", used_up), cluster)
     });

@@ -116,14 +116,14 @@ async fn a_wrong_password_is_refused_with_a_sentence() {
     wrong.follow();
     let refused = until(wrong.status(), "refused", |status| status.problem.is_some()).await;
     let problem = refused.problem.expect("a problem");
-    assert!(problem.contains("/guarded/mezzo belongs to others than mezzo"), "{problem}");
+    assert!(problem.contains("/guarded/mezzo is denied for mezzo"), "{problem}");
     assert!(!problem.contains("guess"), "{problem}");
 
     let nobody = announce(&format!("zk://{servers}/guarded/mezzo"), 3, LONG);
     nobody.lead();
     let refused = until(nobody.status(), "refused", |status| status.problem.is_some()).await;
     let problem = refused.problem.expect("a problem");
-    assert!(problem.contains("belongs to a user with a password"), "{problem}");
+    assert!(problem.contains("requires a password"), "{problem}");
 
     // Whoever has it may, and everybody may read.
     let second = announce(&right, 4, LONG);
