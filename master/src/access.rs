@@ -1,4 +1,4 @@
-//! Who may talk to the master.
+//! Access control for the master's port.
 
 pub(crate) mod agent_keys;
 #[cfg(test)]

@@ -1,10 +1,10 @@
-//! The shell's clock: the only place of the master that reads one.
+//! The clock that supplies the time to the core.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use mezzo_types::Now;
 
-/// Both clocks, the monotonic one counted from the start of the process.
+/// Wall-clock time, and monotonic time since the process started.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Clock {
     start: Instant,
@@ -26,9 +26,9 @@ impl Clock {
         }
     }
 
-    /// When the monotonic reading will be `mono_ns`.
+    /// Converts a monotonic reading to a Tokio instant.
     pub(crate) fn instant(&self, mono_ns: u64) -> tokio::time::Instant {
-        // A timer that far away never fires; adding it would overflow.
+        // Cap the time at one year after the start, to avoid an overflow.
         let delay = Duration::from_nanos(mono_ns).min(Duration::from_secs(365 * 24 * 3600));
         tokio::time::Instant::from_std(self.start + delay)
     }

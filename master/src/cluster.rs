@@ -1,4 +1,4 @@
-//! The group of masters: who is in it, where they are, and who joins.
+//! The raft group of masters: membership, addresses and joining.
 
 pub(crate) mod addresses;
 pub(crate) mod join;

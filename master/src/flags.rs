@@ -1,4 +1,4 @@
-//! What an operator sets. Names are Mesos' where Mesos has the flag; underscores work, too.
+//! Flags of the master. Names match those of Mesos where it has the flag, and may be written with underscores.
 
 pub(crate) mod access;
 pub(crate) mod allocation;
@@ -17,7 +17,7 @@ use mezzo_types::{format_domain, format_duration};
 use crate::flags::access::AccessFlags;
 use crate::flags::allocation::AllocationFlags;
 
-/// Who says which master asks for votes. Only a majority of them elects.
+/// Mechanism that decides when a master campaigns. Winning always requires a majority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
 pub enum Election {
     #[default]
@@ -37,72 +37,80 @@ impl Election {
 /// Flags of `mezzo master`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Flags {
-    /// Address to listen on. Anything but loopback needs that callers are known (--credentials, --tls-ca), or --insecure.
+    /// IP address to listen on. A non-loopback address requires authentication (--credentials or --tls-ca) or
+    /// --insecure.
     #[arg(long, default_value = "127.0.0.1")]
     pub ip: IpAddr,
 
-    /// Port to listen on; 0 takes a free one and prints it.
+    /// Port to listen on; 0 picks a free port and prints it.
     #[arg(long, default_value_t = 5050)]
     pub port: u16,
 
-    /// Name under which frameworks and browsers reach this master [default: the address]
+    /// Host name at which clients reach this master [default: the IP address]
     #[arg(long)]
     pub hostname: Option<String>,
 
-    /// The masters that found a cluster together, such as m1:5050,m2:5050,m3:5050: the same at each of them. One is
-    /// this master, as --hostname and --port name it. Once the cluster is there, it says itself who belongs to it.
+    /// Masters that bootstrap a new cluster, such as m1:5050,m2:5050,m3:5050. Use the same list on each master;
+    /// one entry must match --hostname and --port. Does not change the membership of an existing cluster.
     #[arg(long, alias = "initial_cluster", value_name = "HOST:PORT,…", value_delimiter = ',', value_parser = master_address)]
+    #[arg(help_heading = "High availability")]
     pub initial_cluster: Vec<String>,
 
-    /// Masters of a cluster that this one is to join.
+    /// Masters of an existing cluster to join.
     #[arg(skip)]
     pub join: Vec<String>,
 
-    /// The address that others are told, if it is not the one that is listened on.
+    /// IP address to advertise, if it differs from --ip.
     #[arg(long, alias = "advertise_ip", value_name = "IP")]
     pub advertise_ip: Option<IpAddr>,
 
-    /// ZooKeeper in which tools of Mesos find the leader, such as zk://zk1:2181,zk2:2181/mezzo, or the file that holds
-    /// this (file:///PATH). Masters do not depend on it.
+    /// ZooKeeper URL at which to publish the leader for Mesos tools, such as zk://zk1:2181,zk2:2181/mezzo, or
+    /// file:///PATH of a file with the URL. The masters themselves need it only with --election=zookeeper.
     #[arg(long, value_name = "ZK")]
+    #[arg(help_heading = "High availability")]
     pub zk: Option<String>,
 
-    /// Who says when this master asks for the others' votes: the masters' log, as soon as the leader is gone; or, as with
-    /// Mesos, the order of the masters in --zk, when ZooKeeper has noticed. The same at each master.
+    /// Trigger of leader elections. With raft, masters campaign as soon as the leader is lost. With zookeeper,
+    /// they follow their order in --zk, as in Mesos. Use the same value on all masters.
     #[arg(long, value_enum, default_value_t = Election::Raft)]
+    #[arg(help_heading = "High availability")]
     pub election: Election,
 
-    /// So long after a master was heard of last, ZooKeeper takes its node away.
+    /// Time after which ZooKeeper removes the node of an unresponsive master.
     #[arg(long, alias = "zk_session_timeout", default_value = "10secs", value_parser = positive_duration)]
+    #[arg(help_heading = "High availability")]
     pub zk_session_timeout: Duration,
 
-    /// Replicate nothing that masters do not know which understand formats up to N: a way back to their release, until
-    /// this is taken off at every master [default: the newest format]
+    /// Highest registry format to write. Set it to keep a downgrade possible; the limit holds until it is
+    /// removed from every master [default: the newest format]
     #[arg(long, alias = "cluster_format_max", value_name = "N", value_parser = clap::value_parser!(u32).range(i64::from(FIRST_FORMAT)..=i64::from(NEWEST_FORMAT)))]
+    #[arg(help_heading = "High availability")]
     pub cluster_format_max: Option<u32>,
 
     /// Directory of the replicated log and the registry.
     #[arg(long, alias = "work_dir", default_value = "/var/lib/mezzo/master")]
     pub work_dir: PathBuf,
 
-    /// Name of the cluster, for people.
+    /// Human-readable name of the cluster.
     #[arg(long)]
     pub cluster: Option<String>,
 
-    /// Where this master stands, such as eu-1/eu-1a, or JSON as in Mesos. Agents of other regions are offered to
-    /// frameworks only that say REGION_AWARE.
+    /// Fault domain of this master, such as eu-1/eu-1a, or JSON as in Mesos. Agents in other regions are
+    /// offered only to frameworks with the capability REGION_AWARE.
     #[arg(long, value_name = "REGION/ZONE", value_parser = mezzo_types::parse_domain)]
     pub domain: Option<v1::DomainInfo>,
 
-    /// Let no agent in that does not say where it stands.
+    /// Reject agents that have no fault domain.
     #[arg(long, alias = "require_agent_domain", num_args = 0..=1, default_value_t = false, default_missing_value = "true")]
+    #[arg(help_heading = "Agents")]
     pub require_agent_domain: bool,
 
     /// Allow frameworks and tasks to run as root.
     #[arg(long, alias = "root_submissions", num_args = 0..=1, default_value_t = false, default_missing_value = "true")]
+    #[arg(help_heading = "Security")]
     pub root_submissions: bool,
 
-    /// The files by which this master is known to others.
+    /// This master's own certificate and credential files.
     #[arg(skip)]
     pub identity: IdentityFlags,
 
@@ -112,77 +120,90 @@ pub struct Flags {
     #[command(flatten)]
     pub pages: PageFlags,
 
-    /// Listen on other addresses than loopback although anybody may call.
+    /// Allow a non-loopback --ip without authentication or TLS. Use only on a trusted network.
     #[arg(long)]
+    #[arg(help_heading = "Security")]
     pub insecure: bool,
 
-    /// An offer that its framework does not answer is taken back after this time, such as 30secs
-    /// [default: never]
+    /// Time after which an unanswered offer is rescinded, such as 30secs [default: never]
     #[arg(long, alias = "offer_timeout", value_parser = positive_duration)]
+    #[arg(help_heading = "Allocation")]
     pub offer_timeout: Option<Duration>,
 
     /// Time between pings of an agent, such as 15secs.
     #[arg(long, alias = "agent_ping_timeout", default_value = "15secs", value_parser = positive_duration)]
+    #[arg(help_heading = "Agents")]
     pub agent_ping_timeout: Duration,
 
-    /// So many unanswered pings make an agent unreachable.
+    /// Number of unanswered pings after which an agent is marked unreachable.
     #[arg(long, alias = "max_agent_ping_timeouts", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..1000))]
+    #[arg(help_heading = "Agents")]
     pub max_agent_ping_timeouts: u32,
 
-    /// How long a peer that does not answer, or takes nothing of what it is sent, is believed to be there;
-    /// at least 1secs. Then its connection is closed.
+    /// Time after which a connection is closed if the peer does not respond or read; at least 1secs.
     #[arg(long, alias = "peer_timeout", default_value = "2mins", value_parser = peer_timeout)]
+    #[arg(help_heading = "Limits")]
     pub peer_timeout: Duration,
 
-    /// An agent whose connection broke is unreachable after this time, such as 10mins.
+    /// Time after which a disconnected agent is marked unreachable.
     #[arg(long, alias = "agent_reregister_timeout", default_value = "10mins", value_parser = duration)]
+    #[arg(help_heading = "Agents")]
     pub agent_reregister_timeout: Duration,
 
-    /// At most so many agents are marked unreachable in so much time, such as 1/10mins; agents that
-    /// answer or come back before their turn are not [default: no limit]
+    /// Maximum rate at which agents are marked unreachable, such as 1/10mins. Agents that recover while they
+    /// wait are not marked [default: no limit]
     #[arg(long, alias = "agent_removal_rate_limit", value_name = "N/TIME", value_parser = rate_limit)]
+    #[arg(help_heading = "Agents")]
     pub agent_removal_rate_limit: Option<RateLimit>,
 
-    /// Of the agents known from before a restart of the master, at most this share may be marked
-    /// unreachable because they did not come back; beyond it the master stops.
+    /// Maximum percentage of agents that may be marked unreachable for not re-registering after a master
+    /// restart. Beyond it the master exits.
     #[arg(long, alias = "recovery_agent_removal_limit", default_value = "100%", value_name = "N%", value_parser = percentage)]
+    #[arg(help_heading = "Agents")]
     pub recovery_agent_removal_limit: f64,
 
-    /// How fast frameworks may call, by principal: JSON as in Mesos, or the file that holds it
-    /// (file:///PATH) [default: no limit]
+    /// Rate limits for framework calls, by principal: JSON as in Mesos, or file:///PATH [default: no limit]
     #[arg(long, alias = "rate_limits", value_name = "JSON", value_parser = crate::leader::rate_limits::rate_limits)]
+    #[arg(help_heading = "Limits")]
     pub rate_limits: Option<CallRates>,
 
-    /// How often the lists of unreachable and of gone agents are pruned.
+    /// Interval for pruning the lists of unreachable and gone agents.
     #[arg(long, alias = "registry_gc_interval", default_value = "15mins", value_parser = positive_duration)]
+    #[arg(help_heading = "Agents")]
     pub registry_gc_interval: Duration,
 
-    /// Unreachable and gone agents are forgotten after this time.
+    /// Time after which unreachable and gone agents are removed from the registry.
     #[arg(long, alias = "registry_max_agent_age", default_value = "2weeks", value_parser = duration)]
+    #[arg(help_heading = "Agents")]
     pub registry_max_agent_age: Duration,
 
-    /// So many unreachable, and so many gone, agents are remembered; beyond it the oldest are forgotten.
+    /// Maximum number of unreachable agents, and of gone agents, in the registry. The oldest are removed first.
     #[arg(long, alias = "registry_max_agent_count", default_value_t = 102_400)]
+    #[arg(help_heading = "Agents")]
     pub registry_max_agent_count: usize,
 
     #[command(flatten)]
     pub allocation: AllocationFlags,
 
-    /// So many removed frameworks are remembered for those who ask.
+    /// Maximum number of completed frameworks to keep.
     #[arg(long, alias = "max_completed_frameworks", default_value_t = 50)]
+    #[arg(help_heading = "Limits")]
     pub max_completed_frameworks: usize,
 
-    /// So many ended tasks of each framework are remembered for those who ask.
+    /// Maximum number of completed tasks to keep per framework.
     #[arg(long, alias = "max_completed_tasks_per_framework", default_value_t = 1000)]
+    #[arg(help_heading = "Limits")]
     pub max_completed_tasks_per_framework: usize,
 
-    /// Maximum number of event subscribers; beyond it the oldest one of the principal that has the most is disconnected.
+    /// Maximum number of event subscribers. Beyond it, the principal with the most subscriptions loses its
+    /// oldest.
     #[arg(long, alias = "max_operator_event_stream_subscribers", default_value_t = crate::view::SUBSCRIBERS_MAX)]
+    #[arg(help_heading = "Limits")]
     pub max_operator_event_stream_subscribers: usize,
 }
 
 impl Flags {
-    /// What the core is told of them. Who this master is comes with its lead.
+    /// Returns the core's configuration. The `MasterInfo` is filled in when this master becomes the leader.
     pub(crate) fn core(&self) -> Config {
         let mut config = Config::new(v1::MasterInfo::default());
         config.root_submissions = self.root_submissions;
@@ -201,18 +222,18 @@ impl Flags {
         config
     }
 
-    /// The newest format of what masters replicate that this one is to understand.
+    /// Returns the highest registry format that this master may use.
     pub(crate) fn format(&self) -> u32 {
         self.cluster_format_max.unwrap_or(NEWEST_FORMAT)
     }
 
-    /// Returns which requests of web pages this master answers.
+    /// Returns the rules for requests from browsers.
     pub(crate) fn page_rules(&self) -> PageRules {
         let names = self.hostname.iter().chain(&self.initial_cluster);
         self.pages.rules(self.ip, names.map(String::as_str))
     }
 
-    /// Every flag that is set, as GET_FLAGS tells it.
+    /// Returns the flags that are set, for GET_FLAGS.
     pub(crate) fn told(&self) -> Vec<v1::Flag> {
         let rate = self.agent_removal_rate_limit;
         let rate = rate.map(|limit| format!("{}/{}", limit.permits, format_duration(limit.per)));
@@ -267,10 +288,10 @@ impl Flags {
     }
 }
 
-/// `host:port`, as others reach a master.
+/// Parses a master's `host:port`.
 ///
 /// # Errors
-/// It is something else; the sentence says so.
+/// Returns a message if the text has another form.
 pub fn master_address(text: &str) -> Result<String, String> {
     let text = text.trim();
     let malformed = || format!("`{text}` is not HOST:PORT, such as m1.example.org:5050");
@@ -286,7 +307,7 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
 
 fn positive_duration(text: &str) -> Result<Duration, String> {
     match duration(text)? {
-        Duration::ZERO => Err("it must be longer than nothing, such as 15secs".to_owned()),
+        Duration::ZERO => Err("must be greater than zero, such as 15secs".to_owned()),
         time => Ok(time),
     }
 }
@@ -294,7 +315,7 @@ fn positive_duration(text: &str) -> Result<Duration, String> {
 fn peer_timeout(text: &str) -> Result<Duration, String> {
     match duration(text)? {
         time if time < PEER_TIMEOUT_MIN => {
-            Err(format!("it must be at least {} s", PEER_TIMEOUT_MIN.as_secs()))
+            Err(format!("must be at least {} s", PEER_TIMEOUT_MIN.as_secs()))
         }
         time => Ok(time),
     }
@@ -306,7 +327,7 @@ fn rate_limit(text: &str) -> Result<RateLimit, String> {
     let permits = permits.trim().parse().map_err(|_| malformed())?;
     let per = positive_duration(per)?;
     if permits == 0 {
-        return Err(format!("`{text}` would let no agent ever be removed; give at least 1"));
+        return Err(format!("`{text}` would never remove an agent; N must be at least 1"));
     }
     Ok(RateLimit { permits, per })
 }
@@ -320,7 +341,7 @@ fn percentage(text: &str) -> Result<f64, String> {
 
 #[cfg(test)]
 impl Flags {
-    /// As the command line would give them.
+    /// Parses flags from command-line arguments.
     pub(crate) fn of(arguments: &[&str]) -> Self {
         use clap::{Args, FromArgMatches};
         let command = Flags::augment_args(clap::Command::new("master")).no_binary_name(true);
@@ -333,7 +354,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rate_limits_are_read() {
+    fn parses_rate_limit() {
         let limit = rate_limit("1/10mins").expect("valid");
         assert_eq!(limit.interval(), Duration::from_secs(600));
         assert_eq!(rate_limit("4/1mins").expect("valid").interval(), Duration::from_secs(15));
@@ -343,14 +364,14 @@ mod tests {
     }
 
     #[test]
-    fn peers_have_a_second_at_least() {
+    fn peer_timeout_is_at_least_one_second() {
         assert_eq!(peer_timeout("1secs"), Ok(Duration::from_secs(1)));
         assert_eq!(peer_timeout("2mins"), Ok(Duration::from_secs(120)));
         assert!(peer_timeout("999ms").is_err() && peer_timeout("x").is_err());
     }
 
     #[test]
-    fn masters_are_named_with_host_and_port() {
+    fn master_address_needs_host_and_port() {
         for good in ["m1:5050", "10.0.0.1:5050", "[::1]:80", " m.example.org:1 "] {
             assert_eq!(master_address(good).as_deref(), Ok(good.trim()));
         }
@@ -362,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn percentages_are_read() {
+    fn parses_percentage() {
         assert_eq!(percentage("100%"), Ok(100.0));
         assert_eq!(percentage("0.5%"), Ok(0.5));
         for bad in ["", "%", "100", "101%", "-1%", "NaN%"] {

@@ -5,7 +5,7 @@
 
 pub(crate) mod audit;
 pub(crate) mod confirmations;
-pub(crate) mod decisions;
+pub(crate) mod fair_queue;
 pub(crate) mod handle;
 pub(crate) mod inbox;
 pub(crate) mod leadership;
@@ -13,7 +13,7 @@ pub(crate) mod log_entries;
 pub(crate) mod outbox;
 pub(crate) mod queue;
 pub(crate) mod rate_limits;
-pub(crate) mod turns;
+pub(crate) mod settings;
 
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::time::Duration;
@@ -45,33 +45,32 @@ use crate::view::View;
 
 mod slow_frameworks;
 
-/// Inputs taken in one round before the effects are carried out: what arrives together is committed
-/// together, and no one starves.
+/// Maximum number of inputs per round. Inputs of one round are committed together; the limit prevents
+/// starvation.
 const ROUND_INPUTS: usize = 512;
-/// And how long they may take: when all agents come back at once each costs much, and whoever else asked for something in
-/// the same round would wait for all of them.
+/// Time limit for the inputs of one round. Without it, a mass re-registration of agents would delay every other
+/// request in the round.
 const ROUND_TIME: Duration = Duration::from_millis(4);
 
-/// Entries on their way through the log. Beyond that, commands gather for the next entry: a slow disk is
-/// given few large entries, not many small ones.
+/// Maximum number of uncommitted log entries. Further commands are batched into the next entry, so a slow disk
+/// gets few large writes.
 const IN_FLIGHT_MAX: usize = 64;
 
-/// Size of the entries on their way beyond which no further one follows. The log and the store hold them in memory until
-/// the disk has them, and end if that becomes too much.
+/// Maximum total size of uncommitted entries. The log and the store buffer them until they are on disk, and
+/// fail if that takes too much memory.
 const IN_FLIGHT_BYTES_MAX: usize = 4 << 20;
 
-/// Commands that the log could not take and whose positions are remembered.
+/// Maximum number of positions in `Leader::unlogged`.
 const UNLOGGED_MAX: usize = 4096;
 
-/// How long removals from the ledger may wait for an entry that is due anyway, so that the end of a
-/// task costs no sync of its own. Only the agent waits for them, to forget the task; it repeats an
-/// update that is not acknowledged after ten seconds.
+/// Time for which task removals wait to share another log entry, so that a task's end needs no extra sync. Only
+/// the agent waits for a removal, and it resends an unacknowledged update only after ten seconds.
 const REMOVALS_WAIT: Duration = Duration::from_millis(200);
 
-/// Removals that may wait: well below what an entry may hold.
+/// Maximum number of delayed removals; well below the capacity of an entry.
 const REMOVALS_MAX: usize = 4096;
 
-/// Something that left the core.
+/// An outgoing message of the core.
 #[derive(Debug)]
 enum Outgoing {
     Event(Box<Event>),
@@ -82,7 +81,7 @@ enum Outgoing {
 }
 
 impl Outgoing {
-    /// The answer that a stream or link begins with.
+    /// Returns whether this is SUBSCRIBED or `Registered`, the first message of a stream or link.
     fn is_greeting(&self) -> bool {
         match self {
             Self::Event(event) => event.r#type == Some(event::Type::Subscribed as i32),
@@ -93,7 +92,7 @@ impl Outgoing {
         }
     }
 
-    fn is_sign_of_life(&self) -> bool {
+    fn is_heartbeat(&self) -> bool {
         match self {
             Self::Event(event) => event.r#type == Some(event::Type::Heartbeat as i32),
             Self::Agent(message) => {
@@ -104,29 +103,29 @@ impl Outgoing {
     }
 }
 
-/// What the loop needs of the replicated log.
+/// Interface from the leader loop to the replicated log.
 pub(crate) trait Log {
     /// Appends an entry; it is reported back when committed.
     fn append(&self, payload: Vec<u8>) -> anyhow::Result<()>;
 
-    /// Asks a majority whether this master leads still; reported back with `token` if it does. False: there is nobody
-    /// to ask, for it leads alone.
+    /// Asks a quorum to confirm the leadership; the confirmation arrives with `token`. Returns false if this
+    /// master is the only voter and needs no confirmation.
     fn confirm(&self, token: u64) -> anyhow::Result<bool>;
 
-    /// Why nothing new may be promised, if the disk has no room for it.
+    /// Returns a message if the disk is too full to accept new state.
     fn shortage(&self) -> Option<String>;
 }
 
 /// An entry that was appended and is not committed yet.
 #[derive(Debug)]
 struct InFlight {
-    /// The last position that it completes.
+    /// The last position that this entry completes.
     completes: Position,
     bytes: usize,
     since: Instant,
 }
 
-/// The loop and everything only it touches.
+/// The leader loop and the state that it owns.
 pub(crate) struct Leader<L> {
     core: Master,
     clock: Clock,
@@ -140,19 +139,19 @@ pub(crate) struct Leader<L> {
     links: HashMap<LinkId, queue::Sender<MasterToAgent>>,
     requests: HashMap<RequestId, oneshot::Sender<Result<Answer, Refusal>>>,
     outbox: Outbox<Outgoing>,
-    /// Streams and links that got their first answer.
+    /// Streams and links that have received their first message.
     greeted: HashSet<Destination>,
-    /// Entries on their way through the log, oldest first.
+    /// Uncommitted entries, oldest first.
     in_flight: VecDeque<InFlight>,
     in_flight_bytes: usize,
-    /// Commands that wait for their turn to become an entry.
+    /// Commands that are not appended to the log yet.
     gathered: Entries,
     persisted: Position,
     /// Positions of commands that were too large for the log. Messages that depend on them are not sent.
     unlogged: BTreeSet<Position>,
-    /// When the next entry is due. `None`: nothing asks for one.
+    /// Deadline for appending the next entry, if commands are waiting.
     gathered_due: Option<Instant>,
-    /// The core was told that the disk has no room.
+    /// True if the core was told that the disk is full.
     short: bool,
     confirmations: Confirmations,
     audit: Audit,
@@ -161,11 +160,11 @@ pub(crate) struct Leader<L> {
 }
 
 impl<L: Log> Leader<L> {
-    /// Tells readers what the core knows of the past. Nobody may be served before: until then they would see a cluster in
-    /// which no operator ever decided anything.
+    /// Creates the loop and publishes the recovered state to the view. Call this before serving, or readers
+    /// would see no weights, quotas or maintenance.
     ///
     /// # Errors
-    /// As of [`Leader::run`].
+    /// See [`Leader::run`].
     pub(crate) fn begin(
         core: Master,
         clock: Clock,
@@ -204,17 +203,17 @@ impl<L: Log> Leader<L> {
         Ok(leader)
     }
 
-    /// Has frameworks and operators judged by `lists`; without, they may do everything.
-    pub(crate) fn judging_by(mut self, lists: Lists) -> Self {
+    /// Sets the ACLs for frameworks and operators. Without ACLs everything is allowed.
+    pub(crate) fn with_acls(mut self, lists: Lists) -> Self {
         self.core.handle(self.clock.now(), Input::Acls(lists.now()));
         self.lists = lists;
         self
     }
 
-    /// Runs until the last handle is gone, `stop` is asked for, or the lead is lost, which ends `notices`.
+    /// Runs until the last handle is dropped, `stop` is set, or the leadership is lost, which closes `notices`.
     ///
     /// # Errors
-    /// The log refused an entry: nothing may be promised any more.
+    /// The log rejected an entry, or the core halted. The master must stop leading.
     pub(crate) async fn run(
         mut self,
         notices: mpsc::Receiver<Notice>,
@@ -222,7 +221,8 @@ impl<L: Log> Leader<L> {
         stop: watch::Receiver<bool>,
     ) -> anyhow::Result<()> {
         let outcome = self.take_turns(notices, heartbeat, stop).await;
-        // Streams, links and requests end at once; to take a large core apart takes its time.
+        // Drop the core in the background: that is slow for a large cluster, and connections should close at
+        // once.
         let Self { core, .. } = self;
         tokio::task::spawn_blocking(|| drop(core));
         outcome
@@ -244,9 +244,8 @@ impl<L: Log> Leader<L> {
                     None => std::future::pending().await,
                 }
             };
-            // Biased: the sign of life first, for it is rare; commits next, as they set messages free; then inputs; timers last, since a
-            // late timer is harmless. All arms are cancel-safe: `recv`, `changed` and `sleep_until`
-            // lose nothing when another arm wins.
+            // Priority order: the watchdog, which is rare; commits, which release messages; inputs; timers,
+            // which may be late without harm. All arms are cancel-safe.
             tokio::select! {
                 biased;
                 () = heartbeat.due() => {}
@@ -257,7 +256,7 @@ impl<L: Log> Leader<L> {
                         self.notice(notice);
                     }
                 }
-                // While the log is behind, callers wait: nothing grows without bound.
+                // Backpressure: take no input while the log is behind.
                 message = self.inbox.recv(), if self.gathered.has_room() => {
                     let Some(message) = message else { return Ok(()) };
                     let mut begun = Instant::now();
@@ -326,14 +325,14 @@ impl<L: Log> Leader<L> {
             self.core.handle(self.clock.now(), Input::Acls(acls));
             self.view.cut_off_listeners();
         }
-        self.look_for_room(&input);
+        self.check_disk_space(&input);
         self.audit.input(&input);
         self.core.handle(self.clock.now(), input);
         mezzo_fault_points::hit!("master.input.handled");
     }
 
-    /// Tells the core whether it may promise anything new, when somebody is about to ask for that.
-    fn look_for_room(&mut self, input: &Input) {
+    /// Tells the core whether the disk is full, before an input that may add persistent state.
+    fn check_disk_space(&mut self, input: &Input) {
         let asks = match input {
             Input::Call { call, .. } => {
                 call.accept.as_ref().is_some_and(|accept| !accept.operations.is_empty())
@@ -372,7 +371,7 @@ impl<L: Log> Leader<L> {
         }
     }
 
-    /// Carries out all effects of a round, and what carrying them out leads to.
+    /// Carries out all effects of a round, including the effects that they trigger.
     fn settle(&mut self) -> anyhow::Result<()> {
         let mut urgent = false;
         while let Some(effect) = self.core.poll_effect() {
@@ -426,12 +425,12 @@ impl<L: Log> Leader<L> {
         Ok(())
     }
 
-    /// Returns whether a further entry may follow those that are on their way.
+    /// Returns whether the in-flight limits allow another entry.
     fn may_append(&self) -> bool {
         self.in_flight.len() < IN_FLIGHT_MAX && self.in_flight_bytes < IN_FLIGHT_BYTES_MAX
     }
 
-    /// Makes entries of what was gathered; later, if enough entries are on their way.
+    /// Appends the waiting commands to the log, as far as the in-flight limits allow.
     fn append(&mut self) -> anyhow::Result<()> {
         while self.may_append() {
             let Some((entry, completes, bytes)) = self.gathered.next() else {
@@ -447,8 +446,8 @@ impl<L: Log> Leader<L> {
         Ok(())
     }
 
-    /// The command of the last position is too large for the log. Requests are measured before they are carried out, so
-    /// this is a gap in the limits of the core; it may cost one caller its answer, and never the lead.
+    /// Records that the latest command is too large for the log. The core checks request sizes, so this
+    /// indicates a missing limit there. It may fail one request but never ends the leadership.
     fn note_unlogged(&mut self, too_large: &TooLarge) {
         tracing::error!(
             position = self.persisted.0,
@@ -460,8 +459,8 @@ impl<L: Log> Leader<L> {
         }
     }
 
-    /// Tells the recipient of a message that the message depends on a command which is not in the log. A stream or link
-    /// ends: framework or agent come back, and begin with what the log has.
+    /// Fails a message that depends on a command which is not in the log. A stream or link is closed, so that
+    /// the framework or agent reconnects and starts from the logged state.
     fn refuse_unlogged(&mut self, to: Destination, outgoing: Outgoing) {
         const REASON: &str =
             "the request is too large to be written to the replicated log: send less at a time";
@@ -483,9 +482,9 @@ impl<L: Log> Leader<L> {
         if !self.unlogged.is_empty() && self.unlogged.contains(&after) {
             return self.refuse_unlogged(to, outgoing);
         }
-        // Signs of life depend on nothing, so they do not wait for the disk behind what does; but
-        // nothing may come before the first answer on a stream or link.
-        if self.greeted.contains(&to) && outgoing.is_sign_of_life() {
+        // Heartbeats and pings bypass messages that wait for a commit, but must not precede the first message
+        // of a stream or link.
+        if self.greeted.contains(&to) && outgoing.is_heartbeat() {
             return self.deliver(to, outgoing);
         }
         if let Some(outgoing) = self.outbox.push(to, after, outgoing) {
@@ -552,16 +551,16 @@ impl<L: Log> Leader<L> {
         }
     }
 
-    /// Ends an agent's link at once, with all that waits for it.
+    /// Closes an agent's link immediately and discards its queued messages.
     fn end_link(&mut self, link: LinkId) {
         if let Some(messages) = self.links.remove(&link) {
             messages.end_with(None);
         }
-        // The connection may take its time to end.
+        // Notify the core now, because the connection may be slow to close.
         self.core.handle(self.clock.now(), Input::LinkClosed { link });
     }
 
-    /// Ends a framework's stream at once, with an ERROR event instead of all that waits for it.
+    /// Closes a framework's stream immediately and replaces its queued events with an ERROR event.
     fn end_stream(&mut self, stream: StreamId, message: String) {
         let error = Event {
             r#type: Some(event::Type::Error as i32),
@@ -571,12 +570,12 @@ impl<L: Log> Leader<L> {
         if let Some(events) = self.streams.remove(&stream) {
             events.end_with(Some(Box::new(error)));
         }
-        // The connection may take its time to end.
+        // Notify the core now, because the connection may be slow to close.
         self.core.handle(self.clock.now(), Input::StreamClosed { stream });
     }
 }
 
-/// Takes tasks out of the ledger whose ends were acknowledged.
+/// Returns whether the command removes tasks whose terminal updates were acknowledged.
 fn is_removal(command: &Command) -> bool {
     matches!(command.command, Some(CommandKind::ForgetTasks(_)))
 }

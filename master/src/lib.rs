@@ -1,17 +1,17 @@
 //! The master: one loop around the sans-IO core, the replicated log, and the sockets.
 //!
-//! | module | what is in it |
+//! | module | purpose |
 //! |---|---|
-//! | `master` | [`run`]: start-up in order, then leading and following in turn |
+//! | `master` | [`run`]: startup, then alternating between follower and leader |
 //! | `flags` | the command line |
-//! | `cluster` | the group of masters: who is in it, where they are, and who joins |
+//! | `cluster` | the raft group: membership, addresses and joining |
 //! | `registry` | the replicated state on disk, and how the log changes it |
-//! | `leader` | the loop of the leading master: inputs in, effects out |
-//! | `server`, `api` | the port, whoever leads; HTTP and gRPC |
-//! | `access` | who may talk to the master |
-//! | `view` | the copy of the state that readers see |
+//! | `leader` | the leader loop: inputs in, effects out |
+//! | `server`, `api` | request routing and redirects; HTTP and gRPC handlers |
+//! | `access` | access control |
+//! | `view` | the copy of the state that serves reads |
 //! | `metrics` | the core's statistics under Mesos' names |
-//! | `offline` | tools for masters that do not run: backups, repair, inspection |
+//! | `offline` | tools for stopped masters: backup, repair, inspection |
 
 mod access;
 mod api;

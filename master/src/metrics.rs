@@ -1,13 +1,13 @@
-//! What the master does under the names that Mesos' monitoring documents (`docs/monitoring.md`). All of it is
-//! counted as it happens or read when somebody asks, and costs the same however large the cluster is.
+//! Metrics of the master, under the names in Mesos' `docs/monitoring.md`. Values are counted as events happen
+//! or read on request; the cost does not depend on the cluster's size.
 //!
-//! | module | what lives there |
+//! | module | metrics |
 //! |---|---|
-//! | here | the core's statistics, the store, the port |
-//! | `messages` | messages, endings of tasks and operations, by kind |
-//! | `cluster`, `labelled` | resources, and frameworks and roles one by one |
+//! | this module | the core's statistics, the store, connections |
+//! | `messages` | messages, terminal task states and operations, by type |
+//! | `cluster`, `labelled` | resources, and metrics per framework and role |
 //! | `registrar` | the log and the registry |
-//! | `allocator` | the allocator with a stop-watch |
+//! | `allocator` | timing of allocation runs |
 
 mod allocator;
 mod cluster;
@@ -32,7 +32,7 @@ pub(crate) use registrar::{Meters, register_log, register_registry};
 use crate::clock::Clock;
 use crate::leader::handle::Queues;
 
-/// States that a task is in for a while: gauges.
+/// Non-terminal task states, reported as gauges.
 const NOW: [(TaskState, &str); 5] = [
     (TaskState::TaskStaging, "master/tasks_staging"),
     (TaskState::TaskStarting, "master/tasks_starting"),
@@ -41,7 +41,7 @@ const NOW: [(TaskState, &str); 5] = [
     (TaskState::TaskUnreachable, "master/tasks_unreachable"),
 ];
 
-/// States that tasks end in: counters.
+/// Terminal task states, reported as counters.
 const REACHED: [(TaskState, &str); 8] = [
     (TaskState::TaskFinished, "master/tasks_finished"),
     (TaskState::TaskFailed, "master/tasks_failed"),
@@ -53,7 +53,7 @@ const REACHED: [(TaskState, &str); 8] = [
     (TaskState::TaskGoneByOperator, "master/tasks_gone_by_operator"),
 ];
 
-/// Makes the endpoints show what `statistics` holds at the moment they are asked.
+/// Registers the core's statistics, which are read at each scrape.
 pub(crate) fn register(metrics: &Metrics, statistics: watch::Receiver<Statistics>, clock: Clock) {
     metrics.register_system();
     let (seen, messages) = (statistics.clone(), statistics.clone());
@@ -66,7 +66,7 @@ pub(crate) fn register(metrics: &Metrics, statistics: watch::Receiver<Statistics
     metrics.snapshot_source(move |readings| read_messages(&messages.borrow(), readings));
 }
 
-/// Of a master that does not lead.
+/// Registers the metrics of a follower.
 pub(crate) fn register_idle(metrics: &Metrics, clock: Clock) {
     metrics.register_system();
     metrics.source(move |readings| {
@@ -75,8 +75,7 @@ pub(crate) fn register_idle(metrics: &Metrics, clock: Clock) {
     });
 }
 
-/// The store's: how long its syncs take, what waits in memory for the disk, whether new promises are refused,
-/// whether the disk is slow.
+/// Registers the store's metrics: sync latency, buffered writes, and whether the disk is full or slow.
 pub(crate) fn register_store(metrics: &Metrics, store: &Store, syncs: &Timer) {
     metrics.show_timer("master/store_sync_ms", syncs);
     let store = store.clone();
@@ -92,24 +91,25 @@ pub(crate) fn register_store(metrics: &Metrics, store: &Store, syncs: &Timer) {
     });
 }
 
-/// Makes the endpoints show how much waits for the leader's loop.
+/// Registers the lengths of the leader loop's input queues.
 pub(crate) fn register_queues(metrics: &Metrics, queues: Queues) {
     metrics.source(move |readings| {
         readings.gauge("master/event_queue_messages", queues.agents() as f64);
         readings.gauge("master/event_queue_http_requests", queues.calls() as f64);
-        // The loop calls the allocator: nothing ever waits for it. Mesos has the second name for old dashboards.
+        // The loop calls the allocator directly, so it has no queue. Mesos keeps the second name for old
+        // dashboards.
         readings.gauge("allocator/mesos/event_queue_dispatches", 0.0);
         readings.gauge("allocator/event_queue_dispatches", 0.0);
     });
 }
 
-/// Makes the endpoints show how full the port is.
-pub(crate) fn register_port(metrics: &Metrics, gate: ConnectionLimiter) {
+/// Registers the connection metrics.
+pub(crate) fn register_port(metrics: &Metrics, limiter: ConnectionLimiter) {
     metrics.source(move |readings| {
-        readings.gauge("master/http_connections", gate.open() as f64);
-        readings.counter("master/http_connections_refused", gate.refused());
-        readings.counter("master/http_connections_displaced", gate.displaced());
-        readings.counter("master/http_connections_overdue", gate.overdue());
+        readings.gauge("master/http_connections", limiter.open() as f64);
+        readings.counter("master/http_connections_refused", limiter.refused());
+        readings.counter("master/http_connections_displaced", limiter.displaced());
+        readings.counter("master/http_connections_overdue", limiter.overdue());
     });
 }
 
@@ -165,8 +165,8 @@ fn read(statistics: &Statistics, clock: Clock, readings: &mut Readings) {
     }
 }
 
-/// How many calls the frameworks of each principal sent, and how many were carried out: those that wait for a
-/// rate limit are the difference (`docs/framework-rate-limiting.md` of Mesos).
+/// Reports received and processed calls per principal. The difference is the number of rate-limited calls that
+/// wait (`docs/framework-rate-limiting.md` of Mesos).
 fn read_messages(statistics: &Statistics, readings: &mut Readings) {
     for (principal, counts) in statistics.messages.iter() {
         let name = |what: &str| format!("frameworks/{principal}/{what}");
@@ -175,7 +175,7 @@ fn read_messages(statistics: &Statistics, readings: &mut Readings) {
     }
 }
 
-/// The same for Prometheus, which has labels for it.
+/// Like [`read_messages`], with the principal as a Prometheus label.
 fn read_message_families(statistics: &Statistics, families: &mut Families) {
     for (principal, counts) in statistics.messages.iter() {
         let labels = Labels::new([("principal", principal.as_str())]);

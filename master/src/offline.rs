@@ -1,4 +1,4 @@
-//! Tools for masters that do not run: backups, repair, and what the disk has.
+//! Tools for stopped masters: backup, restore, repair and inspection.
 
 pub(crate) mod backup;
 pub(crate) mod entry;

@@ -1,4 +1,5 @@
-//! The port, whoever leads: the leader answers everything; others say who does, and how they are themselves.
+//! Dispatches requests by raft role. The leader serves everything; a follower serves its own status and stale
+//! reads, and redirects the rest.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,35 +23,35 @@ use tower::ServiceExt as _;
 
 use crate::api::{self, Readers};
 
-/// Metadata of a gRPC refusal: where the leader is, `host:port`.
+/// The gRPC metadata key with the leader's `host:port`.
 pub(crate) const LEADER: &str = "mezzo-leader";
 
-/// How long a question waits for an election to end: much longer than one takes, shorter than callers wait.
+/// Time for which a request waits for an election: much longer than an election, shorter than client timeouts.
 const ELECTION: Duration = Duration::from_secs(1);
 
-/// What this master is at the moment.
+/// Current raft role of this master.
 #[derive(Debug, Clone)]
 pub(crate) enum Role {
     Following {
-        /// Where the leader is, if that is known.
+        /// The leader's address, if known.
         leader: Option<String>,
     },
-    /// What answers while this one leads.
+    /// The API of the current term.
     Leading(Router),
 }
 
-/// What a master that does not lead can tell.
+/// Top-level request handler, with the state that a follower needs.
 #[derive(Debug, Clone)]
-pub(crate) struct Front {
+pub(crate) struct Dispatcher {
     role: watch::Receiver<Role>,
     metrics: Arc<Metrics>,
     store: Store,
-    /// What this master knows of the cluster while it follows.
+    /// Source of stale reads while this master is a follower.
     copy: watch::Receiver<Readers>,
     budget: Budget,
 }
 
-impl Front {
+impl Dispatcher {
     pub(crate) fn new(
         role: watch::Receiver<Role>,
         metrics: Arc<Metrics>,
@@ -61,10 +62,11 @@ impl Front {
         Self { role, metrics, store, copy, budget }
     }
 
-    /// The other masters' service, and everything else.
+    /// Builds the router: the raft service, with this handler as the fallback.
     pub(crate) fn router(self, inbox: Inbox) -> Router {
         let log = tonic::service::Routes::new(service(inbox)).prepare().into_axum_router();
-        // Callers have been checked: only masters get here. Without the others' messages a leader would lose the lead.
+        // Only masters pass the access checks. Give them priority, because a leader that misses their messages
+        // steps down.
         let log = log.layer(map_request(async |request: Request| {
             Priority::raise(request.extensions());
             request
@@ -104,7 +106,7 @@ async fn lead(api: Router, request: Request<Body>) -> Response {
     }
 }
 
-/// Sends the caller to the leader, in the way it speaks.
+/// Redirects an HTTP or gRPC caller to the leader.
 fn elsewhere(request: &Request, leader: Option<&str>) -> Response {
     if is_grpc(request.headers()) {
         return refusal(leader).into_http::<Body>();
@@ -123,9 +125,12 @@ fn elsewhere(request: &Request, leader: Option<&str>) -> Response {
 
 fn refusal(leader: Option<&str>) -> Status {
     let Some(leader) = leader else {
-        return Status::unavailable("no master leads at the moment; try again");
+        return Status::unavailable(
+            "no leader is elected; try again, or check that a majority of the masters is running",
+        );
     };
-    let mut status = Status::unavailable(format!("this master does not lead: {leader} does"));
+    let mut status =
+        Status::unavailable(format!("this master is not the leader; the leader is {leader}"));
     if let Ok(leader) = MetadataValue::try_from(leader) {
         status.metadata_mut().insert(LEADER, leader);
     }
@@ -142,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn callers_are_sent_to_the_leader_as_mesos_sends_them() {
+    fn redirects_http_callers_like_mesos() {
         let json = "application/json";
         let response = elsewhere(&asked("/api/v1/scheduler?x=1", json), Some("m2:5050"));
         assert_eq!(response.status(), StatusCode::TEMPORARY_REDIRECT);
@@ -154,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn grpc_callers_are_told_in_metadata() {
+    fn returns_leader_in_grpc_metadata() {
         let request = asked("/mezzo.internal.v1.AgentLink/Connect", "application/grpc");
         let response = elsewhere(&request, Some("m2:5050"));
         assert_eq!(response.status(), StatusCode::OK);

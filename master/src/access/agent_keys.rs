@@ -1,7 +1,7 @@
-//! Keys that the leading master shares with connected agents.
+//! Keys that the leader shares with connected agents.
 //!
-//! With them it issues tokens to the callers of an agent. Each registration has a new key: another machine that registers
-//! under the agent's id learns nothing that the agent accepts.
+//! The leader signs tokens for an agent's callers with that agent's key. Each registration gets a new key, so
+//! another machine that registers under the agent's id cannot learn a key that the agent accepts.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,9 +17,9 @@ pub(crate) struct AgentKeys {
 }
 
 impl AgentKeys {
-    /// Adds a new key to the answer to a registration. It is in use until the result is dropped.
+    /// Adds a new key to a registration response. The key is in use until the returned guard is dropped.
     pub(crate) fn share(&self, registered: &mut Registered) -> Option<SharedKey> {
-        // Each has 122 random bits.
+        // Each UUID has 122 random bits.
         let secret = [Uuid::new_v4().into_bytes(), Uuid::new_v4().into_bytes()].concat();
         let agent_id = registered.agent_id.clone();
         let key = AgentKey::new(agent_id.as_str(), &secret)?;
@@ -35,12 +35,12 @@ impl AgentKeys {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, AgentKey>> {
-        // A panic while holding it cannot leave the map half-written.
+        // A panic under the lock cannot leave the map inconsistent.
         self.connected.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// A key in use; dropping it ends that.
+/// Guard that removes an agent's key when dropped.
 #[derive(Debug)]
 pub(crate) struct SharedKey {
     keys: AgentKeys,

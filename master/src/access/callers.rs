@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use mezzo_access::{Caller, Principal};
 
-/// One of that name, by lists like those of `--acls`.
+/// Returns a caller with this principal, checked against `acls` (in the format of `--acls`).
 pub(crate) fn caller_by(principal: &str, acls: &str) -> Caller {
     Caller::new(Some(Principal(principal.into())), Arc::new(acls.parse().expect("ACLs")))
 }
 
-/// One of many who may do everything.
+/// Returns an anonymous caller with all permissions.
 pub(crate) fn anybody() -> Caller {
     Caller::new(None, Arc::default())
 }

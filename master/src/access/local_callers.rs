@@ -1,9 +1,9 @@
-//! Decides which local users may act as a master where callers show neither credentials nor certificates.
+//! Restricts master-level requests from unauthenticated callers to trusted local users.
 //!
-//! A task on a master's machine reaches its port as well. With a backup it could start an impostor of the master, and as
-//! another master it would get the same data and could take the lead. So on this machine only root and the master's own
-//! user may do that. A caller on another machine may join the cluster if the network is trusted (`--insecure`), but not
-//! take a backup.
+//! Tasks on a master's machine can reach its port. With a backup, a task could impersonate the master; by
+//! joining as a master, it would get the same data and could become the leader. So among local users only root
+//! and the master's own user may do either. A remote caller may join the cluster if the network is trusted
+//! (`--insecure`), but may not take a backup.
 
 use std::time::Duration;
 
@@ -15,24 +15,24 @@ use http::StatusCode;
 use mezzo_access::{Ends, Owner, Principal, TrustedUsers, is_grpc};
 use tonic::Status;
 
-/// What a request asks for, as far as its caller's user matters.
+/// Kind of request that requires a trusted user.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Demand {
-    /// All that the masters know.
+enum RequestKind {
+    /// Reads the whole registry.
     Backup,
-    /// To become a master, or to change which masters there are.
+    /// Adds or removes a master, or transfers the leadership.
     Membership,
-    /// To speak as another master.
+    /// Sends raft messages as a peer.
     Messages,
 }
 
-impl Demand {
+impl RequestKind {
     fn of(path: &str) -> Option<Self> {
         match path.trim_start_matches('/').split_once('/')? {
-            ("mezzo.v1.master.Masters", "Backup") => Some(Demand::Backup),
+            ("mezzo.v1.master.Masters", "Backup") => Some(RequestKind::Backup),
             ("mezzo.v1.master.Masters", "List") => None,
-            ("mezzo.v1.master.Masters", _) => Some(Demand::Membership),
-            ("mezzo.replicated_log.v1.ReplicatedLog", _) => Some(Demand::Messages),
+            ("mezzo.v1.master.Masters", _) => Some(RequestKind::Membership),
+            ("mezzo.replicated_log.v1.ReplicatedLog", _) => Some(RequestKind::Messages),
             _ => None,
         }
     }
@@ -41,15 +41,15 @@ impl Demand {
     fn check(self, caller: Owner, trusted: TrustedUsers) -> Result<(), String> {
         let caller = match caller {
             Owner::User(user) if trusted.contains(user) => return Ok(()),
-            Owner::Remote if self != Demand::Backup => return Ok(()),
+            Owner::Remote if self != RequestKind::Backup => return Ok(()),
             Owner::User(user) => format!("the caller is user {user}"),
             Owner::Remote => "the caller is on another machine".to_owned(),
             Owner::Nobody => "the caller has closed its connection".to_owned(),
         };
         let refused = match self {
-            Demand::Backup => "take a backup",
-            Demand::Membership => "change the masters of this cluster",
-            Demand::Messages => {
+            RequestKind::Backup => "take a backup",
+            RequestKind::Membership => "change the masters of this cluster",
+            RequestKind::Messages => {
                 return Err(format!(
                     "without credentials all masters on one machine must run as the same user, and {caller}: start them as one \
                      user, or with certificates"
@@ -63,7 +63,7 @@ impl Demand {
     }
 }
 
-/// Puts the check before everything that `router` answers, for callers that have not proven who they are.
+/// Adds the check to all routes. It applies only to unauthenticated callers.
 pub(crate) fn guard(router: Router) -> Router {
     let trusted = TrustedUsers::new(None);
     router.layer(from_fn(move |request, next| pass(trusted, request, next)))
@@ -71,7 +71,7 @@ pub(crate) fn guard(router: Router) -> Router {
 
 async fn pass(trusted: TrustedUsers, request: Request, next: Next) -> Response {
     let is_proven = request.extensions().get::<Principal>().is_some();
-    let Some(demand) = Demand::of(request.uri().path()).filter(|_| !is_proven) else {
+    let Some(demand) = RequestKind::of(request.uri().path()).filter(|_| !is_proven) else {
         return next.run(request).await;
     };
     let caller = match request.extensions().get::<Ends>() {
@@ -80,7 +80,7 @@ async fn pass(trusted: TrustedUsers, request: Request, next: Next) -> Response {
     };
     let checked = match caller {
         Ok(caller) => demand.check(caller, trusted),
-        Err(error) => Err(format!("could not find out which user calls: {error}")),
+        Err(error) => Err(format!("could not identify the calling user: {error}")),
     };
     match checked {
         Ok(()) => next.run(request).await,
@@ -99,39 +99,44 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_way_to_the_masters_data_is_guarded() {
+    fn guards_all_paths_to_replicated_data() {
         for (path, expected) in [
-            ("/mezzo.v1.master.Masters/Backup", Some(Demand::Backup)),
-            ("/mezzo.v1.master.Masters/Add", Some(Demand::Membership)),
-            ("/mezzo.v1.master.Masters/Remove", Some(Demand::Membership)),
-            ("/mezzo.v1.master.Masters/HandOver", Some(Demand::Membership)),
-            ("/mezzo.replicated_log.v1.ReplicatedLog/Messages", Some(Demand::Messages)),
-            ("/mezzo.replicated_log.v1.ReplicatedLog/State", Some(Demand::Messages)),
+            ("/mezzo.v1.master.Masters/Backup", Some(RequestKind::Backup)),
+            ("/mezzo.v1.master.Masters/Add", Some(RequestKind::Membership)),
+            ("/mezzo.v1.master.Masters/Remove", Some(RequestKind::Membership)),
+            ("/mezzo.v1.master.Masters/HandOver", Some(RequestKind::Membership)),
+            ("/mezzo.replicated_log.v1.ReplicatedLog/Messages", Some(RequestKind::Messages)),
+            ("/mezzo.replicated_log.v1.ReplicatedLog/State", Some(RequestKind::Messages)),
             ("/mezzo.v1.master.Masters/List", None),
             ("/state", None),
             ("/", None),
         ] {
-            assert_eq!(Demand::of(path), expected, "{path}");
+            assert_eq!(RequestKind::of(path), expected, "{path}");
         }
     }
 
     #[test]
     fn only_trusted_users_take_a_backup() {
         let trusted = TrustedUsers::new(None);
-        let may = |demand: Demand, caller| demand.check(caller, trusted).is_ok();
-        for demand in [Demand::Backup, Demand::Membership, Demand::Messages] {
+        let may = |demand: RequestKind, caller| demand.check(caller, trusted).is_ok();
+        for demand in [RequestKind::Backup, RequestKind::Membership, RequestKind::Messages] {
             assert!(may(demand, Owner::User(0)), "{demand:?}");
             assert!(!may(demand, Owner::User(4_000_000)), "{demand:?}");
             assert!(!may(demand, Owner::Nobody), "{demand:?}");
         }
-        assert!(!may(Demand::Backup, Owner::Remote));
-        assert!(may(Demand::Membership, Owner::Remote) && may(Demand::Messages, Owner::Remote));
-        let refused = Demand::Backup.check(Owner::User(4_000_000), trusted).expect_err("refused");
+        assert!(!may(RequestKind::Backup, Owner::Remote));
+        assert!(
+            may(RequestKind::Membership, Owner::Remote)
+                && may(RequestKind::Messages, Owner::Remote)
+        );
+        let refused =
+            RequestKind::Backup.check(Owner::User(4_000_000), trusted).expect_err("refused");
         assert!(
             refused.contains("only root and the master's own user may take a backup"),
             "{refused}"
         );
-        let refused = Demand::Messages.check(Owner::User(4_000_000), trusted).expect_err("refused");
+        let refused =
+            RequestKind::Messages.check(Owner::User(4_000_000), trusted).expect_err("refused");
         assert!(refused.contains("must run as the same user"), "{refused}");
     }
 }

@@ -1,4 +1,4 @@
-//! The agents' end of the master: one stream each way per agent.
+//! The gRPC service for agents: one bidirectional stream per agent.
 
 use std::pin::Pin;
 
@@ -71,7 +71,7 @@ impl Outgoing {
     }
 }
 
-/// Reads until the agent closes or breaks; dropping the sender tells the loop.
+/// Forwards an agent's messages until its stream ends. Dropping the sender then notifies the leader loop.
 async fn read(mut messages: Streaming<AgentToMaster>, sender: LinkSender) {
     while let Ok(Some(message)) = messages.message().await {
         if sender.send(message).await.is_err() {

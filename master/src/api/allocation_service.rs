@@ -1,4 +1,4 @@
-//! Why frameworks are offered what they are: `mezzo explain`.
+//! The gRPC service behind `mezzo explain`, which explains offer decisions.
 
 use mezzo_access::Caller;
 use mezzo_authorization::Action;
@@ -41,12 +41,13 @@ impl Allocation for Api {
                 return Err(Status::invalid_argument(problem));
             }
         };
-        // It tells of all who are in a role or want an agent.
+        // An explanation reveals other frameworks, roles and quotas.
         let told = [Action::ViewFrameworks, Action::ViewRoles, Action::GetQuotas];
         if let Some(hidden) = told.into_iter().find(|action| !caller.may_all(*action)) {
-            let principal = caller.name().unwrap_or("somebody unknown");
+            let principal = caller.name().unwrap_or("anonymous");
             return Err(Status::permission_denied(format!(
-                "Not authorized: explanations are for those who may {hidden} with all {}, and '{principal}' may not",
+                "Not authorized: explanations require the permission {hidden} for all {}, which \
+                 '{principal}' lacks",
                 hidden.objects()
             )));
         }
@@ -56,7 +57,7 @@ impl Allocation for Api {
             Ok(Answer::Explanation(now, explanation)) => {
                 Ok(Response::new(response(now, *explanation)))
             }
-            Ok(_) => Err(Status::internal("the question was answered with something else")),
+            Ok(_) => Err(Status::internal("unexpected response to the explain request")),
             Err(refusal) => Err(status(refusal.http_code(), refusal.to_string())),
         }
     }

@@ -1,4 +1,4 @@
-//! Backups of the registry on their way to operators.
+//! Streams registry backups to operators.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -12,15 +12,15 @@ use tonic::Status;
 
 use crate::offline::backup::back_up_running;
 
-/// Bytes of one piece, more or less.
+/// Approximate size of one chunk in bytes.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// Pieces that may wait for the caller; then the reading waits.
+/// Number of chunks buffered for the caller before reading pauses.
 const PIECES: usize = 4;
 
 pub(crate) type BackupPieces = ReceiverStream<Result<BackupPiece, Status>>;
 
-/// One at a time: each holds on to a view of the store for as long as its caller takes.
+/// Allows one backup at a time, because each pins a store snapshot until its caller has read it.
 #[derive(Debug, Clone)]
 pub(crate) struct Backups {
     turn: Arc<Semaphore>,
@@ -33,7 +33,7 @@ impl Default for Backups {
 }
 
 impl Backups {
-    /// Reads the store as it is now, on a thread of its own.
+    /// Streams a snapshot of the store from a blocking thread.
     pub(crate) fn begin(&self, store: Store, term: u64) -> Result<BackupPieces, Status> {
         let turn = Arc::clone(&self.turn).try_acquire_owned().map_err(|_| {
             Status::resource_exhausted("another backup is being made; try again when it is done")
@@ -44,7 +44,7 @@ impl Backups {
             let mut pieces = Pieces { sender, piece: Vec::with_capacity(PIECE_BYTES) };
             if let Err(error) = back_up_running(&store, term, &mut pieces) {
                 let status = Status::internal(mezzo_telemetry::chain(&error).to_string());
-                // A caller that is gone does not want to know.
+                // The caller may have disconnected.
                 let _ = pieces.sender.blocking_send(Err(status));
             }
         });

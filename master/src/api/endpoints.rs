@@ -1,4 +1,4 @@
-//! Mesos' first read endpoints over HTTP: `/state`, `/state-summary`, `/slaves`, `/frameworks`, `/tasks`, `/roles`.
+//! Legacy Mesos read endpoints: `/state`, `/state-summary`, `/slaves`, `/frameworks`, `/tasks`, `/roles`.
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use super::Context;
 use super::scheduler_http::refuse;
 use crate::view::{Answer, TasksQuery, View};
 
-/// Tasks in one answer of `/tasks`, unless the caller says (Mesos: 100).
+/// Default `limit` of `/tasks`, as in Mesos.
 const TASKS: usize = 100;
 
-/// What is asked for.
+/// An endpoint with its query parameters.
 #[derive(Debug, Clone)]
 enum Endpoint {
     State,
@@ -48,8 +48,8 @@ fn endpoint(path: &str, query: Option<&str>) -> Option<Endpoint> {
     })
 }
 
-/// What is no number counts as nothing, as in Mesos. A negative one is without bound: Mesos' command line asks for
-/// `limit=-1`.
+/// Parses the query of `/tasks`. As in Mesos, invalid numbers are ignored and a negative number means
+/// unlimited: the Mesos CLI sends `limit=-1`.
 fn tasks_query(query: Option<&str>) -> TasksQuery {
     let number = |name: &str| query_value(query, name)?.trim().parse::<i64>().ok();
     let count = |number: i64| usize::try_from(number).unwrap_or(usize::MAX);
@@ -95,23 +95,22 @@ async fn give(
     Ok(context.readers.send(answer, kind, &request.headers, &context.budget))
 }
 
-/// The name of a function that is to be called with the answer, if there is to be one.
-#[expect(clippy::result_large_err, reason = "the refusal is the whole answer, made once")]
+/// Returns the JSONP callback name, if the query has the parameter.
+#[expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
 pub(super) fn script(query: Option<&str>) -> Result<Option<String>, Response> {
     let Some(function) = query_value(query, "jsonp") else { return Ok(None) };
-    // It becomes part of a script.
+    // The name becomes part of a script, so prevent code injection.
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '$' | '.');
     if function.is_empty() || !function.chars().all(allowed) {
         let message = format!(
-            "jsonp is '{function}', which cannot be the name of a function: letters, digits, '_', \
-             '$' and '.' can"
+            "invalid jsonp function name '{function}': use only letters, digits, '_', '$' and '.'"
         );
         return Err(refuse(StatusCode::BAD_REQUEST, message));
     }
     Ok(Some(function))
 }
 
-/// The answer, or a script that calls a function with it; and its type.
+/// Wraps the response in the JSONP callback, if any. Also returns the content type.
 pub(super) fn wrap(mut answer: Answer, script: Option<String>) -> (Answer, &'static str) {
     let Some(function) = script else { return (answer, "application/json") };
     let head = Bytes::from(format!("{function}("));
@@ -122,8 +121,8 @@ pub(super) fn wrap(mut answer: Answer, script: Option<String>) -> (Answer, &'sta
     (answer, "text/javascript")
 }
 
-/// A short answer in JSON, or a script that calls a function with it.
-#[expect(clippy::result_large_err, reason = "the refusal is the whole answer, made once")]
+/// Builds a small JSON or JSONP response.
+#[expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
 pub(super) fn json_or_script(json: String, query: Option<&str>) -> Result<Response, Response> {
     let (answer, kind) = wrap(json.into_bytes().into(), script(query)?);
     Ok(([(header::CONTENT_TYPE, kind)], answer.concat()).into_response())
@@ -144,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_gets_no_more_than_a_call() {
+    fn jsonp_accepts_only_function_names() {
         assert_eq!(script(None).expect("none"), None);
         let name = script(Some("jsonp=jQuery1_2.cb")).expect("a name");
         let (answer, kind) = wrap(b"{}".to_vec().into(), name);

@@ -1,4 +1,4 @@
-//! The events of a framework's subscription as records of RecordIO.
+//! Encodes the events of a framework's subscription as RecordIO.
 
 use bytes::Bytes;
 use mezzo_proto::v1::scheduler::{Event, event::Type};
@@ -8,11 +8,12 @@ use prost::Message;
 use super::scheduler_http::Encoding;
 use crate::leader::queue;
 
-/// Adds heartbeats. Several clients handle an event only when the next one begins: without a heartbeat behind it, they would notice
-/// their subscription and the last event of each burst up to 15 seconds late. Mesos sends the first one only.
+/// Event stream that adds a heartbeat after SUBSCRIBED and after each burst. Several clients handle an event
+/// only when the next event begins, so they would otherwise see those events up to 15 seconds late. Mesos adds
+/// only the heartbeat after SUBSCRIBED.
 #[derive(Debug)]
 pub(super) struct EventRecords<S> {
-    /// Holds the queue, and is dropped with it.
+    /// Owns the event queue.
     subscription: S,
     events: fn(&mut S) -> &mut queue::Receiver<Event>,
     encoding: Encoding,
@@ -33,7 +34,7 @@ impl<S> EventRecords<S> {
         let events = (self.events)(&mut self.subscription);
         let is_heartbeat_due = match self.last {
             Type::Subscribed => true,
-            // After an error there is nothing more to say.
+            // ERROR is the last event of a stream.
             Type::Heartbeat | Type::Error => false,
             _ => events.is_empty(),
         };

@@ -1,5 +1,5 @@
-//! `/files/…`, LIST_FILES and READ_FILE. Mesos shows the master's log there when it is written to a file. This master
-//! writes to standard error and leaves files to whoever reads that, so there is nothing to show, and it says so.
+//! `/files/…`, LIST_FILES and READ_FILE. Mesos serves the master's log file there. This master logs to stderr
+//! and has no files, so it returns an error that explains this.
 
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
@@ -16,7 +16,7 @@ pub(super) fn answer(path: &str, request: &Parts) -> Option<Response> {
     let name = path.strip_prefix("/files/")?;
     let query = request.uri.query();
     Some(match name.strip_suffix(".json").unwrap_or(name) {
-        // Virtual paths, and where they lead.
+        // The map from virtual paths to real paths, which is empty.
         "debug" => match script(query) {
             Ok(script) => {
                 let (answer, kind) = wrap(b"{}".to_vec().into(), script);
@@ -40,7 +40,7 @@ pub(super) fn answer(path: &str, request: &Parts) -> Option<Response> {
     })
 }
 
-/// What LIST_FILES and READ_FILE are answered with; `None` for other calls.
+/// Returns the error for LIST_FILES and READ_FILE, or `None` for other calls.
 pub(crate) fn refusal(call: &Call) -> Option<CallError> {
     let (part, path) = match call.r#type() {
         Type::ListFiles => ("list_files", call.list_files.as_ref().map(|asked| &asked.path)),
@@ -55,7 +55,7 @@ pub(crate) fn refusal(call: &Call) -> Option<CallError> {
 
 fn none(path: &str) -> String {
     format!(
-        "the master has no file '{path}': its log goes to standard error, which the journal keeps \
-         (journalctl -u mezzo-master); files of tasks are with their agents"
+        "the master has no file '{path}': it logs to standard error (see journalctl -u \
+         mezzo-master), and task files are on the agents"
     )
 }

@@ -1,4 +1,4 @@
-//! What Mesos' first endpoints take in forms: operations on an agent's resources, and the level of the log.
+//! Parses the forms of legacy Mesos endpoints: resource operations and the log level.
 
 use axum::response::Response;
 use bytes::Bytes;
@@ -9,12 +9,13 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::master::Call;
 use mezzo_proto::v1::master::call::{self, Type};
 
-use super::legacy_orders::{call_of, malformed};
+use super::legacy_operator::{call_of, malformed};
 use super::operator;
 use super::scheduler_http::refuse;
 
-/// The call that `/reserve` and its kin stand for: the form has `slaveId`, and `resources` or `volumes`, a JSON array.
-#[expect(clippy::result_large_err, reason = "the refusal is the whole answer, made once")]
+/// Converts a request to `/reserve` or a similar endpoint to an operator call. The form has `slaveId` and a
+/// JSON array in `resources` or `volumes`.
+#[expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
 pub(super) fn operation(path: &str, body: &Bytes) -> Result<Call, Response> {
     Ok(match path {
         "/reserve" => Call {
@@ -34,20 +35,21 @@ pub(super) fn operation(path: &str, body: &Bytes) -> Result<Call, Response> {
     })
 }
 
-/// A message of `agent_id` and a list of resources, of the form's `slaveId` and its value of the list's name.
-#[expect(clippy::result_large_err, reason = "the refusal is the whole answer, made once")]
+/// Builds a message from the form's `slaveId` and the resources in its field `list`.
+#[expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
 fn about<M: JsonMessage>(list: &str, body: &Bytes) -> Result<M, Response> {
     let agent = needed(body, "slaveId")?;
     let text = needed(body, list)?;
-    // Its own text could otherwise close the array and go on with other fields.
+    // Parse the array first, so that its text cannot inject other fields.
     let elements: Vec<serde_json::Value> =
         serde_json::from_str(&text).map_err(|error| malformed(list, &error))?;
     let text = serde_json::json!({ "agent_id": { "value": agent }, list: elements }).to_string();
     json::from_slice(text.as_bytes()).map_err(|error| malformed(list, &error))
 }
 
-/// The call that `/logging/toggle?level=1&duration=15mins` stands for; `None` asks for the level.
-#[expect(clippy::result_large_err, reason = "the refusal is the whole answer, made once")]
+/// Converts `/logging/toggle?level=1&duration=15mins` to a call. Returns `None` if the request only reads the
+/// level.
+#[expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
 pub(super) fn toggle(query: Option<&str>) -> Result<Option<Call>, Response> {
     let order = log_order(query).map_err(|message| refuse(StatusCode::BAD_REQUEST, message))?;
     let Some((level, duration)) = order else { return Ok(None) };
@@ -57,13 +59,13 @@ pub(super) fn toggle(query: Option<&str>) -> Result<Option<Call>, Response> {
     Ok(Some(Call { set_logging_level, ..call_of(Type::SetLoggingLevel) }))
 }
 
-/// The level of the log, as `/logging/toggle` says it.
+/// Returns the log level in the format of `/logging/toggle`.
 pub(super) fn level() -> String {
     format!("{}\n", operator::logging_level())
 }
 
-/// A value without which the form means nothing.
-#[expect(clippy::result_large_err, reason = "the refusal is the whole answer, made once")]
+/// Returns a required form field.
+#[expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
 pub(super) fn needed(body: &Bytes, name: &str) -> Result<String, Response> {
     let value = query_value(Some(String::from_utf8_lossy(body).trim()), name);
     value.filter(|value| !value.is_empty()).ok_or_else(|| {
@@ -77,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_form_needs_is_there_and_not_empty() {
+    fn rejects_missing_or_empty_required_field() {
         let form = Bytes::from_static(b"x=1&frameworkId=a%2db+c&frameworkId=second\n");
         assert_eq!(needed(&form, "frameworkId").expect("there"), "a-b c");
         for bad in ["frameworkId=", "x=1", ""] {
@@ -86,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_form_becomes_the_operation_of_its_path() {
+    fn converts_form_to_operation_by_path() {
         let cpus = r#"[{"name":"cpus","type":"SCALAR","scalar":{"value":1}}]"#;
         let body = Bytes::from(format!("slaveId=S1&resources={cpus}&volumes={cpus}"));
         let call = |path| operation(path, &body).expect("a call");
@@ -102,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_is_toggled_as_with_mesos() {
+    fn parses_logging_toggle_like_mesos() {
         assert!(toggle(None).expect("a question").is_none());
         let call = toggle(Some("level=2&duration=15mins")).expect("good").expect("an order");
         let order = call.set_logging_level.expect("set");

@@ -1,4 +1,4 @@
-//! What a master answers that does not lead: how it is, not how the cluster is.
+//! Endpoints that a follower serves itself: its own health, version and metrics.
 
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
@@ -10,7 +10,7 @@ use super::endpoints::json_or_script;
 use super::operator::version_json;
 use super::routes::{endpoint, health, open_metrics};
 
-/// Answers what needs no leader.
+/// Answers the request if it does not need the leader.
 pub(crate) fn answer(metrics: &Metrics, store: &Store, request: &Request) -> Option<Response> {
     let path = request.uri().path().trim_end_matches('/');
     let json = |body: String| {
@@ -21,13 +21,12 @@ pub(crate) fn answer(metrics: &Metrics, store: &Store, request: &Request) -> Opt
         "/version" => json(version_json().to_string()),
         "/metrics" => open_metrics(metrics.render_prometheus()),
         "/metrics/snapshot" => json(metrics.render_snapshot()),
-        "" => (StatusCode::OK, "a master that does not lead; /redirect names the one that does\n")
-            .into_response(),
+        "" => (StatusCode::OK, "this master is not the leader; see /redirect\n").into_response(),
         _ => return None,
     })
 }
 
-/// Only where the leader is is asked.
+/// Returns whether the path is `/redirect`, which asks for the leader's address.
 pub(crate) fn is_redirect(path: &str) -> bool {
     endpoint(path.trim_end_matches('/')) == "/redirect"
 }

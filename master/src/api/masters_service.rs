@@ -1,4 +1,4 @@
-//! Which masters there are, and how that changes: `mezzo masters`, `mezzo master join` and `leave`.
+//! The gRPC service for listing, adding and removing masters, leadership transfer and backups.
 
 use std::time::Duration;
 
@@ -19,28 +19,28 @@ use super::backups::{BackupPieces, Backups};
 use super::operator_grpc::status;
 use super::scheduler_grpc::unavailable;
 use crate::cluster::addresses::Masters;
-use crate::cluster::membership_requests::Orders;
+use crate::cluster::membership_requests::MembershipRequests;
 use crate::flags::master_address;
 
-/// The log gives a handing over up after its election timeout, which is up to two seconds.
-const HANDING_OVER: Duration = Duration::from_secs(3);
+/// Time to wait for a leadership transfer. Raft aborts it after the election timeout, at most two seconds.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Clone)]
 pub(crate) struct Api {
     context: Context,
     masters: Masters,
-    orders: Orders,
+    membership: MembershipRequests,
     backups: Backups,
 }
 
 impl Api {
     pub(crate) fn new(context: Context) -> Self {
-        let (masters, orders) = (context.masters.clone(), context.orders.clone());
-        Self { context, masters, orders, backups: Backups::default() }
+        let (masters, membership) = (context.masters.clone(), context.membership.clone());
+        Self { context, masters, membership, backups: Backups::default() }
     }
 
     fn list(&self) -> Vec<MasterStatus> {
-        let log = self.orders.status();
+        let log = self.membership.status();
         let mut masters = self.masters.all();
         for said in self.masters.said() {
             if let Some(master) = masters.get_mut(&said.node_id) {
@@ -72,13 +72,13 @@ impl Api {
     async fn order(&self, caller: &Caller, order: OperatorCommand) -> Result<Answer, Status> {
         let told = Audited::new(caller, format!("{order:?}"));
         let result = self.context.handle.order(order).await.map_err(unavailable)?;
-        self.orders.members_changed();
+        self.membership.members_changed();
         told.ended(&result);
         result.map_err(|refusal| status(refusal.http_code(), refusal.to_string()))
     }
 }
 
-/// Who asks, if it may change which masters there are, or read all that they know.
+/// Returns the caller if it has the permission to change the membership and take backups.
 fn manager<T>(request: &Request<T>) -> Result<Caller, Status> {
     let caller = Caller::of(request.extensions());
     let allowed = caller.check(Action::ManageMasters, None);
@@ -97,7 +97,7 @@ impl MastersApi for Api {
         let caller = manager(&request)?;
         Audited::new(&caller, "BACKUP".to_owned()).ended(&Ok::<_, Status>(()));
         self.context.handle.confirm().await.map_err(unavailable)?;
-        let term = self.orders.status().term;
+        let term = self.membership.status().term;
         self.backups.begin(self.context.store.clone(), term).map(Response::new)
     }
 
@@ -108,7 +108,7 @@ impl MastersApi for Api {
         self.context.handle.confirm().await.map_err(unavailable)?;
         Ok(Response::new(ListMastersResponse {
             cluster_id: self.context.master_info.id.clone(),
-            term: self.orders.status().term,
+            term: self.membership.status().term,
             masters: Api::list(self),
             format: self.masters.format(),
         }))
@@ -148,26 +148,30 @@ impl MastersApi for Api {
         request: Request<HandOverRequest>,
     ) -> Result<Response<HandOverResponse>, Status> {
         let caller = manager(&request)?;
-        let log = self.orders.status();
-        let heir = match request.into_inner().node_id {
+        let log = self.membership.status();
+        let successor = match request.into_inner().node_id {
             0 => log
                 .peers
                 .iter()
                 .filter(|peer| peer.is_voter && peer.is_active)
                 .max_by_key(|peer| peer.matched)
                 .map(|peer| peer.node_id)
-                .ok_or_else(|| Status::failed_precondition("no other master can take the lead"))?,
+                .ok_or_else(|| {
+                    Status::failed_precondition("no other master can become the leader")
+                })?,
             node_id => node_id,
         };
-        let order = Audited::new(&caller, format!("HAND_OVER to master {heir}"));
-        let refused =
-            self.orders.hand_over(heir).map_err(|error| Status::unavailable(error.to_string()))?;
-        // Cancel-safe: the end of the lead, a refusal, a timer.
+        let order = Audited::new(&caller, format!("HAND_OVER to master {successor}"));
+        let refused = self
+            .membership
+            .hand_over(successor)
+            .map_err(|error| Status::unavailable(error.to_string()))?;
+        // All arms are cancel-safe.
         let outcome = tokio::select! {
             () = self.context.handle.gone() => Ok(Response::new(HandOverResponse {})),
-            Ok(reason) = refused => Err(Status::failed_precondition(format!("master {heir}: {reason}"))),
-            () = tokio::time::sleep(HANDING_OVER) => {
-                Err(Status::unavailable(format!("master {heir} did not take the lead in time; this one leads on")))
+            Ok(reason) = refused => Err(Status::failed_precondition(format!("master {successor}: {reason}"))),
+            () = tokio::time::sleep(TRANSFER_TIMEOUT) => {
+                Err(Status::unavailable(format!("master {successor} did not take over in time; the leader is unchanged")))
             }
         };
         order.ended(&outcome);

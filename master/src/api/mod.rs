@@ -1,5 +1,5 @@
-//! Everything the master answers on its one port: HTTP/1.1 for Mesos clients, gRPC for new ones.
-//! The handlers translate; what a call means is decided in the core, whatever way it came.
+//! The master's API, on one port: HTTP/1.1 for Mesos clients and gRPC for new clients. Handlers only translate;
+//! the core implements the calls for both transports.
 
 mod agent_link;
 mod allocation_service;
@@ -9,7 +9,7 @@ mod event_records;
 mod files;
 mod form;
 pub(crate) mod idle;
-mod legacy_orders;
+mod legacy_operator;
 mod masters_service;
 mod operator;
 mod operator_grpc;
@@ -34,9 +34,9 @@ use mezzo_telemetry::Metrics;
 
 use crate::access::agent_keys::AgentKeys;
 use crate::cluster::addresses::Masters;
-use crate::cluster::membership_requests::Orders;
-use crate::leader::decisions::Decisions;
+use crate::cluster::membership_requests::MembershipRequests;
 use crate::leader::handle::Handle;
+use crate::leader::settings::OperatorSettings;
 use crate::view::MasterFacts;
 
 pub(crate) use operator::MESOS_VERSION;
@@ -45,34 +45,34 @@ pub(crate) use operator::order;
 pub(crate) use readers::Readers;
 #[cfg(test)]
 pub(crate) use reservations::operation_of;
-pub(crate) use routes::{GUARDED, endpoint, lasting, router, under};
+pub(crate) use routes::{GUARDED, endpoint, router, static_routes, under};
 pub(crate) use scheduler_http::Encoding;
 
-/// Largest body of a request, and largest gRPC message, in bytes: an ACCEPT of some ten thousand
+/// Maximum size of a request body or gRPC message in bytes; enough for an ACCEPT with tens of thousands of
 /// tasks.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 64 * 1024 * 1024;
 
-/// What handlers share.
+/// State shared by all handlers.
 #[derive(Debug, Clone)]
 pub(crate) struct Context {
     pub(crate) handle: Handle,
     pub(crate) readers: Readers,
-    /// What operators decided.
-    pub(crate) decisions: Decisions,
+    /// Weights, quotas and maintenance.
+    pub(crate) settings: OperatorSettings,
     pub(crate) metrics: Arc<Metrics>,
-    /// Which masters there are, and what the leader asks of their group.
+    /// The known masters.
     pub(crate) masters: Masters,
-    pub(crate) orders: Orders,
+    pub(crate) membership: MembershipRequests,
     pub(crate) agent_keys: AgentKeys,
-    /// Asked for its room only.
+    /// Used for disk checks and backups.
     pub(crate) store: Store,
     pub(crate) limits: Limits,
     /// Memory that large requests and answers share.
     pub(crate) budget: Budget,
     pub(crate) master_info: Arc<v1::MasterInfo>,
-    /// What `/state` tells of this master.
+    /// Information about this master for `/state`.
     pub(crate) master_facts: Arc<MasterFacts>,
-    /// Wall-clock seconds at the start, and when the lead was taken.
+    /// Times of the process start and of the election, in seconds since 1970.
     pub(crate) start_time: f64,
     pub(crate) elected_time: f64,
     /// Name and value of every flag that is set.
@@ -80,7 +80,7 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// A framework that is not known yet has to be written down: refused while there is no room for that.
+    /// Rejects a new framework while the disk is full, because the framework would have to be persisted.
     fn may_subscribe(&self, call: &Call) -> Result<(), Shortage> {
         let info = call.subscribe.as_ref().map(|subscribe| &subscribe.framework_info);
         match info.is_none_or(|info| info.id.is_none()) {

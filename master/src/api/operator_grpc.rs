@@ -1,4 +1,4 @@
-//! The operator API over gRPC: the calls of the HTTP API, and what Mesos lacks.
+//! The operator API over gRPC: the calls of the HTTP API, plus Mezzo's extensions.
 
 use mezzo_access::{Audited, Caller};
 use mezzo_master_core::Answer;
@@ -38,19 +38,20 @@ impl Operator for Api {
 
     type ListStream = futures::stream::Empty<Result<OperatorResponse, Status>>;
 
-    /// [`OperatorService`](super::operator_service::OperatorService) answers it.
+    /// Never called: [`OperatorService`](super::operator_service::OperatorService) handles this method.
     async fn list(&self, _: Request<Call>) -> Result<Response<Self::ListStream>, Status> {
-        Err(Status::internal("List came the wrong way"))
+        Err(Status::internal("List was routed to the wrong handler"))
     }
 
     type SubscribeStream = futures::stream::Empty<Result<Event, Status>>;
 
-    /// [`OperatorService`](super::operator_service::OperatorService) answers it, and `Invoke`.
+    /// Never called: [`OperatorService`](super::operator_service::OperatorService) handles this method, and
+    /// `Invoke`.
     async fn subscribe(
         &self,
         _: Request<SubscribeRequest>,
     ) -> Result<Response<Self::SubscribeStream>, Status> {
-        Err(Status::internal("SUBSCRIBE came the wrong way"))
+        Err(Status::internal("Subscribe was routed to the wrong handler"))
     }
 
     async fn kill_task(
@@ -81,7 +82,8 @@ impl Operator for Api {
         }
     }
 
-    /// Every principal gets one: it says who calls, and the agent decides what the caller may do.
+    /// Issues a token to any principal. The token only authenticates the caller; the agent authorizes each
+    /// request.
     async fn issue_agent_token(
         &self,
         request: Request<IssueAgentTokenRequest>,
@@ -104,7 +106,7 @@ impl Operator for Api {
     }
 }
 
-/// An HTTP code as gRPC says it.
+/// Converts an HTTP status code to a gRPC status.
 pub(crate) fn status(code: u16, message: String) -> Status {
     match code {
         400 => Status::invalid_argument(message),

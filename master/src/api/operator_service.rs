@@ -1,5 +1,5 @@
-//! The gRPC service of operators as tonic generates it, but for three methods: answers that are large, and events that
-//! many listen to, are passed on as they were encoded, not made anew for each caller.
+//! Wraps tonic's generated operator service and overrides three methods. They send large responses and events
+//! as cached bytes instead of encoding them for each caller.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -27,7 +27,7 @@ use super::scheduler_grpc::unavailable;
 use super::scheduler_http::Encoding;
 use super::{Context, MAX_MESSAGE_BYTES};
 use crate::leader::handle::Gone;
-use crate::view::{Cut, Watch};
+use crate::view::{CloseReason, Watch};
 
 const INVOKE: &str = "/mezzo.v1.master.Operator/Invoke";
 const LIST: &str = "/mezzo.v1.master.Operator/List";
@@ -51,7 +51,7 @@ impl Message for Encoded {
         _: &mut impl Buf,
         _: DecodeContext,
     ) -> Result<(), prost::DecodeError> {
-        // It is only ever sent.
+        // This message is only sent, never decoded.
         Ok(())
     }
 
@@ -168,13 +168,14 @@ impl ServerStreamingService<Call> for List {
             let Some(read) = reads::read_of(&call) else {
                 let name = call.r#type().as_str_name();
                 return Err(Status::invalid_argument(format!(
-                    "{name} does not ask for a list: use Invoke"
+                    "{name} does not return a list: use Invoke"
                 )));
             };
             let make =
                 move |view: &crate::view::View| reads::snapshot(view, &caller, read).pieces(read);
             let pieces = context.readers.make(make).await.map_err(failed)?;
-            // The list waits here until the caller has read it. Callers that may not see everything get one of their own.
+            // The list stays in memory until the caller has read it. Count the unshared parts: callers with
+            // restricted permissions get their own copy.
             let own = pieces.iter().flat_map(|piece| &piece.parts).filter(|part| part.is_unique());
             let memory = AnswerMemory::count(&extensions, own.map(Bytes::len).sum());
             let pieces = pieces.into_iter().map(move |piece| {
@@ -191,7 +192,7 @@ fn failed(response: axum::response::Response) -> Status {
     if response.status() == http::StatusCode::SERVICE_UNAVAILABLE {
         return unavailable(Gone);
     }
-    Status::internal("the answer could not be made; the master's log says why")
+    Status::internal("could not build the response; see the master's log")
 }
 
 struct Subscribe(Context);
@@ -215,7 +216,7 @@ impl ServerStreamingService<SubscribeRequest> for Subscribe {
             let (watch, first) = made.await.map_err(failed)?;
             let state = (Some(watch), vec![Encoded(first.parts)].into_iter());
             let events = futures::stream::unfold(state, |(watch, mut waiting)| async move {
-                // After the end there is no watch any more.
+                // There is no watch once the stream has ended.
                 let mut watch = watch?;
                 loop {
                     if let Some(event) = waiting.next() {
@@ -233,16 +234,16 @@ impl ServerStreamingService<SubscribeRequest> for Subscribe {
     }
 }
 
-async fn next(watch: &mut Watch) -> Result<Vec<Encoded>, Cut> {
+async fn next(watch: &mut Watch) -> Result<Vec<Encoded>, CloseReason> {
     let events = watch.messages().await?;
     Ok(events.into_iter().map(|event| Encoded(vec![event])).collect())
 }
 
-fn ended(watch: &Watch, cut: &Cut) -> Status {
+fn ended(watch: &Watch, cut: &CloseReason) -> Status {
     tracing::info!(subscriber = watch.id, reason = %cut, "closing a stream of operator events");
     let code = match cut {
-        Cut::Slow { .. } | Cut::Oldest => Code::ResourceExhausted,
-        Cut::Ended => Code::Unavailable,
+        CloseReason::Slow { .. } | CloseReason::Oldest => Code::ResourceExhausted,
+        CloseReason::Ended => Code::Unavailable,
     };
     Status::new(code, cut.to_string())
 }

@@ -1,4 +1,4 @@
-//! Making answers out of the readers' copy, off the loop and few at a time, and sending them.
+//! Builds responses from the view and sends them. Runs outside the leader loop, with limited concurrency.
 
 use std::sync::Arc;
 
@@ -17,21 +17,22 @@ use super::scheduler_http::{refuse, unavailable};
 use crate::leader::handle::Handle;
 use crate::view::{Answer, View};
 
-/// What those who read slowly may hold of what others have replaced since, in bytes: some states of a large cluster.
+/// Maximum bytes of outdated state that slow readers may keep alive: a few copies for a large cluster.
 const SLOW_BYTES: usize = 1024 * 1024 * 1024;
-/// Answers that are compressed at a time. Beyond it answers are sent as they are, which is always right.
+/// Maximum number of responses compressed concurrently. Further responses are sent uncompressed.
 const PACKERS: usize = 4;
-/// An answer below is not worth compressing (libprocess has the same number).
+/// Minimum response size for compression, as in libprocess.
 const PACK_MIN: usize = 1024;
-/// Bytes of an answer that are given to the compressor, and to the connection, at a time.
+/// Chunk size for the compressor and the connection, in bytes.
 const PACK_PIECE: usize = 64 * 1024;
 /// Compressed pieces that wait for the connection.
 const PACKED_AHEAD: usize = 4;
 
-/// Answers about the whole cluster. Whoever waits finds done what was made for others before.
+/// Limits how many cluster-wide responses are built at once. Waiting requests reuse the encodings of earlier
+/// requests.
 static ANSWERS: HeavyWork = HeavyWork::new();
 
-/// What all readers share.
+/// Serves reads of the cluster state.
 #[derive(Debug, Clone)]
 pub(crate) struct Readers {
     view: View,
@@ -50,10 +51,10 @@ impl Readers {
         }
     }
 
-    /// Makes an answer of the state as it is when its turn has come, and waits until that is certain.
+    /// Builds a response from the current state, then waits until the read is confirmed as linearizable.
     ///
     /// # Errors
-    /// The answer to give instead.
+    /// Returns the HTTP error response to send.
     pub(crate) async fn make<T: Send + 'static>(
         &self,
         make: impl FnOnce(&View) -> T + Send + 'static,
@@ -63,22 +64,22 @@ impl Readers {
         Ok(made)
     }
 
-    /// As [`make`](Self::make), of a state that may be out of date.
+    /// Like [`make`](Self::make), but the state may be stale.
     ///
     /// # Errors
-    /// The answer to give instead.
+    /// Returns the HTTP error response to send.
     pub(crate) async fn make_unconfirmed<T: Send + 'static>(
         &self,
         make: impl FnOnce(&View) -> T + Send + 'static,
     ) -> Result<T, Response> {
         let view = self.view.clone();
         ANSWERS.run(move || make(&view)).await.map_err(|_| {
-            let message = "the answer could not be made; the master's log says why".to_owned();
+            let message = "could not build the response; see the master's log".to_owned();
             refuse(StatusCode::INTERNAL_SERVER_ERROR, message)
         })
     }
 
-    /// Sends an answer, compressed if the caller can read that and it is worth it.
+    /// Sends a response, compressed if it is large enough and the caller accepts gzip.
     pub(crate) fn send(
         &self,
         answer: Answer,
@@ -129,7 +130,7 @@ fn packed(parts: Vec<Bytes>, turn: OwnedSemaphorePermit) -> Body {
     Body::from_stream(ReceiverStream::new(pieces))
 }
 
-/// Whether the caller can read gzip.
+/// Returns whether the caller accepts gzip.
 fn takes_gzip(headers: &HeaderMap) -> bool {
     headers.get_all(header::ACCEPT_ENCODING).iter().any(|value| {
         let value = String::from_utf8_lossy(value.as_bytes());
@@ -161,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn gzip_is_for_those_who_ask() {
+    fn parses_accept_encoding() {
         for (value, takes) in [
             ("gzip", true),
             ("deflate, GZIP;q=0.5", true),

@@ -1,4 +1,4 @@
-//! GET_STATE and its like, and SUBSCRIBE, over HTTP.
+//! HTTP handlers for SUBSCRIBE and for state reads such as GET_STATE.
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
@@ -12,7 +12,7 @@ use super::Context;
 use super::scheduler_http::Encoding;
 use crate::view::{Read, Snapshot, View, Watch, heartbeat};
 
-/// What a call reads, if it is one of those that read the state.
+/// Returns the part of the state that a call reads, if any.
 pub(crate) fn read_of(call: &Call) -> Option<Read> {
     Some(match call.r#type() {
         Type::GetState => Read::State,
@@ -26,7 +26,7 @@ pub(crate) fn read_of(call: &Call) -> Option<Read> {
     })
 }
 
-/// The state as it is now, with what `read` needs and the caller may see.
+/// Returns a snapshot for `read`, filtered by the caller's permissions.
 pub(crate) fn snapshot(view: &View, caller: &Caller, read: Read) -> Snapshot {
     let all = match read {
         Read::Roles => view.snapshot_with_roles(),
@@ -35,7 +35,7 @@ pub(crate) fn snapshot(view: &View, caller: &Caller, read: Read) -> Snapshot {
     all.seen_by(caller)
 }
 
-/// Answers a call that reads the state, or subscribes; others are none of its business.
+/// Answers a state read or SUBSCRIBE. Returns `None` for other calls.
 pub(crate) async fn answer(
     context: &Context,
     caller: &Caller,
@@ -54,8 +54,8 @@ pub(crate) async fn answer(
     Some(made.await.map(send))
 }
 
-/// The answer to SUBSCRIBE: events as RecordIO until either side closes. A record is one chunk, unless it is very
-/// long or many come at a time.
+/// Streams events as RecordIO until either side closes. Each record is one HTTP chunk, except for very long
+/// records and large bursts.
 async fn subscribe(
     context: &Context,
     caller: &Caller,
@@ -72,8 +72,8 @@ async fn subscribe(
     Ok((StatusCode::OK, headers, Body::from_stream(stream)).into_response())
 }
 
-/// The events of one subscriber. Several clients handle an event only when the next one begins, so a heartbeat follows the first one,
-/// as in Mesos, and each burst.
+/// The events of one subscriber. Several clients handle an event only when the next event begins, so a
+/// heartbeat follows SUBSCRIBED (as in Mesos) and each burst.
 struct Events {
     watch: Watch,
     pieces: std::vec::IntoIter<Bytes>,
@@ -103,7 +103,7 @@ impl Events {
     }
 }
 
-/// A watch, and what its stream begins with.
+/// Starts a watch and returns it with its SUBSCRIBED record.
 pub(crate) async fn begin(
     context: &Context,
     caller: Caller,

@@ -1,5 +1,4 @@
-//! Operators' operations on an agent's resources: RESERVE_RESOURCES and its kin, as the operations that
-//! frameworks do by offers.
+//! Converts operator calls such as RESERVE_RESOURCES to the offer operations that frameworks use.
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::master::Call;
@@ -9,7 +8,7 @@ use mezzo_proto::v1::offer::operation::{self, Type as OperationType};
 
 use super::operator::CallError;
 
-/// Whether the call is answered with 202: it is done once the agent has done it.
+/// Returns whether the call is an operation, which gets 202 because the agent applies it later.
 pub(super) fn is_operation(call: &Call) -> bool {
     matches!(
         call.r#type(),
@@ -22,10 +21,10 @@ pub(super) fn is_operation(call: &Call) -> bool {
     )
 }
 
-/// The agent and the operation that a call is about.
+/// Returns the agent and the operation of a call.
 ///
 /// # Errors
-/// What belongs to the call's type is not there.
+/// A field that the call's type requires is missing.
 pub(crate) fn operation_of(call: Call) -> Result<(v1::AgentId, Operation), CallError> {
     let missing = |field: &str| CallError {
         code: 400,

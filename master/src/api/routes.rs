@@ -1,5 +1,6 @@
-//! Paths as libprocess served them: an optional `/master` in front, no trailing slash, and the
-//! longest known prefix (pymesos posts to `/api/v1/operator`, which is `/api/v1`; others ask `/slaves/ID`).
+//! Request routing, compatible with libprocess: the prefix `/master` is optional, trailing slashes are ignored,
+//! and the longest known prefix wins. For example, pymesos posts to `/api/v1/operator`, which means `/api/v1`,
+//! and other clients request `/slaves/ID`.
 
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
@@ -12,16 +13,16 @@ use mezzo_store::Store;
 use tonic::service::Routes;
 
 use super::{
-    Context, MAX_MESSAGE_BYTES, agent_link, allocation_service, endpoints, files, legacy_orders,
+    Context, MAX_MESSAGE_BYTES, agent_link, allocation_service, endpoints, files, legacy_operator,
     masters_service, operator, operator_service::OperatorService, scheduler_grpc, scheduler_http,
     scheduler_service::SchedulerService,
 };
 
-/// What Mesos guards by `get_endpoints`, of what a master has; and the metrics in the form of Prometheus.
+/// Endpoints that require the `get_endpoints` permission: those of Mesos, plus the Prometheus metrics.
 pub(crate) const GUARDED: &[&str] =
     &["/metrics/snapshot", "/metrics", "/logging/toggle", "/files/debug"];
 
-/// Endpoints that only read. They are answered whatever the method.
+/// Read-only endpoints, which accept any HTTP method.
 const READ_ONLY: [&str; 12] = [
     "/health",
     "/version",
@@ -37,11 +38,12 @@ const READ_ONLY: [&str; 12] = [
     "/files/debug",
 ];
 
-/// What is the same whenever this master leads: gRPC reflection. It takes milliseconds that a new leader does not have.
+/// Builds the routes that all terms share: gRPC reflection. This takes milliseconds, which would delay a
+/// failover.
 ///
 /// # Errors
-/// Its descriptor set does not parse, which is a fault of the build.
-pub(crate) fn lasting() -> anyhow::Result<Routes> {
+/// The descriptor set does not parse, which indicates a broken build.
+pub(crate) fn static_routes() -> anyhow::Result<Routes> {
     let reflection = tonic_reflection::server::Builder::configure()
         .register_encoded_file_descriptor_set(mezzo_proto::FILE_DESCRIPTOR_SET)
         .build_v1()?;
@@ -49,7 +51,7 @@ pub(crate) fn lasting() -> anyhow::Result<Routes> {
 }
 
 /// The whole API of a leading master.
-pub(crate) async fn router(context: Context, lasting: Routes) -> axum::Router {
+pub(crate) async fn router(context: Context, static_routes: Routes) -> axum::Router {
     let (health, health_service) = tonic_health::server::health_reporter();
     let scheduler = SchedulerService::new(scheduler_grpc::Api::new(context.clone()));
     let link = AgentLinkServer::new(agent_link::Api::new(context.clone()))
@@ -59,7 +61,7 @@ pub(crate) async fn router(context: Context, lasting: Routes) -> axum::Router {
     let allocation = AllocationServer::new(allocation_service::Api::new(context.clone()));
     health.set_serving::<SchedulerService>().await;
     health.set_serving::<OperatorService>().await;
-    let routes = lasting
+    let routes = static_routes
         .add_service(scheduler)
         .add_service(link)
         .add_service(operator)
@@ -85,9 +87,9 @@ async fn dispatch(context: Context, request: Request) -> Response {
         _ if under(path, "/api/v1") => {
             post(request, |request| operator::handle(context, request)).await
         }
-        _ if legacy_orders::is_one(path) => {
+        _ if legacy_operator::serves(path) => {
             let path = path.to_owned();
-            legacy_orders::handle(context, path, request).await
+            legacy_operator::handle(context, path, request).await
         }
         _ => {
             let (head, _) = request.into_parts();
@@ -102,8 +104,8 @@ async fn dispatch(context: Context, request: Request) -> Response {
     }
 }
 
-/// Alive, and a sentence each if nothing new is taken and if the disk is slow. A restart would not help, so the code is
-/// 200 all the same.
+/// Answers `/health`. The body reports a full or slow disk. The status is still 200, because a restart would
+/// not help.
 pub(super) fn health(store: &Store) -> Response {
     let shortage = store.check_room().err().map(|shortage| format!("{shortage}\n"));
     let slowness = store.slowness().map(|slowness| format!("{slowness}\n"));
@@ -111,8 +113,8 @@ pub(super) fn health(store: &Store) -> Response {
     (StatusCode::OK, body).into_response()
 }
 
-/// What a path means. Libprocess served a master's paths below its name, too, and of a read-only endpoint it ignored what follows
-/// after a slash. Old tools add `.json`.
+/// Normalises a path. Strips `/master`, and for read-only endpoints any subpath (as libprocess does) and the
+/// `.json` suffix of old tools.
 pub(crate) fn endpoint(path: &str) -> &str {
     let path = match path.strip_prefix("/master") {
         Some(rest) if rest.is_empty() || rest.starts_with('/') => rest,
@@ -136,7 +138,7 @@ where
     (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "POST")], message).into_response()
 }
 
-/// Where the leader is: here.
+/// Redirects to this master, which is the leader.
 fn redirect(context: &Context) -> Response {
     let info = &context.master_info;
     let host = info.hostname.as_deref().unwrap_or("127.0.0.1");
@@ -148,7 +150,7 @@ fn json(text: String, request: &Request) -> Response {
     endpoints::json_or_script(text, request.uri().query()).unwrap_or_else(|refusal| refusal)
 }
 
-/// Metrics as Prometheus reads them.
+/// Builds a response in the OpenMetrics format.
 pub(super) fn open_metrics(text: String) -> Response {
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     ([(header::CONTENT_TYPE, kind)], text).into_response()

@@ -1,4 +1,4 @@
-//! The scheduler API over gRPC: the same calls, on one stream, each with an answer.
+//! The scheduler API over gRPC: calls, their results and events share one bidirectional stream.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,13 +17,13 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::Context;
-use crate::leader::handle::{Begun, Gone, Subscription};
+use crate::leader::handle::{Gone, PendingRequest, Subscription};
 
-/// Calls of one client that may be under way, or answered and the answer not read; beyond that its next
-/// call is not read.
+/// Maximum number of a client's calls that are in progress or have an unread result. At the limit, reading
+/// pauses.
 const CALLS_MAX: usize = 256;
-/// Memory in KiB of one client's calls that are under way: with hundreds of clients it stays below what all requests
-/// may take, so that who is eager waits and nobody is refused. A larger call is alone.
+/// Memory limit for one client's calls in progress, in KiB. Hundreds of clients still fit the global budget, so
+/// a busy client waits and no call is rejected. A larger call runs alone.
 const CALLS_KIB: u32 = 2048;
 
 #[derive(Debug, Clone)]
@@ -72,23 +72,23 @@ impl Api {
     }
 }
 
-/// What becomes of a call.
+/// The result of a call, known or pending.
 enum Pending {
     Known(CallResult),
-    /// It has its place among all calls; the answer comes when it was carried out.
-    Begun {
+    /// The call is queued for the leader loop.
+    PendingRequest {
         seq: u64,
-        begun: Begun,
+        begun: PendingRequest,
         held: (Charge, OwnedSemaphorePermit),
     },
 }
 
 impl Pending {
-    /// `None`: the master ends, and the stream with it.
+    /// Waits for the result. Returns `None` if the leader loop has ended.
     async fn result(self) -> Option<CallResult> {
         match self {
             Pending::Known(result) => Some(result),
-            Pending::Begun { seq, begun, held } => {
+            Pending::PendingRequest { seq, begun, held } => {
                 let result = begun.answer().await.ok()?;
                 drop(held);
                 Some(to_result(seq, result))
@@ -109,7 +109,7 @@ fn responses(
         let event = subscription.events.recv().await?;
         Some((Outgoing::Event(event), (subscription, ended)))
     });
-    // Each as soon as it is known: a call that is held back, by a rate limit say, holds no other's answer up.
+    // Send results as they complete, so that a rate-limited call does not delay other results.
     let results = ReceiverStream::new(results)
         .map(Pending::result)
         .buffer_unordered(CALLS_MAX / 2)
@@ -119,8 +119,8 @@ fn responses(
     Box::pin(merged)
 }
 
-/// Reads calls until the client closes its half, or the subscription has `ended`, which drops the
-/// other end. The answer stream stays open: a client that only listens is fine.
+/// Reads calls until the client closes its half of the stream or the subscription has `ended`. The response
+/// stream stays open, so a client may just listen.
 async fn read_calls(
     mut calls: Streaming<Bytes>,
     api: Api,
@@ -130,7 +130,7 @@ async fn read_calls(
 ) {
     let room = Arc::new(Semaphore::new(CALLS_KIB as usize));
     loop {
-        // Both arms may be dropped half-way: a message that was read in part stays in the decoder.
+        // Both arms are cancel-safe: a partly read message stays in the decoder.
         let request = tokio::select! {
             biased;
             request = calls.message() => request,
@@ -139,14 +139,14 @@ async fn read_calls(
         let Ok(Some(request)) = request else { break };
         let received = async {
             let measured = measure(&request)?;
-            // Never closed.
+            // The semaphore is never closed.
             let room = Arc::clone(&room).acquire_many_owned(measured.kib()).await;
             let room = room.map_err(|error| Status::internal(error.to_string()))?;
             Ok((measured.decode(&api.context.budget)?, room))
         };
         let (Received { seq, call, task_infos, charge }, room_taken) = match received.await {
             Ok(received) => received,
-            // The frames are whole, so what follows can still be understood.
+            // The framing is intact, so later calls can still be read.
             Err(status) => {
                 if results.send(Pending::Known(refused(&request, &status))).await.is_err() {
                     return;
@@ -165,13 +165,13 @@ async fn read_calls(
         let begun = api.context.handle.begin_call(Some(stream), call, task_infos).await;
         let Ok(begun) = begun else { return };
         let held = (charge, room_taken);
-        if results.send(Pending::Begun { seq, begun, held }).await.is_err() {
+        if results.send(Pending::PendingRequest { seq, begun, held }).await.is_err() {
             return;
         }
     }
 }
 
-/// A call as it came.
+/// A decoded call, with the original bytes of its tasks.
 struct Received {
     seq: u64,
     call: Call,
@@ -180,7 +180,7 @@ struct Received {
     charge: Charge,
 }
 
-/// A call that was looked at, not decoded yet.
+/// A call whose size is known but that is not decoded yet.
 struct Measured {
     seq: u64,
     bytes: Bytes,
@@ -188,7 +188,7 @@ struct Measured {
     size: usize,
 }
 
-/// The same checks, in the same words, as over HTTP.
+/// Measures a call, with the same checks and messages as the HTTP API.
 fn measure(request: &Bytes) -> Result<Measured, Status> {
     let (seq, bytes) = raw::connect_request(request).map_err(bad)?;
     let size = decoded_size::<Call>(&bytes).map_err(bad)?;
@@ -214,7 +214,7 @@ fn bad(error: DecodeError) -> Status {
     Status::invalid_argument(format!("Failed to parse body into scheduler::Call: {error}"))
 }
 
-/// The answer to a call that could not be decoded, as HTTP has it.
+/// Builds the result for a call that could not be decoded, with the status code of the HTTP API.
 fn refused(request: &Bytes, status: &Status) -> CallResult {
     let seq = raw::connect_request(request).map_or(0, |(seq, _)| seq);
     let code = match status.code() {

@@ -3,7 +3,7 @@
 //! Order of checks, codes and headers: Mesos 1.11, `src/master/http.cpp`. Every record of the event
 //! stream is one chunk of the answer; some clients rely on it.
 
-#![expect(clippy::result_large_err, reason = "a refusal is a whole answer, made once")]
+#![expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -24,7 +24,7 @@ use crate::leader::handle::Subscription;
 
 const STREAM_ID: &str = "Mesos-Stream-Id";
 
-/// How bodies are written.
+/// Encoding of request and response bodies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Encoding {
     Json,
@@ -39,7 +39,7 @@ impl Encoding {
         }
     }
 
-    /// What the request's body is written in.
+    /// Returns the request's encoding, from `Content-Type`.
     pub(crate) fn of_body(headers: &HeaderMap) -> Result<Self, Response> {
         let Some(value) = headers.get(header::CONTENT_TYPE) else {
             return Err(refuse(
@@ -61,7 +61,7 @@ impl Encoding {
         }
     }
 
-    /// What the caller can read; JSON is preferred, and meant where nothing is said.
+    /// Returns the response's encoding, from `Accept`. JSON is preferred and the default.
     pub(crate) fn accepted(headers: &HeaderMap) -> Result<Self, Response> {
         let mut said = false;
         let mut protobuf = false;
@@ -121,7 +121,7 @@ async fn answer(context: Context, request: Request) -> Result<Response, Response
             context.handle.subscribe(call, principal).await.map_err(|gone| unavailable(&gone))?;
         return Ok(stream(subscription, accepted));
     }
-    // Mesos looks at `Accept` of this call as well, though its answer is empty by now.
+    // Mesos checks `Accept` for this call too, although its response no longer has a body.
     if call.r#type == Some(Type::ReconcileOperations as i32) {
         Encoding::accepted(&headers)?;
     }

@@ -1,5 +1,5 @@
-//! The gRPC service of schedulers as tonic generates it, but for one thing: requests come as bytes.
-//! What a task says that this release does not know must reach the agent, and decoding drops it.
+//! Replaces tonic's generated scheduler service so that requests arrive as bytes. Task fields that this release
+//! does not know must reach the agent, and decoding would drop them.
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
-//! What a master that does not lead knows of the cluster, for those who ask for just that: `POST /api/v1?stale`.
+//! Stale reads from a follower: `POST /api/v1?stale`.
 //!
-//! It is what was committed when it heard of it last, and what a new leader would begin with: agents, frameworks and tasks as
-//! they are written down, not how they are. Where no majority is left it is all that can be read.
+//! The response shows the last committed state that this master received, which is what a new leader would
+//! start with: the registry's agents, frameworks and tasks, without their live status. Without a quorum, only
+//! stale reads work.
 
 use axum::extract::Request;
 use axum::response::Response;
@@ -15,12 +16,12 @@ use super::reads::{read_of, snapshot};
 use super::routes::endpoint;
 use super::scheduler_http::{Encoding, refuse};
 
-/// Says in the answer that it may be out of date.
+/// Response header that marks a stale read.
 const MARK: &str = "mezzo-stale";
-/// A question is short.
+/// Maximum request size; read calls are small.
 const BODY_BYTES_MAX: usize = 64 * 1024;
 
-/// Whether the caller would rather have an old answer than the leader's.
+/// Returns whether the request asks for a stale read.
 pub(crate) fn is_asked(request: &Request) -> bool {
     let path = request.uri().path().trim_end_matches('/');
     request.method() == Method::POST
@@ -28,7 +29,7 @@ pub(crate) fn is_asked(request: &Request) -> bool {
         && query_value(request.uri().query(), "stale").is_some_and(|value| value != "false")
 }
 
-/// Answers calls that read the state; refuses others, for they need the leader.
+/// Answers state reads. Rejects other calls, which need the leader.
 pub(crate) async fn answer(readers: &Readers, budget: &Budget, request: Request) -> Response {
     match answer_or_refuse(readers, budget, request).await {
         Ok(response) | Err(response) => response,
@@ -50,7 +51,7 @@ async fn answer_or_refuse(
         .map_err(|error| bad(format!("Failed to parse body into Call protobuf: {error}")))?;
     let Some(read) = read_of(&call) else {
         return Err(bad(format!(
-            "call {} needs the leader: leave `stale` out, and this master names it",
+            "call {} needs the leader: omit `stale` to be redirected",
             call.r#type().as_str_name()
         )));
     };

@@ -19,17 +19,17 @@ struct Named {
 }
 
 impl StreamNames {
-    /// Names a stream: a random UUID, which clients insist on.
+    /// Assigns a name to a stream. Clients require a UUID.
     pub(crate) fn add(&self, stream: StreamId, principal: Option<String>) -> String {
         let name = uuid::Uuid::new_v4().to_string();
         self.lock().insert(name.clone(), Named { stream, principal });
         name
     }
 
-    /// Returns the stream of that name, or 0, which is no stream, for a name that is not known.
+    /// Looks up a stream by name. An unknown name gives id 0, which matches no stream.
     ///
     /// # Errors
-    /// Another principal opened it. The name alone gives no right to a framework, as in Mesos.
+    /// Another principal opened the stream. As in Mesos, knowing the name does not grant access to a framework.
     pub(crate) fn find(&self, name: &str, principal: Option<&str>) -> Result<StreamId, Refusal> {
         let open = self.lock();
         let Some(named) = open.get(name) else { return Ok(StreamId(0)) };
@@ -48,7 +48,7 @@ impl StreamNames {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<String, Named>> {
-        // A panic while holding it cannot leave the map half-written.
+        // A panic under the lock cannot leave the map inconsistent.
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

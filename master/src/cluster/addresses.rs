@@ -1,4 +1,4 @@
-//! Where the masters are, as this one knows: who is dialled, and whom others are sent to.
+//! Addresses of the masters, for peer connections and client redirects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,22 +14,22 @@ use mezzo_replicated_log::grpc::Peers;
 use prost::Message as _;
 use tokio::sync::watch;
 
-use crate::cluster::node_identity::Seat;
+use crate::cluster::node_identity::NodeIdentity;
 
-/// A machine that does not answer by then is as good as gone.
+/// Timeout for connecting to a peer.
 const CONNECT: Duration = Duration::from_secs(2);
 
-/// Cheap to clone; all clones are the same.
+/// The masters that this master knows. Clones are cheap and share their state.
 #[derive(Debug, Clone)]
 pub(crate) struct Masters {
     shared: Arc<Shared>,
-    /// What those say of themselves that are connected, or were: an encoded `MasterRecord` each.
+    /// The encoded `MasterRecord` that each peer sent when it last connected.
     heard: watch::Receiver<BTreeMap<u64, Bytes>>,
 }
 
 #[derive(Debug)]
 struct Shared {
-    /// What this one says of itself.
+    /// This master's own record.
     own: MasterRecord,
     peers: Peers,
     identity: Identity,
@@ -37,7 +37,7 @@ struct Shared {
     dialled: Mutex<BTreeSet<u64>>,
 }
 
-/// What was committed.
+/// Committed master records and registry format.
 #[derive(Debug, Default)]
 struct Known {
     records: BTreeMap<u64, MasterRecord>,
@@ -45,24 +45,24 @@ struct Known {
 }
 
 impl Masters {
-    /// Those that this one was told of at its start.
+    /// Starts with the masters that were known at startup.
     pub(crate) fn new(
         peers: Peers,
         identity: Identity,
-        seat: &Seat,
+        node: &NodeIdentity,
         heard: watch::Receiver<BTreeMap<u64, Bytes>>,
     ) -> Self {
         let (known, dialled) = (Mutex::default(), Mutex::default());
-        let shared = Shared { own: seat.record(), peers, identity, known, dialled };
+        let shared = Shared { own: node.record(), peers, identity, known, dialled };
         let masters = Self { shared: Arc::new(shared), heard };
-        for (node_id, address) in &seat.founded {
+        for (node_id, address) in &node.founded {
             let (node_id, address) = (*node_id, address.clone());
             masters.learn(MasterRecord { node_id, address, ..MasterRecord::default() });
         }
         masters
     }
 
-    /// What the registry says; nothing is forgotten for a registry that says nothing.
+    /// Replaces the known masters with those in the registry, unless it lists no masters.
     pub(crate) fn replace(&self, registry: &Registry) {
         self.known().format = registry.format();
         if registry.masters.is_empty() {
@@ -74,7 +74,7 @@ impl Masters {
         registry.masters.values().for_each(|master| self.learn(master.clone()));
     }
 
-    /// What a committed entry says of them.
+    /// Applies the membership and format changes of a committed entry.
     pub(crate) fn apply(&self, batch: &CommandBatch) {
         for kind in batch.commands.iter().filter_map(|command| command.command.as_ref()) {
             match kind {
@@ -88,7 +88,7 @@ impl Masters {
         }
     }
 
-    /// The log's group is of these: who has left it, and is wanted no more, is not dialled either.
+    /// Disconnects from peers that are in neither the raft group nor the registry.
     pub(crate) fn keep_members(&self, voters: &[u64], learners: &[u64]) {
         let records = self.all();
         let mut dialled = self.dialled();
@@ -109,23 +109,24 @@ impl Masters {
         self.known().records.clone()
     }
 
-    /// Format of what they replicate.
+    /// Returns the cluster's registry format.
     pub(crate) fn format(&self) -> u32 {
         self.known().format.max(FIRST_FORMAT)
     }
 
-    /// What they say of themselves, as far as they were heard: newer than what is written down.
+    /// Returns the records that the masters announced themselves, which may be newer than the registry.
     pub(crate) fn said(&self) -> Vec<MasterRecord> {
         let heard = self.heard.borrow();
         let others = heard.iter().map(|(node_id, about)| {
-            // One of the first release says nothing, also where a newer one has spoken in its place before.
+            // The first release announces nothing. Its empty record still replaces that of a newer release
+            // after a downgrade.
             let said = MasterRecord::decode(&**about).unwrap_or_default();
             MasterRecord { node_id: *node_id, ..said }
         });
         others.chain([self.shared.own.clone()]).collect()
     }
 
-    /// A watch of that: it changes when another master connects that says something new.
+    /// Returns a watch that changes when a peer announces a new record.
     pub(crate) fn hearing(&self) -> watch::Receiver<BTreeMap<u64, Bytes>> {
         self.heard.clone()
     }
@@ -145,21 +146,22 @@ impl Masters {
                     });
                     self.dialled().insert(*node_id);
                 }
-                // Addresses are checked before they are written down.
+                // Addresses are validated before they are persisted, so this should not happen.
                 Err(error) => {
-                    tracing::error!(node_id, address, %error, "a master's address is none");
+                    tracing::error!(node_id, address, %error, "invalid master address");
                 }
             }
         }
         known.records.insert(*node_id, master);
     }
 
-    /// It is dialled until the log's group is without it: it is to hear so.
+    /// Forgets a master's record. The connection stays until raft has removed that master, so that it learns of
+    /// its removal.
     fn forget(&self, node_id: u64) {
         self.known().records.remove(&node_id);
     }
 
-    /// Taken after what is known, where both are.
+    /// Locks the set of connected peers. Lock order: `known` first.
     fn dialled(&self) -> MutexGuard<'_, BTreeSet<u64>> {
         self.shared.dialled.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,4 +1,4 @@
-//! A master asks a cluster that is there already to let it in.
+//! Joins this master to an existing cluster.
 
 use std::time::Duration;
 
@@ -13,44 +13,44 @@ use tonic::Status;
 
 use crate::server::LEADER;
 
-/// A cluster that is just electing its leader has one by then.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// Time to keep trying; long enough for an election to finish.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 const CONNECT: Duration = Duration::from_secs(2);
 const BETWEEN_ROUNDS: Duration = Duration::from_millis(100);
 
-/// Why a master was not let in.
+/// Reason why a master could not join.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum JoinError {
-    #[error("none of {masters} answered within {} s; the last said: {last}", PATIENCE.as_secs())]
+    #[error("could not reach a leader through {masters} within {} s; last error: {last}", JOIN_TIMEOUT.as_secs())]
     Nobody { masters: String, last: String },
     #[error("{master} refused: {message}")]
     Refused { master: String, message: String },
     #[error(
-        "this master is number {node_id}, which the cluster knows nothing of: it was taken out; delete its work \
-         directory and let it join anew"
+        "this master (number {node_id}) was removed from the cluster; delete its work directory \
+         and join again"
     )]
     Stranger { node_id: u64 },
     #[error(
-        "the work directory holds the cluster '{found}', and these masters lead '{expected}'; name its own directory, or an \
-         empty one"
+        "the work directory holds the cluster '{found}', but these masters belong to \
+         '{expected}'; use that cluster's work directory, or an empty one"
     )]
     OtherCluster { found: String, expected: String },
     #[error(
-        "master {node_id} runs at {address} already, and this is a copy of its work directory; delete it and let this \
-         master join anew: two must not vote as one"
+        "master {node_id} runs at {address} already, and this is a copy of its work directory; \
+         two masters must not share a vote, so delete the copy and join again"
     )]
     Copy { node_id: u64, address: String },
 }
 
-/// What a master knows of itself that was let in before.
+/// Stored identity of a master that has joined before.
 #[derive(Debug, Clone)]
-pub(crate) struct Former {
+pub(crate) struct StoredIdentity {
     pub(crate) node_id: u64,
-    /// Empty if it has learnt nothing of its cluster yet.
+    /// Empty if the master has not received any state yet.
     pub(crate) cluster_id: String,
 }
 
-/// What a master that may come in has to know.
+/// Result of a successful join.
 #[derive(Debug)]
 pub(crate) struct Joined {
     pub(crate) node_id: u64,
@@ -58,20 +58,20 @@ pub(crate) struct Joined {
     pub(crate) masters: Vec<(u64, String)>,
 }
 
-/// Asks the leader, whom one of `masters` knows. `own` is what this master says of itself, `former` what it knows if it was let
-/// in before.
+/// Finds the leader through `masters` and asks to join. `own` is this master's record; `former` is its stored
+/// identity if it has joined before.
 pub(crate) async fn join(
     masters: &[String],
     identity: &Identity,
     own: &MasterRecord,
-    former: Option<&Former>,
+    former: Option<&StoredIdentity>,
 ) -> Result<Joined, JoinError> {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + JOIN_TIMEOUT;
     let mut last = String::new();
     for round in 0.. {
         for master in masters {
             let mut address = master.clone();
-            // Whoever does not lead names the leader; a chain of them would be a quarrel.
+            // Follow one redirect. A longer chain means that the masters disagree about the leader.
             for _ in 0..2 {
                 match ask(round, &address, identity, own, former).await {
                     Ok(joined) => return joined,
@@ -104,7 +104,7 @@ async fn ask(
     address: &str,
     identity: &Identity,
     own: &MasterRecord,
-    former: Option<&Former>,
+    former: Option<&StoredIdentity>,
 ) -> Result<Result<Joined, JoinError>, Status> {
     let endpoint = identity
         .endpoint_at(round, ServerKind::Master, address)
@@ -120,16 +120,16 @@ async fn ask(
         let added = client.add(request).await?.into_inner();
         return Ok(Ok(Joined { node_id: added.node_id, masters: pairs(added.masters) }));
     };
-    Ok(come_back(former, &own.address, client.list(ListMastersRequest {}).await?.into_inner()))
+    Ok(rejoin(former, &own.address, client.list(ListMastersRequest {}).await?.into_inner()))
 }
 
-/// Whether the cluster knows this master, and no other one in its place.
-fn come_back(
-    former: &Former,
+/// Checks that a returning master is still a member and that no other master uses its node id.
+fn rejoin(
+    former: &StoredIdentity,
     own: &str,
     cluster: ListMastersResponse,
 ) -> Result<Joined, JoinError> {
-    let Former { node_id, cluster_id } = former.clone();
+    let StoredIdentity { node_id, cluster_id } = former.clone();
     if !cluster_id.is_empty() && cluster_id != cluster.cluster_id {
         return Err(JoinError::OtherCluster { found: cluster_id, expected: cluster.cluster_id });
     }
@@ -146,7 +146,7 @@ fn pairs(masters: Vec<MasterStatus>) -> Vec<(u64, String)> {
     masters.into_iter().map(|master| (master.node_id, master.address)).collect()
 }
 
-/// Asking again would not help.
+/// Returns whether a retry would fail too.
 fn is_final(status: &Status) -> bool {
     use tonic::Code::{
         FailedPrecondition, InvalidArgument, PermissionDenied, Unauthenticated, Unimplemented,
@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_comes_back_is_the_one_that_was_let_in() {
+    fn rejoin_checks_stored_identity() {
         let master = |node_id, address: &str, active| MasterStatus {
             node_id,
             address: address.to_owned(),
@@ -176,8 +176,8 @@ mod tests {
             ..ListMastersResponse::default()
         };
         let come = |node_id, cluster_id: &str, own: &str| {
-            let former = Former { node_id, cluster_id: cluster_id.to_owned() };
-            match come_back(&former, own, cluster.clone()) {
+            let former = StoredIdentity { node_id, cluster_id: cluster_id.to_owned() };
+            match rejoin(&former, own, cluster.clone()) {
                 Ok(joined) => joined.node_id.to_string(),
                 Err(error) => error.to_string(),
             }
@@ -185,7 +185,7 @@ mod tests {
         assert_eq!(come(2, "c", "b:1"), "2");
         assert_eq!(come(2, "", "b:1"), "2");
         assert_eq!(come(3, "c", "moved:1"), "3", "nobody is at its old address");
-        assert!(come(4, "c", "d:1").contains("was taken out"));
+        assert!(come(4, "c", "d:1").contains("was removed"));
         assert!(come(2, "x", "b:1").contains("holds the cluster 'x'"));
         assert!(come(2, "c", "copy:1").contains("master 2 runs at b:1 already"));
     }

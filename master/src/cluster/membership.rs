@@ -1,6 +1,6 @@
-//! Brings the log's group to the masters that are written down in the registry, one step at a time.
+//! Reconciles the raft membership with the masters in the registry, one step at a time.
 //!
-//! What is written down is committed first, so that whoever leads next goes on where this one ended.
+//! The registry is changed first, so that the next leader can finish an interrupted change.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,23 +8,24 @@ use std::time::Duration;
 use mezzo_replicated_log::{Change, Status};
 
 use crate::cluster::addresses::Masters;
-use crate::cluster::membership_requests::Orders;
+use crate::cluster::membership_requests::MembershipRequests;
 
-/// Between attempts at a step that was refused, or that nothing was heard of: mostly a newcomer has not caught up yet.
-const AGAIN: Duration = Duration::from_millis(100);
+/// Retry interval for a rejected or unanswered step. Usually a new master has not caught up yet.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// One step.
+/// One step of a membership change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
     Change(Change),
-    /// This master is to leave, which a leader cannot.
+    /// Transfers the leadership, because a leader cannot remove itself.
     HandOver(u64),
 }
 
-/// The next step from the group as it is to the masters that are `wanted`.
+/// Returns the next step from the current membership towards `wanted`.
 ///
-/// Whoever is wanted comes before anybody leaves, so that the group is never smaller than it must be; but the dead
-/// leave before a newcomer gets its vote, which would raise the majority over those that live.
+/// New masters are added before any is removed, so that the group does not shrink needlessly. But they are
+/// promoted only after the removals: with dead voters, another vote could raise the quorum above the number of
+/// live masters.
 pub(crate) fn next_step(wanted: &BTreeSet<u64>, status: &Status) -> Option<Step> {
     let own = status.leader?;
     if wanted.is_empty() {
@@ -44,30 +45,30 @@ pub(crate) fn next_step(wanted: &BTreeSet<u64>, status: &Status) -> Option<Step>
     if wanted.contains(&own) {
         return None;
     }
-    let heirs = status.peers.iter().filter(|peer| peer.is_voter && peer.is_active);
-    heirs.max_by_key(|peer| peer.matched).map(|heir| Step::HandOver(heir.node_id))
+    let successors = status.peers.iter().filter(|peer| peer.is_voter && peer.is_active);
+    successors.max_by_key(|peer| peer.matched).map(|successor| Step::HandOver(successor.node_id))
 }
 
-/// Takes step after step as long as this master leads; ends when it is aborted.
-pub(crate) async fn keep(masters: Masters, orders: Orders) {
+/// Reconciles the membership while this master leads. Runs until it is aborted.
+pub(crate) async fn keep(masters: Masters, membership: MembershipRequests) {
     loop {
         let wanted = masters.all().into_keys().collect();
-        let Some(step) = next_step(&wanted, &orders.status()) else {
-            orders.changed().await;
+        let Some(step) = next_step(&wanted, &membership.status()) else {
+            membership.changed().await;
             continue;
         };
-        tracing::debug!(?step, "bringing the group to the masters that are wanted");
+        tracing::debug!(?step, "changing the raft membership");
         let begun = match step {
-            Step::Change(change) => orders.change(change),
-            Step::HandOver(heir) => orders.hand_over(heir),
+            Step::Change(change) => membership.change(change),
+            Step::HandOver(successor) => membership.hand_over(successor),
         };
         if let Err(error) = begun {
-            tracing::warn!(?step, %error, "could not change the masters' group; trying again");
+            tracing::warn!(?step, %error, "could not change the raft membership; retrying");
         }
-        // Cancel-safe: a notice and a timer.
+        // Both arms are cancel-safe.
         tokio::select! {
-            () = orders.changed() => {}
-            () = tokio::time::sleep(AGAIN) => {}
+            () = membership.changed() => {}
+            () = tokio::time::sleep(RETRY_INTERVAL) => {}
         }
     }
 }
@@ -100,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn newcomers_come_first_and_vote_once_the_dead_have_left() {
+    fn adds_learner_then_removes_then_promotes() {
         use Change::{AddLearner, Promote, Remove};
         let change = |change| Some(Step::Change(change));
         assert_eq!(step(&[1, 2, 3], &[1, 2, 3], &[]), None);
@@ -111,13 +112,13 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_is_to_leave_hands_over_to_who_has_most() {
+    fn leaving_leader_transfers_to_most_up_to_date_peer() {
         assert_eq!(step(&[2, 3], &[1, 2, 3], &[]), Some(Step::HandOver(3)));
         assert_eq!(step(&[2], &[1, 2, 3], &[]), Some(Step::Change(Change::Remove(3))));
     }
 
     #[test]
-    fn a_registry_that_names_nobody_takes_nobody_out() {
+    fn empty_registry_removes_no_master() {
         assert_eq!(step(&[], &[1, 2, 3], &[]), None);
     }
 }

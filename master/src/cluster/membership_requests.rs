@@ -1,4 +1,4 @@
-//! What this master asks of the log's group: changes of its members, the handing over of the lead, and votes.
+//! Requests to the raft group: membership changes, leadership transfers and campaigns.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,14 +7,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use mezzo_replicated_log::{Change, DropReason, Log, ProposeError, Standing, Status};
 use tokio::sync::{Notify, oneshot, watch};
 
-/// Tokens from here on are of orders; those of entries and reads are below.
+/// First token of these requests. Log entries and reads use lower tokens.
 const FIRST: u64 = 1 << 63;
-/// Orders whose end is not known. One at a time is under way, so that more are forgotten ones.
+/// Maximum number of tracked requests. Only one is in progress at a time, so the rest are obsolete.
 const WAITING_MAX: usize = 64;
 
-/// Cheap to clone; all clones are the same.
+/// Sends requests to the raft group. Clones are cheap and share their state.
 #[derive(Debug, Clone)]
-pub(crate) struct Orders {
+pub(crate) struct MembershipRequests {
     shared: Arc<Shared>,
 }
 
@@ -26,10 +26,10 @@ struct Shared {
     changed: Notify,
 }
 
-/// Resolves to why an order was not carried out; to an error if it was, or if nobody can tell any more.
+/// Resolves to the reason if a request is rejected. Otherwise fails once the request is no longer tracked.
 pub(crate) type Refused = oneshot::Receiver<DropReason>;
 
-impl Orders {
+impl MembershipRequests {
     pub(crate) fn new(log: Log) -> Self {
         let next = AtomicU64::new(FIRST);
         let shared = Shared { log, next, waiting: Mutex::default(), changed: Notify::new() };
@@ -50,7 +50,7 @@ impl Orders {
         self.shared.log.transfer_leader(token, node_id).map(|()| refused)
     }
 
-    /// Asks for votes.
+    /// Starts an election.
     pub(crate) fn campaign(&self) -> Result<(), ProposeError> {
         self.shared.log.campaign()
     }
@@ -59,24 +59,24 @@ impl Orders {
         self.shared.log.standing()
     }
 
-    /// Resolves when the group has changed, or an order was refused, since it was awaited last.
+    /// Waits for a membership change or a rejected request, including any since the last call.
     pub(crate) async fn changed(&self) {
         self.shared.changed.notified().await;
     }
 
-    pub(crate) fn is_one(&self, token: u64) -> bool {
+    pub(crate) fn owns_token(&self, token: u64) -> bool {
         token >= FIRST
     }
 
     pub(crate) fn refused(&self, token: u64, reason: DropReason) {
         if let Some(waiting) = self.waiting().remove(&token) {
-            // Nobody may care.
+            // The requester may no longer be waiting.
             waiting.send(reason).ok();
         }
         self.shared.changed.notify_one();
     }
 
-    /// The group has other members, or other masters are wanted in it.
+    /// Signals that the actual or the desired membership has changed.
     pub(crate) fn members_changed(&self) {
         self.shared.changed.notify_one();
     }

@@ -1,4 +1,4 @@
-//! Which of the cluster's masters this one is.
+//! Determines this master's node id and address.
 
 use std::net::SocketAddr;
 
@@ -7,50 +7,50 @@ use mezzo_proto::storage::v1::MasterRecord;
 use mezzo_replicated_log::{Log, StartError};
 use mezzo_store::Store;
 
-use crate::cluster::join::{self, Former, JoinError};
+use crate::cluster::join::{self, JoinError, StoredIdentity};
 use crate::flags::Flags;
 use crate::registry::store::cluster_id;
 
-/// Why a master does not know which one it is.
+/// Reason why the node id could not be determined.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum SeatError {
-    #[error("could not look at the replicated log")]
+pub(crate) enum NodeIdentityError {
+    #[error("could not read the replicated log")]
     Log(#[source] StartError),
     #[error(
-        "--initial-cluster={cluster} does not name this master, which is reached at {own}: give --hostname and --port as \
-         they are written there"
+        "--initial-cluster={cluster} does not name this master, whose address is {own}: set \
+         --hostname and --port to match an entry"
     )]
     NotNamed { cluster: String, own: String },
     #[error("could not join the cluster")]
     Join(#[source] JoinError),
 }
 
-/// See the module.
+/// This master's identity in the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Seat {
-    /// Its number in the replicated log.
+pub(crate) struct NodeIdentity {
+    /// Raft node id.
     pub(crate) node_id: u64,
-    /// Where others reach it: `host:port`.
+    /// Advertised `host:port`.
     pub(crate) address: String,
     pub(crate) hostname: String,
-    /// Its address in numbers.
+    /// Advertised IP address and port.
     pub(crate) reached: SocketAddr,
-    /// The newest format of what masters replicate that it understands.
+    /// Highest registry format that this master supports.
     pub(crate) format: u32,
-    /// The masters that it was told of, this one among them, with their numbers.
+    /// Node ids and addresses of the masters known at startup, including this master.
     pub(crate) founded: Vec<(u64, String)>,
-    /// Whether they found the cluster; otherwise it was there before.
+    /// True if those masters bootstrap the cluster, false if it already existed.
     founds: bool,
 }
 
-impl Seat {
-    /// Takes the seat that the store knows of, or one of the founders', or asks the cluster for one.
+impl NodeIdentity {
+    /// Takes the node id from the store or from `--initial-cluster`, or requests an id from the cluster.
     pub(crate) async fn take(
         flags: &Flags,
         identity: &Identity,
         store: &Store,
         bound: SocketAddr,
-    ) -> Result<Self, SeatError> {
+    ) -> Result<Self, NodeIdentityError> {
         let ip = flags.advertise_ip.unwrap_or(bound.ip());
         let bound = SocketAddr::new(ip, bound.port());
         let hostname = flags.hostname.clone().unwrap_or_else(|| bound.ip().to_string());
@@ -58,8 +58,8 @@ impl Seat {
             true => format!("[{hostname}]:{}", bound.port()),
             false => format!("{hostname}:{}", bound.port()),
         };
-        let stored = Log::node_id(store).map_err(SeatError::Log)?;
-        let mut seat = Self {
+        let stored = Log::node_id(store).map_err(NodeIdentityError::Log)?;
+        let mut node = Self {
             node_id: stored.unwrap_or_default(),
             address,
             hostname,
@@ -70,35 +70,35 @@ impl Seat {
         };
         if !flags.join.is_empty() {
             let cluster_id = cluster_id(store);
-            let former = stored.map(|node_id| Former { node_id, cluster_id });
-            let joined = join::join(&flags.join, identity, &seat.record(), former.as_ref()).await;
-            let joined = joined.map_err(SeatError::Join)?;
-            (seat.node_id, seat.founded) = (joined.node_id, joined.masters);
-            return Ok(seat);
+            let former = stored.map(|node_id| StoredIdentity { node_id, cluster_id });
+            let joined = join::join(&flags.join, identity, &node.record(), former.as_ref()).await;
+            let joined = joined.map_err(NodeIdentityError::Join)?;
+            (node.node_id, node.founded) = (joined.node_id, joined.masters);
+            return Ok(node);
         }
         let founders = founders(&flags.initial_cluster);
-        let own = founders.iter().find(|(_, founder)| *founder == seat.address).map(|(id, _)| *id);
-        seat.node_id = match (stored, own) {
+        let own = founders.iter().find(|(_, founder)| *founder == node.address).map(|(id, _)| *id);
+        node.node_id = match (stored, own) {
             (Some(node_id), _) | (None, Some(node_id)) => node_id,
             (None, None) if founders.is_empty() => 1,
             (None, None) => {
                 let cluster = flags.initial_cluster.join(",");
-                return Err(SeatError::NotNamed { cluster, own: seat.address });
+                return Err(NodeIdentityError::NotNamed { cluster, own: node.address });
             }
         };
-        // One that joined later may be told of the founders all the same.
-        seat.founds = match founders.is_empty() {
+        // A master that joined later may still be started with `--initial-cluster`.
+        node.founds = match founders.is_empty() {
             true => stored.is_none(),
-            false => founders.iter().any(|(founder, _)| *founder == seat.node_id),
+            false => founders.iter().any(|(founder, _)| *founder == node.node_id),
         };
-        seat.founded = match founders.is_empty() {
-            true => vec![(seat.node_id, seat.address.clone())],
+        node.founded = match founders.is_empty() {
+            true => vec![(node.node_id, node.address.clone())],
             false => founders,
         };
-        Ok(seat)
+        Ok(node)
     }
 
-    /// What this master says of itself to the others.
+    /// Returns the record that this master announces to its peers.
     pub(crate) fn record(&self) -> MasterRecord {
         MasterRecord {
             node_id: self.node_id,
@@ -117,7 +117,7 @@ impl Seat {
         Self { node_id: 1, address, hostname, reached: bound, format, founded, founds: true }
     }
 
-    /// As the log is told of them: nobody for a cluster that is there already.
+    /// Returns the initial raft voters; empty if the cluster already exists.
     pub(crate) fn founders(&self) -> Vec<u64> {
         match self.founds {
             true => self.founded.iter().map(|(node_id, _)| *node_id).collect(),
@@ -126,7 +126,7 @@ impl Seat {
     }
 }
 
-/// Numbers by the order of the addresses, so that it does not matter in which order each master names them.
+/// Assigns node ids by sorted address, so that the order in `--initial-cluster` does not matter.
 fn founders(addresses: &[String]) -> Vec<(u64, String)> {
     let mut addresses = addresses.to_vec();
     addresses.sort();
@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_do_not_depend_on_the_order_in_which_masters_are_named() {
+    fn node_ids_do_not_depend_on_address_order() {
         let named =
             |names: &[&str]| founders(&names.iter().map(|&n| n.to_owned()).collect::<Vec<_>>());
         assert_eq!(named(&["b:1", "a:2", "a:1"]), named(&["a:1", "b:1", "a:2"]));

@@ -1,4 +1,4 @@
-//! Tells the core, while this master leads, what the masters are: the format that they replicate in follows from it.
+//! Reports the masters' versions to the leader's core, which derives the registry format from them.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use mezzo_master_core::OperatorCommand;
 use crate::cluster::addresses::Masters;
 use crate::leader::handle::Handle;
 
-/// After an order that was refused, for which a full disk is the reason.
-const AGAIN: Duration = Duration::from_secs(1);
+/// Retry interval after a rejection, which means that the disk is full.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Hands on what they say of themselves whenever one says something new; ends with the lead.
+/// Forwards the announced master records whenever they change, until this master loses the leadership.
 pub(crate) async fn pass_on(masters: Masters, handle: Handle) {
     let mut hearing = masters.hearing();
     loop {
@@ -22,8 +22,8 @@ pub(crate) async fn pass_on(masters: Masters, handle: Handle) {
                 }
             }
             Ok(Err(refusal)) => {
-                tracing::warn!(%refusal, "what the masters are is not written down yet; trying again");
-                tokio::time::sleep(AGAIN).await;
+                tracing::warn!(%refusal, "could not persist the masters' versions; retrying");
+                tokio::time::sleep(RETRY_INTERVAL).await;
             }
             Err(_) => return,
         }

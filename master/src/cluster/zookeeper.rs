@@ -1,4 +1,5 @@
-//! This master in ZooKeeper: where tools of Mesos find the leader, and who asks for votes if the order there is to say so.
+//! Registers this master in ZooKeeper, where Mesos tools look for the leader. With `--election=zookeeper`, the
+//! order there also decides which master campaigns.
 
 use std::time::Duration;
 
@@ -10,30 +11,30 @@ use mezzo_replicated_log_election::{
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use crate::cluster::membership_requests::Orders;
+use crate::cluster::membership_requests::MembershipRequests;
 use crate::flags::Election;
 
-/// The log gives a silent leader up after one to two seconds.
+/// Election timing. Raft gives up on an unresponsive leader after one to two seconds.
 const CONTEST: ContestSettings =
     ContestSettings { campaign: Duration::from_secs(4), settle: Duration::from_secs(1) };
 
-/// See the module.
+/// This master's registration in ZooKeeper.
 #[derive(Debug)]
-pub(crate) enum Presence {
-    /// Whoever leads is put first.
+pub(crate) enum ZooKeeperRegistration {
+    /// Raft elects the leader, whose znode is then moved to the front.
     Announced(NoticeBoard),
-    /// Whoever is first asks for votes. Its node is there until `end` is dropped.
+    /// The master with the first znode campaigns. The znode exists until `end` is dropped.
     Competing { end: oneshot::Sender<()>, competing: JoinHandle<()> },
 }
 
-impl Presence {
-    /// Within a tokio runtime only.
+impl ZooKeeperRegistration {
+    /// Starts the registration. Requires a Tokio runtime.
     pub(crate) fn start(
         election: Election,
         url: ZooKeeperUrl,
         session_timeout: Duration,
         info: &MasterInfo,
-        orders: &Orders,
+        membership: &MembershipRequests,
     ) -> Self {
         let seed = uuid::Uuid::new_v4().as_u64_pair();
         let settings = BoardSettings { session_timeout, seed: [seed.0, seed.1] };
@@ -46,18 +47,18 @@ impl Presence {
             Election::Zookeeper => {
                 let contender = Contender::start(url, info, settings, CONTEST);
                 let (end, ended) = oneshot::channel();
-                let competing = tokio::spawn(compete(contender, orders.clone(), ended));
+                let competing = tokio::spawn(compete(contender, membership.clone(), ended));
                 Self::Competing { end, competing }
             }
         }
     }
 
-    /// This master leads, or does no more.
+    /// Publishes whether this master is the leader.
     pub(crate) fn leads(&self, leads: bool) {
         match self {
             Self::Announced(board) if leads => board.lead(),
             Self::Announced(board) => board.follow(),
-            // The log tells the contender itself.
+            // The contender watches the raft state directly.
             Self::Competing { .. } => {}
         }
     }
@@ -68,19 +69,23 @@ impl Presence {
             Self::Announced(board) => board.close().await,
             Self::Competing { end, competing } => {
                 drop(end);
-                // It has nothing to say.
+                // The task has no result.
                 let _ = competing.await;
             }
         }
     }
 }
 
-/// Tells the contender how the log stands, and the log when it is its turn.
-async fn compete(mut contender: Contender, orders: Orders, mut ended: oneshot::Receiver<()>) {
-    let mut standing = orders.standing();
+/// Forwards the raft state to the contender, and campaigns when it is this master's turn.
+async fn compete(
+    mut contender: Contender,
+    membership: MembershipRequests,
+    mut ended: oneshot::Receiver<()>,
+) {
+    let mut standing = membership.standing();
     contender.raft(view(*standing.borrow_and_update()));
     loop {
-        // All are cancel-safe.
+        // All arms are cancel-safe.
         tokio::select! {
             _ = &mut ended => break,
             changed = standing.changed() => match changed {
@@ -89,10 +94,10 @@ async fn compete(mut contender: Contender, orders: Orders, mut ended: oneshot::R
                 Err(_) => break,
             },
             () = contender.turn() => {
-                // First, so that a campaign that is lost before anybody looks is known for one.
+                // Report the campaign first: it may be lost before the watch shows it.
                 contender.raft(RaftView::Campaigning);
-                if let Err(error) = orders.campaign() {
-                    tracing::warn!(%error, "could not ask for votes");
+                if let Err(error) = membership.campaign() {
+                    tracing::warn!(%error, "could not start an election");
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! What an operator sets of who may talk to the master.
+//! Authentication and authorization flags.
 
 use std::path::PathBuf;
 
@@ -10,70 +10,68 @@ use mezzo_proto::v1;
 
 use crate::api::{endpoint, under};
 
-/// Why the flags about callers cannot be meant.
+/// Error in the authentication flags or the files they name.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AccessError {
     #[error(transparent)]
     Identity(#[from] IdentityError),
     #[error(transparent)]
     Credentials(#[from] SecretFileError),
-    #[error(
-        "a master that is to be encrypted needs a certificate: give --tls-cert and --tls-key with --tls-ca"
-    )]
+    #[error("a master with --tls-ca needs a certificate: give --tls-cert and --tls-key")]
     NoCertificate,
     #[error(
-        "--allow-plaintext is for clusters that change to encrypted connections: give --tls-ca, --tls-cert and --tls-key, too"
+        "--allow-plaintext is only for migrating to TLS: also give --tls-ca, --tls-cert and \
+         --tls-key"
     )]
     NothingEncrypted,
-    #[error(
-        "--authenticate-... needs --credentials, --jwt-keys or --tls-ca, by which callers are known"
-    )]
+    #[error("--authenticate-... needs --credentials, --jwt-keys or --tls-ca")]
     NobodyKnown,
     #[error(
-        "masters show each other a --credential or a certificate, not a token, which ends one day: leave --token and \
-         MEZZO_TOKEN out"
+        "masters cannot authenticate with a token, because tokens expire: remove --token and \
+         MEZZO_TOKEN, and use --credential or a certificate"
     )]
     Token,
     #[error(
-        "several masters that know their callers must know each other, too: give --credential with one of --credentials, or \
-         a certificate, for the same principal at each master"
+        "with authentication enabled, masters must authenticate to each other: give each master \
+         a certificate, or a --credential listed in --credentials, for the same principal"
     )]
     NotIntroduced,
 }
 
-/// Flags of `mezzo master` about its callers.
+/// Authentication and authorization flags of `mezzo master`.
 #[derive(Debug, Clone, Default, clap::Args)]
+#[command(next_help_heading = "Security")]
 pub struct AccessFlags {
-    /// Whom this master knows: a file with principals and secrets, as Mesos has it, where `mezzo hash-secret` may have
-    /// hashed the secrets. Whoever shows a certificate of --tls-ca is known as well. With either, all callers have to
-    /// prove who they are, but where a flag below says otherwise.
+    /// File with the accepted principals and secrets, in the Mesos format. Secrets may be hashed with `mezzo
+    /// hash-secret`. Certificates signed by --tls-ca are accepted too. With either flag, all callers must
+    /// authenticate unless an --authenticate-... flag is false.
     #[arg(long, value_name = "FILE")]
     pub credentials: Option<PathBuf>,
 
-    /// Whose tokens this master believes: the keys of those who issue them, as a JWK set. A token is a JWT, signed by HS256,
-    /// RS256 or ES256, whose `sub` is the principal; it is shown as `Authorization: Bearer`.
+    /// File with the keys of trusted token issuers, as a JWK set. Callers send a JWT as `Authorization:
+    /// Bearer`, signed with HS256, RS256 or ES256; its `sub` claim is the principal.
     #[arg(long, alias = "jwt_keys", value_name = "FILE")]
     pub jwt_keys: Option<PathBuf>,
 
-    /// What callers may do, by their principals: access control lists as Mesos has them, as JSON, as the path of a file, or as
-    /// unix:///SOCKET of an authorizer that knows them. Without them whoever is let in may do everything.
+    /// Access control lists in the Mesos format: JSON, a file path, or unix:///SOCKET of an authorizer. Without
+    /// ACLs, every admitted caller may do everything.
     #[arg(long, value_name = "JSON", value_parser = acls_flag)]
     pub acls: Option<AclsFlag>,
 
-    /// While a cluster changes to encrypted connections: also accept callers, and talk to masters, that do not encrypt yet. Without
-    /// --credentials and --jwt-keys callers need no certificate, either.
+    /// Also allow unencrypted connections with callers and masters, while the cluster migrates to TLS. Without
+    /// --credentials or --jwt-keys, this also makes client certificates optional.
     #[arg(long)]
     pub allow_plaintext: bool,
 
-    /// Whether those who only read have to prove who they are [default: if callers can be known]
+    /// Require authentication for read-only endpoints [default: true if authentication is configured]
     #[arg(long, alias = "authenticate_http_readonly", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub authenticate_http_readonly: Option<bool>,
 
-    /// Whether operators have to [default: if callers can be known]
+    /// Require authentication for the operator API [default: true if authentication is configured]
     #[arg(long, alias = "authenticate_http_readwrite", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub authenticate_http_readwrite: Option<bool>,
 
-    /// Whether frameworks have to [default: if callers can be known]
+    /// Require frameworks to authenticate [default: true if authentication is configured]
     #[arg(
         long,
         aliases = ["authenticate_http_frameworks", "authenticate-frameworks", "authenticate_frameworks"],
@@ -84,29 +82,29 @@ pub struct AccessFlags {
     )]
     pub authenticate_http_frameworks: Option<bool>,
 
-    /// Whether agents have to [default: if callers can be known]
+    /// Require agents to authenticate [default: true if authentication is configured]
     #[arg(long, alias = "authenticate_agents", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub authenticate_agents: Option<bool>,
 }
 
-/// Whom a master lets in, and what it says of itself.
+/// The master's authenticator, TLS acceptor and own identity.
 #[derive(Debug, Default)]
 pub(crate) struct Access {
-    pub(crate) doors: Option<Authenticator>,
+    pub(crate) authenticator: Option<Authenticator>,
     pub(crate) acceptor: Option<Acceptor>,
     pub(crate) identity: Identity,
 }
 
 impl AccessFlags {
-    /// Whether nobody can change anything without proving who it is.
+    /// Returns whether every request that changes state requires authentication.
     pub(crate) fn is_closed(&self, own: &IdentityFlags) -> bool {
         let Closed { readonly: _, readwrite, frameworks, agents, masters } = Closed::of(self);
         let can_know = self.can_know() || own.tls_ca.is_some();
         can_know && readwrite && frameworks && agents && masters
     }
 
-    /// Returns whether callers have to prove who they are if no flag says otherwise. While certificates are introduced, not all callers
-    /// have one.
+    /// Returns whether authentication is required by default. During a migration to TLS, some callers have no
+    /// certificate yet.
     fn asks_for_proof(&self) -> bool {
         self.can_know() || !self.allow_plaintext
     }
@@ -115,7 +113,8 @@ impl AccessFlags {
         self.credentials.is_some() || self.jwt_keys.is_some()
     }
 
-    /// `own` are the files by which this master is known itself; `has_peers`: there are other masters, or will be.
+    /// Validates the flags and loads their files. `own` is this master's identity; `has_peers` is true if the
+    /// cluster has or will have other masters.
     pub(crate) fn access(
         &self,
         own: &IdentityFlags,
@@ -146,8 +145,8 @@ impl AccessFlags {
         }
         let known = Known::read(self.credentials.as_deref(), self.jwt_keys.as_deref())?;
         let closed = Closed::of(self);
-        let doors = Authenticator::new(known, principal, move |path| closed.realm(path));
-        Ok(Access { doors: Some(doors), acceptor, identity })
+        let authenticator = Authenticator::new(known, principal, move |path| closed.realm(path));
+        Ok(Access { authenticator: Some(authenticator), acceptor, identity })
     }
 
     /// Every flag that is set.
@@ -170,7 +169,7 @@ impl AccessFlags {
     }
 }
 
-/// Which parts of the port are closed, by Mesos' realms and one for agents.
+/// Realms that require authentication: those of Mesos, plus agents and masters.
 #[derive(Debug, Clone, Copy)]
 struct Closed {
     readonly: bool,
@@ -192,7 +191,7 @@ impl Closed {
         }
     }
 
-    /// What is not known here is for those who may change something.
+    /// Returns the realm of a path. Unknown paths belong to the read-write realm.
     fn realm(self, path: &str) -> Realm {
         if path == HEALTH_CHECK {
             return Realm::Open;
@@ -203,7 +202,7 @@ impl Closed {
             .map(|(service, _)| service);
         let (name, is_closed) = match service {
             Some("mezzo.replicated_log.v1.ReplicatedLog") if self.masters => return Realm::Peers,
-            // As in an open cluster: `local_callers` looks at them.
+            // `local_callers` checks these requests, as in a cluster without authentication.
             Some("mezzo.replicated_log.v1.ReplicatedLog") => return Realm::Open,
             Some("mezzo.internal.v1.AgentLink") => ("mezzo-master-agent", self.agents),
             Some("mezzo.v1.scheduler.Scheduler") => ("mesos-master-scheduler", self.frameworks),
@@ -269,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn acls_are_given_as_mesos_takes_them() {
+    fn accepts_acls_as_json_or_file() {
         let json = r#"{"permissive":false}"#;
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(file.path(), json).expect("written");
@@ -281,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_master_is_closed_when_nobody_unknown_changes_anything() {
+    fn master_is_closed_only_if_all_writes_need_authentication() {
         let nothing = IdentityFlags::default();
         let closed = |arguments: &[&str]| flags(arguments).is_closed(&nothing);
         assert!(!closed(&[]));
@@ -303,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_meant_is_refused() {
+    fn rejects_inconsistent_flags() {
         let nothing = IdentityFlags::default();
         let refused = |arguments: &[&str], has_peers| {
             let access = flags(arguments).access(&nothing, has_peers);
@@ -311,7 +310,7 @@ mod tests {
         };
         assert!(refused(&["--authenticate_agents"], false).contains("needs --credentials"));
         assert!(refused(&["--allow-plaintext"], false).contains("give --tls-ca"));
-        assert!(refused(&["--credentials=f"], true).contains("must know each other"));
+        assert!(refused(&["--credentials=f"], true).contains("must authenticate to each other"));
         assert!(refused(&["--credentials=/none"], false).contains("cannot read"));
         assert!(flags(&["--authenticate_agents=false"]).access(&nothing, true).is_ok());
     }

@@ -1,4 +1,4 @@
-//! What an operator sets of how offers are made.
+//! Allocator flags.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,40 +7,42 @@ use mezzo_master_allocator::{AllocatorConfig, Sorter};
 use mezzo_proto::v1;
 use mezzo_types::{Quantities, Resources, format_duration};
 
-/// Who among siblings is offered resources first.
+/// Order in which sibling roles or frameworks get offers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
-pub enum Order {
-    /// Whoever has the smallest dominant share over its weight.
+pub enum SortOrder {
+    /// Smallest weighted dominant share first.
     #[default]
     Drf,
-    /// Whoever chance names, each as often as its weight says.
+    /// Random order, in proportion to the weights.
     Random,
-    /// Whoever has the greatest weight, always.
+    /// Highest weight first.
     Priority,
 }
 
-impl From<Order> for Sorter {
-    fn from(order: Order) -> Self {
+impl From<SortOrder> for Sorter {
+    fn from(order: SortOrder) -> Self {
         match order {
-            Order::Drf => Sorter::Fair,
-            Order::Random => Sorter::Random,
-            Order::Priority => Sorter::Priority,
+            SortOrder::Drf => Sorter::Fair,
+            SortOrder::Random => Sorter::Random,
+            SortOrder::Priority => Sorter::Priority,
         }
     }
 }
 
 /// Flags of `mezzo master` about the allocator.
 #[derive(Debug, Clone, clap::Args)]
+#[command(next_help_heading = "Allocation")]
 pub struct AllocationFlags {
-    /// Which role is offered resources first, among those of one parent.
-    #[arg(long, alias = "role_sorter", value_enum, default_value_t = Order::Drf)]
-    pub role_sorter: Order,
+    /// Order in which sibling roles get offers.
+    #[arg(long, alias = "role_sorter", value_enum, default_value_t = SortOrder::Drf)]
+    pub role_sorter: SortOrder,
 
-    /// Which framework of a role is offered resources first. Frameworks have no weights: by priority is by share.
-    #[arg(long, alias = "framework_sorter", value_enum, default_value_t = Order::Drf)]
-    pub framework_sorter: Order,
+    /// Order in which the frameworks of a role get offers. Frameworks have no weights, so priority behaves like
+    /// drf.
+    #[arg(long, alias = "framework_sorter", value_enum, default_value_t = SortOrder::Drf)]
+    pub framework_sorter: SortOrder,
 
-    /// Resources that do not count for shares, such as gpus.
+    /// Resources to exclude from fair sharing, such as gpus.
     #[arg(
         long,
         alias = "fair_sharing_excluded_resource_names",
@@ -49,7 +51,8 @@ pub struct AllocationFlags {
     )]
     pub fair_sharing_excluded_resource_names: Vec<String>,
 
-    /// An offer holds one of these alternatives at least; a framework may say otherwise for its roles.
+    /// Minimum size of an offer, as alternatives of which one must be met. A framework can override it for its
+    /// roles.
     #[arg(long, alias = "min_allocatable_resources", value_name = "RESOURCES|…", default_value = "cpus:0.01|mem:32", value_parser = alternatives)]
     pub min_allocatable_resources: Alternatives,
 
@@ -57,17 +60,18 @@ pub struct AllocationFlags {
     #[arg(long, alias = "filter_gpu_resources", num_args = 0..=1, default_value_t = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     pub filter_gpu_resources: bool,
 
-    /// The first event after a quiet time is answered at once; what follows waits so long for its neighbours.
+    /// Time over which events are batched into one allocation. The first event after an idle period is handled
+    /// immediately.
     #[arg(long, alias = "allocation_interval", default_value = "5ms", value_parser = crate::flags::duration)]
     pub allocation_interval: Duration,
 
-    /// A framework whose offers must have a minimum of its own waits so long for one; then an agent is kept for it until so
-    /// much is free there. 0secs: never.
+    /// Time that a framework with its own minimum offer size waits before an agent is held back for it until
+    /// enough is free. 0secs disables this.
     #[arg(long, alias = "hold_back", default_value = "30secs", value_parser = crate::flags::duration)]
     pub hold_back: Duration,
 }
 
-/// Amounts of which one suffices.
+/// Alternative minimum sizes of an offer.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Alternatives(Vec<Quantities>);
 
@@ -87,11 +91,11 @@ impl AllocationFlags {
         }
     }
 
-    /// As GET_FLAGS tells them.
+    /// Returns the flags for GET_FLAGS.
     pub(crate) fn told(&self) -> Vec<v1::Flag> {
         let alternatives = self.min_allocatable_resources.0.iter();
         let alternatives = alternatives.map(|least| least.to_string().replace("; ", ";"));
-        let order = |order: Order| format!("{order:?}").to_lowercase();
+        let order = |order: SortOrder| format!("{order:?}").to_lowercase();
         let all = [
             ("role_sorter", order(self.role_sorter)),
             ("framework_sorter", order(self.framework_sorter)),
@@ -115,7 +119,7 @@ fn alternatives(text: &str) -> Result<Alternatives, String> {
         let resources = Resources::parse(part, "*").map_err(|error| error.to_string())?;
         let amounts = resources.quantities();
         if amounts.is_empty() {
-            return Err(format!("`{part}` has no amount of anything, such as cpus:0.01"));
+            return Err(format!("`{part}` has no scalar resource, such as cpus:0.01"));
         }
         Ok(amounts)
     };
@@ -130,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_least_of_an_offer_is_read_as_mesos_does() {
+    fn parses_min_allocatable_resources_like_mesos() {
         let read = alternatives("cpus:0.01|mem:32;disk:1").expect("valid");
         let texts = Vec::from_iter(read.0.iter().map(ToString::to_string));
         assert_eq!(texts, ["cpus:0.01", "disk:1; mem:32"]);

@@ -1,4 +1,4 @@
-//! What frameworks did, and were not let do: lines of the audit log beside those of operators.
+//! Audit log entries for the allowed and denied actions of frameworks.
 
 use std::collections::HashMap;
 
@@ -10,10 +10,10 @@ use mezzo_proto::v1::scheduler::{Call, Event};
 use mezzo_proto::v1::{FrameworkInfo, TaskInfo};
 use prost::Message as _;
 
-/// Sees all that the core is told and says.
+/// Observes the core's inputs and effects.
 #[derive(Debug, Default)]
 pub(crate) struct Audit {
-    /// Those who are not answered yet.
+    /// Subscriptions that have no response yet.
     subscribing: HashMap<StreamId, Audited>,
 }
 
@@ -21,7 +21,7 @@ impl Audit {
     pub(crate) fn input(&mut self, input: &Input) {
         match input {
             Input::Subscribe { stream, call, principal } => {
-                // Who need not prove who it is is who it says, also to the lists.
+                // Without authentication the claimed principal is used, for the ACLs as well.
                 let info = call.subscribe.as_ref().map(|subscribe| &subscribe.framework_info);
                 let claimed = info.and_then(|info| info.principal.as_deref());
                 let principal = principal.as_deref().or(claimed);
@@ -35,7 +35,7 @@ impl Audit {
     pub(crate) fn effect(&mut self, effect: &Effect) {
         match effect {
             Effect::Event { stream, event, .. } => self.answered(*stream, event),
-            // There may be tens of thousands in a second.
+            // Launches are logged at debug level, because there may be tens of thousands per second.
             Effect::Agent { message, .. } if tracing::enabled!(target: "mezzo::audit", tracing::Level::DEBUG) =>
             {
                 launched(message);
@@ -44,7 +44,7 @@ impl Audit {
         }
     }
 
-    /// The first event of a stream tells what became of the subscription.
+    /// Logs the outcome of a subscription, which the first event of its stream shows.
     fn answered(&mut self, stream: StreamId, event: &Event) {
         if self.subscribing.is_empty() {
             return;
@@ -55,7 +55,7 @@ impl Audit {
     }
 }
 
-/// What the core decided of something that a framework wanted.
+/// Logs the core's decision on a framework's request.
 pub(crate) fn note(decision: Decision) {
     let Decision { principal, order, outcome } = decision;
     Audited::by(principal.as_deref(), order).ended(&outcome);

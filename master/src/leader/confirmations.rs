@@ -1,24 +1,23 @@
-//! Readers that wait until what they saw is certain: committed, and seen while this master led.
+//! Linearizable reads (raft's ReadIndex), without relying on clocks.
 //!
-//! What readers see runs ahead of the log. Whoever shows it waits until everything that was promised before is
-//! committed, and until a majority has said, after it was seen, that this master leads. That makes reads linearizable
-//! without any trust in clocks.
+//! The view contains uncommitted changes. So before a reader responds, it waits until those changes are
+//! committed, and until a quorum has confirmed, after the read, that this master is still the leader.
 
 use std::collections::VecDeque;
 
 use mezzo_types::Position;
 use tokio::sync::oneshot;
 
-/// Rounds that a majority may be asked about at a time. The log takes a limited number of questions; readers that ask
-/// meanwhile share the next round.
+/// Maximum number of concurrent confirmation rounds, because the log limits pending reads. Further readers
+/// share the next round.
 const ROUNDS_MAX: usize = 1024;
 
-/// Those that wait.
+/// Readers that wait for confirmation.
 #[derive(Debug, Default)]
 pub(crate) struct Confirmations {
-    /// Asked since the last round.
+    /// Readers that arrived since the last round began.
     asked: Vec<oneshot::Sender<()>>,
-    /// Rounds that a majority has been asked about, oldest first.
+    /// Rounds in progress, oldest first.
     rounds: VecDeque<Round>,
     next_token: u64,
     promised: Position,
@@ -28,24 +27,24 @@ pub(crate) struct Confirmations {
 #[derive(Debug)]
 struct Round {
     token: u64,
-    /// What was promised when it began.
+    /// Last position that was visible when the round began.
     promised: Position,
     confirmed: bool,
     readers: Vec<oneshot::Sender<()>>,
 }
 
 impl Confirmations {
-    /// Somebody has seen the state as it is now.
+    /// Registers a reader that has just read the view.
     pub(crate) fn ask(&mut self, reader: oneshot::Sender<()>) {
         self.asked.push(reader);
     }
 
-    /// What is decided up to there is visible, and not certain yet.
+    /// Records that changes up to `position` are visible but not yet committed.
     pub(crate) fn promised(&mut self, position: Position) {
         self.promised = position;
     }
 
-    /// One question for all who asked since the last one; to be put to a majority.
+    /// Starts a round for all new readers. Returns the token to send to the quorum.
     pub(crate) fn next_round(&mut self) -> Option<u64> {
         if self.asked.is_empty() || self.rounds.len() >= ROUNDS_MAX {
             return None;
@@ -57,7 +56,7 @@ impl Confirmations {
         Some(token)
     }
 
-    /// A majority has said so, and in doing so confirmed what was asked before.
+    /// Records the quorum's confirmation of a round, which also confirms earlier rounds.
     pub(crate) fn confirmed(&mut self, token: u64) {
         for round in self.rounds.iter_mut().take_while(|round| round.token <= token) {
             round.confirmed = true;
@@ -74,7 +73,7 @@ impl Confirmations {
         let certain = |round: &Round| round.confirmed && round.promised <= self.committed;
         while self.rounds.front().is_some_and(certain) {
             for reader in self.rounds.pop_front().into_iter().flat_map(|round| round.readers) {
-                // It may have hung up.
+                // The reader may have disconnected.
                 reader.send(()).ok();
             }
         }
@@ -86,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reader_waits_for_the_majority_and_for_what_it_saw() {
+    fn reader_waits_for_quorum_and_commit() {
         let mut confirmations = Confirmations::default();
         let ask = |confirmations: &mut Confirmations| {
             let (reader, waiting) = oneshot::channel();

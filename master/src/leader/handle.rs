@@ -1,4 +1,4 @@
-//! How connections talk to the leader's loop: cheap to clone, channels stay inside.
+//! The handle through which connections talk to the leader loop. It hides the channels and is cheap to clone.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -16,15 +16,15 @@ use crate::api::stream_names::StreamNames;
 use crate::leader::inbox::Inbox;
 use crate::leader::queue::{self, QueueLimits, queue};
 
-/// Events that may wait for one framework; a slower one is disconnected with a reason. The answers to RECONCILE, one for each of up to
-/// 100,000 tasks, are made at once.
+/// Limits of a framework's event queue; a slower framework is disconnected with an error. RECONCILE can queue
+/// 100,000 updates at once.
 pub(crate) const STREAM_QUEUE: QueueLimits = QueueLimits { messages: 131_072, bytes: 128 << 20 };
-/// Messages that may wait for one agent: all tasks that one ACCEPT may launch there, several times.
+/// Limits of an agent's message queue: several times the tasks that one ACCEPT can launch there.
 pub(crate) const LINK_QUEUE: QueueLimits = QueueLimits { messages: 65_536, bytes: 64 << 20 };
-/// Inputs of a kind that may wait for the loop: callers beyond that wait in turn, on their own connection.
+/// Capacity of each input channel. When a channel is full, senders wait.
 pub(crate) const INPUT_QUEUE: usize = 4096;
 
-/// What the loop takes beside the core's inputs: the other ends of channels.
+/// A message to the leader loop: an input for the core, a reply channel, or both.
 #[derive(Debug)]
 pub(crate) enum Message {
     Input(Input),
@@ -42,26 +42,26 @@ pub(crate) enum Message {
         answer: oneshot::Sender<Result<Answer, Refusal>>,
         input: Input,
     },
-    /// Answered once what is visible now is committed, and was visible while this master led.
+    /// Answered once the visible state is committed and the leadership is confirmed.
     Confirm(oneshot::Sender<()>),
 }
 
-/// The loop is gone: the process is on its way out, or another master leads.
+/// The leader loop has ended, because the process is stopping or lost the leadership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("this master does not lead any more; ask again")]
+#[error("this master is no longer the leader; try again")]
 pub struct Gone;
 
-/// A request on its way through the loop.
+/// A queued request whose response can be awaited.
 #[derive(Debug)]
-pub(crate) struct Begun(oneshot::Receiver<Result<Answer, Refusal>>);
+pub(crate) struct PendingRequest(oneshot::Receiver<Result<Answer, Refusal>>);
 
-impl Begun {
+impl PendingRequest {
     pub(crate) async fn answer(self) -> Result<Result<Answer, Refusal>, Gone> {
         self.0.await.map_err(|_| Gone)
     }
 }
 
-/// Sees how much waits for the loop, and does not keep it alive.
+/// Reports the lengths of the input queues without keeping the loop alive.
 #[derive(Debug, Clone)]
 pub(crate) struct Queues {
     calls: mpsc::WeakSender<Message>,
@@ -70,12 +70,12 @@ pub(crate) struct Queues {
 }
 
 impl Queues {
-    /// What frameworks and operators want.
+    /// Returns the number of queued messages from frameworks and operators.
     pub(crate) fn calls(&self) -> usize {
         waiting(&self.calls) + self.in_turn.load(Ordering::Relaxed)
     }
 
-    /// What agents say.
+    /// Returns the number of queued messages from agents.
     pub(crate) fn agents(&self) -> usize {
         waiting(&self.agents)
     }
@@ -85,7 +85,7 @@ fn waiting(queue: &mpsc::WeakSender<Message>) -> usize {
     queue.upgrade().map_or(0, |queue| queue.max_capacity() - queue.capacity())
 }
 
-/// A way to the leader's loop.
+/// Sends messages to the leader loop.
 #[derive(Debug, Clone)]
 pub(crate) struct Handle {
     calls: mpsc::Sender<Message>,
@@ -106,7 +106,7 @@ impl Handle {
         (Self { calls, agents, in_turn, next_id, names: StreamNames::default() }, inbox)
     }
 
-    /// What waits for the loop, for those who only look.
+    /// Returns an observer of the input queues, for metrics.
     pub(crate) fn queues(&self) -> Queues {
         Queues {
             calls: self.calls.downgrade(),
@@ -142,7 +142,7 @@ impl Handle {
         call: Call,
         task_infos: Vec<Bytes>,
     ) -> Result<Result<Answer, Refusal>, Gone> {
-        // A name that is not known is not the framework's: the core must see "some other stream".
+        // An unknown name maps to an id that matches no stream, so the core reports a wrong stream id.
         let stream = match name.map(|name| self.names.find(name, principal)).transpose() {
             Ok(stream) => stream,
             Err(refusal) => return Ok(Err(refusal)),
@@ -160,18 +160,18 @@ impl Handle {
         self.begin_call(stream, call, task_infos).await?.answer().await
     }
 
-    /// Puts a call in its place among all others; what becomes of it can be awaited while the next is read.
+    /// Queues a call without waiting for its result, so that calls can be pipelined.
     pub(crate) async fn begin_call(
         &self,
         stream: Option<StreamId>,
         call: Call,
         task_infos: Vec<Bytes>,
-    ) -> Result<Begun, Gone> {
+    ) -> Result<PendingRequest, Gone> {
         self.begin(|request| Input::Call { request, stream, call: Box::new(call), task_infos })
             .await
     }
 
-    /// An operator ends a task.
+    /// Kills a task for an operator.
     pub(crate) async fn kill_task(
         &self,
         principal: Option<String>,
@@ -183,7 +183,7 @@ impl Handle {
         self.request(kill).await
     }
 
-    /// An operator removes a framework.
+    /// Removes a framework for an operator.
     pub(crate) async fn teardown(
         &self,
         principal: Option<String>,
@@ -192,7 +192,7 @@ impl Handle {
         self.request(|request| Input::Teardown { request, principal, framework }).await
     }
 
-    /// An operator says that an agent never comes back.
+    /// Marks an agent as permanently gone.
     pub(crate) async fn mark_agent_gone(
         &self,
         agent: AgentId,
@@ -200,7 +200,7 @@ impl Handle {
         self.request(|request| Input::MarkAgentGone { request, agent }).await
     }
 
-    /// An operator has resources of an agent reserved, made a volume, and so on.
+    /// Applies an operator's operation, such as RESERVE or CREATE, to an agent's resources.
     pub(crate) async fn operate(
         &self,
         agent: AgentId,
@@ -211,7 +211,7 @@ impl Handle {
         self.request(|request| Input::Operate { request, agent, operation, principal }).await
     }
 
-    /// An operator decides something about roles, machines or agents.
+    /// Executes an operator command for roles, machines, agents or masters.
     pub(crate) async fn order(
         &self,
         order: OperatorCommand,
@@ -219,12 +219,13 @@ impl Handle {
         self.request(|request| Input::Command { request, command: Box::new(order) }).await
     }
 
-    /// Why a framework, a role or an agent is offered what it is.
+    /// Explains the offer decisions for a framework, role or agent.
     pub(crate) async fn explain(&self, subject: Subject) -> Result<Result<Answer, Refusal>, Gone> {
         self.request(|request| Input::Explain { request, subject }).await
     }
 
-    /// Waits until what readers see at this moment is certain. Nothing may be shown of it before.
+    /// Waits until the visible state is committed and the leadership is confirmed. Call this after a read and
+    /// before responding.
     pub(crate) async fn confirm(&self) -> Result<(), Gone> {
         let (answer, confirmed) = oneshot::channel();
         self.calls.send(Message::Confirm(answer)).await.map_err(|_| Gone)?;
@@ -243,12 +244,12 @@ impl Handle {
         self.begin(input).await?.answer().await
     }
 
-    async fn begin(&self, input: impl FnOnce(RequestId) -> Input) -> Result<Begun, Gone> {
+    async fn begin(&self, input: impl FnOnce(RequestId) -> Input) -> Result<PendingRequest, Gone> {
         let request = RequestId(self.id());
         let (answer, receiver) = oneshot::channel();
         let message = Message::Request { request, answer, input: input(request) };
         self.calls.send(message).await.map_err(|_| Gone)?;
-        Ok(Begun(receiver))
+        Ok(PendingRequest(receiver))
     }
 
     /// Opens the link of an agent with this principal, if that is known. Messages for the agent come on the receiver until it
@@ -262,11 +263,11 @@ impl Handle {
         Ok(Link { messages: receiver, sender })
     }
 
-    /// Tells the loop from a destructor, which cannot wait for room in the queue itself.
+    /// Sends an input from a spawned task. For destructors, which cannot wait for channel capacity.
     fn tell_later(inbox: &mpsc::Sender<Message>, input: Input) {
         let inbox = inbox.clone();
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            // The loop may be gone, which is an end, too.
+            // If the loop has ended, there is nothing left to close.
             runtime.spawn(async move { inbox.send(Message::Input(input)).await.ok() });
         }
     }
@@ -296,11 +297,11 @@ pub(crate) struct Link {
     pub(crate) sender: LinkSender,
 }
 
-/// The way of an agent's messages to the loop; dropping it ends the link.
+/// Sends an agent's messages to the loop. Dropping it closes the link.
 #[derive(Debug)]
 pub(crate) struct LinkSender {
     link: LinkId,
-    /// Who sends, if that is known.
+    /// The agent's principal, if it authenticated.
     principal: Option<Arc<str>>,
     handle: Handle,
 }

@@ -1,7 +1,7 @@
 //! Messages that wait for the leader's loop.
 //!
 //! Messages of agents have a channel of their own: ten thousand agents that register at once must not hold up the frameworks,
-//! whose acknowledgements they wait for. Frameworks and operators take turns, see [`Turns`].
+//! whose acknowledgements they wait for. Frameworks and operators take turns, see [`FairQueue`].
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,8 +11,8 @@ use std::time::Duration;
 use mezzo_master_core::{Input, StreamId};
 use tokio::sync::mpsc;
 
+use crate::leader::fair_queue::FairQueue;
 use crate::leader::handle::Message;
-use crate::leader::turns::Turns;
 
 /// Sender of messages that share a queue.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -31,8 +31,8 @@ pub(crate) struct Inbox {
     agents: mpsc::Receiver<Message>,
     agents_next: bool,
     /// Callers wait for the answer to each message, so this is bounded by their number.
-    turns: Turns<Caller, Message>,
-    /// Number of messages in `turns`, for the metrics.
+    fair_queue: FairQueue<Caller, Message>,
+    /// Number of messages in `fair_queue`, for the metrics.
     in_turn: Arc<AtomicUsize>,
     /// Callers of the open streams.
     streams: HashMap<StreamId, Caller>,
@@ -46,17 +46,17 @@ impl Inbox {
         agents: mpsc::Receiver<Message>,
         in_turn: Arc<AtomicUsize>,
     ) -> Self {
-        let (turns, streams) = (Turns::default(), HashMap::new());
-        Self { calls, agents, agents_next: false, turns, in_turn, streams, last: None }
+        let (fair_queue, streams) = (FairQueue::default(), HashMap::new());
+        Self { calls, agents, agents_next: false, fair_queue, in_turn, streams, last: None }
     }
 
-    /// Returns the next message, alternately of an agent and of another sender, or `None` when there are no more handles.
-    /// Cancel-safe.
+    /// Returns the next message, alternating between agents and other senders, or `None` once all handles are
+    /// dropped. Cancel-safe.
     pub(crate) async fn recv(&mut self) -> Option<Message> {
         if let Some(message) = self.try_recv() {
             return Some(message);
         }
-        // A channel ends with the last handle, and so do both.
+        // Both channels close together, with the last handle.
         tokio::select! {
             message = self.calls.recv() => {
                 self.file(message?);
@@ -69,7 +69,7 @@ impl Inbox {
         }
     }
 
-    /// Returns the next message that is here already.
+    /// Returns the next message without waiting.
     pub(crate) fn try_recv(&mut self) -> Option<Message> {
         while let Ok(message) = self.calls.try_recv() {
             self.file(message);
@@ -81,10 +81,10 @@ impl Inbox {
         }
     }
 
-    /// Notes how long the message took that was returned last.
+    /// Charges the processing time of the last message to its sender.
     pub(crate) fn charge(&mut self, took: Duration) {
         if let Some(caller) = self.last.take() {
-            self.turns.charge(caller, took);
+            self.fair_queue.charge(caller, took);
         }
     }
 
@@ -95,7 +95,7 @@ impl Inbox {
     }
 
     fn next_call(&mut self) -> Option<Message> {
-        let (caller, message) = self.turns.pop()?;
+        let (caller, message) = self.fair_queue.pop()?;
         self.in_turn.fetch_sub(1, Ordering::Relaxed);
         self.last = Some(caller);
         Some(message)
@@ -109,7 +109,7 @@ impl Inbox {
             _ => {}
         }
         self.in_turn.fetch_add(1, Ordering::Relaxed);
-        self.turns.push(caller, message);
+        self.fair_queue.push(caller, message);
     }
 
     fn caller_of(&self, message: &Message) -> Caller {

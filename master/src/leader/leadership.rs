@@ -1,4 +1,4 @@
-//! One term in the lead: everything that is made when it begins and dropped when it ends.
+//! One term as the leader: the state that is created after the election and dropped at its end.
 
 use std::sync::Arc;
 
@@ -14,141 +14,141 @@ use crate::access::agent_keys::AgentKeys;
 use crate::api::{self, Context, Readers};
 use crate::clock::Clock;
 use crate::cluster::membership;
-use crate::cluster::node_identity::Seat;
+use crate::cluster::node_identity::NodeIdentity;
 use crate::cluster::versions;
-use crate::cluster::zookeeper::Presence;
+use crate::cluster::zookeeper::ZooKeeperRegistration;
 use crate::flags::Flags;
 use crate::leader::Leader;
 use crate::leader::handle::Handle;
 use crate::master::MasterError;
 use crate::metrics::{self, Meters};
-use crate::registry::replica::{Member, Notice, ReplicatedLog};
+use crate::registry::replica::{Notice, Replica, ReplicatedLog};
 use crate::registry::standby::Standby;
 use crate::server::Role;
 use crate::view::MasterFacts;
 
-/// What is the same in every term.
+/// State that all terms share.
 #[derive(Debug)]
-pub(crate) struct Setting {
+pub(crate) struct SharedState {
     pub(crate) flags: Flags,
     pub(crate) clock: Clock,
-    pub(crate) seat: Seat,
-    /// Of this process.
+    pub(crate) node: NodeIdentity,
+    /// Start time of this process, in seconds since 1970.
     pub(crate) start_time: f64,
-    /// What others may read while this master follows.
+    /// Source of stale reads while this master is a follower.
     pub(crate) copy: watch::Sender<Readers>,
     pub(crate) limits: Limits,
     pub(crate) budget: Budget,
-    pub(crate) gate: ConnectionLimiter,
-    /// Where tools of Mesos look for the leader, if there is such a place.
-    pub(crate) presence: Option<Presence>,
-    /// How long the store's syncs take.
+    pub(crate) limiter: ConnectionLimiter,
+    /// Registration in ZooKeeper, with `--zk`.
+    pub(crate) zookeeper: Option<ZooKeeperRegistration>,
+    /// Duration of the store's syncs.
     pub(crate) syncs: Timer,
-    /// How long it took to read the registry.
+    /// Time taken to load the registry.
     pub(crate) fetch: Timer,
-    /// What callers may do.
+    /// Access control lists.
     pub(crate) lists: Lists,
-    /// Of the API.
-    pub(crate) lasting: Routes,
+    /// API routes that do not depend on the term.
+    pub(crate) static_routes: Routes,
 }
 
-/// What answers and decides in one term. It serves once it [runs](Leadership::run).
+/// The loop, API and background tasks of one term. [`Leadership::run`] starts serving.
 pub(crate) struct Leadership {
     leader: Leader<ReplicatedLog>,
     notices: mpsc::Receiver<Notice>,
-    applying: JoinHandle<Result<Member, crate::registry::replica::MemberError>>,
+    applying: JoinHandle<Result<Replica, crate::registry::replica::ReplicaError>>,
     helpers: Vec<AbortOnDrop>,
     api: axum::Router,
 }
 
 impl Leadership {
-    /// Begins the term from what is committed.
+    /// Begins the term from the committed state.
     pub(crate) async fn begin(
-        setting: &Setting,
-        member: Member,
+        shared: &SharedState,
+        replica: Replica,
         standby: Standby,
         term: u64,
     ) -> Result<Self, MasterError> {
-        let Setting { flags, clock, seat, .. } = setting;
-        let info = master_info(flags, seat, &standby.rest().counters.cluster_id);
+        let SharedState { flags, clock, node, .. } = shared;
+        let info = master_info(flags, node, &standby.rest().counters.cluster_id);
         let (core, view, metrics) = standby.lead(term, info.clone());
 
         let (statistics, seen) = watch::channel(core.statistics());
-        metrics.show_timer("registrar/state_fetch_ms", &setting.fetch);
+        metrics.show_timer("registrar/state_fetch_ms", &shared.fetch);
         metrics::register(&metrics, seen.clone(), *clock);
-        metrics::register_store(&metrics, member.store().store(), &setting.syncs);
-        let orders = member.orders().clone();
-        metrics::register_registry(&metrics, member.store().clone());
-        metrics::register_log(&metrics, &orders);
+        metrics::register_store(&metrics, replica.store().store(), &shared.syncs);
+        let membership = replica.membership().clone();
+        metrics::register_registry(&metrics, replica.store().clone());
+        metrics::register_log(&metrics, &membership);
         let not_shared_fairly = flags.allocation.fair_sharing_excluded_resource_names.clone();
         metrics::register_view(&metrics, view.clone(), seen, not_shared_fairly);
         let (handle, inbox) = Handle::new();
         metrics::register_queues(&metrics, handle.queues());
         let meters = Meters::new(&metrics);
-        metrics::register_port(&metrics, setting.gate.clone());
+        metrics::register_port(&metrics, shared.limiter.clone());
         let told = Arc::new(flags.told());
         let elected_time = clock.now().unix_secs_f64();
-        let (masters, introducing) = (member.masters().clone(), handle.clone());
+        let (masters, introducing) = (replica.masters().clone(), handle.clone());
         let context = Context {
             handle: handle.clone(),
-            limits: setting.limits,
-            budget: setting.budget.clone(),
-            decisions: view.decisions().clone(),
+            limits: shared.limits,
+            budget: shared.budget.clone(),
+            settings: view.settings().clone(),
             readers: Readers::new(view.clone(), handle),
             metrics,
             masters: masters.clone(),
-            orders: orders.clone(),
+            membership: membership.clone(),
             agent_keys: AgentKeys::default(),
-            store: member.store().store().clone(),
+            store: replica.store().store().clone(),
             master_facts: Arc::new(MasterFacts {
                 version: api::MESOS_VERSION.to_owned(),
-                start_time: setting.start_time,
+                start_time: shared.start_time,
                 elected_time,
                 info: info.clone(),
                 cluster: flags.cluster.clone(),
                 flags: Arc::clone(&told),
             }),
             master_info: Arc::new(info),
-            start_time: setting.start_time,
+            start_time: shared.start_time,
             elected_time,
             flags: told,
         };
-        let api = api::router(context, setting.lasting.clone()).await;
+        let api = api::router(context, shared.static_routes.clone()).await;
         let helpers = vec![
             AbortOnDrop(tokio::spawn(view.clone().pass_on())),
             AbortOnDrop(tokio::spawn(versions::pass_on(masters.clone(), introducing))),
-            AbortOnDrop(tokio::spawn(membership::keep(masters, orders))),
+            AbortOnDrop(tokio::spawn(membership::keep(masters, membership))),
         ];
-        let (log, notices, applying) = member.lead();
+        let (log, notices, applying) = replica.lead();
         let leader = Leader::begin(core, *clock, log, view, statistics, inbox, meters)
             .map_err(MasterError::Leader)?
-            .judging_by(setting.lists.clone());
+            .with_acls(shared.lists.clone());
         Ok(Self { leader, notices, applying, helpers, api })
     }
 
-    /// Serves until the lead is lost or `stop` is asked for; gives the member back.
+    /// Serves until the leadership is lost or `stop` is set, then returns the replica.
     pub(crate) async fn run(
         self,
         role: &watch::Sender<Role>,
         heartbeat: Heartbeat,
         stop: watch::Receiver<bool>,
-    ) -> Result<Member, MasterError> {
+    ) -> Result<Replica, MasterError> {
         let Self { leader, notices, applying, helpers, api } = self;
-        // A task of its own: what polls this one may poll much else.
+        // Run the loop in its own task, because the calling task may poll many other futures.
         let leading = tokio::spawn(leader.run(notices, heartbeat, stop.clone()));
         role.send_replace(Role::Leading(api));
         let led = leading.await;
-        // Whoever asks from now on is told that nobody leads yet; streams have ended with the loop.
+        // New requests now find no leader. Open streams were closed with the loop.
         role.send_replace(Role::Following { leader: None });
         drop(helpers);
         match led {
-            // The process ends, and nothing is waited for.
+            // The process is stopping, so do not wait for the apply task.
             Ok(Ok(())) if *stop.borrow() => {
                 applying.abort();
                 Err(MasterError::Stopped)
             }
             Ok(Ok(())) => match applying.await {
-                Ok(member) => member.map_err(|error| MasterError::Leader(error.into())),
+                Ok(replica) => replica.map_err(|error| MasterError::Leader(error.into())),
                 Err(error) => Err(MasterError::Leader(error.into())),
             },
             Ok(Err(error)) => Err(MasterError::Leader(error)),
@@ -167,10 +167,10 @@ impl Drop for AbortOnDrop {
     }
 }
 
-/// What frameworks, and tools that look for the leader, are told of this master.
-pub(crate) fn master_info(flags: &Flags, seat: &Seat, cluster_id: &str) -> v1::MasterInfo {
+/// Builds the `MasterInfo` that frameworks and leader detectors see.
+pub(crate) fn master_info(flags: &Flags, node: &NodeIdentity, cluster_id: &str) -> v1::MasterInfo {
     use v1::master_info::capability::Type::{AgentDraining, AgentUpdate, QuotaV2};
-    let reached = seat.reached;
+    let reached = node.reached;
     // Mesos stores the IPv4 address as the bytes lie in memory: network order read little-endian.
     let ip = match reached.ip() {
         std::net::IpAddr::V4(ip) => u32::from_le_bytes(ip.octets()),
@@ -181,10 +181,10 @@ pub(crate) fn master_info(flags: &Flags, seat: &Seat, cluster_id: &str) -> v1::M
         ip,
         port: u32::from(reached.port()),
         pid: Some(format!("master@{reached}")),
-        hostname: Some(seat.hostname.clone()),
+        hostname: Some(node.hostname.clone()),
         version: Some(api::MESOS_VERSION.to_owned()),
         address: Some(v1::Address {
-            hostname: Some(seat.hostname.clone()),
+            hostname: Some(node.hostname.clone()),
             ip: Some(reached.ip().to_string()),
             port: i32::from(reached.port()),
         }),

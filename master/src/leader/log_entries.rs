@@ -1,8 +1,8 @@
-//! Commands on their way to the replicated log, packed into entries that the log takes.
+//! Batches the core's commands into entries that fit the replicated log.
 //!
-//! Every command of the core passes through here. Commands that arrive together become one entry, as long as it is not
-//! too large; a long list of tasks or operations is cut into several commands. A single record that is too large for
-//! the log is refused, which concerns the messages that depend on it and nothing else.
+//! Commands that arrive together share an entry, up to a size limit. A long list of tasks or operations is
+//! split into several commands. A single record that is too large is rejected, which affects only the messages
+//! that depend on it.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -19,20 +19,21 @@ use prost::Message;
 /// Size at which an entry takes no further command.
 const ENTRY_BYTES: usize = COMMAND_BYTES_MAX;
 
-/// Keys and lengths around one element of a list, and around a command.
+/// Upper bound on the protobuf tags and lengths around a list element or a command.
 const FRAME_BYTES: usize = 16;
 
 /// An entry has at most `ENTRY_BYTES`, or one command alone.
 const _: () = assert!(COMMAND_BYTES_MAX + 2 * FRAME_BYTES <= MAX_PAYLOAD_BYTES);
 
-/// Commands that may wait before no more input is taken, by number and by size.
+/// Limits on the number and size of waiting commands, at which the loop stops taking input.
 const WAITING_MAX: usize = 16_384;
 const WAITING_BYTES_MAX: usize = 32 << 20;
 
 /// A command that the log cannot take.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the request leads to a record of {bytes} bytes, and the replicated log takes {COMMAND_BYTES_MAX} at most"
+    "the request needs a record of {bytes} bytes, but the replicated log allows at most \
+     {COMMAND_BYTES_MAX}"
 )]
 pub(crate) struct TooLarge {
     bytes: usize,
@@ -67,10 +68,11 @@ impl Entries {
         self.waiting.len() < WAITING_MAX && self.bytes < WAITING_BYTES_MAX
     }
 
-    /// Adds the command of this position.
+    /// Adds the command at this position.
     ///
     /// # Errors
-    /// One of its records is too large. An empty command takes its position then, so that later ones are counted on.
+    /// One of its records is too large. An empty command then fills the position, so that later positions stay
+    /// valid.
     pub(crate) fn push(&mut self, position: Position, command: Command) -> Result<(), TooLarge> {
         let bytes = command.encoded_len();
         if bytes <= COMMAND_BYTES_MAX {
@@ -100,10 +102,10 @@ impl Entries {
         self.waiting.push_back(Waiting { command, bytes, completes });
     }
 
-    /// Takes out the next entry, with the position that it completes and its size.
+    /// Removes the next entry and returns it with the position that it completes and its size.
     ///
-    /// An entry takes effect as a whole, so it has only the last record of each agent. Each change of an agent's resources writes
-    /// all of them, and one call can bring thousands of changes.
+    /// An entry is applied atomically, so it keeps only the last record of each agent. Every change of an
+    /// agent's resources rewrites the whole record, and one call can cause thousands of changes.
     pub(crate) fn next(&mut self) -> Option<(CommandBatch, Position, usize)> {
         let mut bytes = 0;
         let mut completes = None;
@@ -143,8 +145,8 @@ fn agent_put(command: &Command) -> Option<&str> {
     }
 }
 
-/// Cuts a list into several commands. Returns `None` for a command that takes effect as a whole, and if one element is
-/// too large by itself.
+/// Splits a list into several commands. Returns `None` if the command must be atomic or a single element is too
+/// large.
 fn cut(command: Command) -> Option<Vec<Command>> {
     let parts: Vec<Kind> = match command.command? {
         Kind::PlaceTasks(PlaceTasks { placements }) => {
@@ -214,7 +216,7 @@ mod tests {
         Command { command: Some(Kind::ForgetTasks(ForgetTasks { tasks })) }
     }
 
-    /// All entries, which the log must take.
+    /// Removes all entries and checks that each fits the log.
     fn drain(entries: &mut Entries) -> Vec<(CommandBatch, Position)> {
         let mut drained = Vec::new();
         while let Some((entry, position, bytes)) = entries.next() {
@@ -240,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn has_the_last_record_of_each_agent_only() {
+    fn keeps_only_last_record_of_each_agent() {
         let put = |id: &str, resources: usize| {
             let id = Some(AgentId { value: id.to_owned() });
             let info = Some(AgentInfo { id, ..AgentInfo::default() });

@@ -1,5 +1,5 @@
-//! Messages that wait for the log: released per destination, in order, once what they depend on
-//! is committed.
+//! Holds outgoing messages until the log position they depend on is committed. Keeps their order per
+//! destination.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -7,20 +7,20 @@ use mezzo_master_core::{LinkId, RequestId, StreamId};
 use mezzo_proto::internal::v1::{MasterToAgent, master_to_agent};
 use mezzo_types::Position;
 
-/// Where a message goes.
+/// Recipient of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Destination {
     Stream(StreamId),
     Link(LinkId),
-    /// The same agent, for acknowledgements that wait until the ledger has forgotten their task. They
-    /// may wait longer than what follows them, so they have a queue of their own. A launch overtakes
-    /// none of them: it waits for a later position.
+    /// A separate queue to an agent, for acknowledgements that wait for their task's removal from the registry.
+    /// Removals are committed lazily and would delay other messages. A launch cannot overtake them, because it
+    /// waits for a later position.
     Removals(LinkId),
     Request(RequestId),
 }
 
 impl Destination {
-    /// Where a message for an agent goes that depends on `after`.
+    /// Chooses the queue for an agent message that depends on `after`.
     pub(crate) fn of(link: LinkId, message: &MasterToAgent, after: Position) -> Destination {
         let acknowledges =
             matches!(message.message, Some(master_to_agent::Message::Acknowledge(_)));
@@ -32,12 +32,12 @@ impl Destination {
     }
 }
 
-/// Holds `M`s until they may leave. Work per message is O(log n) in the waiting destinations.
+/// Holds messages until they may be sent. The cost per message is O(log n) in the waiting destinations.
 #[derive(Debug)]
 pub(crate) struct Outbox<M> {
     committed: Position,
     waiting: HashMap<Destination, VecDeque<(Position, M)>>,
-    /// Which destinations wait with their first message, by what it waits for.
+    /// Waiting destinations, by the position that their first message depends on.
     heads: BTreeMap<Position, Vec<Destination>>,
 }
 
@@ -48,7 +48,7 @@ impl<M> Default for Outbox<M> {
 }
 
 impl<M> Outbox<M> {
-    /// Takes a message; returns it if it may leave at once.
+    /// Queues a message, or returns it if it may be sent immediately.
     pub(crate) fn push(&mut self, to: Destination, after: Position, message: M) -> Option<M> {
         match self.waiting.get_mut(&to) {
             Some(queue) => {
@@ -64,8 +64,7 @@ impl<M> Outbox<M> {
         }
     }
 
-    /// Everything up to `position` is committed; returns what may leave now, in order per
-    /// destination.
+    /// Records a commit up to `position`. Returns the released messages, in order per destination.
     pub(crate) fn committed(&mut self, position: Position) -> Vec<(Destination, M)> {
         self.committed = self.committed.max(position);
         let mut released = Vec::new();
@@ -117,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removal_holds_nothing_up_and_no_launch_overtakes_it() {
+    fn removal_does_not_block_messages_and_precedes_later_launch() {
         let removals = Destination::Removals(LinkId(1));
         let mut outbox = Outbox::default();
         assert_eq!(outbox.push(removals, Position(1), "acknowledged"), None);

@@ -1,29 +1,29 @@
-//! What waits for one peer, bounded in number and in bytes.
+//! Queue of outgoing messages for one peer, bounded in count and bytes.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
-/// How much may wait for one peer.
+/// Capacity of a queue.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct QueueLimits {
     pub(crate) messages: usize,
-    /// As encoded. One message may be larger: nothing else waits then.
+    /// Total size in bytes. An empty queue also accepts one larger message.
     pub(crate) bytes: usize,
 }
 
-/// Places that an empty queue keeps: after a burst it gives the others back.
+/// Capacity to which an empty queue shrinks after a burst.
 const KEPT_ROOM: usize = 64;
 
-/// The loop's end. Dropping it ends the receiver after what waits.
+/// The loop's end. After it is dropped, the receiver still gets the queued messages.
 #[derive(Debug)]
 pub(crate) struct Sender<M> {
     shared: Arc<Shared<M>>,
     limits: QueueLimits,
 }
 
-/// The connection's end. Dropping it makes the sender's messages vanish.
+/// The connection's end. After it is dropped, all messages are discarded.
 #[derive(Debug)]
 pub(crate) struct Receiver<M> {
     shared: Arc<Shared<M>>,
@@ -37,14 +37,14 @@ struct Shared<M> {
 
 #[derive(Debug)]
 struct Waiting<M> {
-    /// In boxes: a decoded message takes kilobytes wherever it lies, and tens of thousands of queues keep their room.
+    /// Messages are boxed: each takes kilobytes inline, and tens of thousands of queues keep spare capacity.
     messages: VecDeque<(usize, Box<M>)>,
     bytes: usize,
     /// Either end is gone.
     closed: bool,
 }
 
-/// How much waits for a peer, which is too slow.
+/// Backlog of a queue; the error if the queue is full.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Full {
     pub(crate) messages: usize,
@@ -67,8 +67,8 @@ pub(crate) fn queue<M>(limits: QueueLimits) -> (Sender<M>, Receiver<M>) {
 }
 
 impl<M> Sender<M> {
-    /// Queues a message of so many bytes. One for a peer that is gone is dropped: its end is on the
-    /// way to the loop.
+    /// Queues a message of size `bytes`. Discards it if the peer has disconnected, which the loop learns
+    /// separately.
     pub(crate) fn send(&self, message: Box<M>, bytes: usize) -> Result<(), Full> {
         let mut waiting = self.shared.lock();
         if waiting.closed {
@@ -85,20 +85,20 @@ impl<M> Sender<M> {
         Ok(())
     }
 
-    /// Returns whether half of the messages or bytes that may wait do so.
+    /// Returns whether the queue is at least half full, by count or by bytes.
     pub(crate) fn is_half_full(&self) -> bool {
         let waiting = self.shared.lock();
         waiting.messages.len() >= self.limits.messages / 2 || waiting.bytes >= self.limits.bytes / 2
     }
 
-    /// Returns how much waits now.
+    /// Returns the current backlog.
     pub(crate) fn waiting(&self) -> Full {
         let waiting = self.shared.lock();
         Full { messages: waiting.messages.len(), bytes: waiting.bytes }
     }
 
-    /// Ends the queue with this instead of all that waits: a peer that is too slow would hold it for
-    /// as long as it pleases.
+    /// Replaces the backlog with `last` and closes the queue. A slow peer could otherwise hold the memory
+    /// indefinitely.
     pub(crate) fn end_with(self, last: Option<Box<M>>) {
         let mut waiting = self.shared.lock();
         if !waiting.closed {
@@ -116,12 +116,11 @@ impl<M> Drop for Sender<M> {
 }
 
 impl<M> Receiver<M> {
-    /// Returns whether nothing waits now.
     pub(crate) fn is_empty(&self) -> bool {
         self.shared.lock().messages.is_empty()
     }
 
-    /// The next message; `None` when there are no more. Loses nothing when it is dropped half-way.
+    /// Returns the next message, or `None` once the queue is closed and empty. Cancel-safe.
     pub(crate) async fn recv(&mut self) -> Option<Box<M>> {
         loop {
             {
@@ -153,7 +152,7 @@ impl<M> Drop for Receiver<M> {
 
 impl<M> Shared<M> {
     fn lock(&self) -> MutexGuard<'_, Waiting<M>> {
-        // A panic while holding it cannot leave the queue half-written.
+        // A panic under the lock cannot leave the queue inconsistent.
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -183,7 +182,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn it_is_bounded_in_number_and_in_bytes() {
+    async fn limits_message_count_and_bytes() {
         let (sender, mut receiver) = queue(QueueLimits { messages: 2, bytes: BYTES });
         sender.send(Box::new("a"), 1).expect("room");
         sender.send(Box::new("b"), 1).expect("room");
@@ -199,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_kept_for_a_peer_that_is_gone() {
+    fn discards_messages_for_disconnected_peer() {
         let (sender, receiver) = queue(QueueLimits { messages: 1, bytes: BYTES });
         sender.send(Box::new(1), 1).expect("room");
         drop(receiver);

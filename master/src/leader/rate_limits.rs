@@ -1,11 +1,11 @@
-//! `--rate-limits`: how fast frameworks may call, as Mesos' flag of this name has it
-//! (`include/mesos/mesos.proto`, `RateLimits`).
+//! Parses `--rate-limits`, which has the format of the Mesos flag (`RateLimits` in
+//! `include/mesos/mesos.proto`).
 
 use mezzo_access::json_or_file;
 use mezzo_master_core::{CallRate, CallRates};
 use serde::Deserialize;
 
-/// The JSON of the flag. Mesos ignores what it does not know; here a slip of the pen must not lift a limit.
+/// The JSON of the flag. Unlike Mesos, rejects unknown fields, so that a typo cannot disable a limit.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RateLimits {
@@ -31,7 +31,7 @@ pub(crate) fn rate_limits(text: &str) -> Result<CallRates, String> {
     json_or_file(text, parse)
 }
 
-/// The flag's value again, for those who ask what the process was started with.
+/// Formats the flag's value for GET_FLAGS.
 pub(crate) fn told(rates: &CallRates) -> String {
     let mut limits = Vec::new();
     for (principal, rate) in &rates.by_principal {
@@ -57,8 +57,8 @@ pub(crate) fn told(rates: &CallRates) -> String {
 fn parse(text: &str) -> Result<CallRates, String> {
     let read: RateLimits = serde_json::from_str(text).map_err(|error| {
         format!(
-            "it is not the JSON of rate limits: {error}; expected is {{\"limits\":[{{\"principal\":\
-             \"NAME\",\"qps\":10,\"capacity\":1000}}],\"aggregate_default_qps\":100}}"
+            "invalid JSON for rate limits: {error}; example: \
+             {{\"limits\":[{{\"principal\":\"NAME\",\"qps\":10,\"capacity\":1000}}],\"aggregate_default_qps\":100}}"
         )
     })?;
     let mut rates = CallRates::default();
@@ -76,7 +76,7 @@ fn parse(text: &str) -> Result<CallRates, String> {
     Ok(rates)
 }
 
-/// Without a rate there is no limit, and the capacity means nothing.
+/// Validates a rate. Without `qps` there is no limit, and `capacity` is ignored.
 fn rate(field: &str, qps: Option<f64>, capacity: Option<u64>) -> Result<Option<CallRate>, String> {
     let Some(per_second) = qps else { return Ok(None) };
     if per_second.is_finite() && per_second > 0.0 {
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_example_of_mesos_manual_is_read() {
+    fn parses_example_from_mesos_documentation() {
         let rates = parse(
             r#"{"limits":[{"principal":"foo","qps":55.5,"capacity":100000},
                           {"principal":"bar","qps":300},{"principal":"baz"}],
@@ -108,9 +108,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said() {
+    fn explains_invalid_limits() {
         for (text, part) in [
-            ("{", "it is not the JSON of rate limits: EOF"),
+            ("{", "invalid JSON for rate limits: EOF"),
             (r#"{"limits":[{"qps":1}]}"#, "missing field `principal`"),
             (r#"{"limits":[{"principal":"p","qsp":1}]}"#, "unknown field `qsp`"),
             (r#"{"limits":[{"principal":"p","qps":0}]}"#, "limits[0].qps is 0: it must be"),
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_may_hold_it() {
+    fn reads_limits_from_file() {
         let path = std::env::temp_dir().join(format!("mezzo-rates-{}", std::process::id()));
         std::fs::write(&path, r#"{"aggregate_default_qps":2}"#).expect("a file");
         let path_text = path.display().to_string();

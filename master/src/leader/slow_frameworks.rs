@@ -1,5 +1,5 @@
-//! Frameworks that do not read their events. What waits for one framework is bounded by its queue; here, what waits for all of
-//! them together is bounded as well.
+//! Handles frameworks that do not read their events. Each queue has its own limit; this module also limits
+//! their total size.
 
 use mezzo_master_core::StreamId;
 use mezzo_proto::v1::scheduler::Event;
@@ -8,10 +8,11 @@ use prost::Message as _;
 use super::{Leader, Log};
 use crate::leader::queue::Full;
 
-/// Memory of the events that wait for all frameworks. Beyond it the framework with the most of them is disconnected.
+/// Memory limit for the queued events of all frameworks. Beyond it, the framework with the largest backlog is
+/// disconnected.
 const EVENTS_BYTES_MAX: usize = 256 << 20;
 
-/// Events of so many bytes may be sent before all queues are measured again. That looks at each framework.
+/// Bytes of events sent between two checks of the total. A check visits every framework.
 const MEASURED_EVERY: usize = 16 << 20;
 
 /// Returns whether an agent caused the event and the framework loses nothing without it: executors' messages are best
@@ -22,11 +23,11 @@ fn may_be_dropped(event: &Event) -> bool {
     event.message.is_some() || update.is_some_and(|update| update.status.uuid.is_some())
 }
 
-/// Largest event that clients with gRPC's own library take; a larger one ends their subscription. Agents could send such events again
-/// and again.
+/// Default message size limit of gRPC clients. A larger event would end their subscription, and agents could
+/// send such events repeatedly.
 const EVENT_BYTES_MAX: usize = 4 << 20;
 
-/// Longest message of a status that was too large.
+/// Length to which the message of an oversized status is truncated.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
 
 /// Makes an event small enough for all clients. Returns its encoded length, or `None` if it cannot be sent.
@@ -70,7 +71,7 @@ impl<L: Log> Leader<L> {
         }
     }
 
-    /// Disconnects the frameworks with the most waiting events until those of all others are within the limit.
+    /// Disconnects the frameworks with the largest backlogs until the total is within the limit.
     fn disconnect_greediest(&mut self) {
         let waiting = self.streams.iter().map(|(stream, events)| (events.waiting(), *stream));
         let mut waiting = Vec::from_iter(waiting);
@@ -107,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_of_agents_fit_all_clients() {
+    fn shrinks_or_drops_oversized_events() {
         let update = |bytes: usize| {
             let data = Some(vec![7; bytes].into());
             let status =

@@ -1,4 +1,4 @@
-//! What the loop does before it takes its first turn.
+//! Tests of the leader loop's startup and event delivery.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ impl Log for Silent {
     }
 }
 
-/// Returns a leader that begins with `registry`, and what readers see of it.
+/// Returns a leader that starts from `registry`, and its view.
 fn leader(registry: &Registry) -> (Leader<Silent>, View) {
     let clock = Clock::start();
     let standby = Standby::new(&Flags::of(&[]), clock, registry);
@@ -44,13 +44,13 @@ fn leader(registry: &Registry) -> (Leader<Silent>, View) {
 }
 
 #[test]
-fn what_was_decided_before_is_seen_from_the_first_moment() {
+fn recovered_settings_are_visible_immediately() {
     let weights = BTreeMap::from([("eng".to_owned(), 2.5)]);
     let (_leader, seen) = leader(&Registry { weights, ..Registry::default() });
-    assert_eq!(seen.decisions().weights(&anybody()).len(), 1);
+    assert_eq!(seen.settings().weights(&anybody()).len(), 1);
 }
 
-/// Twenty frameworks that leave 60 MiB of events unread once took 1.2 GB of a master.
+/// Regression test: twenty frameworks with 60 MiB of unread events each used 1.2 GB of the master's memory.
 #[test]
 fn frameworks_that_do_not_read_are_disconnected_greediest_first() {
     let (mut leader, _) = leader(&Registry::default());

@@ -1,4 +1,4 @@
-//! The allocator with a stop-watch: it reads no clock itself.
+//! Timing of the allocator, which cannot read a clock itself.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use mezzo_master_allocator::{
 use mezzo_telemetry::{Counter, Metrics, Timer};
 use mezzo_types::{AgentId, Conversion, ConversionError, FrameworkId, Now, Resources};
 
-/// Passes everything on, and tells how long passes take and how late they begin.
+/// Allocator wrapper that measures the duration and the delay of allocation runs.
 pub(crate) struct TimedAllocator {
     inner: HierarchicalAllocator,
     runs: Counter,

@@ -1,4 +1,4 @@
-//! What the readers' copy of the state knows in numbers: resources, and frameworks one by one.
+//! Metrics computed from the view: resources, frameworks and roles.
 
 use std::fmt::Write;
 
@@ -15,18 +15,18 @@ use crate::view::{FrameworkFigures, RoleFigures, Totals, View};
 
 /// The resources that Mesos has gauges for.
 const RESOURCES: [&str; 4] = ["cpus", "gpus", "mem", "disk"];
-/// Those that its allocator has gauges for.
+/// The resources that the Mesos allocator has gauges for.
 pub(super) const ALLOCATOR_RESOURCES: [&str; 3] = ["cpus", "mem", "disk"];
 
-/// Each framework has some seventy metrics. Where there are more frameworks than this none has any, lest an answer
-/// of kilobytes become one of many megabytes.
+/// Maximum number of frameworks for per-framework metrics. Each has about seventy, so beyond this limit all are
+/// omitted to keep responses small.
 const FRAMEWORKS_MAX: usize = 256;
 
-/// The same of roles, which have a dozen.
+/// Maximum number of roles for per-role metrics. Each has about a dozen.
 const ROLES_MAX: usize = 1024;
 
-/// Makes the endpoints show resources, frameworks, and how many listen to operator events. Resources that are not shared
-/// fairly count for no share.
+/// Registers metrics for resources, frameworks, roles and event subscribers. Resources in `not_shared_fairly`
+/// do not count towards shares.
 pub(crate) fn register_view(
     metrics: &Metrics,
     view: View,
@@ -75,7 +75,7 @@ fn read_resources(totals: &Totals, readings: &mut Readings) {
             let (total, used) = (amount(total, name), amount(used, name));
             readings.gauge(format!("master/{name}_{infix}total"), total);
             readings.gauge(format!("master/{name}_{infix}used"), used);
-            // Of nothing, nothing is used.
+            // Avoid a division by zero.
             let share = if total == 0.0 { 0.0 } else { used / total };
             readings.gauge(format!("master/{name}_{infix}percent"), share);
         }
@@ -111,7 +111,7 @@ fn read_role(
     }
 }
 
-/// The largest part of any resource that is shared fairly, from 0 to 1.
+/// Returns the largest fraction held of any fairly shared resource, from 0 to 1.
 fn dominant_share(held: &Quantities, totals: &Totals, not_shared_fairly: &[String]) -> f64 {
     let counts =
         |name: &ResourceName| !not_shared_fairly.iter().any(|other| other == name.as_str());
@@ -127,7 +127,7 @@ pub(super) fn amount(amounts: &Quantities, name: &str) -> f64 {
     amounts.get(&name.into()).to_f64()
 }
 
-/// `counts` is `None` for a framework that did not subscribe since this master took the lead: it did nothing.
+/// Reports a framework's metrics. `counts` is absent if it has not subscribed in this term.
 fn read_framework(
     framework: &FrameworkFigures,
     share: f64,
@@ -146,7 +146,7 @@ fn read_framework(
     ] {
         let mut all = 0;
         for (number, count) in (0..).zip(of) {
-            // Number 0 is what is not known.
+            // Type 0 is UNKNOWN.
             let Some(kind) = type_name(number).filter(|_| number != 0) else { continue };
             all += count.get();
             readings.counter(format!("{prefix}/{name}/{}", kind.to_lowercase()), count.get());
@@ -184,8 +184,8 @@ pub(super) fn operation_name(number: i32) -> Option<&'static str> {
     OperationType::try_from(number).ok().map(|kind| kind.as_str_name())
 }
 
-/// As Mesos encodes a framework's name for its metrics: `%` and two digits for what means something in a URL, for
-/// controls and for what is not ASCII.
+/// Percent-encodes a name as Mesos does in metric names: special URL characters, control characters and
+/// non-ASCII bytes.
 fn encode(name: &str) -> String {
     let mut encoded = String::with_capacity(name.len());
     for byte in name.bytes() {

@@ -1,4 +1,4 @@
-//! Frameworks and roles one by one, for Prometheus: as labels, so that the number of names does not grow with them.
+//! Per-framework and per-role metrics for Prometheus. Labels keep the number of metric names constant.
 
 use mezzo_master_core::FrameworkCounts;
 use mezzo_proto::v1::TaskState;
@@ -8,7 +8,7 @@ use mezzo_types::is_terminal;
 use super::cluster::{ALLOCATOR_RESOURCES, amount, call_name, event_name, operation_name};
 use crate::view::{FrameworkFigures, RoleFigures};
 
-/// `share` is the largest part of any resource that the framework holds, from 0 to 1.
+/// Reports a framework's metrics. `share` is its dominant share, from 0 to 1.
 pub(super) fn framework(
     framework: &FrameworkFigures,
     share: f64,
@@ -42,7 +42,7 @@ pub(super) fn framework(
         ("master_framework_operations", &counts.operations()[..], operation_name),
     ] {
         for (number, count) in (0..).zip(of) {
-            // Number 0 is what is not known.
+            // Type 0 is UNKNOWN.
             let Some(kind) = type_name(number).filter(|_| number != 0) else { continue };
             families.counter(family, &labels.with([("type", kind)]), count.get() as f64);
         }
@@ -58,7 +58,7 @@ pub(super) fn framework(
     }
 }
 
-/// `share` as above.
+/// Reports a role's metrics. `share` is its dominant share, from 0 to 1.
 pub(super) fn role(role: &RoleFigures, share: f64, families: &mut Families) {
     let labels = Labels::new([("role", role.name.as_str())]);
     families.gauge("allocator_role_dominant_share", &labels, share);

@@ -1,4 +1,4 @@
-//! Messages, endings and operations under Mesos' names: counters of the core that come in many kinds.
+//! Counters of messages, terminal task states and operations, by type, under Mesos' names.
 
 use mezzo_master_core::{OPERATION_TYPES, Statistics};
 use mezzo_proto::v1::OperationState;
@@ -8,26 +8,26 @@ use mezzo_proto::v1::scheduler::call::Type as CallType;
 use mezzo_proto::v1::task_status::{Reason, Source};
 use mezzo_telemetry::Readings;
 
-/// What Mesos counts and cannot happen here.
+/// Mesos counters that are always 0 in Mezzo.
 const NEVER: [&str; 8] = [
-    // Messages that a master drops while it does not lead, or has not recovered: here it listens only then.
+    // Mesos drops messages until it leads and has recovered; Mezzo does not accept them before that.
     "master/dropped_messages",
-    // Messages of drivers that are older than the v1 API; frameworks of today just close their stream.
+    // Sent only by pre-v1 drivers; v1 frameworks close their stream instead.
     "master/messages_deactivate_framework",
     // Callers do not authenticate by messages.
     "master/messages_authenticate",
-    // Agents tell of their resources when they register, and of changes by way of operations.
+    // Agents report their resources when they register, and changes through operations.
     "master/messages_update_slave",
-    // A new agent at the address of an old one leaves the old one to its timeout.
+    // A new agent at the same address does not remove the old agent, which times out instead.
     "master/slave_removals/reason_registered",
-    // Mesos keeps these names and counts nothing under them any more either: agents are marked unreachable.
+    // Always 0 in Mesos too, which now marks agents unreachable instead.
     "master/slave_shutdowns_scheduled",
     "master/slave_shutdowns_completed",
     "master/slave_shutdowns_canceled",
 ];
 
-/// States of operations that Mesos has names for. Those of unreachable agents stay what they were, so there is no
-/// `unreachable`.
+/// Operation states that Mesos has metrics for. `unreachable` is missing, because operations keep their state
+/// when their agent becomes unreachable.
 const OPERATION_STATES: [(OperationState, &str); 7] = [
     (OperationState::OperationPending, "pending"),
     (OperationState::OperationRecovering, "recovering"),
@@ -52,7 +52,7 @@ pub(super) fn read(statistics: &Statistics, readings: &mut Readings) {
         ("register_framework", calls(CallType::Subscribe).saturating_sub(again)),
         ("reregister_framework", again),
         ("unregister_framework", calls(CallType::Teardown)),
-        // As in Mesos, a LAUNCH of nothing declines.
+        // As in Mesos, a LAUNCH without tasks counts as a decline.
         ("launch_tasks", statistics.launches),
         ("decline_offers", calls(CallType::Decline) + statistics.launches_empty),
         ("revive_offers", calls(CallType::Revive)),
@@ -92,7 +92,8 @@ pub(super) fn read(statistics: &Statistics, readings: &mut Readings) {
     read_operations(statistics, readings);
 }
 
-/// `master/task_lost/source_master/reason_slave_removed`; made as they occur, as in Mesos.
+/// Reports counters such as `master/task_lost/source_master/reason_slave_removed`. As in Mesos, each appears on
+/// first use.
 fn read_endings(statistics: &Statistics, readings: &mut Readings) {
     for ((state, source, reason), count) in statistics.endings.iter() {
         let (Ok(state), Ok(source), Ok(reason)) =
@@ -106,17 +107,18 @@ fn read_endings(statistics: &Statistics, readings: &mut Readings) {
     }
 }
 
-/// Mesos' metrics speak the language of its API before v1, in which agents are slaves.
+/// Converts a name to the pre-v1 spelling of Mesos metrics, which says "slave" for "agent".
 fn old_name(name: &str) -> String {
     name.to_lowercase().replace("_agent", "_slave")
 }
 
-/// Gauges, as in Mesos: what was removed before it ended is taken off again.
+/// Reports operations by state. As in Mesos these are gauges: an operation removed before it ends is
+/// subtracted.
 fn read_operations(statistics: &Statistics, readings: &mut Readings) {
     let mut all = [0; OPERATION_STATES.len()];
     for number in (1..).take(OPERATION_TYPES - 1) {
         let Ok(kind) = OperationType::try_from(number) else { continue };
-        // Launches are told of by the states of their tasks.
+        // The task metrics cover launches.
         if matches!(kind, OperationType::Launch | OperationType::LaunchGroup) {
             continue;
         }

@@ -1,4 +1,4 @@
-//! The registry under Mesos' names: how long the log takes, how much waits for it, how large all of it is.
+//! Registry metrics under Mesos' names: commit latency, queue length and size.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -6,20 +6,20 @@ use std::time::{Duration, Instant};
 use mezzo_replicated_log::Role;
 use mezzo_telemetry::{Gauge, Metrics, Timer};
 
-use crate::cluster::membership_requests::Orders;
+use crate::cluster::membership_requests::MembershipRequests;
 use crate::registry::store::RegistryStore;
 
-/// Who wants to know how large the registry is has all of it read: once in so long.
+/// Time for which the registry's size is cached, because measuring it reads every record.
 const SIZE_HOLDS: Duration = Duration::from_secs(60);
 
-/// What the leader's loop tells of itself.
+/// Metrics that the leader loop updates.
 #[derive(Debug, Clone)]
 pub(crate) struct Meters {
-    /// Commits that the loop has not taken yet. It has nothing else that it tells itself.
+    /// Number of notices from the log that the loop has not processed yet.
     pub(crate) dispatches: Gauge,
     /// Commands that wait to become part of an entry.
     pub(crate) queued: Gauge,
-    /// From the loop's giving an entry to the log to its hearing that it is committed and applied.
+    /// Time from appending an entry until the loop learns that it is committed and applied.
     pub(crate) store: Timer,
 }
 
@@ -33,7 +33,7 @@ impl Meters {
     }
 }
 
-/// Makes the endpoints show how large the registry is.
+/// Registers the registry's size.
 pub(crate) fn register_registry(metrics: &Metrics, store: RegistryStore) {
     let size = Size { store, state: Arc::default() };
     metrics.source(move |readings| {
@@ -43,12 +43,12 @@ pub(crate) fn register_registry(metrics: &Metrics, store: RegistryStore) {
     });
 }
 
-/// Makes the endpoints show where the log stands, of a master that leads or follows.
-pub(crate) fn register_log(metrics: &Metrics, orders: &Orders) {
-    let orders = orders.clone();
+/// Registers the raft log metrics, on leaders and followers.
+pub(crate) fn register_log(metrics: &Metrics, membership: &MembershipRequests) {
+    let membership = membership.clone();
     metrics.source(move |readings| {
-        let log = orders.status();
-        // It has its vote, for which it must have what the others have.
+        let log = membership.status();
+        // A master can vote only after it has caught up with the log.
         let recovered = matches!(log.role, Role::Follower | Role::Candidate | Role::Leader);
         readings.gauge("registrar/log/recovered", f64::from(u8::from(recovered)));
         readings.gauge("registrar/log/ensemble_size", log.voters.len() as f64);
@@ -68,13 +68,13 @@ struct Size {
 #[derive(Debug, Default)]
 struct SizeState {
     bytes: Option<u64>,
-    /// When the latest reading began.
+    /// Start of the latest measurement.
     since: Option<Instant>,
     reading: bool,
 }
 
 impl Size {
-    /// What was found last. If that is long ago, somebody goes and looks, for those who ask next.
+    /// Returns the cached size, and starts a background refresh if it is stale.
     fn read_again(&self) -> Option<u64> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let stale = state.since.is_none_or(|since| since.elapsed() >= SIZE_HOLDS);
@@ -97,7 +97,7 @@ impl Size {
         match found {
             Ok(bytes) => state.bytes = Some(bytes),
             Err(error) => {
-                // What is not known is not shown.
+                // Omit the metric instead of reporting an old value.
                 state.bytes = None;
                 tracing::warn!(error = %mezzo_telemetry::chain(&error), "could not read the registry's size");
             }

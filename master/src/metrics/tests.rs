@@ -1,4 +1,4 @@
-//! Which names there are, and that they show what happens.
+//! Tests of metric names and values.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use super::*;
 use crate::leader::handle::Handle;
 use crate::view::View;
 
-/// A master with all its metrics, and nobody around it.
+/// A core with all metrics and no network.
 struct Rig {
     metrics: Metrics,
     core: Master,
@@ -26,7 +26,7 @@ struct Rig {
     statistics: watch::Sender<Statistics>,
     clock: Clock,
     meters: Meters,
-    /// Metrics do not keep the queues.
+    /// Keeps the queues alive, which the metrics do not.
     _handle: Handle,
 }
 
@@ -57,7 +57,7 @@ impl Rig {
         self.statistics.send_replace(self.core.statistics());
     }
 
-    /// An agent and a framework of that name, which is offered all of it.
+    /// Adds an agent and a framework, and waits until the agent is offered to the framework.
     fn people(&mut self, framework: &str, resources: &str) {
         let resources = Resources::parse(resources, "*").expect("resources").to_proto();
         let agent_info = Some(v1::AgentInfo { resources, ..v1::AgentInfo::default() });
@@ -94,8 +94,7 @@ impl Rig {
     }
 }
 
-/// What mesos_exporter reads of a master, of which each that is absent costs it a collector, and what dashboards
-/// for Mesos read beside.
+/// Metrics that mesos_exporter and Mesos dashboards read. A missing metric breaks a collector of the exporter.
 const WANTED: &str = "
     master/{cpus,mem,disk,gpus}_{total,used,percent}
     master/{cpus,mem,disk,gpus}_revocable_{total,used,percent}
@@ -139,7 +138,7 @@ fn expand(pattern: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_name_that_others_look_for_is_there() {
+fn exports_all_metrics_that_mesos_tools_read() {
     let mut rig = Rig::new();
     rig.people("any", "cpus:1;mem:64");
     rig.meters.store.observe(Duration::from_millis(2));
@@ -151,7 +150,7 @@ fn every_name_that_others_look_for_is_there() {
 }
 
 #[test]
-fn resources_are_shown_as_they_come_and_go() {
+fn resource_metrics_follow_tasks() {
     let mut rig = Rig::new();
     rig.people("any", "cpus:2;mem:64");
     let snapshot = rig.snapshot();
@@ -236,12 +235,12 @@ fn messages_and_frameworks_are_counted() {
         assert!(text.lines().any(|held| held == line), "{line} is not in:\n{text}");
     }
     assert!(!text.lines().any(|line| line.starts_with("mezzo_master_frameworks_any")), "{text}");
-    // Where there are more than may be shown, none is.
+    // Above the limit, all frameworks are omitted.
     assert!(rig.view.framework_figures(0).is_empty());
 }
 
 #[test]
-fn endings_have_the_names_of_mesos() {
+fn terminal_state_counters_use_mesos_names() {
     let mut statistics = Statistics::default();
     let key = (
         TaskState::TaskLost as i32,
@@ -255,7 +254,7 @@ fn endings_have_the_names_of_mesos() {
 }
 
 #[tokio::test]
-async fn the_size_of_the_registry_is_found() {
+async fn reports_registry_size() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let store = crate::registry::store::RegistryStore::open(dir.path()).expect("opens");
     store.apply(1, &Default::default()).expect("writes");
@@ -270,11 +269,11 @@ async fn the_size_of_the_registry_is_found() {
         }
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    panic!("nobody looked");
+    panic!("the size was never measured");
 }
 
 #[tokio::test]
-async fn what_waits_for_the_loop_is_seen_and_not_kept() {
+async fn queue_metrics_do_not_keep_loop_alive() {
     let metrics = Metrics::new();
     let (handle, mut inbox) = Handle::new();
     register_queues(&metrics, handle.queues());

@@ -1,8 +1,8 @@
-//! The registry as a file: what a cluster of one can be made of again.
+//! The backup file format, from which a single-master cluster can be restored.
 //!
-//! The first line says in JSON what it is of, so that `head -1` tells. Then come the records, numbers big-endian: place of the
-//! family in the first line (1 byte), length of key and of value (4 bytes each), key, value. The end is a byte of ones, the number of
-//! records (8 bytes) and the SHA-256 of all before it.
+//! The first line is a JSON header, which `head -1` shows. The records follow, with big-endian numbers: index
+//! of the column family in the header (1 byte), key length and value length (4 bytes each), key, value. The
+//! trailer is the byte 0xff, the number of records (8 bytes) and the SHA-256 of all preceding bytes.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -17,30 +17,30 @@ use crate::clock::Clock;
 use crate::offline::stored::Stored;
 use crate::registry::store::{APPLIED_KEY, META, REGISTRY, cluster_id};
 
-/// Raised when an older release could not read the file, or the records in it.
+/// File format version. Increase it if an older release could not read the file or its records.
 const FORMAT: u32 = 1;
 
-/// Longest first line that is read.
+/// Maximum length of the header line.
 const HEADER_BYTES_MAX: u64 = 64 << 10;
 
 const END: u8 = 0xff;
 
-/// Why there is no backup.
+/// Reason why a backup could not be written.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
     #[error("could not read the master's records")]
     Stored(#[source] SalvageError),
-    #[error("the master's records are damaged, and a backup would be, too: {fault}")]
+    #[error("cannot back up, because the master's records are damaged: {fault}")]
     Unsound { fault: String },
     #[error("could not read the registry")]
     Read(#[source] ReadError),
-    #[error("the registry is of no cluster yet: there is nothing to back up")]
+    #[error("the registry is not initialised yet: there is nothing to back up")]
     Nothing,
     #[error("could not write the backup")]
     Write(#[source] io::Error),
 }
 
-/// Why a file is no backup to rely on.
+/// Reason why a backup file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupFileError {
     #[error("could not read {path}")]
@@ -49,40 +49,40 @@ pub enum BackupFileError {
         #[source]
         source: io::Error,
     },
-    #[error("{path} is no backup of a master; name a file that `mezzo log backup` has written")]
+    #[error("{path} is not a backup; use a file written by `mezzo log backup`")]
     NoBackup { path: PathBuf },
     #[error(
         "{path} has format {found}, written by a newer Mezzo; this one reads formats up to {FORMAT}: use the newer binary"
     )]
     Newer { path: PathBuf, found: u32 },
-    #[error("{path} is damaged: {what}; take another backup")]
+    #[error("{path} is damaged: {what}; use another backup")]
     Damaged { path: PathBuf, what: &'static str },
 }
 
-/// What a backup is of.
+/// First line of a backup file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupHeader {
-    /// The format.
+    /// File format version.
     mezzo_backup: u32,
     pub cluster_id: String,
-    /// The last entry of the log whose effects are in it, and a term that the master had seen.
+    /// Index of the last log entry that the backup includes. `term` is a term that the master had seen.
     pub index: u64,
     pub term: u64,
     pub made_unix_s: i64,
     families: Vec<String>,
 }
 
-/// A backup as read, whole and sound.
+/// A complete, verified backup in memory.
 #[derive(Debug)]
 pub struct Backup {
     pub header: BackupHeader,
     pub(crate) records: BTreeMap<&'static str, Records>,
 }
 
-/// Backs up a master that does not run.
+/// Backs up a stopped master.
 ///
 /// # Errors
-/// See [`BackupError`]. What was written until then is of no use.
+/// See [`BackupError`]. Partial output must be discarded.
 pub fn back_up(work_dir: &Path, out: &mut dyn Write) -> Result<BackupHeader, BackupError> {
     let stored = Stored::read(work_dir).map_err(BackupError::Stored)?;
     if let Some(fault) = stored.faults().into_iter().next() {
@@ -100,7 +100,7 @@ pub fn back_up(work_dir: &Path, out: &mut dyn Write) -> Result<BackupHeader, Bac
     Ok(header)
 }
 
-/// Backs up a master that runs: one view of its store. `term` is that in which it leads.
+/// Backs up a snapshot of a running leader's store. `term` is its current term.
 pub(crate) fn back_up_running(
     store: &Store,
     term: u64,
@@ -173,7 +173,7 @@ impl<'a> Writer<'a> {
 }
 
 impl Backup {
-    /// Reads all of it and checks its sum.
+    /// Reads the whole file and verifies its checksum.
     ///
     /// # Errors
     /// See [`BackupFileError`].
@@ -184,7 +184,7 @@ impl Backup {
         let header = reader.header()?;
         let mut records: BTreeMap<&'static str, Records> =
             REGISTRY.into_iter().map(|family| (family, Records::new())).collect();
-        // In the order of the file's own release.
+        // Use the order in the header, which may differ between releases.
         let places: Vec<Option<&'static str>> = header
             .families
             .iter()
@@ -200,7 +200,7 @@ impl Backup {
             let value_length = u32::from_be_bytes(reader.number()?);
             let (key, value) = (reader.bytes(key_length)?, reader.bytes(value_length)?);
             let Some(Some(family)) = places.get(usize::from(place)) else {
-                return Err(reader.damaged("a record is of no family that is known here"));
+                return Err(reader.damaged("a record has an unknown column family"));
             };
             if let Some(family) = records.get_mut(family) {
                 family.insert(key, value);
@@ -213,7 +213,7 @@ impl Backup {
             return Err(reader.damaged("its checksum is wrong"));
         }
         if reader.input.fill_buf().is_ok_and(|rest| !rest.is_empty()) {
-            return Err(reader.damaged("something follows its end"));
+            return Err(reader.damaged("it has trailing data"));
         }
         Ok(Self { header, records })
     }
@@ -250,7 +250,7 @@ impl Reader<'_> {
         Ok(bytes)
     }
 
-    /// Takes no more memory than the file has bytes.
+    /// Reads `length` bytes. A corrupt length cannot allocate more than the file's size.
     fn bytes(&mut self, length: u32) -> Result<Vec<u8>, BackupFileError> {
         let mut bytes = Vec::new();
         let limited = &mut (&mut self.input).take(u64::from(length));

@@ -1,4 +1,4 @@
-//! An entry of the log as a line that people can read.
+//! Human-readable formatting of log entries.
 
 use mezzo_proto::storage::v1::command::Command as Kind;
 use mezzo_proto::storage::v1::{CommandBatch, agent_record, framework_record};
@@ -6,15 +6,15 @@ use mezzo_replicated_log::{Change, Content, Kept};
 use prost::Message;
 use serde::Serialize;
 
-/// Ids of one command that are told; the rest is counted.
+/// Maximum number of ids shown per command; the rest are counted.
 const IDS_MAX: usize = 8;
 
-/// See the module.
+/// A log entry as `mezzo log inspect` shows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct EntryLine {
     pub index: u64,
     pub term: u64,
-    /// Its effects are in the registry.
+    /// True if the entry has been applied to the registry.
     pub applied: bool,
     /// Commands by name with the ids that they are about, separated by `; `.
     pub what: String,
@@ -27,7 +27,7 @@ impl EntryLine {
                 Ok(commands) => commands.join("; "),
                 Err(error) => format!("cannot be decoded: {error}"),
             },
-            Content::Change(Change::AddLearner(id)) => format!("master {id} comes, without a vote"),
+            Content::Change(Change::AddLearner(id)) => format!("master {id} joins, without a vote"),
             Content::Change(Change::Promote(id)) => format!("master {id} gets its vote"),
             Content::Change(Change::Remove(id)) => format!("master {id} leaves"),
             Content::Group(id) => format!("the group is {id}"),
@@ -37,10 +37,10 @@ impl EntryLine {
     }
 }
 
-/// Each command of an entry.
+/// Describes each command of an entry.
 ///
 /// # Errors
-/// It is none of a master's.
+/// The payload is not a `CommandBatch`.
 pub(crate) fn commands(payload: &[u8]) -> Result<Vec<String>, prost::DecodeError> {
     let batch = CommandBatch::decode(payload)?;
     let told = |kind: Option<&Kind>| match kind {

@@ -1,35 +1,35 @@
-//! Numbers that nobody was given, where nobody remembers which were.
+//! Chooses ids and terms that cannot have been used before, after a restore or a lost majority.
 //!
-//! They are the clock's. Ids are given out by fewer than a thousand a second and terms by fewer than one, over the life of a
-//! cluster; so whatever was given out since a backup was made, or by masters that are lost, is below. It stays so when the
-//! same is done again later, from the same backup.
+//! The numbers come from the clock. Over its lifetime a cluster uses fewer than a thousand ids and fewer than
+//! one term per second, so every number used since the backup or by the lost masters is lower. This also holds
+//! if the same backup is restored again later.
 
 use mezzo_proto::storage::v1::Counters;
 use mezzo_types::Now;
 
-/// Numbers of masters that are skipped: few ever join, and theirs are typed by people.
+/// Number of master ids to skip. It is small because few masters ever join and people type these ids.
 const MASTERS_SKIPPED: u64 = 10;
 
-/// Numbers that are skipped if the clock is of no help: it stands before a number that is known.
+/// Number of ids or terms to skip if the clock is behind a known number.
 const SKIPPED: u64 = 1000;
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Unseen {
+pub(crate) struct FreshIds {
     unix_s: u64,
 }
 
-impl Unseen {
+impl FreshIds {
     pub(crate) fn at(now: Now) -> Self {
         let unix_s = u64::try_from(now.unix_ns).unwrap_or_default() / 1_000_000_000;
         Self { unix_s }
     }
 
-    /// A term above all that were, of which `known` is one.
+    /// Returns a term above `known` and all other earlier terms.
     pub(crate) fn term(self, known: u64) -> u64 {
         self.unix_s.max(known + SKIPPED)
     }
 
-    /// Has the counters go on above all that was given out.
+    /// Advances the counters beyond every id that may have been used.
     pub(crate) fn skip(self, counters: &mut Counters) {
         for next in [&mut counters.next_agent, &mut counters.next_framework] {
             *next = (self.unix_s * 1000).max(*next + SKIPPED);
@@ -43,8 +43,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_time_is_above_the_first() {
-        let at = |unix_s: i64| Unseen::at(Now { mono_ns: 0, unix_ns: unix_s * 1_000_000_000 });
+    fn second_restore_uses_higher_numbers() {
+        let at = |unix_s: i64| FreshIds::at(Now { mono_ns: 0, unix_ns: unix_s * 1_000_000_000 });
         let backup = Counters { next_agent: 7, next_framework: 9, ..Counters::default() };
         let restored = |unix_s| {
             let mut counters = backup.clone();
@@ -55,7 +55,7 @@ mod tests {
         assert!(first.0 >= 1_800_000_000 && first.1 >= 1_800_000_000_000);
         assert_eq!((second.0 - first.0, second.1 - first.1), (60, 60_000));
         assert_eq!((first.1, first.3), (first.2, 10));
-        // A clock that went back does not take anything back.
+        // Terms increase even if the clock went back.
         assert!(at(0).term(5_000) > 5_000);
     }
 }

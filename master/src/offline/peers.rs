@@ -1,4 +1,4 @@
-//! Who else is in the group of a master that does not run, as its records tell.
+//! Reads the raft membership from a stopped master's store.
 
 use std::path::Path;
 
@@ -7,21 +7,21 @@ use mezzo_replicated_log::Survey;
 use mezzo_store::Records;
 use prost::Message;
 
-/// The number of the only member of a group of one that did not say so.
+/// Node id of a single master whose store does not record its id.
 const FIRST: u64 = 1;
 
-/// See the module.
+/// A stopped master and its peers.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Company {
+pub(crate) struct StoredMembership {
     /// This master's own number.
     pub(crate) node_id: u64,
-    /// Its address, if it is known.
+    /// This master's address, if known.
     pub(crate) address: Option<String>,
-    /// The others by number, with their addresses as far as they are known.
+    /// Node ids of the peers, with their addresses if known.
     pub(crate) others: Vec<(u64, Option<String>)>,
 }
 
-impl Company {
+impl StoredMembership {
     pub(crate) fn of(log: &Survey, masters: &Records) -> Self {
         let masters: Vec<MasterRecord> = masters
             .values()
@@ -34,7 +34,7 @@ impl Company {
         let node_id = log.node_id.unwrap_or(FIRST);
         let mut members: Vec<u64> = log.voters.iter().chain(&log.learners).copied().collect();
         if members.is_empty() {
-            // The log's own word is lost.
+            // The raft configuration is lost, so fall back to the registry.
             members = masters.iter().map(|master| master.node_id).collect();
         }
         members.retain(|member| *member != node_id);
@@ -46,31 +46,32 @@ impl Company {
         self.others.is_empty()
     }
 
-    /// The others' addresses, as `mezzo master join` takes them.
+    /// Formats the peers' addresses for `mezzo master join`.
     fn addresses(&self) -> String {
         let known: Vec<&str> =
             self.others.iter().filter_map(|(_, address)| address.as_deref()).collect();
         if known.is_empty() { "HOST:PORT".to_owned() } else { known.join(",") }
     }
 
-    /// What to do with this master's records when they are damaged.
+    /// Returns advice on how to recover if this master's store is damaged.
     pub(crate) fn remedy(&self, work_dir: &Path) -> String {
         let dir = work_dir.display();
         if self.is_alone() {
             return format!(
-                "`mezzo master repair --work-dir {dir}` shows what can be saved and saves it; or move {dir} away and make it \
-                 anew from a backup: `mezzo log restore FILE --work-dir {dir}`"
+                "run `mezzo master repair --work-dir {dir}` to see what can be recovered, or \
+                 move {dir} away and restore a backup: `mezzo log restore FILE --work-dir {dir}`"
             );
         }
         format!(
-            "the other masters have everything: delete {dir}, and let this one join them anew: `mezzo master join {} \
-             --work-dir {dir}`; only if they are lost for ever: `mezzo master recover-from-minority --work-dir {dir}`",
+            "the other masters have all the data: delete {dir} and join them again: `mezzo \
+             master join {} --work-dir {dir}`; only if they are permanently lost: `mezzo master \
+             recover-from-minority --work-dir {dir}`",
             self.addresses()
         )
     }
 }
 
-/// A master as people call it.
+/// Formats a master's id and address for messages.
 pub(crate) fn called((node_id, address): &(u64, Option<String>)) -> String {
     match address {
         Some(address) => format!("master {node_id} at {address}"),
@@ -93,20 +94,20 @@ mod tests {
     }
 
     #[test]
-    fn one_of_several_is_to_join_anew_and_a_lone_one_is_to_be_repaired() {
+    fn advises_rejoin_with_peers_and_repair_without() {
         let masters = records(&[(1, "a:1"), (2, "b:1"), (4, "d:1")]);
         let log = Survey { node_id: Some(2), voters: vec![1, 2, 3], ..Survey::default() };
-        let company = Company::of(&log, &masters);
-        assert_eq!(company.others, [(1, Some("a:1".to_owned())), (3, None)]);
-        let remedy = company.remedy(Path::new("/w"));
+        let group = StoredMembership::of(&log, &masters);
+        assert_eq!(group.others, [(1, Some("a:1".to_owned())), (3, None)]);
+        let remedy = group.remedy(Path::new("/w"));
         assert!(remedy.contains("`mezzo master join a:1 --work-dir /w`"), "{remedy}");
-        // Without the log's word the registry's counts.
+        // Without a raft configuration, the registry is used.
         let log = Survey { voters: Vec::new(), ..log };
-        assert_eq!(Company::of(&log, &masters).others.len(), 2);
+        assert_eq!(StoredMembership::of(&log, &masters).others.len(), 2);
         let log = Survey { voters: vec![2], ..log };
-        let alone = Company::of(&log, &masters);
+        let alone = StoredMembership::of(&log, &masters);
         assert!(alone.is_alone() && alone.address.as_deref() == Some("b:1"));
         assert!(alone.remedy(Path::new("/w")).contains("mezzo master repair --work-dir /w"));
-        assert_eq!(Company::of(&Survey::default(), &Records::new()).node_id, 1);
+        assert_eq!(StoredMembership::of(&Survey::default(), &Records::new()).node_id, 1);
     }
 }

@@ -1,8 +1,7 @@
-//! `mezzo master recover-from-minority`: a master goes on alone when the majority of its group is lost for ever.
+//! `mezzo master recover-from-minority`: continues with one master after the majority is permanently lost.
 //!
-//! Nobody can tell what the others confirmed after the last word of theirs that is here. That is taken for lost, and no id and no
-//! term that may have been given out meanwhile is given out again. The group gets a new id, so that none of its former
-//! members is listened to.
+//! Entries that the other masters committed without this master count as lost. Ids and terms that they may have
+//! used are never reused. The raft group gets a new id, so that its former members are ignored.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -13,48 +12,51 @@ use mezzo_store::{RepairReport, SalvageError};
 use prost::Message;
 
 use crate::clock::Clock;
-use crate::offline::fresh_ids::Unseen;
-use crate::offline::peers::{Company, called};
-use crate::offline::repair::Mended;
+use crate::offline::fresh_ids::FreshIds;
+use crate::offline::peers::{StoredMembership, called};
+use crate::offline::repair::RepairedStore;
 use crate::registry::store::{APPLIED_KEY, COUNTERS_KEY, MASTERS, META, layout};
 
-/// Why a master does not go on alone. Nothing is changed.
+/// Reason why the recovery failed. The store is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
     #[error("could not use the master's records")]
     Store(#[source] SalvageError),
     #[error(
-        "this master is the only one of its cluster: nothing keeps it from leading; start it (`mezzo master --work-dir {0}`)"
+        "this master is the only one of its cluster and needs no recovery; start it with `mezzo \
+         master --work-dir {0}`"
     )]
     Alone(PathBuf),
     #[error(
-        "this master was let into a cluster and has nothing of it yet; take one that `mezzo log inspect` shows to have more"
+        "this master joined a cluster but has no data yet; use `mezzo log inspect` to find a \
+         master with more"
     )]
     Nothing,
     #[error(
-        "what is left of this master's records does not say which cluster it led; take another one, or a backup (`mezzo log restore`)"
+        "the cluster id is missing from this master's records; use another master, or a backup \
+         (`mezzo log restore`)"
     )]
     Nameless,
 }
 
-/// What is, or would be, done. Printed as it stands.
+/// Report of a recovery or its dry run, printable with `Display`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recovery {
     work_dir: PathBuf,
-    company: Company,
-    /// The last entry that is here, and its term.
+    group: StoredMembership,
+    /// Index and term of this master's last log entry.
     last: (u64, u64),
     report: RepairReport,
 }
 
 impl Recovery {
-    /// Whether the master is alone now.
+    /// Returns whether the recovery was performed.
     pub fn is_done(&self) -> bool {
         self.report.replaced.is_some()
     }
 }
 
-/// Looks at the master in `work_dir`, which must not run, and has it go on alone if `accept_loss` is set.
+/// Examines the stopped master in `work_dir`. With `accept_loss`, makes it a single-master cluster.
 ///
 /// # Errors
 /// See [`RecoveryError`].
@@ -62,9 +64,9 @@ pub fn recover_from_minority(
     work_dir: &Path,
     accept_loss: bool,
 ) -> Result<Recovery, RecoveryError> {
-    let Mended { dir, mut salvage, mut report, company } =
-        Mended::read(work_dir).map_err(RecoveryError::Store)?;
-    if company.is_alone() {
+    let RepairedStore { dir, mut salvage, mut report, group } =
+        RepairedStore::read(work_dir).map_err(RecoveryError::Store)?;
+    if group.is_alone() {
         return Err(RecoveryError::Alone(work_dir.to_owned()));
     }
     let [state, entries] =
@@ -79,13 +81,13 @@ pub fn recover_from_minority(
     let counters = meta.get(COUNTERS_KEY).map(|value| Counters::decode(value.as_slice()));
     let Some(Ok(mut counters)) = counters else { return Err(RecoveryError::Nameless) };
     if accept_loss {
-        let unseen = Unseen::at(Clock::start().now());
-        unseen.skip(&mut counters);
+        let fresh_ids = FreshIds::at(Clock::start().now());
+        fresh_ids.skip(&mut counters);
         meta.insert(COUNTERS_KEY.to_vec(), counters.encode_to_vec());
         let mut state = state;
-        secede(&mut state, &entries, company.node_id, unseen.term(log.term));
+        secede(&mut state, &entries, group.node_id, fresh_ids.term(log.term));
         if let Some(masters) = salvage.family(MASTERS) {
-            masters.retain(|key, _| *key == company.node_id.to_be_bytes());
+            masters.retain(|key, _| *key == group.node_id.to_be_bytes());
         }
         let families = FAMILIES.into_iter().zip([state, entries]).chain([(META, meta)]);
         for (family, records) in families {
@@ -96,18 +98,18 @@ pub fn recover_from_minority(
         let kept = salvage.replace_and_keep(&dir, &layout(), "of-the-old-group");
         report.replaced = Some(kept.map_err(RecoveryError::Store)?);
     }
-    Ok(Recovery { work_dir: work_dir.to_owned(), company, last, report })
+    Ok(Recovery { work_dir: work_dir.to_owned(), group, last, report })
 }
 
 impl fmt::Display for Recovery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { work_dir, company, last: (index, term), report } = self;
-        let own = called(&(company.node_id, company.address.clone()));
-        let others: Vec<String> = company.others.iter().map(called).collect();
+        let Self { work_dir, group, last: (index, term), report } = self;
+        let own = called(&(group.node_id, group.address.clone()));
+        let others: Vec<String> = group.others.iter().map(called).collect();
         let kept: Vec<_> = report.kept.iter().map(|(kind, n)| format!("{n} {kind}")).collect();
-        writeln!(f, "{own} goes on without {}", others.join(" and "))?;
+        writeln!(f, "{own} continues without {}", others.join(" and "))?;
         writeln!(f, "  it has: {}", kept.join(", "))?;
-        writeln!(f, "  lost: whatever the others confirmed after entry {index} of term {term}")?;
+        writeln!(f, "  lost: all changes committed after entry {index} of term {term}")?;
         for (mark, lines) in
             [("damage", &report.damage), ("lost", &report.lost), ("so", &report.consequences)]
         {
@@ -115,16 +117,17 @@ impl fmt::Display for Recovery {
         }
         writeln!(
             f,
-            "  so: what ran or ended since is learned from the agents, and a framework that subscribed since has to do so again"
+            "  so: agents will report the tasks that started or ended since then; newer \
+             frameworks must subscribe again"
         )?;
         writeln!(
             f,
-            "  so: the others must never start again with what they have, or there are two clusters; delete their work \
-             directories"
+            "  so: delete the other masters' work directories; starting them with their old data \
+             would create two clusters"
         )?;
         let Some(old) = &report.replaced else { return Ok(()) };
-        let address = company.address.as_deref().unwrap_or("HOST:PORT");
-        writeln!(f, "done; the records as they were are kept as {}", old.display())?;
+        let address = group.address.as_deref().unwrap_or("HOST:PORT");
+        writeln!(f, "done; the old store is kept as {}", old.display())?;
         writeln!(
             f,
             "  next: `mezzo master --work-dir {}`, without --initial-cluster",

@@ -1,10 +1,9 @@
-//! `mezzo master repair`: a sound store out of a damaged one.
+//! `mezzo master repair`: builds a consistent store from a damaged store.
 //!
-//! What is saved must make sense: a record that cannot be read, or that names another thing than its key
-//! does, is left out. The cluster keeps its identity, and no id or term is ever given out twice.
+//! Records that are unreadable or do not match their key are dropped. The cluster keeps its id, and no id or
+//! term is reused.
 //!
-//! A master that has company is looked at and not repaired: what it would go on with is less than what the others have, and
-//! it would answer for all of it.
+//! A master with peers is only checked, not repaired: it would lack data that it has acknowledged to them.
 
 mod registry;
 
@@ -13,36 +12,36 @@ use std::path::{Path, PathBuf};
 use mezzo_replicated_log::Survey;
 use mezzo_store::{Records, RepairReport, Salvage, SalvageError};
 
-use self::registry::{mend_masters, mend_orders, mend_registry};
-use crate::offline::peers::Company;
+use self::registry::{mend_masters, mend_operations_and_settings, mend_registry};
+use crate::offline::peers::StoredMembership;
 use crate::registry::store::{APPLIED_KEY, layout, store_path};
 
-/// Looks at the store in `work_dir`, whose master must not run, and replaces it by what can be saved if
-/// `replace` is set, anything is damaged, and no other master has it.
+/// Checks the store of the stopped master in `work_dir`. Replaces it with the recoverable records if `replace`
+/// is set, the store is damaged, and the master has no peers.
 ///
 /// # Errors
-/// There is no store, it is in use, or the new one cannot be written; nothing is changed then.
+/// The store is missing or in use, or the new store cannot be written. Nothing is changed in that case.
 pub fn repair(work_dir: &Path, replace: bool) -> Result<RepairReport, SalvageError> {
-    let Mended { dir, salvage, mut report, company } = Mended::read(work_dir)?;
-    if !report.is_sound() && !company.is_alone() {
-        report.instead = Some(company.remedy(work_dir));
+    let RepairedStore { dir, salvage, mut report, group } = RepairedStore::read(work_dir)?;
+    if !report.is_sound() && !group.is_alone() {
+        report.instead = Some(group.remedy(work_dir));
     } else if replace && !report.is_sound() {
         report.replaced = Some(salvage.replace(&dir, &layout())?);
     }
     Ok(report)
 }
 
-/// What can be saved of a master's store, not written yet.
-pub(crate) struct Mended {
-    /// The store.
+/// The recoverable records of a master's store, not written yet.
+pub(crate) struct RepairedStore {
+    /// Directory of the store.
     pub(crate) dir: PathBuf,
     pub(crate) salvage: Salvage,
     pub(crate) report: RepairReport,
-    /// As it was before.
-    pub(crate) company: Company,
+    /// Membership before the repair.
+    pub(crate) group: StoredMembership,
 }
 
-impl Mended {
+impl RepairedStore {
     pub(crate) fn read(work_dir: &Path) -> Result<Self, SalvageError> {
         let dir = store_path(work_dir);
         let mut salvage = Salvage::read(&dir, &layout())?;
@@ -56,7 +55,7 @@ impl Mended {
             .iter()
             .map(|family| salvage.family(family).map(std::mem::take).unwrap_or_default())
             .collect();
-        let mut company = None;
+        let mut group = None;
         if let [
             agents,
             frameworks,
@@ -70,10 +69,10 @@ impl Mended {
             entries,
         ] = saved.as_mut_slice()
         {
-            let found = Company::of(&Survey::of(state, entries, 0), masters);
+            let found = StoredMembership::of(&Survey::of(state, entries, 0), masters);
             mend_masters(masters, &mut report);
             mend_registry(agents, frameworks, placements, masters, meta, &mut report);
-            mend_orders(operations, weights, quotas, meta, &mut report);
+            mend_operations_and_settings(operations, weights, quotas, meta, &mut report);
             mend_log(meta, state, entries, found.node_id, &mut report);
             report.kept = vec![
                 ("agents", agents.len()),
@@ -81,15 +80,16 @@ impl Mended {
                 ("placed tasks", placements.len()),
                 ("entries of the log", entries.len()),
             ];
-            company = Some(found);
+            group = Some(found);
         }
         for (family, records) in families.into_iter().zip(saved) {
             if let Some(place) = salvage.family(family) {
                 *place = records;
             }
         }
-        let company = company.unwrap_or_else(|| Company::of(&Survey::default(), &Records::new()));
-        Ok(Self { dir, salvage, report, company })
+        let group =
+            group.unwrap_or_else(|| StoredMembership::of(&Survey::default(), &Records::new()));
+        Ok(Self { dir, salvage, report, group })
     }
 }
 
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_sound_master_is_left_alone() {
+    async fn leaves_undamaged_store_unchanged() {
         let work = tempfile::tempdir().expect("a directory");
         let cluster = founded(work.path()).await;
         let report = repair(work.path(), true).expect("looks");
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_cluster_keeps_its_identity_and_leads_on() {
+    async fn repaired_master_keeps_cluster_id_and_leads() {
         let work = tempfile::tempdir().expect("a directory");
         let cluster = founded(work.path()).await;
         {

@@ -1,7 +1,7 @@
-//! `mezzo log restore`: a cluster of one out of a backup.
+//! `mezzo log restore`: creates a single-master cluster from a backup.
 //!
-//! What happened since the backup is taken for lost, as in a recovery from a minority: the group is a new one, and no id and no
-//! term that may have been given out since is given out again.
+//! Changes since the backup count as lost, as in a recovery from a minority. The raft group gets a new id, and
+//! ids and terms that may have been used since are never reused.
 
 use std::fs::{self, File};
 use std::io;
@@ -14,24 +14,24 @@ use prost::Message;
 
 use crate::clock::Clock;
 use crate::offline::backup::{Backup, BackupFileError, BackupHeader};
-use crate::offline::fresh_ids::Unseen;
+use crate::offline::fresh_ids::FreshIds;
 use crate::registry::store::{COUNTERS_KEY, MASTERS, META, layout, store_path};
 
-/// The store while it is made: a master does not take it for its own.
+/// Temporary name of the store, so that a master cannot start from a partial restore.
 const UNFINISHED: &str = "store.unfinished";
 
-/// Records of one batch.
+/// Number of records per write batch.
 const BATCH_RECORDS: usize = 1000;
 
-/// Why no master was made.
+/// Reason why a restore failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
     #[error("the backup cannot be used")]
     Backup(#[source] BackupFileError),
-    #[error("the backup does not say of which cluster it is; take another one")]
+    #[error("the backup has no cluster id; use another backup")]
     Nameless,
     #[error(
-        "{dir} has something in it ({found}): a master is restored into an empty directory; name another one, or move that away"
+        "{dir} is not empty ({found}); restore into an empty directory, or move the contents away"
     )]
     NotEmpty { dir: PathBuf, found: String },
     #[error("could not use {path}")]
@@ -40,16 +40,16 @@ pub enum RestoreError {
         #[source]
         source: io::Error,
     },
-    #[error("could not make the new store")]
+    #[error("could not create the new store")]
     Open(#[source] OpenError),
-    #[error("could not fill the new store")]
+    #[error("could not write the new store")]
     Write(#[source] WriteError),
 }
 
-/// Makes the work directory of a master that leads alone, out of the backup in `file`.
+/// Creates the work directory of a single master from the backup in `file`.
 ///
 /// # Errors
-/// See [`RestoreError`]. No master starts from what is in the directory then.
+/// See [`RestoreError`]. A master never starts from a partial restore.
 pub fn restore(file: &Path, work_dir: &Path) -> Result<BackupHeader, RestoreError> {
     let Backup { header, mut records } = Backup::read(file).map_err(RestoreError::Backup)?;
     let unfinished = work_dir.join(UNFINISHED);
@@ -60,7 +60,7 @@ pub fn restore(file: &Path, work_dir: &Path) -> Result<BackupHeader, RestoreErro
     fs::create_dir_all(work_dir).map_err(failed(work_dir))?;
     for item in fs::read_dir(work_dir).map_err(failed(work_dir))? {
         let name = item.map_err(failed(work_dir))?.file_name();
-        // What an interrupted restore left, and what `mkfs` makes.
+        // Ignore the leftovers of an interrupted restore and of `mkfs`.
         if name != UNFINISHED && name != "lost+found" {
             let found = name.to_string_lossy().into_owned();
             return Err(RestoreError::NotEmpty { dir: work_dir.to_owned(), found });
@@ -70,17 +70,17 @@ pub fn restore(file: &Path, work_dir: &Path) -> Result<BackupHeader, RestoreErro
         fs::remove_dir_all(&unfinished).map_err(failed(&unfinished))?;
     }
 
-    let unseen = Unseen::at(Clock::start().now());
+    let fresh_ids = FreshIds::at(Clock::start().now());
     let meta = records.entry(META).or_default();
     let counters = meta.get(COUNTERS_KEY).map(|value| Counters::decode(value.as_slice()));
     let Some(Ok(mut counters)) = counters else { return Err(RestoreError::Nameless) };
-    unseen.skip(&mut counters);
+    fresh_ids.skip(&mut counters);
     counters.next_master += 1;
     let node_id = counters.next_master;
     meta.insert(COUNTERS_KEY.to_vec(), counters.encode_to_vec());
-    // It says itself where it is as soon as it leads.
+    // The new master records its own address when it becomes the leader.
     records.entry(MASTERS).or_default().clear();
-    let log = begin_after(header.index, header.term, node_id, unseen.term(header.term));
+    let log = begin_after(header.index, header.term, node_id, fresh_ids.term(header.term));
     records.insert(FAMILIES[0], log);
 
     let store = Store::open(&unfinished, &layout()).map_err(RestoreError::Open)?;
@@ -112,11 +112,11 @@ mod tests {
     use crate::offline::stored::Stored;
     use crate::registry::store::RegistryStore;
 
-    /// A backup of format 1 in hexadecimal. It is never changed, for people keep such files; a newer format gets a file of its
-    /// own beside it. `MEZZO_RECORD=1` writes one that is missing.
+    /// A format 1 backup in hexadecimal. Never change it, because users keep such files; add a file for each
+    /// new format. `MEZZO_RECORD=1` writes a missing file.
     const KEPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/offline/backup_1.txt");
 
-    /// Without the time and the sum, which are others in each backup.
+    /// Strips the timestamp and the checksum, which differ between backups.
     fn lasting(backup: &[u8]) -> (String, &[u8]) {
         let end = backup.iter().position(|byte| *byte == b'\n').expect("a first line");
         let (line, records) = backup.split_at(end);
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_of_before_is_restored_and_is_written_in_the_same_way_today() {
+    fn backup_format_is_stable_and_restorable() {
         let dir = tempfile::tempdir().expect("a directory");
         let store = RegistryStore::open(&dir.path().join("old")).expect("opens");
         let counters = Counters {
@@ -153,7 +153,7 @@ mod tests {
         let text = fs::read_to_string(KEPT).expect("MEZZO_RECORD=1 writes it");
         let byte = |at: usize| u8::from_str_radix(&text[at..at + 2], 16).expect("a byte");
         let kept: Vec<u8> = (0..text.trim_end().len()).step_by(2).map(byte).collect();
-        assert_eq!(lasting(&today), lasting(&kept), "backups are written in another way");
+        assert_eq!(lasting(&today), lasting(&kept), "the backup format has changed");
 
         let (file, new) = (dir.path().join("backup"), dir.path().join("new"));
         fs::write(&file, kept).expect("writes");
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_backup_leads_again_and_gives_out_nothing_twice() {
+    async fn restored_master_leads_and_reuses_no_ids() {
         let dir = tempfile::tempdir().expect("a directory");
         let (old, new, file) =
             (dir.path().join("old"), dir.path().join("new"), dir.path().join("backup"));
@@ -180,7 +180,7 @@ mod tests {
         assert!(stored.term > header.term + 1000 && stored.node_id > 10, "{stored:?}");
 
         let refused = restore(&file, &new).expect_err("not twice").to_string();
-        assert!(refused.contains("has something in it (store)"), "{refused}");
+        assert!(refused.contains("is not empty (store)"), "{refused}");
         let elsewhere = dir.path().join("elsewhere");
         for at in [0, bytes.len() / 2, bytes.len() - 1] {
             let mut damaged = bytes.clone();
@@ -196,10 +196,10 @@ mod tests {
         let refused = Backup::read(&file).expect_err("newer").to_string();
         assert!(refused.contains("written by a newer Mezzo"), "{refused}");
 
-        let mut seat = crate::cluster::node_identity::Seat::alone();
-        (seat.node_id, seat.founded[0].0) = (stored.node_id, stored.node_id);
+        let mut node = crate::cluster::node_identity::NodeIdentity::alone();
+        (node.node_id, node.founded[0].0) = (stored.node_id, stored.node_id);
         let store = RegistryStore::open(&new).expect("opens");
-        let after = crate::registry::replica::lead_once_at(store, seat).await;
+        let after = crate::registry::replica::lead_once_at(store, node).await;
         assert_eq!(after.counters.cluster_id, before.counters.cluster_id);
         assert_eq!(after.masters.keys().copied().collect::<Vec<_>>(), [stored.node_id]);
     }

@@ -1,4 +1,4 @@
-//! What a master that does not run has on its disk: `mezzo log inspect` and `mezzo log verify`. Nothing is changed.
+//! Read-only access to a stopped master's store, for `mezzo log inspect` and `mezzo log verify`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -9,11 +9,11 @@ use mezzo_store::{Records, Salvage, SalvageError};
 use serde::Serialize;
 
 use crate::offline::entry::{EntryLine, commands};
-use crate::offline::peers::Company;
+use crate::offline::peers::StoredMembership;
 use crate::registry::keys;
 use crate::registry::store::{APPLIED_KEY, MASTERS, META, REGISTRY, layout, store_path};
 
-/// See the module.
+/// Contents of a stopped master's store.
 #[derive(Debug)]
 pub struct Stored {
     work_dir: PathBuf,
@@ -21,11 +21,11 @@ pub struct Stored {
     pub(crate) registry: Registry,
     pub(crate) applied: u64,
     pub(crate) log: Survey,
-    company: Company,
+    group: StoredMembership,
     faults: Vec<String>,
 }
 
-/// Whose log it is, how far it is, and how much is in the registry.
+/// Identity, log position and record counts of a store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Summary {
     pub cluster_id: String,
@@ -35,11 +35,11 @@ pub struct Summary {
     /// All masters of the group.
     pub masters: Vec<MasterLine>,
     pub term: u64,
-    /// Whom this master voted for in that term.
+    /// Node that this master voted for in that term.
     pub vote: Option<u64>,
     pub commit_index: u64,
     pub applied_index: u64,
-    /// First and last entry that is kept; `last + 1 == first` if there is none.
+    /// Range of retained entries; `last_index + 1 == first_index` if the log is empty.
     pub first_index: u64,
     pub last_index: u64,
     pub log_bytes: u64,
@@ -51,7 +51,7 @@ pub struct Summary {
     pub quotas: usize,
 }
 
-/// A master as this one's records know it.
+/// A member of the raft group, according to this store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct MasterLine {
     pub node_id: u64,
@@ -60,10 +60,10 @@ pub struct MasterLine {
 }
 
 impl Stored {
-    /// Reads everything that can be read.
+    /// Loads all readable records.
     ///
     /// # Errors
-    /// There is no master's store in `work_dir`, it is in use, or a newer release's.
+    /// The store in `work_dir` is missing, in use, or from a newer release.
     pub fn read(work_dir: &Path) -> Result<Self, SalvageError> {
         let mut salvage = Salvage::read(&store_path(work_dir), &layout())?;
         let mut faults = salvage.damage().to_vec();
@@ -78,7 +78,9 @@ impl Stored {
                 let name = || keys::name(family, key);
                 match keys::take(&mut registry, family, key, value) {
                     Err(error) => faults.push(format!("{} cannot be decoded: {error}", name())),
-                    Ok(()) if !is_filed => faults.push(format!("{} is another's record", name())),
+                    Ok(()) if !is_filed => {
+                        faults.push(format!("{} does not match its key", name()))
+                    }
                     Ok(()) => {}
                 }
             }
@@ -94,13 +96,13 @@ impl Stored {
         };
         let [state, entries] = FAMILIES.map(|family| &records[family]);
         let log = Survey::of(state, entries, applied);
-        let company = Company::of(&log, &records[MASTERS]);
+        let group = StoredMembership::of(&log, &records[MASTERS]);
         let work_dir = work_dir.to_owned();
-        Ok(Self { work_dir, records, registry, applied, log, company, faults })
+        Ok(Self { work_dir, records, registry, applied, log, group, faults })
     }
 
     pub fn summary(&self) -> Summary {
-        let Self { registry, log, applied, company, .. } = self;
+        let Self { registry, log, applied, group, .. } = self;
         let members = log.voters.iter().chain(&log.learners);
         let masters = members.map(|&node_id| MasterLine {
             node_id,
@@ -110,7 +112,7 @@ impl Stored {
         Summary {
             cluster_id: registry.counters.cluster_id.clone(),
             group_id: log.group.map(|group| group.to_string()),
-            node_id: company.node_id,
+            node_id: group.node_id,
             masters: masters.collect(),
             term: log.term,
             vote: log.vote,
@@ -134,7 +136,7 @@ impl Stored {
         entries.map(|entry| EntryLine::of(entry, self.applied))
     }
 
-    /// One sentence for each thing that cannot be; none in a sound store.
+    /// Returns one message per inconsistency; empty for a healthy store.
     pub fn faults(&self) -> Vec<String> {
         let mut faults = self.faults.clone();
         faults.extend(self.log.faults.iter().cloned());
@@ -149,9 +151,9 @@ impl Stored {
         faults
     }
 
-    /// What to do if there are any.
+    /// Returns advice on how to recover from faults.
     pub fn remedy(&self) -> String {
-        self.company.remedy(&self.work_dir)
+        self.group.remedy(&self.work_dir)
     }
 }
 
@@ -163,7 +165,7 @@ mod tests {
     use crate::registry::store::{AGENTS, PLACEMENTS, RegistryStore};
 
     #[tokio::test]
-    async fn a_store_is_told_as_it_is_and_what_is_wrong_with_it_is_named() {
+    async fn summarizes_store_and_reports_faults() {
         let work = tempfile::tempdir().expect("a directory");
         let store = RegistryStore::open(work.path()).expect("opens");
         let registry = crate::registry::replica::lead_once(store).await;
@@ -187,7 +189,7 @@ mod tests {
         let faults = damaged.faults().join("; ");
         for part in [
             "agent 'bad' cannot be decoded",
-            "placed task 'f/t' is another's record",
+            "placed task 'f/t' does not match its key",
             "entry 9 is applied, but the last one is 2",
         ] {
             assert!(faults.contains(part), "{part} is missing in: {faults}");

@@ -1,4 +1,4 @@
-//! Under which key each record of the registry is filed, and what a record adds to it.
+//! Keys and decoding of registry records.
 
 use mezzo_master_core::Registry;
 use mezzo_proto::storage::v1::{
@@ -15,8 +15,8 @@ use crate::registry::store::{
     PLACEMENTS, QUOTAS, WEIGHTS, placement_key,
 };
 
-/// The key that a record belongs under; `None` if it cannot be read, or names nobody. Not for the few records of `registry`,
-/// whose keys are constants.
+/// Derives a record's key from its value. Returns `None` if the record is unreadable or has no id, and for the
+/// family `registry`, whose keys are constants.
 pub(crate) fn own_key(family: &str, value: &[u8]) -> Option<Vec<u8>> {
     Some(match family {
         AGENTS => AgentRecord::decode(value).ok()?.info?.id?.value.into_bytes(),
@@ -75,13 +75,13 @@ pub(crate) fn take(
         META if key == MAINTENANCE_KEY => registry.maintenance = PutMaintenance::decode(value)?,
         META if key == COUNTERS_KEY => registry.counters = Counters::decode(value)?,
         META if key == FORMAT_KEY => registry.format = PutFormat::decode(value)?,
-        // The applied index, and what a newer master may have added.
+        // Ignore the applied index and keys from newer releases.
         _ => {}
     }
     Ok(())
 }
 
-/// A record as sentences name it.
+/// Describes a record for messages.
 pub(crate) fn name(family: &str, key: &[u8]) -> String {
     let kind = match family {
         AGENTS => "agent",

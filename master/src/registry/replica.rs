@@ -1,5 +1,5 @@
-//! This master's part in the replicated log: what was committed is applied to the store, in order, whether it
-//! leads or follows.
+//! This master's replica of the log. Applies committed entries to the store in order, as leader and as
+//! follower.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -17,76 +17,76 @@ use prost::Message;
 use tokio::sync::{mpsc, watch};
 
 use crate::cluster::addresses::Masters;
-use crate::cluster::membership_requests::Orders;
-use crate::cluster::node_identity::Seat;
+use crate::cluster::membership_requests::MembershipRequests;
+use crate::cluster::node_identity::NodeIdentity;
 use crate::leader;
 use crate::registry::standby::Standby;
 use crate::registry::store::{APPLIED_KEY, META, REGISTRY, RegistryError, RegistryStore};
 use crate::server::Role;
 
-/// Commits that may wait for the loop.
+/// Capacity of the channel of notices to the leader loop.
 const NOTICES: usize = 4096;
-/// The proposal by which a leader introduces the cluster and itself. The loop's are counted from 1.
+/// Token of the proposal that records the cluster id and the leader's address. The loop's tokens start at 1.
 const INTRODUCTION: u64 = 0;
-/// Raft gives a handing over up after the election timeout, which is up to two seconds.
-const HANDING_OVER: Duration = Duration::from_secs(4);
+/// Time to wait for a leadership transfer. Raft aborts it after the election timeout, at most two seconds.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// What the loop is told of the log, in order.
+/// Notification from the log to the leader loop, delivered in order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Notice {
-    /// The oldest entry of this leader that was not committed yet is.
+    /// This leader's oldest pending entry is committed.
     Committed,
-    /// Whoever asked with this token was leading when it asked.
+    /// A quorum confirmed the leadership for the read with this token.
     Confirmed { token: u64 },
 }
 
-/// Why a master takes no further part.
+/// Reason why the replica stopped.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum MemberError {
+pub(crate) enum ReplicaError {
     #[error(
-        "this master was taken out of the cluster; its work directory is of no use any more: delete it, and have it \
-         join anew (`mezzo master join`) if it is wanted back"
+        "this master was removed from the cluster; to add it again, delete its work directory \
+         and run `mezzo master join`"
     )]
     Removed,
-    #[error("the lead could not be handed over, nor kept: it starts again")]
+    #[error("could neither transfer nor keep the leadership; restarting")]
     Stranded,
     #[error("the replicated log failed")]
     Log(#[source] mezzo_replicated_log::LogError),
     #[error("the replicated log ended")]
     Ended,
-    #[error("entry {index} of the log cannot be read: is it of a newer release?")]
+    #[error("entry {index} of the log cannot be read; it may come from a newer release")]
     Entry {
         index: u64,
         #[source]
         source: prost::DecodeError,
     },
     #[error(
-        "this master is too old for entry {index} of the log, and stops rather than pass over it; install the release that \
-         the other masters have"
+        "this master is too old for entry {index} of the log and must not skip it; install the \
+         release that the other masters have"
     )]
     TooNew {
         index: u64,
         #[source]
         source: TooNew,
     },
-    #[error("could not propose who leads")]
+    #[error("could not propose the new leader's record")]
     Propose(#[source] mezzo_replicated_log::ProposeError),
-    #[error("could not apply what was committed")]
+    #[error("could not apply a committed entry")]
     Registry(#[source] RegistryError),
 }
 
-/// See the module.
+/// The local raft node and the store that it applies entries to.
 #[derive(Debug)]
-pub(crate) struct Member {
+pub(crate) struct Replica {
     node_id: u64,
     log: Log,
     events: Events,
     store: RegistryStore,
     masters: Masters,
-    orders: Orders,
-    /// Who leads, if this one does not and it is known.
+    membership: MembershipRequests,
+    /// The leader's node id, if it is known and is another master.
     leader: Option<u64>,
-    /// It stopped leading before the log said so.
+    /// True if this master has stopped leading while raft still considers it the leader.
     stranded: bool,
 }
 
@@ -106,8 +106,8 @@ impl leader::Log for ReplicatedLog {
     }
 
     fn confirm(&self, token: u64) -> anyhow::Result<bool> {
-        // The only voter leads as long as it lives. That there are no peers says nothing: who has lost the lead, and has yet
-        // to hear of it here, has none either.
+        // A sole voter is always the leader. Check the voters, not the peers: a deposed leader also reports no
+        // peers, possibly before the loop learns that it was deposed.
         if self.log.status().voters == [self.node_id] {
             return Ok(false);
         }
@@ -120,14 +120,14 @@ impl leader::Log for ReplicatedLog {
     }
 }
 
-impl Member {
-    /// Opens this master's log, or begins one, and what was applied of it.
+impl Replica {
+    /// Opens or creates this master's log, and loads the registry.
     ///
     /// # Errors
-    /// The store holds another cluster's or another master's log, or a damaged one.
+    /// The log is damaged, or belongs to another cluster or master.
     pub(crate) fn start(
         store: RegistryStore,
-        seat: &Seat,
+        node: &NodeIdentity,
         campaigns: Campaigns,
         identity: &Identity,
         trusts_network: bool,
@@ -136,11 +136,11 @@ impl Member {
         let families = REGISTRY.to_vec();
         let config = Config {
             campaigns,
-            founders: seat.founders(),
+            founders: node.founders(),
             state: Some(StateFamilies { families, applied: (META, APPLIED_KEY) }),
-            about: seat.record().encode_to_vec(),
+            about: node.record().encode_to_vec(),
             authorization: identity.introduction().header(),
-            ..Config::new(seat.node_id)
+            ..Config::new(node.node_id)
         };
         let runtime = tokio::runtime::Handle::current();
         let mut peers = None;
@@ -150,15 +150,15 @@ impl Member {
             };
             Box::new(peers.insert(Peers::connecting_by(inbox, runtime, connect)).clone())
         })?;
-        let peers = peers.ok_or_else(|| anyhow::anyhow!("the log made no use of its transport"))?;
-        let masters = Masters::new(peers, identity.clone(), seat, log.heard());
+        let peers = peers.ok_or_else(|| anyhow::anyhow!("the log did not create its transport"))?;
+        let masters = Masters::new(peers, identity.clone(), node, log.heard());
         masters.replace(&registry);
-        let orders = Orders::new(log.clone());
-        let (node_id, leader, stranded) = (seat.node_id, None, false);
-        Ok((Self { node_id, log, events, store, masters, orders, leader, stranded }, registry))
+        let membership = MembershipRequests::new(log.clone());
+        let (node_id, leader, stranded) = (node.node_id, None, false);
+        Ok((Self { node_id, log, events, store, masters, membership, leader, stranded }, registry))
     }
 
-    /// Whether nobody else has a vote.
+    /// Returns whether this master is the only member.
     pub(crate) fn is_alone(&self) -> bool {
         let log = self.log.status();
         log.learners.is_empty()
@@ -174,30 +174,30 @@ impl Member {
         &self.masters
     }
 
-    pub(crate) fn orders(&self) -> &Orders {
-        &self.orders
+    pub(crate) fn membership(&self) -> &MembershipRequests {
+        &self.membership
     }
 
     pub(crate) fn store(&self) -> &RegistryStore {
         &self.store
     }
 
-    /// Applies what others commit, to `standby` too, until this master leads; returns the term. `reload` makes another
-    /// standby of a registry that has taken the place of this one's.
+    /// Applies committed entries to the store and to `standby` until this master is elected. Returns the term.
+    /// `reload` rebuilds the standby after a snapshot has replaced the registry.
     pub(crate) async fn follow(
         &mut self,
         standby: &mut Standby,
         reload: impl Fn(&Registry) -> Standby,
         role: &watch::Sender<Role>,
-    ) -> Result<u64, MemberError> {
+    ) -> Result<u64, ReplicaError> {
         loop {
             self.tell_leader(role);
-            // Cancel-safe, as the events are.
+            // Receiving an event is cancel-safe.
             let event = match self.stranded {
                 false => self.events.recv().await,
-                true => tokio::time::timeout(HANDING_OVER, self.events.recv())
+                true => tokio::time::timeout(TRANSFER_TIMEOUT, self.events.recv())
                     .await
-                    .map_err(|_| MemberError::Stranded)?,
+                    .map_err(|_| ReplicaError::Stranded)?,
             };
             match event {
                 Some(LogEvent::Leader { term }) => return Ok(term),
@@ -210,24 +210,24 @@ impl Member {
                 }
                 Some(LogEvent::Restoring { hold }) => hold.release(),
                 Some(LogEvent::Restored { .. }) => {
-                    let (registry, _) = self.store.load().map_err(MemberError::Registry)?;
+                    let (registry, _) = self.store.load().map_err(ReplicaError::Registry)?;
                     self.masters.replace(&registry);
                     *standby = reload(&registry);
                 }
-                Some(LogEvent::Dropped { token, reason }) => self.orders.refused(token, reason),
+                Some(LogEvent::Dropped { token, reason }) => self.membership.refused(token, reason),
                 Some(LogEvent::Members { voters, learners, .. }) => {
                     self.masters.keep_members(&voters, &learners);
-                    self.orders.members_changed();
+                    self.membership.members_changed();
                 }
                 Some(LogEvent::Uncertain { .. } | LogEvent::ReadIndex { .. }) => {}
-                Some(LogEvent::Removed) => return Err(MemberError::Removed),
-                Some(LogEvent::Failed { error }) => return Err(MemberError::Log(error)),
-                None => return Err(MemberError::Ended),
+                Some(LogEvent::Removed) => return Err(ReplicaError::Removed),
+                Some(LogEvent::Failed { error }) => return Err(ReplicaError::Log(error)),
+                None => return Err(ReplicaError::Ended),
             }
         }
     }
 
-    /// Where callers are sent: nowhere while the leader, or where it is, is not known.
+    /// Publishes the leader's address for redirects, or that it is unknown.
     fn tell_leader(&self, role: &watch::Sender<Role>) {
         let address = self.leader.and_then(|leader| self.masters.address(leader));
         role.send_if_modified(|role| match role {
@@ -239,19 +239,19 @@ impl Member {
         });
     }
 
-    /// The first leader of a cluster gives it its identity, and every leader sees to it that the others know where it
-    /// is. Commits that, if there is anything new; false if the lead was lost meanwhile.
+    /// Commits the cluster id and this leader's address, unless the registry already has them. Returns false if
+    /// the leadership was lost meanwhile.
     pub(crate) async fn introduce(
         &mut self,
         standby: &mut Standby,
-        seat: &Seat,
-    ) -> Result<bool, MemberError> {
-        let commands = introduction(standby.rest(), seat);
+        node: &NodeIdentity,
+    ) -> Result<bool, ReplicaError> {
+        let commands = introduction(standby.rest(), node);
         if commands.is_empty() {
             return Ok(true);
         }
         let batch = CommandBatch { commands };
-        self.log.propose(INTRODUCTION, batch.encode_to_vec()).map_err(MemberError::Propose)?;
+        self.log.propose(INTRODUCTION, batch.encode_to_vec()).map_err(ReplicaError::Propose)?;
         loop {
             match self.events.recv().await {
                 Some(LogEvent::Committed { index, payload, token, .. }) => {
@@ -269,20 +269,20 @@ impl Member {
                     self.stranded = self.log.status().leading.is_some();
                     return Ok(false);
                 }
-                Some(LogEvent::Dropped { token, reason }) => self.orders.refused(token, reason),
-                Some(LogEvent::Failed { error }) => return Err(MemberError::Log(error)),
-                Some(LogEvent::Removed) => return Err(MemberError::Removed),
+                Some(LogEvent::Dropped { token, reason }) => self.membership.refused(token, reason),
+                Some(LogEvent::Failed { error }) => return Err(ReplicaError::Log(error)),
+                Some(LogEvent::Removed) => return Err(ReplicaError::Removed),
                 Some(_) => {}
-                None => return Err(MemberError::Ended),
+                None => return Err(ReplicaError::Ended),
             }
         }
     }
 
-    /// Applies what is committed to the store and tells the loop of what is its own, until the lead is lost. The
-    /// receiver ends then.
+    /// Spawns a task that applies committed entries and notifies the leader loop of its own commits. The
+    /// receiver closes when the leadership is lost.
     pub(crate) fn lead(
         self,
-    ) -> (ReplicatedLog, mpsc::Receiver<Notice>, tokio::task::JoinHandle<Result<Self, MemberError>>)
+    ) -> (ReplicatedLog, mpsc::Receiver<Notice>, tokio::task::JoinHandle<Result<Self, ReplicaError>>)
     {
         let (sender, notices) = mpsc::channel(NOTICES);
         let log = ReplicatedLog {
@@ -294,7 +294,7 @@ impl Member {
         (log, notices, tokio::spawn(self.apply_and_tell(sender)))
     }
 
-    async fn apply_and_tell(mut self, notices: mpsc::Sender<Notice>) -> Result<Self, MemberError> {
+    async fn apply_and_tell(mut self, notices: mpsc::Sender<Notice>) -> Result<Self, ReplicaError> {
         loop {
             let notice = match self.events.recv().await {
                 Some(LogEvent::Committed { index, payload, token, .. }) => {
@@ -304,26 +304,26 @@ impl Member {
                 Some(LogEvent::ReadIndex { token, .. }) => Some(Notice::Confirmed { token }),
                 Some(LogEvent::Members { voters, learners, .. }) => {
                     self.masters.keep_members(&voters, &learners);
-                    self.orders.members_changed();
+                    self.membership.members_changed();
                     None
                 }
-                Some(LogEvent::Dropped { token, reason }) if self.orders.is_one(token) => {
-                    self.orders.refused(token, reason);
+                Some(LogEvent::Dropped { token, reason }) if self.membership.owns_token(token) => {
+                    self.membership.refused(token, reason);
                     None
                 }
                 Some(LogEvent::NotLeader { leader }) => {
                     self.leader = leader;
                     return Ok(self);
                 }
-                // What was promised on it is not sent; the next leader's state is what holds.
+                // Messages that depend on the entry are never sent; the next leader's state is authoritative.
                 Some(LogEvent::Dropped { reason, .. }) => {
-                    tracing::warn!(%reason, "an entry was dropped: the lead ends");
+                    tracing::warn!(%reason, "a log entry was dropped; stepping down");
                     self.stranded = self.log.status().leading.is_some();
                     return Ok(self);
                 }
-                Some(LogEvent::Removed) => return Err(MemberError::Removed),
-                Some(LogEvent::Failed { error }) => return Err(MemberError::Log(error)),
-                // It is told of followers only.
+                Some(LogEvent::Removed) => return Err(ReplicaError::Removed),
+                Some(LogEvent::Failed { error }) => return Err(ReplicaError::Log(error)),
+                // Only followers receive snapshots, so the leadership is lost.
                 Some(LogEvent::Restoring { hold }) => {
                     hold.release();
                     return Ok(self);
@@ -333,24 +333,24 @@ impl Member {
                     | LogEvent::Uncertain { .. }
                     | LogEvent::Restored { .. },
                 ) => None,
-                None => return Err(MemberError::Ended),
+                None => return Err(ReplicaError::Ended),
             };
             if let Some(notice) = notice
                 && notices.send(notice).await.is_err()
             {
-                // The loop has ended: with the process, or before it follows.
+                // The loop has ended, at shutdown or because the master steps down.
                 return Ok(self);
             }
         }
     }
 
-    fn apply(&self, index: u64, payload: &[u8]) -> Result<CommandBatch, MemberError> {
+    fn apply(&self, index: u64, payload: &[u8]) -> Result<CommandBatch, ReplicaError> {
         mezzo_fault_points::hit!("master.log.committed");
-        let batch =
-            CommandBatch::decode(payload).map_err(|source| MemberError::Entry { index, source })?;
+        let batch = CommandBatch::decode(payload)
+            .map_err(|source| ReplicaError::Entry { index, source })?;
         check_known(&batch, self.store.known())
-            .map_err(|source| MemberError::TooNew { index, source })?;
-        self.store.apply(index, &batch).map_err(MemberError::Registry)?;
+            .map_err(|source| ReplicaError::TooNew { index, source })?;
+        self.store.apply(index, &batch).map_err(ReplicaError::Registry)?;
         mezzo_fault_points::hit!("master.registry.applied");
         self.log.applied(index);
         self.masters.apply(&batch);
@@ -360,24 +360,24 @@ impl Member {
     /// Ends the log and waits until it has let go of the store.
     #[cfg(test)]
     pub(crate) async fn end(self) {
-        let Self { log, mut events, store, masters, orders, .. } = self;
-        drop((log, store, masters, orders));
+        let Self { log, mut events, store, masters, membership, .. } = self;
+        drop((log, store, masters, membership));
         while events.recv().await.is_some() {}
     }
 }
 
-/// What `registry` lacks of the cluster's identity and of where this master is.
-fn introduction(registry: &Registry, seat: &Seat) -> Vec<Command> {
+/// Returns the commands that add the cluster id and the masters' addresses, where `registry` lacks them.
+fn introduction(registry: &Registry, node: &NodeIdentity) -> Vec<Command> {
     let mut kinds = Vec::new();
     let mut counters = registry.counters.clone();
     if counters.cluster_id.is_empty() {
         counters.cluster_id = uuid::Uuid::new_v4().to_string();
     }
-    // What it says of itself beyond that is written down once all masters know such records.
+    // Release and format are persisted later, once all masters understand those fields.
     let own = MasterRecord {
-        node_id: seat.node_id,
-        address: seat.address.clone(),
-        ..registry.masters.get(&seat.node_id).cloned().unwrap_or_default()
+        node_id: node.node_id,
+        address: node.address.clone(),
+        ..registry.masters.get(&node.node_id).cloned().unwrap_or_default()
     };
     let mut masters = Vec::new();
     if registry.masters.is_empty() {
@@ -386,7 +386,7 @@ fn introduction(registry: &Registry, seat: &Seat) -> Vec<Command> {
             address: address.clone(),
             ..MasterRecord::default()
         };
-        masters.extend(seat.founded.iter().map(founder).filter(|master| *master != own));
+        masters.extend(node.founded.iter().map(founder).filter(|master| *master != own));
     }
     if registry.masters.get(&own.node_id) != Some(&own) {
         masters.push(own);
@@ -402,27 +402,27 @@ fn introduction(registry: &Registry, seat: &Seat) -> Vec<Command> {
     kinds.into_iter().map(|kind| Command { command: Some(kind) }).collect()
 }
 
-/// A master that leads alone for a moment: what it found in the store, or founded.
+/// Runs a single master until it leads, then returns its registry.
 #[cfg(test)]
 pub(crate) async fn lead_once(store: RegistryStore) -> Registry {
-    lead_once_at(store, Seat::alone()).await
+    lead_once_at(store, NodeIdentity::alone()).await
 }
 
-/// The same in another seat.
+/// Like [`lead_once`], with the given identity.
 #[cfg(test)]
-pub(crate) async fn lead_once_at(store: RegistryStore, seat: Seat) -> Registry {
-    let (mut member, registry) =
-        Member::start(store, &seat, Campaigns::OnItsOwn, &Identity::default(), false)
+pub(crate) async fn lead_once_at(store: RegistryStore, node: NodeIdentity) -> Registry {
+    let (mut replica, registry) =
+        Replica::start(store, &node, Campaigns::OnItsOwn, &Identity::default(), false)
             .expect("starts");
     let standby = |registry: &Registry| {
         Standby::new(&crate::flags::Flags::of(&[]), crate::clock::Clock::start(), registry)
     };
     let mut own = standby(&registry);
     let (role, _) = watch::channel(Role::Following { leader: None });
-    member.follow(&mut own, standby, &role).await.expect("leads");
-    assert!(member.introduce(&mut own, &seat).await.expect("introduces itself"));
-    let (registry, _) = member.store().load().expect("reads");
-    member.end().await;
+    replica.follow(&mut own, standby, &role).await.expect("leads");
+    assert!(replica.introduce(&mut own, &node).await.expect("introduces itself"));
+    let (registry, _) = replica.store().load().expect("reads");
+    replica.end().await;
     registry
 }
 
@@ -431,27 +431,27 @@ mod tests {
     use super::*;
     use crate::leader::Log as _;
 
-    /// Whether a read by one of so many masters, none of which leads, is put to the log.
+    /// Returns whether a non-leader in a group of size `masters` asks the log to confirm a read.
     async fn asks(masters: u64) -> bool {
         let dir = tempfile::tempdir().expect("a directory");
         let store = RegistryStore::open(dir.path()).expect("opens");
-        let mut seat = Seat::alone();
-        seat.founded = (1..=masters).map(|id| (id, format!("127.0.0.1:{id}"))).collect();
-        let (member, _) =
-            Member::start(store, &seat, Campaigns::OnItsOwn, &Identity::default(), false)
+        let mut node = NodeIdentity::alone();
+        node.founded = (1..=masters).map(|id| (id, format!("127.0.0.1:{id}"))).collect();
+        let (replica, _) =
+            Replica::start(store, &node, Campaigns::OnItsOwn, &Identity::default(), false)
                 .expect("starts");
-        // Its log has told who votes.
-        while member.log.status().voters.is_empty() {
+        // Wait until the log has published its voters.
+        while replica.log.status().voters.is_empty() {
             tokio::task::yield_now().await;
         }
-        let (log, _notices, applying) = member.lead();
+        let (log, _notices, applying) = replica.lead();
         let asks = log.confirm(1).expect("the log runs");
         applying.abort();
         asks
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_master_that_has_lost_the_lead_does_not_vouch_for_what_it_shows() {
+    async fn deposed_leader_does_not_confirm_reads_alone() {
         assert!(asks(3).await);
         assert!(!asks(1).await, "nobody else can lead");
     }

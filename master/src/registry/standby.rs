@@ -1,4 +1,4 @@
-//! What a master that follows holds ready for the moment in which it leads: the core, and the readers' copy.
+//! The hot standby of a follower: a core and a view that are kept ready for a failover.
 
 use std::sync::Arc;
 
@@ -13,28 +13,28 @@ use crate::clock::Clock;
 use crate::flags::Flags;
 use crate::leader::handle::Handle;
 use crate::metrics::TimedAllocator;
-use crate::view::{Memory, View};
+use crate::view::{HistoryLimits, View};
 
-/// See the module.
+/// A follower's core and view.
 pub(crate) struct Standby {
     core: mezzo_master_core::Standby,
     clock: Clock,
     view: View,
-    /// Those of the term that it may lead in.
+    /// Metrics for this master's next term as the leader.
     metrics: Arc<Metrics>,
 }
 
 impl Standby {
-    /// Knows what `registry` says. Takes seconds if that is much.
+    /// Loads `registry`, which takes seconds for a large cluster.
     pub(crate) fn new(flags: &Flags, clock: Clock, registry: &Registry) -> Self {
         let metrics = Arc::new(Metrics::new());
         let allocator = HierarchicalAllocator::new(flags.allocation.config());
         let allocator = Box::new(TimedAllocator::new(allocator, &metrics));
         let core = mezzo_master_core::Standby::new(flags.core(), allocator);
-        let memory = Memory {
+        let memory = HistoryLimits {
             completed_frameworks: flags.max_completed_frameworks,
             completed_tasks_per_framework: flags.max_completed_tasks_per_framework,
-            ..Memory::default()
+            ..HistoryLimits::default()
         };
         let view = View::new(memory, flags.max_operator_event_stream_subscribers);
         let mut standby = Self { core, clock, view, metrics };
@@ -43,24 +43,24 @@ impl Standby {
         standby
     }
 
-    /// Takes over what an entry of the log says.
+    /// Applies a committed log entry.
     pub(crate) fn apply(&mut self, entry: &CommandBatch) {
         let now = self.clock.now();
         entry.commands.iter().for_each(|command| self.core.apply(now, command));
         self.show();
     }
 
-    /// What those read of it who do not ask the leader.
+    /// Returns the source of stale reads.
     pub(crate) fn readers(&self) -> Readers {
         Readers::new(self.view.clone(), Handle::new().0)
     }
 
-    /// The little that is held beside agents, frameworks and tasks.
+    /// Returns the registry without its agents, frameworks and tasks.
     pub(crate) fn rest(&self) -> &Registry {
         self.core.rest()
     }
 
-    /// The master that leads in `term`, with what its readers see and its metrics.
+    /// Promotes the standby for `term`. Returns the leader's core, view and metrics.
     pub(crate) fn lead(self, term: u64, info: v1::MasterInfo) -> (Master, View, Arc<Metrics>) {
         let Self { core, clock, view, metrics } = self;
         (core.lead(clock.now(), term, info), view, metrics)

@@ -1,7 +1,7 @@
-//! The replicated state on this master's disk, key by key, beside the log that it came from.
+//! The registry on disk, in the same store as the log.
 //!
-//! What is here is everything up to the applied index; it is written unsynced, as the log is synced
-//! and replays what a power loss takes.
+//! It reflects all entries up to the applied index. Writes are not synced, because the log is synced and is
+//! replayed after a power loss.
 
 use std::path::{Path, PathBuf};
 
@@ -28,7 +28,7 @@ pub(crate) const WEIGHTS: &str = "weights";
 pub(crate) const QUOTAS: &str = "quotas";
 /// Key: the master's number, 8 bytes big-endian. Value: `MasterRecord`.
 pub(crate) const MASTERS: &str = "masters";
-/// The keys below.
+/// Column family for the fixed keys below.
 pub(crate) const META: &str = "registry";
 
 /// Value: `Counters`.
@@ -43,47 +43,48 @@ pub(crate) const FORMAT_KEY: &[u8] = b"format";
 /// Why the registry could not be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum RegistryError {
-    #[error("{0} is the work directory of an agent; name the master's own with --work-dir")]
+    #[error("{0} is the work directory of an agent; choose another with --work-dir")]
     OfAnAgent(PathBuf),
     #[error("could not open the store")]
     Open(#[source] OpenError),
     #[error(
-        "--cluster-format-max={max} comes too late: the masters replicate format {found} already, from which there is no \
-         way back; start this master without it"
+        "--cluster-format-max={max} comes too late: the cluster already uses format {found} and \
+         cannot be downgraded; remove the flag"
     )]
     TooLate { found: u32, max: u32 },
     #[error("the cluster has format {found}, and this master understands formats up to {known}")]
     TooNew { found: u32, known: u32 },
-    #[error("could not read the store; `mezzo master repair` shows what can be saved and saves it")]
+    #[error("could not read the store; run `mezzo master repair` to see what can be recovered")]
     Read(#[source] ReadError),
     #[error("could not write the store")]
     Write(#[source] WriteError),
     #[error(
-        "the record of {what} is damaged; `mezzo master repair` shows what can be saved and saves it"
+        "the record of {what} is damaged; run `mezzo master repair` to see what can be recovered"
     )]
     Damaged {
         what: String,
         #[source]
         source: prost::DecodeError,
     },
-    #[error("the applied index has {0} bytes, not 8; `mezzo master repair` mends that")]
+    #[error("the applied index has {0} bytes, not 8; run `mezzo master repair`")]
     DamagedIndex(usize),
 }
 
-/// Whose store it is.
+/// Marks a store as belonging to a master.
 const KIND: &str = "master";
 
-/// Where the store is; the log lives in it, too.
+/// Returns the path of the store, which also contains the log.
 pub(crate) fn store_path(work_dir: &Path) -> PathBuf {
     work_dir.join("store")
 }
 
-/// Where everything of the registry is, and nothing else. A new family goes to the end here, but behind the log's in
-/// [`layout`]; masters write to it once the cluster's format says that all of them know it.
+/// The registry's column families. Add a new family at the end here, but after the log's families in
+/// [`layout`]. Masters may write to it once the cluster's format shows that all masters support it.
 pub(crate) const REGISTRY: [&str; 8] =
     [AGENTS, FRAMEWORKS, PLACEMENTS, OPERATIONS, WEIGHTS, QUOTAS, MASTERS, META];
 
-/// A store has the cluster's format as its own, so that an older master does not open it.
+/// Returns the store's layout. The store is marked with the cluster's format, so that an older master refuses
+/// to open it.
 pub(crate) fn layout() -> Layout {
     layout_up_to(NEWEST_FORMAT)
 }
@@ -97,19 +98,18 @@ fn layout_up_to(format: u32) -> Layout {
 #[derive(Debug, Clone)]
 pub(crate) struct RegistryStore {
     store: Store,
-    /// The newest format that is understood.
+    /// Highest supported format.
     known: u32,
 }
 
 impl RegistryStore {
-    /// As this release does that nobody holds back.
+    /// Opens the store without a format limit.
     #[cfg(test)]
     pub(crate) fn open(work_dir: &Path) -> Result<Self, RegistryError> {
         Self::open_up_to(work_dir, NEWEST_FORMAT)
     }
 
-    /// Opens the master's store under the work directory; the log lives in it, too. The master understands formats up to
-    /// `known`.
+    /// Opens the store in the work directory. `known` is the highest supported format.
     pub(crate) fn open_up_to(work_dir: &Path, known: u32) -> Result<Self, RegistryError> {
         if work_dir.join("meta/CURRENT").exists() {
             return Err(RegistryError::OfAnAgent(work_dir.to_owned()));
@@ -124,12 +124,12 @@ impl RegistryStore {
         Ok(Self::of(store, known))
     }
 
-    /// The registry in an open store, by a master that understands formats up to `known`.
+    /// Wraps an open store. `known` is the highest supported format.
     pub(crate) fn of(store: Store, known: u32) -> Self {
         Self { store, known }
     }
 
-    /// The newest format that is understood.
+    /// Returns the highest supported format.
     pub(crate) fn known(&self) -> u32 {
         self.known
     }
@@ -139,7 +139,7 @@ impl RegistryStore {
         &self.store
     }
 
-    /// Everything applied so far, and the index up to which it is.
+    /// Loads the registry and the applied index.
     pub(crate) fn load(&self) -> Result<(Registry, u64), RegistryError> {
         let mut registry = Registry::default();
         for family in REGISTRY {
@@ -163,7 +163,7 @@ impl RegistryStore {
         Ok((registry, applied))
     }
 
-    /// A state that came from another master, or out of a repair, has not marked the store.
+    /// Checks the registry's format and marks the store with it. Snapshots and repairs do not set that mark.
     fn check_format(&self, registry: &Registry) -> Result<(), RegistryError> {
         let found = registry.format();
         if found > FIRST_FORMAT {
@@ -177,7 +177,7 @@ impl RegistryStore {
         }
     }
 
-    /// Bytes of all keys and records. Reads all of them.
+    /// Returns the total size of all keys and values in bytes. Scans the whole registry.
     pub(crate) fn size(&self) -> Result<u64, RegistryError> {
         let mut bytes = 0;
         for family in REGISTRY {
@@ -189,8 +189,8 @@ impl RegistryStore {
         Ok(bytes)
     }
 
-    /// Writes what a committed entry changes, together with its index. The same rules as
-    /// [`Registry::apply`]; applying an entry twice does no harm.
+    /// Writes a committed entry's changes together with its index. Follows the rules of [`Registry::apply`] and
+    /// is idempotent.
     pub(crate) fn apply(&self, index: u64, entry: &CommandBatch) -> Result<(), RegistryError> {
         let mut batch = Batch::new();
         for kind in entry.commands.iter().filter_map(|command| command.command.as_ref()) {
@@ -201,7 +201,7 @@ impl RegistryStore {
     }
 }
 
-/// The cluster that a store is of; empty if it does not say.
+/// Returns the store's cluster id, or an empty string if it is not set.
 pub(crate) fn cluster_id(store: &Store) -> String {
     let counters = store.get(META, COUNTERS_KEY).ok().flatten().unwrap_or_default();
     Counters::decode(counters.as_slice()).map(|counters| counters.cluster_id).unwrap_or_default()
@@ -361,10 +361,10 @@ mod tests {
         Kind::PutQuotas(PutQuotas { quotas: quotas.iter().map(config).collect() })
     }
 
-    /// The store and the core's registry must make the same of every entry, also after a reopening,
-    /// and also when an entry is applied twice.
+    /// The store must agree with the core's registry after every entry, after reopening, and when an entry is
+    /// applied twice.
     #[test]
-    fn the_store_holds_what_the_core_holds() {
+    fn store_matches_core_registry() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let agent = AgentRecord {
             info: Some(v1::AgentInfo {
@@ -428,7 +428,7 @@ mod tests {
         assert_eq!(expected.placements.len(), 1, "f took its placements along");
         let left = (expected.operations.len(), expected.weights.len(), expected.quotas.len());
         assert_eq!(left, (1, 1, 1), "{expected:?}");
-        // For ever: they are on disks, and in what masters of several releases send each other.
+        // These keys must never change: they are on disk, and masters of different releases exchange them.
         let keys = REGISTRY.into_iter().flat_map(|family| {
             store.store().scan(family, b"").map(move |item| {
                 let (key, _) = item.expect("reads");
@@ -453,9 +453,9 @@ mod tests {
         assert_eq!(keys.collect::<Vec<_>>(), expected);
     }
 
-    /// What the format says has to hold also where the store was never marked with it: a state came from another master.
+    /// The format must be enforced even if the store lacks the mark, as after a snapshot from another master.
     #[test]
-    fn an_older_master_does_not_open_what_a_newer_cluster_has() {
+    fn older_master_rejects_newer_format() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let open = |known| RegistryStore::open_up_to(dir.path(), known);
         let older = Layout::new(KIND, 1, layout().families);

@@ -1,4 +1,4 @@
-//! An agent as readers keep it.
+//! An agent in the view.
 
 use std::sync::{Arc, OnceLock};
 
@@ -25,14 +25,14 @@ pub(super) fn count(counts: &mut Counts, state: i32, up: bool) {
     }
 }
 
-/// What others have of an agent. Changes with every offer and task.
+/// Allocations, offers and task counts of an agent. Changes with every offer and task.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Load {
     pub(super) allocated: Sum,
     pub(super) offered: Sum,
-    /// Of all tasks that are shown, ended ones included.
+    /// Task counts by state, including completed tasks.
     pub(super) counts: Counts,
-    /// So many of these tasks each framework has. An agent works for few frameworks at a time.
+    /// Number of those tasks per framework. A `Vec` suffices, because an agent serves few frameworks.
     pub(super) frameworks: Vec<(FrameworkId, u32)>,
 }
 
@@ -41,7 +41,7 @@ impl Load {
         self.allocated.is_empty() && self.offered.is_empty() && self.frameworks.is_empty()
     }
 
-    /// A task in that state is shown from now on.
+    /// Counts a task that was added to the view.
     pub(super) fn show(&mut self, framework: &FrameworkId, state: i32) {
         count(&mut self.counts, state, true);
         match self.frameworks.iter_mut().find(|(id, _)| id == framework) {
@@ -67,7 +67,7 @@ impl Load {
     }
 }
 
-/// What an agent is. Changes when it comes, goes, or is ordered about.
+/// Properties of an agent that change rarely: at registration, on disconnection, or by operator commands.
 #[derive(Debug)]
 pub(super) struct AgentFacts {
     pub(super) info: v1::AgentInfo,
@@ -88,7 +88,7 @@ pub(super) struct AgentEntry {
 }
 
 impl AgentFacts {
-    #[expect(clippy::too_many_arguments, reason = "the fields of the change, once")]
+    #[expect(clippy::too_many_arguments, reason = "mirrors the fields of ViewChange::Agent")]
     pub(super) fn new(
         info: v1::AgentInfo,
         version: String,
@@ -120,13 +120,13 @@ impl AgentFacts {
         self.state == AgentState::Active && !self.deactivated
     }
 
-    /// When it came back last, if it did.
+    /// Returns the time of the last re-registration, if any.
     fn reregistered_unix_ns(&self) -> Option<i64> {
         let linked = self.state == AgentState::Active;
         (linked && self.since_unix_ns > self.registered_unix_ns).then_some(self.since_unix_ns)
     }
 
-    /// The agent without what others have of it.
+    /// Converts the agent to protobuf, without allocated and offered resources.
     fn to_proto(&self) -> get_agents::Agent {
         let time = |nanoseconds| v1::TimeInfo { nanoseconds };
         let away = self.state == AgentState::Disconnected;
@@ -235,11 +235,11 @@ impl Entry for Arc<AgentEntry> {
     fn protobuf<'a>(&'a self, scratch: &'a mut Vec<u8>) -> &'a [u8] {
         match self.facts.state {
             AgentState::Active | AgentState::Disconnected => {
-                // Fields may come in any order: what changes all the time comes after what does not.
+                // Protobuf fields may come in any order, so append the volatile fields to the cached encoding.
                 let facts = &self.facts;
                 let encoded = facts.encoded.get_or_init(|| facts.to_proto().encode_to_vec().into());
                 scratch.extend_from_slice(encoded);
-                // Only repeated fields: the rest are required ones, which are set already.
+                // Append only the repeated fields; the required fields are already set.
                 let load = &self.load;
                 for (number, sum) in [(8, &load.allocated), (9, &load.offered)] {
                     put_resources(scratch, number, &sum.total());

@@ -1,5 +1,5 @@
-//! The answers of Mesos' first read endpoints: `/state`, `/state-summary`, `/slaves`, `/frameworks`, `/tasks`,
-//! `/roles`. Lists are pages, as in the v1 answers.
+//! Responses of the legacy Mesos read endpoints: `/state`, `/state-summary`, `/slaves`, `/frameworks`,
+//! `/tasks`, `/roles`. They use cached pages, like the v1 responses.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use super::task::TaskEntry;
 use mezzo_legacy_json as legacy;
 use mezzo_legacy_json::{Object, list, object, text};
 
-/// What `/state` tells of the master itself.
+/// Information about the master for `/state`.
 #[derive(Debug, Clone)]
 pub(crate) struct MasterFacts {
     pub(crate) version: String,
@@ -26,7 +26,7 @@ pub(crate) struct MasterFacts {
     pub(crate) flags: Arc<Vec<v1::Flag>>,
 }
 
-/// What `/tasks` is asked for.
+/// Query parameters of `/tasks`.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct TasksQuery {
     pub(crate) limit: usize,
@@ -127,7 +127,7 @@ impl Snapshot {
         parts.finish()
     }
 
-    /// `/tasks`: a piece of all tasks, by when each began.
+    /// `/tasks`: a range of the tasks, sorted by start time.
     pub(crate) fn tasks(&self, query: &TasksQuery) -> Answer {
         let mut tasks: Vec<Dated<'_>> = Vec::new();
         for framework in self.all_frameworks() {
@@ -139,7 +139,7 @@ impl Snapshot {
                     query.task_id.as_ref().is_none_or(|id| id == task.task_id())
                 };
                 for task in pages.iter().filter(wanted) {
-                    // Those without a status come first when ascending, last otherwise, as with Mesos.
+                    // As in Mesos, tasks without a status count as the oldest.
                     tasks.push(Dated { began: task.began(), place: tasks.len(), task });
                 }
             }
@@ -149,7 +149,7 @@ impl Snapshot {
             let by_time = if query.ascending { by_time } else { by_time.reverse() };
             by_time.then(a.place.cmp(&b.place))
         };
-        // Only what comes before the end of the piece is sorted: a page of a large cluster is little.
+        // Sort only up to the end of the requested range, which is usually a small part of all tasks.
         let end = query.offset.saturating_add(query.limit);
         if end < tasks.len() {
             tasks.select_nth_unstable_by(end, order);
@@ -193,7 +193,7 @@ impl Snapshot {
     }
 }
 
-/// A task, with when it began and its place among all: what is equal in time stays in order.
+/// A task with its sort keys: the start time, and the original index to keep the sort stable.
 struct Dated<'a> {
     began: f64,
     place: usize,
@@ -222,7 +222,7 @@ fn master_fields(
     if let Some(domain) = &info.domain {
         object.message("domain", domain);
     }
-    // Whoever answers this leads.
+    // Only the leader serves this endpoint.
     object.text("leader", info.pid.as_deref().unwrap_or_default());
     object.object("leader_info", |leader| {
         leader.text("id", &info.id);

@@ -1,4 +1,4 @@
-//! What subscribed operators hear: made once, encoded once in each encoding, shared by all who listen.
+//! Operator events. Each is encoded once per encoding and shared by all subscribers.
 
 use std::sync::{Arc, OnceLock};
 
@@ -14,20 +14,20 @@ use prost::Message;
 
 use super::agent::AgentEntry;
 use super::framework::FrameworkFacts;
-use super::seen::Viewer;
 use super::task::TaskEntry;
+use super::visibility::Viewer;
 use crate::api::Encoding;
 
-/// What happened, as cheap to note as can be: encoding is for those who listen.
+/// Data of an event. It is cheap to record, because encoding happens outside the leader loop.
 #[derive(Debug)]
-pub(super) enum Happening {
+pub(super) enum EventData {
     TaskAdded {
         task: TaskEntry,
         framework: Arc<FrameworkFacts>,
     },
     TaskUpdated {
         framework: Arc<FrameworkFacts>,
-        /// As whom the task runs, if not as the framework's user.
+        /// The task's user, if it overrides the framework's user.
         user: Option<Box<str>>,
         status: Arc<v1::TaskStatus>,
         state: i32,
@@ -39,58 +39,58 @@ pub(super) enum Happening {
     FrameworkRemoved(Arc<FrameworkFacts>),
 }
 
-/// A happening, with its RecordIO records once somebody wants them.
+/// An event with its lazily encoded RecordIO records.
 #[derive(Debug)]
 pub(crate) struct EventCell {
-    happening: Happening,
+    event_data: EventData,
     protobuf: OnceLock<Bytes>,
     json: OnceLock<Bytes>,
 }
 
 impl EventCell {
-    pub(super) fn new(happening: Happening) -> EventCell {
-        EventCell { happening, protobuf: OnceLock::new(), json: OnceLock::new() }
+    pub(super) fn new(event_data: EventData) -> EventCell {
+        EventCell { event_data, protobuf: OnceLock::new(), json: OnceLock::new() }
     }
 
-    /// The whole record.
+    /// Returns the unfiltered record.
     pub(super) fn record(&self, encoding: Encoding) -> &Bytes {
         match encoding {
             Encoding::Protobuf => {
-                self.protobuf.get_or_init(|| record(&event(&self.happening), encoding))
+                self.protobuf.get_or_init(|| record(&event(&self.event_data), encoding))
             }
-            Encoding::Json => self.json.get_or_init(|| record(&event(&self.happening), encoding)),
+            Encoding::Json => self.json.get_or_init(|| record(&event(&self.event_data), encoding)),
         }
     }
 
-    /// The record for one from whom something may have to be hidden; `None`: all of it.
+    /// Returns the record for a restricted viewer, or `None` if the whole event is hidden.
     pub(super) fn record_for(&self, viewer: &Viewer, encoding: Encoding) -> Option<Bytes> {
-        let is_seen = match &self.happening {
-            Happening::AgentAdded(agent) => {
+        let is_seen = match &self.event_data {
+            EventData::AgentAdded(agent) => {
                 let agent = Arc::new(viewer.agent(agent, None));
-                return Some(record(&event(&Happening::AgentAdded(agent)), encoding));
+                return Some(record(&event(&EventData::AgentAdded(agent)), encoding));
             }
-            Happening::AgentRemoved(_) => true,
-            Happening::TaskAdded { task, framework } => {
+            EventData::AgentRemoved(_) => true,
+            EventData::TaskAdded { task, framework } => {
                 viewer.sees_task(task.user(), &framework.info)
             }
-            Happening::TaskUpdated { framework, user, .. } => {
+            EventData::TaskUpdated { framework, user, .. } => {
                 viewer.sees_task(user.as_deref(), &framework.info)
             }
-            Happening::FrameworkAdded(facts)
-            | Happening::FrameworkUpdated(facts)
-            | Happening::FrameworkRemoved(facts) => viewer.sees_framework(&facts.info),
+            EventData::FrameworkAdded(facts)
+            | EventData::FrameworkUpdated(facts)
+            | EventData::FrameworkRemoved(facts) => viewer.sees_framework(&facts.info),
         };
         is_seen.then(|| self.record(encoding).clone())
     }
 }
 
-fn event(happening: &Happening) -> Event {
+fn event(event_data: &EventData) -> Event {
     let of = |kind: Type| Event { r#type: Some(kind as i32), ..Event::default() };
-    match happening {
-        Happening::TaskAdded { task, .. } => {
+    match event_data {
+        EventData::TaskAdded { task, .. } => {
             Event { task_added: Some(TaskAdded { task: task.decode() }), ..of(Type::TaskAdded) }
         }
-        Happening::TaskUpdated { framework, status, state, .. } => Event {
+        EventData::TaskUpdated { framework, status, state, .. } => Event {
             task_updated: Some(TaskUpdated {
                 framework_id: framework.info.id.clone().unwrap_or_default(),
                 status: (**status).clone(),
@@ -98,23 +98,23 @@ fn event(happening: &Happening) -> Event {
             }),
             ..of(Type::TaskUpdated)
         },
-        Happening::AgentAdded(agent) => Event {
+        EventData::AgentAdded(agent) => Event {
             agent_added: Some(AgentAdded { agent: agent.to_proto() }),
             ..of(Type::AgentAdded)
         },
-        Happening::AgentRemoved(id) => Event {
+        EventData::AgentRemoved(id) => Event {
             agent_removed: Some(AgentRemoved { agent_id: id.into() }),
             ..of(Type::AgentRemoved)
         },
-        Happening::FrameworkAdded(facts) => Event {
+        EventData::FrameworkAdded(facts) => Event {
             framework_added: Some(FrameworkAdded { framework: facts.to_proto() }),
             ..of(Type::FrameworkAdded)
         },
-        Happening::FrameworkUpdated(facts) => Event {
+        EventData::FrameworkUpdated(facts) => Event {
             framework_updated: Some(FrameworkUpdated { framework: facts.to_proto() }),
             ..of(Type::FrameworkUpdated)
         },
-        Happening::FrameworkRemoved(facts) => Event {
+        EventData::FrameworkRemoved(facts) => Event {
             framework_removed: Some(FrameworkRemoved { framework_info: facts.info.clone() }),
             ..of(Type::FrameworkRemoved)
         },
@@ -128,7 +128,7 @@ pub(super) fn record(event: &Event, encoding: Encoding) -> Bytes {
     }
 }
 
-/// Says that the stream is alive.
+/// Returns a HEARTBEAT record.
 pub(crate) fn heartbeat(encoding: Encoding) -> Bytes {
     record(&Event { r#type: Some(Type::Heartbeat as i32), ..Event::default() }, encoding)
 }

@@ -1,4 +1,4 @@
-//! A framework as readers keep it, with its tasks, executors and offers.
+//! A framework in the view, with its tasks, executors and offers.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use mezzo_legacy_json::{Object, text};
 const OFFERS: u32 = 7;
 const INVERSE_OFFERS: u32 = 8;
 
-/// What a framework is.
+/// Properties and connection state of a framework.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct FrameworkFacts {
     pub(super) info: v1::FrameworkInfo,
@@ -38,9 +38,9 @@ pub(super) struct FrameworkFacts {
 pub(super) struct FrameworkEntry {
     pub(super) facts: Arc<FrameworkFacts>,
     pub(super) tasks: Pages<TaskEntry>,
-    /// Those whose agent is unreachable.
+    /// Tasks on unreachable agents.
     pub(super) unreachable: Pages<TaskEntry>,
-    /// The newest that ended; `next_completed` is where the oldest is, once it is full.
+    /// Ring buffer of completed tasks. Once it is full, `next_completed` is the index of the oldest.
     pub(super) completed: Pages<TaskEntry>,
     pub(super) next_completed: usize,
     /// Size of the ended tasks.
@@ -50,27 +50,27 @@ pub(super) struct FrameworkEntry {
     pub(super) inverse_offers: Pages<Arc<v1::InverseOffer>>,
     pub(super) allocated: Sum,
     pub(super) offered: Sum,
-    /// Of all tasks that are shown.
+    /// Task counts by state, including completed tasks.
     pub(super) counts: Counts,
 }
 
-/// A framework in numbers.
+/// Values for a framework's metrics.
 #[derive(Debug, Clone)]
 pub(crate) struct FrameworkFigures {
     pub(crate) id: FrameworkId,
     pub(crate) name: String,
     pub(crate) subscribed: bool,
-    /// By tasks, executors and offers.
+    /// Resources of its tasks, executors and offers.
     pub(crate) held: Quantities,
-    /// Its tasks that did not end, by the number of their state.
+    /// Task counts, indexed by state. Only non-terminal states are meaningful.
     pub(crate) tasks: [u64; 14],
 }
 
 impl FrameworkEntry {
-    /// In numbers.
+    /// Returns the values for the metrics.
     pub(super) fn figures(&self) -> FrameworkFigures {
         let mut tasks = self.counts.map(u64::from);
-        // Those that were given up with their agents are counted as history, too.
+        // `counts` also includes unreachable tasks that were moved to the history.
         tasks[v1::TaskState::TaskUnreachable as usize] = self.unreachable.len() as u64;
         let mut held = self.allocated.total().quantities();
         held.add_all(&self.offered.total().quantities());
@@ -100,7 +100,7 @@ impl FrameworkEntry {
         }
     }
 
-    /// Forgets the ended tasks that ended first, until half of their size is left. Returns them.
+    /// Removes and returns the oldest completed tasks, until at most half of the bytes remain.
     pub(super) fn forget_older_half(&mut self) -> Vec<TaskEntry> {
         let mut ended: Vec<TaskEntry> = self.completed.iter().cloned().collect();
         let oldest = self.next_completed.min(ended.len());
@@ -123,7 +123,7 @@ impl FrameworkEntry {
         self.facts.info.id.as_ref().map_or("", |id| &id.value)
     }
 
-    /// Without offers.
+    /// Converts the framework to protobuf, without its offers.
     pub(super) fn to_proto(&self) -> get_frameworks::Framework {
         let facts = &*self.facts;
         get_frameworks::Framework {
@@ -133,7 +133,7 @@ impl FrameworkEntry {
         }
     }
 
-    /// What `/state` and `/state-summary` begin with.
+    /// Writes the fields that `/state` and `/state-summary` share.
     pub(super) fn summary(&self, object: &mut Object<'_>) {
         let FrameworkFacts { info, .. } = &*self.facts;
         object.text("id", self.id());
@@ -152,7 +152,7 @@ impl FrameworkEntry {
         state_counts(object, &self.counts);
     }
 
-    /// What follows in `/state` before the lists.
+    /// Writes the `/state` fields that precede the lists.
     pub(super) fn details(&self, object: &mut Object<'_>) {
         let FrameworkFacts { info, .. } = &*self.facts;
         object.text("user", &info.user);
@@ -178,7 +178,7 @@ impl FrameworkEntry {
         }
     }
 
-    /// What comes after the lists.
+    /// Writes the `/state` fields that follow the lists.
     pub(super) fn ending(&self, object: &mut Object<'_>) {
         if let Some(labels) = &self.facts.info.labels {
             object.list("labels", &labels.labels, |out, label| out.extend(json::to_vec(label)));
@@ -188,7 +188,7 @@ impl FrameworkEntry {
 }
 
 impl FrameworkFacts {
-    /// Without what others gave it.
+    /// Converts the framework to protobuf, without resources and offers.
     pub(super) fn to_proto(&self) -> get_frameworks::Framework {
         let time = |nanoseconds| v1::TimeInfo { nanoseconds };
         let registered = Some(self.registered_unix_ns).filter(|time| *time != 0);
@@ -198,7 +198,7 @@ impl FrameworkFacts {
             connected: self.connected,
             recovered: self.recovered,
             registered_time: registered.map(time),
-            // As Mesos has it: the first time counts as one.
+            // As in Mesos, this defaults to the time of the first registration.
             reregistered_time: self.reregistered_unix_ns.or(registered).map(time),
             unregistered_time: self.unregistered_unix_ns.map(time),
             offer_constraints: Some((*self.offer_constraints).clone()),
@@ -209,7 +209,7 @@ impl FrameworkFacts {
 
 impl Entry for Arc<FrameworkEntry> {
     fn protobuf<'a>(&'a self, scratch: &'a mut Vec<u8>) -> &'a [u8] {
-        // A Vec takes everything.
+        // Encoding into a `Vec` cannot fail.
         self.to_proto().encode(scratch).ok();
         for page in self.offers.pages() {
             scratch.extend_from_slice(&page.encoded(Form::Protobuf, OFFERS));
@@ -225,7 +225,7 @@ impl Entry for Arc<FrameworkEntry> {
             return;
         }
         out.extend_from_slice(&json::to_vec(&self.to_proto()));
-        // Goes on with what is a list of pages.
+        // Reopen the object to append the paged lists.
         if out.pop().is_some() {
             let mut object = Object::resume(out);
             append(&mut object, "offers", &self.offers);

@@ -1,14 +1,14 @@
-//! Encodings that nobody asks for any more are not kept: those of a large cluster take hundreds of megabytes.
+//! Tracks unused encodings so that they can be evicted. In a large cluster they take hundreds of megabytes.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::pages::{FORMS, Form};
 
-/// Whoever polls comes more often than this.
+/// Time after which an unused encoding is evicted; longer than usual polling intervals.
 pub(super) const IDLE: Duration = Duration::from_secs(60);
 
-/// When each form was asked for last; `None` once it was forgotten, or never made.
+/// Time of the last request for each cached form.
 #[derive(Debug, Default)]
 pub(super) struct Asked(Mutex<[Option<Instant>; FORMS]>);
 
@@ -18,7 +18,7 @@ impl Asked {
         asked[form as usize] = Some(Instant::now());
     }
 
-    /// The forms that nobody asked for in the last `idle`. Each is told once.
+    /// Returns the forms that were not requested within `idle`, and stops tracking them.
     pub(super) fn take_idle(&self, idle: Duration) -> Vec<Form> {
         let mut asked = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let forms = [Form::Protobuf, Form::Json, Form::Legacy, Form::Summary, Form::Full];
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_form_is_idle_once() {
+    fn reports_idle_form_once() {
         let asked = Asked::default();
         assert_eq!(asked.take_idle(Duration::ZERO), []);
         asked.note(Form::Json);

@@ -1,21 +1,20 @@
-//! The readers' copy of the state, fed by the core's effects.
+//! The view: a copy of the cluster state that serves reads, updated from the core's effects.
 //!
-//! The leader's loop changes it with [`View::apply`], which takes the same short time however much there is and
-//! whoever reads. A reader takes a [`Snapshot`], a handful of handles, and makes its answer of that; what was encoded
-//! for one reader serves the next until it changes.
+//! The leader loop calls [`View::apply`], whose cost does not depend on the state's size or on readers. A
+//! reader builds its response from a cheap [`Snapshot`]. Encoded data is cached until it changes.
 //!
-//! | module | what lives there |
+//! | module | purpose |
 //! |---|---|
-//! | `state` | the copy that is written |
-//! | `pages` | lists in pages, copied on write, with their encodings |
-//! | `task`, `agent`, `framework`, `small` | what is in the lists |
-//! | `sum`, `role`, `totals` | what things have together, kept up to date |
-//! | `snapshot` | all of it at one moment, and the v1 answers |
-//! | `endpoints` | the answers of Mesos' first endpoints |
-//! | `parts`, `scan` | answers in pieces; encoded messages looked into |
-//! | `seen` | what is left of it for those who may not see all |
-//! | `idle` | encodings that nobody asks for |
-//! | `event`, `watch` | the stream of events for operators |
+//! | `state` | the mutable state |
+//! | `pages` | paged copy-on-write lists with cached encodings |
+//! | `task`, `agent`, `framework`, `small` | entries of the lists |
+//! | `sum`, `role`, `totals` | incrementally updated resource sums |
+//! | `snapshot` | snapshots and v1 responses |
+//! | `endpoints` | responses of the legacy Mesos endpoints |
+//! | `parts`, `scan` | responses in chunks; access to encoded messages |
+//! | `visibility` | filtering by the caller's permissions |
+//! | `idle` | eviction of unused encodings |
+//! | `event`, `watch` | the operator event stream |
 
 mod agent;
 mod endpoints;
@@ -26,13 +25,13 @@ mod pages;
 mod parts;
 mod role;
 mod scan;
-mod seen;
 mod small;
 mod snapshot;
 mod state;
 mod sum;
 mod task;
 mod totals;
+mod visibility;
 mod watch;
 
 #[cfg(test)]
@@ -48,48 +47,48 @@ pub(crate) use framework::FrameworkFigures;
 pub(crate) use parts::Answer;
 pub(crate) use role::RoleFigures;
 pub(crate) use snapshot::{Read, Snapshot};
-pub(crate) use state::Memory;
+pub(crate) use state::HistoryLimits;
 pub(crate) use totals::Totals;
-pub(crate) use watch::{Cut, Watch};
+pub(crate) use watch::{CloseReason, Watch};
 
 use idle::Asked;
 use role::RoleUse;
 use state::State;
 use watch::Hub;
 
-use crate::leader::decisions::Decisions;
+use crate::leader::settings::OperatorSettings;
 
-/// Listeners to events at a time (Mesos: `--max_operator_event_stream_subscribers`).
+/// Default maximum number of event subscribers (Mesos: `--max_operator_event_stream_subscribers`).
 pub(crate) const SUBSCRIBERS_MAX: usize = 1000;
 
-/// What GET_STATE and its like answer from.
+/// The state that serves reads such as GET_STATE.
 #[derive(Debug, Clone)]
 pub(crate) struct View {
     state: Arc<Mutex<State>>,
     hub: Arc<Hub>,
     asked: Arc<Asked>,
-    decisions: Decisions,
+    settings: OperatorSettings,
 }
 
 impl Default for View {
     fn default() -> Self {
-        View::new(Memory::default(), SUBSCRIBERS_MAX)
+        View::new(HistoryLimits::default(), SUBSCRIBERS_MAX)
     }
 }
 
 impl View {
-    pub(crate) fn new(memory: Memory, subscribers_max: usize) -> View {
+    pub(crate) fn new(memory: HistoryLimits, subscribers_max: usize) -> View {
         View {
             state: Arc::new(Mutex::new(State::new(memory))),
             hub: Arc::new(Hub::new(subscribers_max)),
             asked: Arc::default(),
-            decisions: Decisions::default(),
+            settings: OperatorSettings::default(),
         }
     }
 
-    /// Takes over one change.
+    /// Applies one change.
     pub(crate) fn apply(&self, change: ViewChange) {
-        self.decisions.apply(&change);
+        self.settings.apply(&change);
         let news = {
             let mut state = self.lock();
             state.apply(change);
@@ -100,22 +99,23 @@ impl View {
         }
     }
 
-    /// All of it as it is now, but for roles.
+    /// Takes a snapshot without the roles.
     pub(crate) fn snapshot(&self) -> Snapshot {
         Snapshot::of(&self.lock(), false, &self.asked)
     }
 
-    /// All of it as it is now.
+    /// Takes a snapshot that includes the roles.
     pub(crate) fn snapshot_with_roles(&self) -> Snapshot {
         Snapshot::of(&self.lock(), true, &self.asked)
     }
 
-    /// What all agents have, and what of it is taken.
+    /// Returns the cluster's total, used and offered resources.
     pub(crate) fn totals(&self) -> Totals {
         self.lock().roles.sums.totals.clone()
     }
 
-    /// Frameworks that are there or have ended lately, in numbers; none if there are more than `most`.
+    /// Returns metric values for current and completed frameworks; empty if there are more than `most` current
+    /// frameworks.
     pub(crate) fn framework_figures(&self, most: usize) -> Vec<FrameworkFigures> {
         let (frameworks, completed) = {
             let state = self.lock();
@@ -127,7 +127,8 @@ impl View {
         frameworks.iter().chain(&completed).map(|framework| framework.figures()).collect()
     }
 
-    /// Roles that somebody is in, has something for or has limited, in numbers; none if there are more than `most`.
+    /// Returns metric values for roles with frameworks, resources or a quota; empty if there are more than
+    /// `most` roles.
     pub(crate) fn role_figures(&self, most: usize) -> Vec<RoleFigures> {
         let (roles, quotas) = {
             let state = self.lock();
@@ -136,7 +137,7 @@ impl View {
         if roles.len() > most {
             return Vec::new();
         }
-        let all = roles.with_those_above(quotas.keys().map(String::as_str));
+        let all = roles.with_ancestors(quotas.keys().map(String::as_str));
         let figures = |(name, of): (String, RoleUse)| RoleFigures {
             consumed: of.consumed(),
             held: of.held(),
@@ -146,18 +147,18 @@ impl View {
         all.into_iter().map(figures).collect()
     }
 
-    /// What operators decided.
-    pub(crate) fn decisions(&self) -> &Decisions {
-        &self.decisions
+    /// Returns the weights, quotas and maintenance state.
+    pub(crate) fn settings(&self) -> &OperatorSettings {
+        &self.settings
     }
 
-    /// How many listen to events.
+    /// Returns the number of event subscribers.
     pub(crate) fn subscribers(&self) -> usize {
         self.hub.count()
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        // Changes do not panic half-way; and if one did, its list would still be one.
+        // Changes do not panic, and even an interrupted change would leave the lists usable.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,8 +1,7 @@
-//! Lists in pages: a writer changes one page, readers hold on to all of them, and what a page looks like encoded is
-//! kept until the page changes.
+//! Paged copy-on-write lists. Each page caches its encodings until it changes.
 //!
-//! A list is a tree of two levels with copies on write. Taking it as it is now copies a few hundred handles for half
-//! a million entries; a change copies one page, and only while some reader still has the old one.
+//! A list is a two-level tree. Cloning half a million entries copies a few hundred pointers. A change copies
+//! one page, and only if a reader still holds the old page.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -10,30 +9,29 @@ use bytes::Bytes;
 
 use super::scan::put_head;
 
-/// Entries of a page: few enough that a change makes little to encode again, many enough that a page is worth a
-/// write of its own.
+/// Entries per page: few enough to re-encode cheaply, enough to justify a separate write.
 const PAGE: usize = 64;
-/// Pages of a node.
+/// Pages per node.
 const NODE: usize = 64;
 
-/// How an entry may be written.
+/// Output format of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Form {
-    /// v1, as fields of the message around them.
+    /// The v1 protobuf encoding, as fields of the enclosing message.
     Protobuf,
-    /// v1, as elements of a list.
+    /// The v1 JSON encoding, as array elements.
     Json,
-    /// As in `/state`.
+    /// JSON of `/state`.
     Legacy,
-    /// As in `/state-summary`.
+    /// JSON of `/state-summary`.
     Summary,
-    /// As in `/slaves`.
+    /// JSON of `/slaves`.
     Full,
 }
 
 pub(super) const FORMS: usize = 5;
 
-/// What a list is made of. Cheap to clone.
+/// An element of a list. Must be cheap to clone.
 pub(super) trait Entry: Clone {
     /// The encoded message, made in `scratch` (which is empty) or kept by the entry.
     fn protobuf<'a>(&'a self, scratch: &'a mut Vec<u8>) -> &'a [u8];
@@ -48,7 +46,7 @@ pub(super) struct Page<T> {
 }
 
 impl<T: Clone> Clone for Page<T> {
-    /// For the writer, who is about to change it.
+    /// Omits the cached encodings, because the writer is about to change the copy.
     fn clone(&self) -> Self {
         Page::new(self.entries.clone())
     }
@@ -92,7 +90,7 @@ fn encode<T: Entry>(entries: &[T], form: Form, number: u32) -> Bytes {
             entry.json(form, &mut out);
         }
     }
-    // What is kept should not be larger than it is.
+    // The buffer is cached, so release its spare capacity.
     out.shrink_to_fit();
     out.into()
 }
@@ -147,7 +145,7 @@ impl<T: Clone> Pages<T> {
         page.entries.get(at % PAGE)
     }
 
-    /// To change the entry: what its page looked like is forgotten.
+    /// Returns an entry for modification and invalidates its page's encodings.
     pub(super) fn get_mut(&mut self, at: usize) -> Option<&mut T> {
         self.page_mut(at)?.get_mut(at % PAGE)
     }
@@ -157,7 +155,7 @@ impl<T: Clone> Pages<T> {
         Some(Arc::make_mut(node.pages.get_mut(at / PAGE % NODE)?).change())
     }
 
-    /// Adds an entry; returns where it is.
+    /// Appends an entry and returns its index.
     pub(super) fn push(&mut self, entry: T) -> usize {
         let at = self.len;
         if at.is_multiple_of(PAGE * NODE) {
@@ -175,7 +173,7 @@ impl<T: Clone> Pages<T> {
         at
     }
 
-    /// Takes an entry out. Unless it was the last one, the last one is now in its place.
+    /// Removes an entry and moves the last entry into its place.
     pub(super) fn swap_remove(&mut self, at: usize) -> Option<T> {
         let last = self.len.checked_sub(1).filter(|last| at <= *last)?;
         let moved = self.page_mut(last)?.pop()?;
@@ -198,7 +196,7 @@ impl<T: Clone> Pages<T> {
         self.nodes.iter().flat_map(|node| &node.pages)
     }
 
-    /// What the pages look like in a form is made again when somebody asks.
+    /// Evicts the cached encodings of one form.
     pub(super) fn forget(&self, form: Form) {
         for page in self.pages() {
             let mut encoded = page.encoded.lock().unwrap_or_else(PoisonError::into_inner);
@@ -258,7 +256,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn pages_are_a_plain_list(
+        fn pages_behave_like_vec(
             start in 0..(2 * PAGE * NODE + 3),
             acts in proptest::collection::vec(act(), 0..200),
         ) {
@@ -290,7 +288,7 @@ mod tests {
                 prop_assert_eq!(pages.len(), model.len());
             }
             held.push((pages.clone(), model));
-            // What was taken earlier did not change, and is encoded as it was.
+            // Earlier clones keep their entries and encodings.
             for (pages, model) in held {
                 prop_assert_eq!(pages.iter().map(|n| n.0).collect::<Vec<_>>(), model.clone());
                 let expected: Vec<String> = model.iter().map(u32::to_string).collect();

@@ -1,4 +1,4 @@
-//! An answer in pieces: what is encoded already is passed on, not copied.
+//! Builds responses from chunks, so that cached encodings are not copied.
 
 use bytes::Bytes;
 
@@ -6,10 +6,10 @@ use super::pages::{Entry, Form, Pages};
 use super::scan::{put_head, put_varint};
 use mezzo_legacy_json::text;
 
-/// Pieces below this are copied together: they are not worth a write each.
+/// Smaller chunks are merged, to save writes.
 const SMALL: usize = 2048;
 
-/// An answer that is being put together.
+/// Builder of a response.
 #[derive(Debug, Default)]
 pub(super) struct Parts {
     parts: Vec<Bytes>,
@@ -17,7 +17,7 @@ pub(super) struct Parts {
     bytes: usize,
 }
 
-/// A whole answer.
+/// A complete response body.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Answer {
     pub(crate) parts: Vec<Bytes>,
@@ -25,7 +25,7 @@ pub(crate) struct Answer {
 }
 
 impl Parts {
-    /// Where small things are appended.
+    /// Returns the buffer for small writes.
     pub(super) fn tail(&mut self) -> &mut Vec<u8> {
         &mut self.tail
     }
@@ -53,7 +53,7 @@ impl Parts {
 
     // Protobuf.
 
-    /// All entries as fields of that number.
+    /// Appends all entries as the repeated field `number`.
     pub(super) fn fields<T: Entry>(&mut self, number: u32, pages: &Pages<T>) {
         for page in pages.pages() {
             self.put(page.encoded(Form::Protobuf, number));
@@ -65,7 +65,7 @@ impl Parts {
         put_varint(&mut self.tail, u64::try_from(value).unwrap_or_default());
     }
 
-    /// A message as a field of that number.
+    /// Appends a message as the field `number`.
     pub(super) fn nested(&mut self, number: u32, message: Answer) {
         put_head(&mut self.tail, number, message.bytes);
         for part in message.parts {
@@ -109,7 +109,7 @@ impl Parts {
 }
 
 impl Answer {
-    /// In one piece.
+    /// Joins the chunks into one buffer.
     pub(crate) fn concat(mut self) -> Bytes {
         match self.parts.len() {
             0 => Bytes::new(),

@@ -1,4 +1,4 @@
-//! What roles have: kept up to date with every change, in plain numbers.
+//! Resource quantities per role, updated with every change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,41 +10,41 @@ use mezzo_types::{FrameworkId, Quantities, Resources, Scalar, Value};
 use super::totals::Sums;
 use mezzo_legacy_json::is_multi_role;
 
-/// What one role has, without the roles below it.
+/// Resources of one role, excluding its subroles.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct RoleUse {
     pub(super) allocated: Quantities,
     pub(super) offered: Quantities,
-    /// Of the agents that are registered.
+    /// Reservations on registered agents.
     pub(super) reserved: Quantities,
     /// The part of `reserved` that is allocated.
     pub(super) reserved_allocated: Quantities,
-    /// Those that are subscribed in it.
+    /// Frameworks subscribed to the role.
     pub(super) frameworks: BTreeSet<FrameworkId>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum Direction {
     Add,
     Subtract,
 }
 
-/// One role and those below it, in numbers.
+/// Values for the metrics of a role, including its subroles.
 #[derive(Debug, Clone)]
 pub(crate) struct RoleFigures {
     pub(crate) name: String,
-    /// By tasks, executors and offers.
+    /// Resources of tasks, executors and offers.
     pub(crate) held: Quantities,
-    /// Of its quota.
+    /// Resources that count against the quota.
     pub(crate) consumed: Quantities,
     pub(crate) quota: Option<QuotaConfig>,
 }
 
-/// All roles of which there is something to say. Cheap to clone.
+/// All roles that have resources or frameworks. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Roles {
     by_name: BTreeMap<Arc<str>, Arc<RoleUse>>,
-    /// Of all roles.
+    /// Totals over all roles.
     pub(super) sums: Sums,
 }
 
@@ -64,57 +64,57 @@ impl Roles {
         }
     }
 
-    pub(super) fn allocated(&mut self, resources: &Resources, way: Way) {
-        self.sums.used(resources, way);
+    pub(super) fn allocated(&mut self, resources: &Resources, direction: Direction) {
+        self.sums.used(resources, direction);
         for (role, amounts) in by_allocation(resources) {
-            self.change(&role, |of| adjust(&mut of.allocated, &amounts, way));
+            self.change(&role, |of| adjust(&mut of.allocated, &amounts, direction));
         }
         for (role, amounts) in by_reservation(resources) {
-            self.change(&role, |of| adjust(&mut of.reserved_allocated, &amounts, way));
+            self.change(&role, |of| adjust(&mut of.reserved_allocated, &amounts, direction));
         }
     }
 
-    pub(super) fn offered(&mut self, resources: &Resources, way: Way) {
-        self.sums.offered(resources, way);
+    pub(super) fn offered(&mut self, resources: &Resources, direction: Direction) {
+        self.sums.offered(resources, direction);
         for (role, amounts) in by_allocation(resources) {
-            self.change(&role, |of| adjust(&mut of.offered, &amounts, way));
+            self.change(&role, |of| adjust(&mut of.offered, &amounts, direction));
         }
     }
 
-    /// `total` is what a registered agent has.
-    pub(super) fn reserved(&mut self, total: &Resources, way: Way) {
-        self.sums.total(total, way);
+    /// Adds or subtracts a registered agent's total resources and reservations.
+    pub(super) fn reserved(&mut self, total: &Resources, direction: Direction) {
+        self.sums.total(total, direction);
         for (role, amounts) in by_reservation(total) {
-            self.change(&role, |of| adjust(&mut of.reserved, &amounts, way));
+            self.change(&role, |of| adjust(&mut of.reserved, &amounts, direction));
         }
     }
 
-    pub(super) fn subscribed(&mut self, info: &v1::FrameworkInfo, way: Way) {
+    pub(super) fn subscribed(&mut self, info: &v1::FrameworkInfo, direction: Direction) {
         let Some(id) = info.id.as_ref().map(FrameworkId::from) else { return };
         for role in roles_of(info) {
             self.change(role, |of| {
-                match way {
-                    Way::Add => of.frameworks.insert(id.clone()),
-                    Way::Subtract => of.frameworks.remove(&id),
+                match direction {
+                    Direction::Add => of.frameworks.insert(id.clone()),
+                    Direction::Subtract => of.frameworks.remove(&id),
                 };
             });
         }
     }
 
-    /// Every role that is known, and those above it, with what it and the roles below it have. `also` names
-    /// roles that are known for another reason. Names are in order.
-    pub(super) fn with_those_above<'a>(
+    /// Returns all known roles and their ancestors, each with the sums of its subtree. `also` lists further
+    /// roles to include.
+    pub(super) fn with_ancestors<'a>(
         &self,
         also: impl Iterator<Item = &'a str>,
     ) -> BTreeMap<String, RoleUse> {
         let mut all: BTreeMap<String, RoleUse> = BTreeMap::new();
         for role in also {
-            for name in itself_and_above(role) {
+            for name in self_and_ancestors(role) {
                 all.entry(name.to_owned()).or_default();
             }
         }
         for (role, own) in &self.by_name {
-            for name in itself_and_above(role) {
+            for name in self_and_ancestors(role) {
                 let sum = all.entry(name.to_owned()).or_default();
                 sum.allocated.add_all(&own.allocated);
                 sum.offered.add_all(&own.offered);
@@ -130,14 +130,14 @@ impl Roles {
 }
 
 impl RoleUse {
-    /// By tasks, executors and offers.
+    /// Returns the resources of tasks, executors and offers.
     pub(super) fn held(&self) -> Quantities {
         let mut held = self.allocated.clone();
         held.add_all(&self.offered);
         held
     }
 
-    /// What counts against the quota: what is allocated, and what is reserved although nobody uses it.
+    /// Returns the quota consumption: allocations plus unused reservations.
     pub(super) fn consumed(&self) -> Quantities {
         let mut consumed = self.reserved.clone();
         consumed.subtract_all(&self.reserved_allocated);
@@ -146,14 +146,15 @@ impl RoleUse {
     }
 }
 
-fn adjust(sum: &mut Quantities, amounts: &Quantities, way: Way) {
-    match way {
-        Way::Add => sum.add_all(amounts),
-        Way::Subtract => sum.subtract_all(amounts),
+fn adjust(sum: &mut Quantities, amounts: &Quantities, direction: Direction) {
+    match direction {
+        Direction::Add => sum.add_all(amounts),
+        Direction::Subtract => sum.subtract_all(amounts),
     }
 }
 
-/// Of ports and of named things, their number (Mesos, `ResourceQuantities::fromResources`).
+/// Converts a value to a quantity. Ranges and sets count their elements (Mesos:
+/// `ResourceQuantities::fromResources`).
 fn amount(value: &Value) -> Scalar {
     let units = |count: u64| Scalar::from_units(u32::try_from(count).unwrap_or(u32::MAX));
     match value {
@@ -192,7 +193,7 @@ fn roles_of(info: &v1::FrameworkInfo) -> Vec<&str> {
 }
 
 /// `a/b/c`, `a/b`, `a`.
-fn itself_and_above(role: &str) -> impl Iterator<Item = &str> {
+fn self_and_ancestors(role: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(Some(role), |role| role.rsplit_once('/').map(|(above, _)| above))
 }
 
@@ -201,15 +202,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_role_shows_what_those_below_it_have() {
+    fn role_includes_usage_of_subroles() {
         let mut roles = Roles::default();
         let of =
             |role: &str, text: &str| Resources::parse(text, "*").expect("resources").allocate(role);
-        roles.allocated(&of("eng/web", "cpus:2;mem:64"), Way::Add);
-        roles.allocated(&of("eng", "cpus:1;ports:[80-89]"), Way::Add);
-        roles.offered(&of("eng/db", "cpus:4"), Way::Add);
-        roles.reserved(&Resources::parse("cpus(eng/web):3", "*").expect("resources"), Way::Add);
-        let all = roles.with_those_above(["ops/a"].into_iter());
+        roles.allocated(&of("eng/web", "cpus:2;mem:64"), Direction::Add);
+        roles.allocated(&of("eng", "cpus:1;ports:[80-89]"), Direction::Add);
+        roles.offered(&of("eng/db", "cpus:4"), Direction::Add);
+        roles.reserved(
+            &Resources::parse("cpus(eng/web):3", "*").expect("resources"),
+            Direction::Add,
+        );
+        let all = roles.with_ancestors(["ops/a"].into_iter());
         assert_eq!(all.keys().collect::<Vec<_>>(), ["eng", "eng/db", "eng/web", "ops", "ops/a"]);
         let cpus = |quantities: &Quantities| quantities.get(&"cpus".into()).to_f64();
         assert_eq!(cpus(&all["eng"].allocated), 3.0);
@@ -218,11 +222,13 @@ mod tests {
         assert_eq!(cpus(&all["eng"].reserved), 3.0);
         assert_eq!(cpus(&all["eng"].consumed()), 6.0);
         assert_eq!(cpus(&all["ops"].consumed()), 0.0);
-        roles.allocated(&of("eng/web", "cpus:2;mem:64"), Way::Subtract);
-        roles.allocated(&of("eng", "cpus:1;ports:[80-89]"), Way::Subtract);
-        roles.offered(&of("eng/db", "cpus:4"), Way::Subtract);
-        roles
-            .reserved(&Resources::parse("cpus(eng/web):3", "*").expect("resources"), Way::Subtract);
+        roles.allocated(&of("eng/web", "cpus:2;mem:64"), Direction::Subtract);
+        roles.allocated(&of("eng", "cpus:1;ports:[80-89]"), Direction::Subtract);
+        roles.offered(&of("eng/db", "cpus:4"), Direction::Subtract);
+        roles.reserved(
+            &Resources::parse("cpus(eng/web):3", "*").expect("resources"),
+            Direction::Subtract,
+        );
         assert!(roles.by_name.is_empty());
     }
 }

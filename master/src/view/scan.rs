@@ -1,4 +1,4 @@
-//! Fields of messages that this process encodes itself, found without decoding them and put without making a message.
+//! Reads and writes protobuf fields without building messages. Only for data that this process encoded.
 
 use std::ops::Range;
 
@@ -8,19 +8,19 @@ use mezzo_types::{Resource, Resources, UNRESERVED_ROLE, Value};
 use prost::Message;
 use prost::encoding::{double as doubles, encoded_len_varint, int32};
 
-/// A field as it lies in the encoded message.
+/// Location of a field in an encoded message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Field {
     pub(super) number: u64,
-    /// With its key.
+    /// The whole field, including its tag.
     pub(super) whole: Range<usize>,
-    /// Of a string, message or bytes field: its content. Empty for numbers.
+    /// Content of a string, message or bytes field. Empty for numbers.
     pub(super) content: Range<usize>,
-    /// Of an integer, bool or enum field: its value.
+    /// Value of an integer, bool or enum field.
     pub(super) varint: u64,
 }
 
-/// The fields in order; ends early where the bytes are no message.
+/// Iterates over the fields. Stops at malformed data.
 pub(super) fn fields(bytes: &[u8]) -> impl Iterator<Item = Field> + '_ {
     let mut at = 0;
     std::iter::from_fn(move || {
@@ -58,7 +58,7 @@ pub(super) fn content(bytes: &[u8], number: u64) -> Option<&[u8]> {
     fields(bytes).find(|field| field.number == number).map(|field| &bytes[field.content])
 }
 
-/// The number that is the first field of that number.
+/// Returns the varint value of the first field with that number.
 pub(super) fn number(bytes: &[u8], number: u64) -> Option<u64> {
     fields(bytes).find(|field| field.number == number).map(|field| field.varint)
 }
@@ -70,7 +70,7 @@ pub(super) fn double(bytes: &[u8], number: u64) -> Option<f64> {
     Some(f64::from_le_bytes(bytes.try_into().ok()?))
 }
 
-/// The text in the `value` of an id message that is the field of that number.
+/// Returns the `value` of the id message in the field with that number.
 pub(super) fn id(bytes: &[u8], number: u64) -> Option<&str> {
     std::str::from_utf8(content(content(bytes, number)?, 1)?).ok()
 }
@@ -115,7 +115,8 @@ pub(super) fn put_resources(out: &mut Vec<u8>, number: u32, resources: &Resource
     }
 }
 
-/// Appends an amount that is nothing but an amount, which nearly all are: a message of it is half a dozen allocations.
+/// Fast path for plain scalars, the usual case; saves half a dozen allocations. Returns false for other
+/// resources.
 fn put_plain(out: &mut Vec<u8>, number: u32, resource: &Resource) -> bool {
     let Resource { name, value, reservations, allocation_role, disk, .. } = resource;
     let Value::Scalar(amount) = value else { return false };
@@ -123,7 +124,7 @@ fn put_plain(out: &mut Vec<u8>, number: u32, resource: &Resource) -> bool {
     if marked || disk.is_some() || !reservations.is_empty() {
         return false;
     }
-    // Numbers of `Resource`, and of the messages in it.
+    // Field numbers of `Resource` and its submessages.
     const NAME: u32 = 1;
     const TYPE: u32 = 2;
     const SCALAR: u32 = 3;
@@ -179,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn heads_are_as_protobuf_writes_them() {
+    fn field_headers_match_prost() {
         for length in [0, 1, 127, 128, 16_383, 16_384, 5_000_000] {
             let mut out = Vec::new();
             put_head(&mut out, 20, length);
@@ -191,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn resources_are_as_their_messages_are_encoded() {
+    fn resource_encoding_matches_prost() {
         let mut resources = Resources::default();
         let long = "a-role-of-a-length-".repeat(8);
         for role in [None, Some("*"), Some("web/front"), Some(long.as_str())] {

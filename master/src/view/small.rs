@@ -1,4 +1,4 @@
-//! Offers, executors and operations as readers keep them; the latter as messages, for there are few.
+//! Offers, executors and operations in the view. Executors and operations are few, so they are stored decoded.
 
 use std::sync::Arc;
 
@@ -11,19 +11,19 @@ use prost::Message;
 use super::pages::{Entry, Form};
 use mezzo_legacy_json as legacy;
 
-/// An offer that is out, encoded, as it is with tasks.
+/// An outstanding offer, stored encoded like a task.
 #[derive(Debug)]
 pub(super) struct OfferEntry(pub(super) OfferNews);
 
 impl OfferEntry {
     fn decode(&self) -> v1::Offer {
-        // The core encoded it itself.
+        // The core encoded the offer, so decoding cannot fail.
         v1::Offer::decode(self.0.encoded.clone()).unwrap_or_default()
     }
 }
 
 fn put<'a>(message: &impl Message, scratch: &'a mut Vec<u8>) -> &'a [u8] {
-    // A Vec takes everything.
+    // Encoding into a `Vec` cannot fail.
     message.encode(scratch).ok();
     scratch
 }

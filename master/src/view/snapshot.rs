@@ -1,4 +1,4 @@
-//! All of it as of one moment, and the answers of the v1 API made of that.
+//! Snapshots of the view, and the v1 API responses built from them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,15 +14,15 @@ use super::idle::Asked;
 use super::pages::{Form, Pages};
 use super::parts::{Answer, Parts};
 use super::role::Roles;
-use super::seen::Viewer;
 use super::state::{Agents, State};
 use super::task::TaskEntry;
+use super::visibility::Viewer;
 use crate::api::Encoding;
 
-/// Size at which a piece of a list ends.
+/// Target size of one chunk of a streamed list.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// Taking one copies handles; what they lead to does not change any more.
+/// An immutable snapshot. Taking it copies only pointers.
 #[derive(Debug, Clone)]
 pub(crate) struct Snapshot {
     pub(super) frameworks: Pages<Arc<FrameworkEntry>>,
@@ -32,14 +32,14 @@ pub(crate) struct Snapshot {
     pub(super) weights: Arc<BTreeMap<String, f64>>,
     pub(super) quotas: Arc<BTreeMap<String, QuotaConfig>>,
     pub(super) roles: Roles,
-    /// Something was left out for this one.
+    /// The restricted caller for which this snapshot was filtered.
     pub(super) viewer: Option<Viewer>,
-    /// The number of the last event that is in here.
+    /// Sequence number of the last event that the snapshot includes.
     pub(super) last_event: u64,
     pub(super) asked: Arc<Asked>,
 }
 
-/// What may be read in either encoding.
+/// Part of the state that a call reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Read {
     State,
@@ -79,7 +79,8 @@ impl Read {
 }
 
 impl Snapshot {
-    /// `roles`: whether the roles are wanted, too. There may be many, and only few ask.
+    /// Takes a snapshot. Copies the roles only if `roles` is set, because there may be many and few calls need
+    /// them.
     pub(super) fn of(state: &State, roles: bool, asked: &Arc<Asked>) -> Snapshot {
         Snapshot {
             frameworks: state.frameworks.clone(),
@@ -95,7 +96,7 @@ impl Snapshot {
         }
     }
 
-    /// Those that are there, and those that are history.
+    /// Iterates over current and completed frameworks.
     pub(super) fn all_frameworks(&self) -> impl Iterator<Item = &FrameworkEntry> {
         self.frameworks.iter().chain(&self.completed).map(|framework| &**framework)
     }
@@ -128,10 +129,10 @@ impl Snapshot {
         parts.finish()
     }
 
-    /// The answer to a call in pieces: each is a `Response` with the next part of the list. There is at least one.
+    /// Splits a response into one or more `Response` messages, each with the next part of the list.
     pub(crate) fn pieces(&self, read: Read) -> Vec<Answer> {
         if matches!(read, Read::State | Read::Roles) {
-            // Messages in messages cannot be cut between two fields.
+            // These nested messages cannot be split at field boundaries.
             return vec![self.response(read, Encoding::Protobuf)];
         }
         let (number, _) = read.field();
@@ -157,7 +158,7 @@ impl Snapshot {
         pieces
     }
 
-    /// The inner message, `GetTasks` and its like.
+    /// Encodes the inner message, such as `GetTasks`.
     pub(super) fn protobuf(&self, read: Read) -> Answer {
         self.asked.note(Form::Protobuf);
         let mut parts = Parts::default();
@@ -217,7 +218,7 @@ impl Snapshot {
                 parts.list("completed_tasks", Form::Json, self.shelves(|of| &of.completed));
             }
             Read::Agents => {
-                // What Mesos does not have is in protobuf only, as with all messages.
+                // As in all messages, Mezzo's extension fields appear only in protobuf.
                 let Agents { registered, recovered, .. } = &self.agents;
                 parts.list("agents", Form::Json, [registered]);
                 parts.list("recovered_agents", Form::Json, [recovered]);
@@ -231,7 +232,7 @@ impl Snapshot {
                 parts.list("executors", Form::Json, executors);
             }
             Read::Operations => {
-                // As Mesos: an empty list is left out here.
+                // Mesos omits this list if it is empty.
                 if self.operations.len() > 0 {
                     parts.list("operations", Form::Json, [&self.operations]);
                 }
@@ -241,7 +242,7 @@ impl Snapshot {
         parts.literal("}");
     }
 
-    /// What it looks like in that form is made again when somebody asks.
+    /// Evicts the cached encodings of one form.
     pub(super) fn forget(&self, form: Form) {
         let Agents { registered, recovered, unreachable, gone } = &self.agents;
         for agents in [registered, recovered, unreachable, gone] {
@@ -259,7 +260,7 @@ impl Snapshot {
         }
     }
 
-    /// There are few: pages of this answer alone.
+    /// Builds temporary pages; completed frameworks are too few to need a cache.
     fn completed_pages(&self) -> Pages<Arc<FrameworkEntry>> {
         self.completed.iter().cloned().collect()
     }
@@ -288,10 +289,11 @@ impl Snapshot {
         GetRoles { roles: roles.collect() }
     }
 
-    /// As Mesos has it: roles with frameworks, allocations, reservations, a weight or a quota, and all above them.
+    /// Returns the roles that Mesos lists: roles with frameworks, allocations, reservations, a weight or a
+    /// quota, and their ancestors.
     pub(super) fn known_roles(&self) -> BTreeMap<String, super::role::RoleUse> {
         let also = self.weights.keys().chain(self.quotas.keys());
-        let known = self.roles.with_those_above(also.map(String::as_str));
+        let known = self.roles.with_ancestors(also.map(String::as_str));
         match &self.viewer {
             Some(viewer) => viewer.roles(known, &self.frameworks),
             None => known,

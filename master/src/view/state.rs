@@ -1,4 +1,5 @@
-//! The one copy that the leader's loop writes: every change costs the same, however much there is.
+//! The mutable state of the view, written by the leader loop. The cost of a change does not depend on the
+//! state's size.
 
 mod agents;
 mod frameworks;
@@ -17,32 +18,32 @@ use mezzo_proto::v1::quota::QuotaConfig;
 use mezzo_types::{AgentId, ExecutorId, FrameworkId, OfferId, TaskId};
 
 use super::agent::{AgentEntry, AgentFacts, Load};
-use super::event::{EventCell, Happening};
+use super::event::{EventCell, EventData};
 use super::framework::{FrameworkEntry, FrameworkFacts};
 use super::pages::Pages;
 use super::role::Roles;
 
-/// Events that may wait to be passed on. Whoever passes them on comes every few milliseconds; if it does not, all
-/// who listen are cut off rather than memory filled.
+/// Maximum number of unpublished events. They are normally published every few milliseconds; at the limit, all
+/// subscribers are disconnected to bound the memory.
 const EVENTS_MAX: usize = 1 << 19;
 
-/// What is remembered of what is over.
+/// Limits on the history of completed frameworks and tasks.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Memory {
+pub(crate) struct HistoryLimits {
     pub(crate) completed_frameworks: usize,
     pub(crate) completed_tasks_per_framework: usize,
     /// Size of all ended tasks together.
     pub(crate) completed_tasks_bytes: usize,
 }
 
-/// Enough for 50 removed and 150 live frameworks with 1000 ended tasks of the usual size each.
-/// Answers that readers have asked for lately take several times as much.
+/// Enough for 50 completed and 150 active frameworks with 1000 typical completed tasks each. Cached encodings
+/// take several times as much.
 const HISTORY_BYTES_MAX: usize = 64 << 20;
 
-impl Default for Memory {
-    /// Mesos' numbers.
+impl Default for HistoryLimits {
+    /// Uses the Mesos defaults for the counts.
     fn default() -> Self {
-        Memory {
+        HistoryLimits {
             completed_frameworks: 50,
             completed_tasks_per_framework: 1000,
             completed_tasks_bytes: HISTORY_BYTES_MAX,
@@ -52,7 +53,7 @@ impl Default for Memory {
 
 #[derive(Debug, Default)]
 pub(super) struct State {
-    pub(super) memory: Memory,
+    pub(super) memory: HistoryLimits,
     pub(super) frameworks: Pages<Arc<FrameworkEntry>>,
     framework_index: HashMap<FrameworkId, FrameworkIndex>,
     /// Oldest first.
@@ -60,9 +61,9 @@ pub(super) struct State {
     /// Size of the ended tasks of all frameworks.
     history_bytes: usize,
     pub(super) agents: Agents,
-    agent_index: HashMap<AgentId, (Shelf, usize)>,
-    /// What agents have to bear that are not known (yet).
-    strangers: HashMap<AgentId, Load>,
+    agent_index: HashMap<AgentId, (AgentList, usize)>,
+    /// Load of agents that are not in the view, or not yet.
+    unknown_agents: HashMap<AgentId, Load>,
     offers: HashMap<OfferId, (FrameworkId, usize)>,
     inverse_offers: HashMap<String, (FrameworkId, usize)>,
     pub(super) operations: Pages<Arc<v1::Operation>>,
@@ -70,14 +71,14 @@ pub(super) struct State {
     pub(super) roles: Roles,
     pub(super) weights: Arc<BTreeMap<String, f64>>,
     pub(super) quotas: Arc<BTreeMap<String, QuotaConfig>>,
-    /// Whether anybody listens: events are made only then.
+    /// True if there are subscribers. Events are recorded only then.
     pub(super) watched: bool,
-    /// Events that were not passed on yet, and the number of the last of them.
+    /// Unpublished events. `last_event` is the sequence number of the newest.
     pub(super) events: Vec<Arc<EventCell>>,
     pub(super) last_event: u64,
 }
 
-/// Agents, by where they stand.
+/// Agents, grouped by state.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Agents {
     pub(super) registered: Pages<Arc<AgentEntry>>,
@@ -87,31 +88,31 @@ pub(super) struct Agents {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Shelf {
+enum AgentList {
     Registered,
     Recovered,
     Unreachable,
     Gone,
 }
 
-impl From<AgentState> for Shelf {
+impl From<AgentState> for AgentList {
     fn from(state: AgentState) -> Self {
         match state {
-            AgentState::Active | AgentState::Disconnected => Shelf::Registered,
-            AgentState::Recovered => Shelf::Recovered,
-            AgentState::Unreachable => Shelf::Unreachable,
-            AgentState::Gone => Shelf::Gone,
+            AgentState::Active | AgentState::Disconnected => AgentList::Registered,
+            AgentState::Recovered => AgentList::Recovered,
+            AgentState::Unreachable => AgentList::Unreachable,
+            AgentState::Gone => AgentList::Gone,
         }
     }
 }
 
 impl Agents {
-    fn on(&mut self, shelf: Shelf) -> &mut Pages<Arc<AgentEntry>> {
+    fn on(&mut self, shelf: AgentList) -> &mut Pages<Arc<AgentEntry>> {
         match shelf {
-            Shelf::Registered => &mut self.registered,
-            Shelf::Recovered => &mut self.recovered,
-            Shelf::Unreachable => &mut self.unreachable,
-            Shelf::Gone => &mut self.gone,
+            AgentList::Registered => &mut self.registered,
+            AgentList::Recovered => &mut self.recovered,
+            AgentList::Unreachable => &mut self.unreachable,
+            AgentList::Gone => &mut self.gone,
         }
     }
 }
@@ -128,7 +129,7 @@ struct TaskIndex {
     at: usize,
     agent: AgentId,
     state: i32,
-    /// Of the last status.
+    /// State in the task's last status.
     status: Option<i32>,
 }
 
@@ -139,7 +140,7 @@ impl TaskIndex {
 }
 
 impl State {
-    pub(super) fn new(memory: Memory) -> State {
+    pub(super) fn new(memory: HistoryLimits) -> State {
         State { memory, ..State::default() }
     }
 
@@ -201,21 +202,21 @@ impl State {
             ViewChange::OperationRemoved(uuid) => self.remove_operation(&uuid.value),
             ViewChange::Weights(weights) => self.weights = Arc::new(weights),
             ViewChange::Quotas(quotas) => self.quotas = Arc::new(quotas),
-            // Asked for rarely: the core answers it.
+            // `OperatorSettings` keeps the maintenance state.
             ViewChange::Maintenance { .. } => {}
         }
     }
 
-    fn tell(&mut self, happening: Happening) {
+    fn tell(&mut self, event_data: EventData) {
         if !self.watched {
             return;
         }
         self.last_event += 1;
         if self.events.len() >= EVENTS_MAX {
-            // The numbers show the gap.
+            // Subscribers detect the gap in the sequence numbers.
             self.events.clear();
         }
-        self.events.push(Arc::new(EventCell::new(happening)));
+        self.events.push(Arc::new(EventCell::new(event_data)));
     }
 
     fn framework_mut(&mut self, id: &FrameworkId) -> Option<&mut FrameworkEntry> {
@@ -224,11 +225,11 @@ impl State {
     }
 }
 
-/// Changes what an agent has to bear, wherever the agent is.
+/// Changes an agent's load, whether or not the agent is in the view.
 fn with_load(
     agents: &mut Agents,
-    index: &HashMap<AgentId, (Shelf, usize)>,
-    strangers: &mut HashMap<AgentId, Load>,
+    index: &HashMap<AgentId, (AgentList, usize)>,
+    unknown_agents: &mut HashMap<AgentId, Load>,
     agent: &AgentId,
     change: impl FnOnce(&mut Load),
 ) {
@@ -238,9 +239,9 @@ fn with_load(
         }
         return;
     }
-    let load = strangers.entry(agent.clone()).or_default();
+    let load = unknown_agents.entry(agent.clone()).or_default();
     change(load);
     if load.is_empty() {
-        strangers.remove(agent);
+        unknown_agents.remove(agent);
     }
 }

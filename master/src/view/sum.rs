@@ -1,18 +1,18 @@
-//! Resources that many things hold, added up: things come and go, and the sum is right at any time.
+//! Resource sums that stay correct as their parts are added and removed.
 
 use std::collections::BTreeMap;
 
 use mezzo_types::{Resource, Resources, Value};
 use prost::Message;
 
-use super::role::Way;
+use super::role::Direction;
 
-/// A sum that can be taken apart again. Amounts are added; of whole things and of ports, which are the same on many
-/// agents, it is counted how often each occurs.
+/// A reversible sum of resources. Plain scalars are added. Other resources, such as ports and volumes, are
+/// reference-counted, because the same value can occur on many agents.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Sum {
     amounts: Resources,
-    /// By the encoded resource.
+    /// Reference counts, keyed by the encoded resource.
     others: BTreeMap<Vec<u8>, (Resource, u32)>,
 }
 
@@ -36,7 +36,7 @@ impl Sum {
         }
     }
 
-    /// Takes out what was added before; what was not is left alone.
+    /// Subtracts resources that were added before; ignores resources that were not.
     pub(super) fn subtract(&mut self, resources: &Resources) {
         let amounts = resources.filter(is_amount);
         if let Some(left) = self.amounts.checked_sub(&amounts) {
@@ -53,14 +53,14 @@ impl Sum {
         }
     }
 
-    pub(super) fn change(&mut self, resources: &Resources, way: Way) {
-        match way {
-            Way::Add => self.add(resources),
-            Way::Subtract => self.subtract(resources),
+    pub(super) fn change(&mut self, resources: &Resources, direction: Direction) {
+        match direction {
+            Direction::Add => self.add(resources),
+            Direction::Subtract => self.subtract(resources),
         }
     }
 
-    /// All of it. Volumes that several tasks share are there once.
+    /// Returns the sum. A shared volume appears once.
     pub(super) fn total(&self) -> Resources {
         let mut total = self.amounts.clone();
         for (resource, count) in self.others.values() {
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sum_survives_that_parts_of_it_are_equal() {
+    fn subtracts_equal_parts_independently() {
         let mut sum = Sum::default();
         let parts = ["cpus:1;mem:32;ports:[31000-31001]", "cpus:0.5;ports:[31000-31001]", "mem:1"];
         for part in parts {

@@ -1,4 +1,4 @@
-//! A task as readers keep it: encoded, which takes a tenth of the memory of the message.
+//! A task in the view. It is stored encoded, which takes a tenth of the memory.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -25,12 +25,12 @@ const USER: u64 = 14;
 const STATUS_STATE: u64 = 2;
 const STATUS_TIMESTAMP: u64 = 6;
 
-/// Statuses that are kept of a task: one for each state that it came to. Only a task that goes to and fro has more,
-/// and then the oldest are of no interest.
+/// Maximum number of statuses per task, one per state change. Only a flapping task has more; its oldest are
+/// dropped.
 const STATUSES_MAX: usize = 16;
 
-/// Returns what is kept of a status: not its data, and of a very large one only the beginning of its message and what
-/// says how the task is.
+/// Returns the part of a status to store. Drops `data`, and reduces a very large status to its essential fields
+/// and the start of its message.
 fn kept(status: &v1::TaskStatus) -> Cow<'_, v1::TaskStatus> {
     let without_data = match status.data {
         None => Cow::Borrowed(status),
@@ -57,8 +57,8 @@ impl TaskEntry {
         TaskEntry { bytes, began }
     }
 
-    /// The task as it is now, with the statuses that were known of it before. As Mesos has it, a status replaces the
-    /// last one if the state is the same, and its data, which may be large, is not kept.
+    /// Encodes a task, keeping the statuses of `before`. As in Mesos, a status replaces the previous status if
+    /// the state is the same, and its `data` is dropped.
     pub(super) fn new(mut task: v1::Task, before: Option<&TaskEntry>) -> TaskEntry {
         for status in &mut task.statuses {
             let shorter = match kept(status) {
@@ -77,12 +77,12 @@ impl TaskEntry {
             }
         }
         bytes.reserve_exact(task.encoded_len());
-        // A Vec takes everything.
+        // Encoding into a `Vec` cannot fail.
         task.encode(&mut bytes).ok();
         TaskEntry::of(bytes.into())
     }
 
-    /// The task after this news: as [`new`](Self::new) would make it of the whole task.
+    /// Applies an update without decoding the task. The result equals that of [`new`](Self::new).
     pub(super) fn after(&self, news: &TaskNews) -> TaskEntry {
         let status = news.status.as_deref().map(kept);
         let status_len = status.as_ref().map_or(0, |status| status.encoded_len());
@@ -104,7 +104,7 @@ impl TaskEntry {
         }
         if let Some(status) = &status {
             put_head(&mut bytes, STATUSES as u32, status_len);
-            // A Vec takes everything.
+            // Encoding into a `Vec` cannot fail.
             status.encode(&mut bytes).ok();
         }
         if let Some(state) = news.status_update_state {
@@ -118,7 +118,7 @@ impl TaskEntry {
         TaskEntry::of(Bytes::from(bytes.into_boxed_slice()))
     }
 
-    /// Where those of its statuses are that stay when `more` come, the first of them of state `next`.
+    /// Returns the byte ranges of the statuses to keep when `more` are added, the first with the state `next`.
     fn kept_statuses(
         &self,
         next: Option<i32>,
@@ -138,7 +138,7 @@ impl TaskEntry {
     }
 
     pub(super) fn decode(&self) -> v1::Task {
-        // This process encoded it a while ago.
+        // This process encoded the task, so decoding cannot fail.
         v1::Task::decode(self.bytes.clone()).unwrap_or_default()
     }
 
@@ -155,7 +155,7 @@ impl TaskEntry {
         scan::id(&self.bytes, AGENT_ID).unwrap_or_default()
     }
 
-    /// As whom it runs, if not as its framework's user.
+    /// Returns the task's user, if it overrides the framework's user.
     pub(super) fn user(&self) -> Option<&str> {
         std::str::from_utf8(scan::content(&self.bytes, USER)?).ok()
     }
@@ -165,8 +165,8 @@ impl TaskEntry {
         i32::try_from(state).unwrap_or_default()
     }
 
-    /// When the first status that is known was made, in seconds since the epoch: what `/tasks` sorts by. Before all
-    /// times if there is none.
+    /// Returns the sort key of `/tasks`: the time of the first status in seconds since 1970, or negative
+    /// infinity without a status.
     pub(super) fn began(&self) -> f64 {
         self.began
     }
@@ -176,7 +176,7 @@ impl TaskEntry {
     }
 }
 
-/// Whether a task in that state holds its resources.
+/// Returns whether a task in that state holds its resources.
 pub(super) fn holds(state: i32) -> bool {
     match v1::TaskState::try_from(state) {
         Ok(v1::TaskState::TaskUnreachable) | Err(_) => false,
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn statuses_gather_one_for_each_state() {
+    fn keeps_one_status_per_state() {
         let mut entry = TaskEntry::new(task(TaskState::TaskStarting, 1.0), None);
         for (state, at) in [
             (TaskState::TaskRunning, 2.0),
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_very_large_status_is_cut() {
+    fn truncates_very_large_status() {
         let mut large = task(TaskState::TaskFailed, 1.0);
         large.statuses[0].message = Some("é".repeat(1_000_000));
         let entry = TaskEntry::new(large, None);
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn news_makes_of_a_task_what_the_whole_task_would() {
+    fn incremental_update_equals_full_update() {
         let states = [
             TaskState::TaskStarting,
             TaskState::TaskRunning,
@@ -285,7 +285,7 @@ mod tests {
             seen.status_update_state = Some(state as i32);
             seen.status_update_uuid = (at % 2 == 0).then(|| "uuid".into());
             seen.statuses = task(state, at as f64).statuses;
-            // As of a command task, which has no executor for all that.
+            // A command task's status has an executor id, although the task has no executor.
             seen.statuses[0].executor_id = Some(v1::ExecutorId { value: "t".into() });
             let news = TaskNews {
                 framework: "f".into(),

@@ -1,11 +1,11 @@
-//! The readers' copy against plain maps, under load, and as JSON that was written by hand.
+//! Tests of the view: against a simple model, under load, and against handwritten JSON.
 
 mod events;
 mod json;
 mod load;
 mod model;
-mod seen;
 mod sizes;
+mod visibility;
 
 use std::sync::Arc;
 
@@ -98,7 +98,7 @@ fn offer(id: &str, framework: &str, agent: &str) -> v1::Offer {
     }
 }
 
-/// As the core tells it.
+/// Converts an offer to the form that the core emits.
 fn news(offer: v1::Offer) -> OfferNews {
     OfferNews {
         id: (&offer.id).into(),
@@ -123,7 +123,7 @@ fn read(view: &View, read: Read) -> Response {
     response
 }
 
-/// The mapping of messages leaves empty lists out, Mesos' large answers do not.
+/// Removes empty lists, which the protobuf JSON mapping omits but Mesos' large responses include.
 fn without_empty_lists(value: serde_json::Value) -> serde_json::Value {
     use serde_json::Value;
     match value {

@@ -1,5 +1,5 @@
-//! Passing events on to all who listen. The leader's loop only notes what happened; one task gathers what was noted
-//! within a few milliseconds, and every listener takes the same bytes from there.
+//! Broadcasts events to subscribers. The leader loop only records events; a separate task batches them every
+//! few milliseconds, and all subscribers share the encoded bytes.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,51 +17,50 @@ use super::event::{EventCell, heartbeat};
 use super::idle::IDLE;
 use super::parts::{Answer, Parts};
 use super::scan::{put_head, put_varint};
-use super::seen::Viewer;
 use super::snapshot::{Read, Snapshot};
+use super::visibility::Viewer;
 use crate::api::Encoding;
 
-/// Events of so long are passed on together, and of so much longer for each listener: a pass costs a write to each, and
-/// those of a thousand take the better part of ten milliseconds.
-const GATHERING: Duration = Duration::from_millis(10);
-const GATHERING_PER_LISTENER: Duration = Duration::from_micros(15);
-/// Events that are passed on in one go; more follow at once, after others had their turn.
+/// Batching interval, plus an increment per subscriber. A batch costs one write per subscriber, and a thousand
+/// writes take almost ten milliseconds.
+const BATCH_INTERVAL: Duration = Duration::from_millis(10);
+const BATCH_INTERVAL_PER_LISTENER: Duration = Duration::from_micros(15);
+/// Maximum number of events per batch. The task yields between batches.
 const BATCH_EVENTS: usize = 4096;
-/// Events of a batch up to which each is a write, and a chunk, of its own. Clients exist that expect a record for each
-/// chunk; with more at a time they would not keep up anyhow.
+/// Largest batch whose events are sent as separate HTTP chunks. Some clients expect one record per chunk; they
+/// could not keep up with larger batches anyway.
 const SINGLE_EVENTS: usize = 8;
-/// Encoded events that are kept for those who are behind. Shared by all: it does not grow with their number.
+/// Size of the event buffer for lagging subscribers. All subscribers share it.
 const KEPT_BYTES: usize = 64 * 1024 * 1024;
-/// Of a busy cluster the batches of about ten seconds.
+/// Maximum number of buffered batches: about ten seconds in a busy cluster.
 const KEPT_BATCHES: usize = 1024;
-/// Signs of life (Mesos: 15 s).
+/// Heartbeat interval, as in Mesos.
 pub(crate) const HEARTBEAT: Duration = Duration::from_secs(15);
-/// A state up to this is one piece, and so one chunk.
+/// Largest initial state that is sent as a single HTTP chunk.
 const ONE_PIECE: usize = 1024 * 1024;
 
-/// Why a listener hears no more.
+/// Reason why a subscription ended.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Cut {
+pub(crate) enum CloseReason {
     #[error(
-        "the subscriber reads too slowly: it is {behind} events behind, which are not kept any \
-         longer; subscribe again, which begins with the whole state"
+        "the subscriber reads too slowly: it is {behind} events behind, more than the master \
+         buffers; subscribe again to get the full state"
     )]
     Slow { behind: u64 },
     #[error(
-        "there are more subscribers than --max-operator-event-stream-subscribers allows, and this \
-         is the oldest of the principal that has the most; or what subscribers may see has \
-         changed: subscribe again"
+        "the subscription was closed because --max-operator-event-stream-subscribers was \
+         exceeded or the ACLs changed: subscribe again"
     )]
     Oldest,
     #[error("the master is shutting down")]
     Ended,
 }
 
-/// Where all listeners take events from.
+/// The shared event buffer and its subscribers.
 #[derive(Debug)]
 pub(super) struct Hub {
     kept: Mutex<Kept>,
-    /// The number of the last event that was passed on.
+    /// Sequence number of the last published event.
     newest: watch::Sender<u64>,
     pub(super) noted: Notify,
     /// Oldest first.
@@ -83,10 +82,10 @@ struct Kept {
     bytes: usize,
 }
 
-/// Events that are passed on together.
+/// Events that are published together.
 #[derive(Debug)]
 struct Batch {
-    /// The number of the first.
+    /// Sequence number of the first event.
     first: u64,
     cells: Vec<Arc<EventCell>>,
     bytes: usize,
@@ -99,7 +98,7 @@ impl Batch {
         self.first + self.cells.len() as u64
     }
 
-    /// All records, one behind the other.
+    /// Returns all records, concatenated.
     fn joined(&self, encoding: Encoding) -> Bytes {
         let place = match encoding {
             Encoding::Protobuf => &self.protobuf,
@@ -145,7 +144,7 @@ impl Hub {
         let mut kept = self.kept();
         kept.bytes += batch.bytes;
         kept.batches.push_back(Arc::new(batch));
-        // The newest stays, however large.
+        // Always keep the newest batch, even if it exceeds the limit.
         while kept.batches.len() > 1
             && (kept.bytes > KEPT_BYTES || kept.batches.len() > KEPT_BATCHES)
         {
@@ -158,11 +157,11 @@ impl Hub {
 }
 
 impl View {
-    /// Passes events on until it is dropped.
+    /// Publishes events and evicts unused encodings, until the future is dropped.
     pub(crate) async fn pass_on(self) {
         let mut sweeps = interval_at(Instant::now() + IDLE, IDLE);
         loop {
-            // Notes that were made since are not lost: the notice is kept. A late sweep does no harm.
+            // `Notify` stores a permit, so no wake-up is lost. A late sweep is harmless.
             tokio::select! {
                 () = self.hub.noted.notified() => {}
                 _ = sweeps.tick() => {
@@ -175,7 +174,7 @@ impl View {
             let passed = Instant::now();
             self.pass().await;
             let listeners = u32::try_from(self.hub.count()).unwrap_or(u32::MAX);
-            let gathering = GATHERING + GATHERING_PER_LISTENER.saturating_mul(listeners);
+            let gathering = BATCH_INTERVAL + BATCH_INTERVAL_PER_LISTENER.saturating_mul(listeners);
             tokio::time::sleep_until(passed + gathering).await;
         }
     }
@@ -187,7 +186,7 @@ impl View {
         };
         let mut first = end - cells.len() as u64;
         for cells in cells.chunks(BATCH_EVENTS) {
-            // One of the two is always wanted, and it tells how large the batch is.
+            // Measure the batch by its protobuf encoding.
             let bytes = cells.iter().map(|cell| cell.record(Encoding::Protobuf).len()).sum();
             let batch = Batch {
                 first,
@@ -200,20 +199,20 @@ impl View {
             self.hub.keep(batch);
             tokio::task::yield_now().await;
         }
-        // Nobody begins to listen meanwhile, and whoever does so later wants later events.
+        // The lock keeps new subscribers out, and later subscribers need only later events.
         let listeners = self.hub.listeners();
         if listeners.is_empty() {
             *self.hub.kept() = Kept::default();
         }
     }
 
-    /// Ends all streams: what their readers may see has changed.
+    /// Closes all streams, after a change of the ACLs.
     pub(crate) fn cut_off_listeners(&self) {
         self.hub.listeners().iter().for_each(|listener| listener.cut.notify_one());
     }
 
-    /// Begins to listen: the state as it is, and every event after it. If there are too many listeners, one of the principal
-    /// that has the most is cut off, so that no principal can cut off the others.
+    /// Subscribes to the current state and all later events. Above the subscriber limit, the principal with the
+    /// most subscriptions loses its oldest, so that it cannot displace other principals.
     pub(crate) fn watch(&self, caller: &Caller, encoding: Encoding) -> Watch {
         let id = self.hub.next_id.fetch_add(1, Ordering::Relaxed);
         let cut = Arc::new(Notify::new());
@@ -226,10 +225,10 @@ impl View {
                 subscriber = surplus.id,
                 principal = surplus.principal,
                 limit = self.hub.listeners_max,
-                "too many subscribers of operator events: the oldest of the principal that has the \
-                 most is cut off"
+                "too many subscribers of operator events: disconnecting the oldest of the \
+                 principal with the most"
             );
-            // The notice is kept until it is looked at.
+            // `Notify` stores the permit until the subscriber polls it.
             surplus.cut.notify_one();
         }
         let snapshot = {
@@ -268,7 +267,7 @@ fn take_surplus(listeners: &mut VecDeque<Listener>) -> Option<Listener> {
     listeners.remove(oldest)
 }
 
-/// One who listens. Dropping it ends that.
+/// An event subscription. Dropping it unsubscribes.
 #[derive(Debug)]
 pub(crate) struct Watch {
     view: View,
@@ -276,17 +275,17 @@ pub(crate) struct Watch {
     encoding: Encoding,
     snapshot: Option<Snapshot>,
     viewer: Option<Viewer>,
-    /// The number of the next event.
+    /// Sequence number of the next event.
     next: u64,
     newest: watch::Receiver<u64>,
     beats: Interval,
     cut: Arc<Notify>,
-    /// Never several events in one piece.
+    /// True if events must not be joined into one chunk.
     singly: bool,
 }
 
 impl Watch {
-    /// What the stream begins with: a SUBSCRIBED record. Encodes for a while; call it where that holds up nobody.
+    /// Returns the initial SUBSCRIBED record. Encoding is slow, so call this on a blocking thread.
     pub(crate) fn subscribed(&mut self) -> Answer {
         let Some(snapshot) = self.snapshot.take() else { return Answer::default() };
         let record = subscribed(&snapshot, self.encoding);
@@ -302,41 +301,41 @@ impl Watch {
         }
     }
 
-    /// The records that follow, as soon as there are some; each piece is to be sent as one.
+    /// Waits for the next records. Send each element as one chunk.
     ///
     /// # Errors
-    /// The stream is over, and why.
-    pub(crate) async fn records(&mut self) -> Result<Vec<Bytes>, Cut> {
+    /// Returns the reason why the subscription ended.
+    pub(crate) async fn records(&mut self) -> Result<Vec<Bytes>, CloseReason> {
         loop {
             let waiting = self.take()?;
             if !waiting.is_empty() {
                 return Ok(waiting);
             }
-            // All arms lose nothing when another wins.
+            // All arms are cancel-safe.
             tokio::select! {
-                () = self.cut.notified() => return Err(Cut::Oldest),
-                changed = self.newest.changed() => changed.map_err(|_| Cut::Ended)?,
+                () = self.cut.notified() => return Err(CloseReason::Oldest),
+                changed = self.newest.changed() => changed.map_err(|_| CloseReason::Ended)?,
                 _ = self.beats.tick() => return Ok(vec![heartbeat(self.encoding)]),
             }
         }
     }
 
-    /// What a stream over gRPC begins with.
+    /// Returns the initial SUBSCRIBED message of a gRPC stream.
     pub(crate) fn subscribed_message(&mut self) -> Answer {
         let snapshot = self.snapshot.take();
         snapshot.map_or_else(Answer::default, |snapshot| subscribed(&snapshot, self.encoding))
     }
 
-    /// As [`records`](Self::records), for streams over gRPC: each piece is an event.
+    /// Like [`records`](Self::records), for gRPC: each element is one event without framing.
     ///
     /// # Errors
-    /// The stream is over, and why.
-    pub(crate) async fn messages(&mut self) -> Result<Vec<Bytes>, Cut> {
+    /// Returns the reason why the subscription ended.
+    pub(crate) async fn messages(&mut self) -> Result<Vec<Bytes>, CloseReason> {
         self.singly = true;
         Ok(self.records().await?.iter().map(message).collect())
     }
 
-    fn take(&mut self) -> Result<Vec<Bytes>, Cut> {
+    fn take(&mut self) -> Result<Vec<Bytes>, CloseReason> {
         let newest = *self.newest.borrow_and_update();
         if newest < self.next {
             return Ok(Vec::new());
@@ -349,7 +348,7 @@ impl Watch {
         let mut pieces = Vec::new();
         for batch in batches {
             if batch.first > self.next {
-                return Err(Cut::Slow { behind: newest + 1 - self.next });
+                return Err(CloseReason::Slow { behind: newest + 1 - self.next });
             }
             let skip = usize::try_from(self.next - batch.first).unwrap_or(usize::MAX);
             let cells = batch.cells.get(skip..).unwrap_or_default();
@@ -364,7 +363,7 @@ impl Watch {
             self.next = batch.end();
         }
         if newest >= self.next {
-            return Err(Cut::Slow { behind: newest + 1 - self.next });
+            return Err(CloseReason::Slow { behind: newest + 1 - self.next });
         }
         Ok(pieces)
     }

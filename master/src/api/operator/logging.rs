@@ -1,4 +1,4 @@
-//! How much this process logs.
+//! Calls that read and set the log level.
 
 use std::time::Duration;
 
@@ -9,24 +9,22 @@ use mezzo_telemetry::Verbosity;
 
 use super::CallError;
 
-/// GET_LOGGING_LEVEL: 0 is as the process was started.
+/// Handles GET_LOGGING_LEVEL. Level 0 is the level at startup.
 pub(super) fn level() -> Response {
     let level = Verbosity::of_this_process().map_or(0, |verbosity| verbosity.level());
     Response { get_logging_level: Some(GetLoggingLevel { level }), ..Response::default() }
 }
 
-/// SET_LOGGING_LEVEL, for a while.
+/// Handles SET_LOGGING_LEVEL. The level reverts after the given duration.
 pub(super) fn set_level(order: &SetLoggingLevel) -> Result<(), CallError> {
     let nanoseconds = order.duration.nanoseconds;
     let Ok(nanoseconds) = u64::try_from(nanoseconds) else {
-        let message = format!(
-            "set_logging_level.duration is {nanoseconds} ns: it must not be negative; afterwards the \
-             level is as before"
-        );
+        let message =
+            format!("set_logging_level.duration is {nanoseconds} ns: it must not be negative");
         return Err(CallError { code: 400, message });
     };
     let Some(verbosity) = Verbosity::of_this_process() else {
-        let message = "this process was started without a log of its own".to_owned();
+        let message = "logging was not initialised in this process".to_owned();
         return Err(CallError { code: 501, message });
     };
     verbosity.set(order.level, Duration::from_nanos(nanoseconds));

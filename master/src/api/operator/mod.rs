@@ -1,18 +1,18 @@
-//! `POST /api/v1`: the operator API over HTTP, and what both ways to it share.
+//! `POST /api/v1`: the operator API over HTTP, and the call dispatch that gRPC shares.
 //!
-//! | module | calls |
+//! | module | purpose |
 //! |---|---|
-//! | `reads` | what is asked of the process; what is asked of the state is `api::reads` |
-//! | `decisions` | what operators decided, and the flags |
-//! | `orders` | what changes it |
-//! | `permissions` | what a call needs of its caller |
-//! | `logging` | how much is logged |
+//! | `reads` | calls about the process; `api::reads` serves the cluster state |
+//! | `settings` | reads of weights, quotas, maintenance and flags |
+//! | `commands` | calls that change the cluster |
+//! | `permissions` | authorization of calls |
+//! | `logging` | the log level |
 
-mod decisions;
+mod commands;
 mod logging;
-mod orders;
 mod permissions;
 mod reads;
+mod settings;
 
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
@@ -30,15 +30,15 @@ use prost::Message;
 use super::scheduler_http::{Encoding, receive, refuse, unavailable};
 use super::{Context, files, reads as state_reads, reservations};
 #[cfg(test)]
-pub(crate) use orders::order;
+pub(crate) use commands::order;
 
-/// The level of the log: 0 is as the process was started.
+/// Returns the log level; 0 is the level at startup.
 pub(super) fn logging_level() -> u32 {
     logging::level().get_logging_level.unwrap_or_default().level
 }
 
-/// What `/version` says. Clients of Mesos parse the version and decide by it, so it names the Mesos
-/// whose API this is; Mezzo's own stands beside it.
+/// Returns the body of `/version`. Mesos clients choose features by `version`, so it is the Mesos API version.
+/// Mezzo's own version is a separate field.
 pub(crate) fn version_json() -> serde_json::Value {
     serde_json::json!({
         "version": MESOS_VERSION,
@@ -49,7 +49,7 @@ pub(crate) fn version_json() -> serde_json::Value {
 /// The Mesos release whose v1 API is served.
 pub(crate) const MESOS_VERSION: &str = "1.11.0";
 
-/// Why an operator call was not answered: an HTTP status and a sentence.
+/// Error of an operator call: an HTTP status and a message.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub(crate) struct CallError {
@@ -73,7 +73,7 @@ async fn answer(context: Context, request: Request) -> Result<Response, Response
         let message = format!("Failed to parse body into Call protobuf: {error}");
         refuse(StatusCode::BAD_REQUEST, message)
     })?;
-    // First, as in Mesos: clients try calls of later releases, whose answers would be streams.
+    // Check this before `Accept`, as Mesos does: clients probe for newer calls that return streams.
     if let Some(CallError { message, .. }) = unknown(&call) {
         return Err(refuse(StatusCode::NOT_IMPLEMENTED, message));
     }
@@ -84,7 +84,7 @@ async fn answer(context: Context, request: Request) -> Result<Response, Response
     {
         return answered;
     }
-    // Mesos answers orders that the agent has yet to carry out with 202.
+    // Mesos returns 202 for operations that the agent has yet to apply.
     let done =
         if reservations::is_operation(&call) { StatusCode::ACCEPTED } else { StatusCode::OK };
     match invoke(&context, call, &caller).await {
@@ -111,13 +111,14 @@ pub(super) fn decode(encoding: Encoding, body: &Bytes) -> Result<Call, String> {
     }
 }
 
-/// Carries out a call; `None` is success with nothing to say. Orders are noted, whatever becomes of them.
+/// Executes a call; `None` means success without a response body. Calls that change state are audited, even if
+/// they fail.
 pub(crate) async fn invoke(
     context: &Context,
     call: Call,
     caller: &Caller,
 ) -> Result<Option<OperatorResponse>, CallError> {
-    let order = is_order(call.r#type()).then(|| Audited::new(caller, json::to_string(&call)));
+    let order = is_command(call.r#type()).then(|| Audited::new(caller, json::to_string(&call)));
     let outcome = match permissions::check(caller, &call) {
         Ok(()) => carry_out(context, call, caller).await,
         Err(denied) => Err(CallError { code: 403, message: denied.to_string() }),
@@ -128,8 +129,8 @@ pub(crate) async fn invoke(
     outcome
 }
 
-/// Whether the call changes something.
-fn is_order(kind: Type) -> bool {
+/// Returns whether the call changes state.
+fn is_command(kind: Type) -> bool {
     let name = kind.as_str_name();
     !["GET_", "LIST_", "READ_"].iter().any(|asks| name.starts_with(asks))
 }
@@ -152,14 +153,14 @@ async fn carry_out(
         | Type::GetQuota
         | Type::GetMaintenanceSchedule
         | Type::GetMaintenanceStatus
-        | Type::GetFlags => decisions::answer(context, caller, kind).await?,
+        | Type::GetFlags => settings::answer(context, caller, kind).await?,
         Type::GetLoggingLevel => logging::level(),
         Type::SetLoggingLevel => {
             let order = call.set_logging_level.ok_or_else(|| missing("set_logging_level"))?;
             logging::set_level(&order)?;
             return Ok(None);
         }
-        #[expect(deprecated, reason = "old clients set quotas so")]
+        #[expect(deprecated, reason = "old clients use the deprecated quota calls")]
         Type::Teardown
         | Type::MarkAgentGone
         | Type::UpdateWeights
@@ -172,7 +173,7 @@ async fn carry_out(
         | Type::DrainAgent
         | Type::DeactivateAgent
         | Type::ReactivateAgent => {
-            orders::carry_out(context, caller, kind, call).await?;
+            commands::carry_out(context, caller, kind, call).await?;
             return Ok(None);
         }
         Type::ReserveResources
@@ -183,7 +184,7 @@ async fn carry_out(
         | Type::ShrinkVolume => {
             let (agent, operation) = reservations::operation_of(call)?;
             let agent = AgentId::from(&agent);
-            orders::done(context.handle.operate(agent, operation, caller.principal()).await)?;
+            commands::done(context.handle.operate(agent, operation, caller.principal()).await)?;
             return Ok(None);
         }
         Type::Unknown => return Err(unknown(&call).unwrap_or_else(|| missing("type"))),
@@ -193,7 +194,7 @@ async fn carry_out(
     Ok(Some(response))
 }
 
-/// Refuses a call whose type has a number that no call has.
+/// Returns an error if the call's type number is unknown.
 fn unknown(call: &Call) -> Option<CallError> {
     let number = call.r#type.filter(|number| Type::try_from(*number).is_err())?;
     Some(CallError { code: 501, message: format!("call type {number} is unknown") })
@@ -204,6 +205,6 @@ fn missing(field: &str) -> CallError {
 }
 
 fn not_answered(kind: Type) -> CallError {
-    let message = format!("call {} is not answered by this version of Mezzo", kind.as_str_name());
+    let message = format!("call {} is not supported by this version of Mezzo", kind.as_str_name());
     CallError { code: 501, message }
 }

@@ -1,5 +1,5 @@
-//! What a call needs of its caller. What is done to frameworks, tasks and resources is judged in the core, which knows whose
-//! they are; lists are answered without what the caller may not see.
+//! Authorization of operator calls. The core authorizes actions on frameworks, tasks and resources, because it
+//! knows their owners. Lists are filtered instead of denied.
 
 use mezzo_authorization::{Action, Denied};
 use mezzo_proto::v1::master::Call;
@@ -8,8 +8,8 @@ use mezzo_types::UNRESERVED_ROLE;
 
 use mezzo_access::Caller;
 
-/// Whether the caller may ask for that. A call without its content is nobody's business here: it is refused later.
-#[expect(deprecated, reason = "old clients set quotas so")]
+/// Checks that the caller may make the call. A missing call body is rejected later, by the handler.
+#[expect(deprecated, reason = "old clients use the deprecated quota calls")]
 pub(super) fn check(caller: &Caller, call: &Call) -> Result<(), Denied> {
     let all = |action| caller.check(action, None);
     let one = |action, role: &str| caller.check(action, Some(role));
@@ -43,7 +43,7 @@ pub(super) fn check(caller: &Caller, call: &Call) -> Result<(), Denied> {
         Type::SetLoggingLevel => all(Action::SetLogLevel),
         Type::GetFlags => all(Action::ViewFlags),
         Type::GetMetrics => one(Action::GetEndpoints, "/metrics/snapshot"),
-        // Judged in the core.
+        // Authorized in the core.
         Type::Teardown
         | Type::ReserveResources
         | Type::UnreserveResources
@@ -51,7 +51,7 @@ pub(super) fn check(caller: &Caller, call: &Call) -> Result<(), Denied> {
         | Type::DestroyVolumes
         | Type::GrowVolume
         | Type::ShrinkVolume => Ok(()),
-        // Answered without what the caller may not see.
+        // The response is filtered by the caller's permissions.
         Type::GetState
         | Type::GetAgents
         | Type::GetFrameworks
@@ -64,9 +64,9 @@ pub(super) fn check(caller: &Caller, call: &Call) -> Result<(), Denied> {
         | Type::GetMaintenanceStatus
         | Type::GetMaintenanceSchedule
         | Type::Subscribe => Ok(()),
-        // Open to all who have authenticated.
+        // Open to every authenticated caller.
         Type::GetHealth | Type::GetVersion | Type::GetMaster | Type::GetLoggingLevel => Ok(()),
-        // Refused by every master.
+        // Always rejected by the handler.
         Type::ListFiles | Type::ReadFile | Type::Unknown => Ok(()),
     }
 }
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn every_role_of_an_order_is_looked_at() {
+    fn checks_every_role_in_call() {
         let acls = r#"{"permissive": false,
             "update_quotas": [{"principals": {"values": ["ann"]}, "roles": {"values": ["dev"]}}]}"#;
         let quotas = |roles: &[&str]| {
@@ -98,9 +98,9 @@ mod tests {
         assert_eq!(denied(acls, old), Some(Action::UpdateQuotas));
     }
 
-    /// A call that is added to the API must be given a place here.
+    /// Catches new API calls that lack a permission check.
     #[test]
-    fn every_order_is_refused_to_those_without_permission() {
+    fn denies_every_command_without_permission() {
         let reserves = |name: &str| {
             ["TEARDOWN", "RESERVE_", "UNRESERVE_", "CREATE_", "DESTROY_", "GROW_", "SHRINK_"]
                 .iter()
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn draining_for_ever_needs_both_permissions() {
+    fn drain_with_mark_gone_needs_both_permissions() {
         let acls = r#"{"mark_agents_gone": [{"principals": {"values": ["ann"]}, "agents": {"type": "NONE"}}]}"#;
         let drain = |gone| {
             format!(

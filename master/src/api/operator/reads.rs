@@ -8,7 +8,7 @@ use mezzo_proto::v1::master::response::{GetHealth, GetMaster, GetMetrics, GetVer
 use super::{CallError, MESOS_VERSION, not_answered};
 use crate::api::Context;
 
-/// Answers one of them.
+/// Answers GET_HEALTH, GET_VERSION, GET_METRICS or GET_MASTER.
 pub(super) fn answer(context: &Context, kind: Type) -> Result<Response, CallError> {
     let empty = Response::default();
     let response = match kind {

@@ -1,6 +1,6 @@
-//! Every call of frameworks, operators and agents, with each of its fields in turn larger than an entry of the log.
+//! Sends every framework, operator and agent call with each field in turn larger than a log entry.
 //!
-//! Calls and fields are taken from the descriptors of the messages. A new call needs a template here.
+//! Calls and fields come from the protobuf descriptors. A new call needs a template here.
 
 use std::collections::BTreeMap;
 
@@ -97,7 +97,7 @@ const SCHEDULER_CALLS: &[(scheduler::call::Type, &str)] = {
     ]
 };
 
-#[expect(deprecated, reason = "old clients set quotas so")]
+#[expect(deprecated, reason = "old clients use the deprecated quota calls")]
 const OPERATOR_CALLS: &[(master::call::Type, &str)] = {
     use master::call::Type as Call;
     &[
@@ -142,7 +142,7 @@ const VOLUME: &str = r#"{"name":"disk","type":"SCALAR","scalar":{"value":1},
     "reservations":[{"type":"DYNAMIC","role":"r"}],
     "disk":{"persistence":{"id":"v"},"volume":{"mode":"RW","container_path":"v"}}}"#;
 
-/// A log that takes what the real one takes.
+/// A fake log with the size limit of the real log.
 struct Strict;
 
 impl Log for Strict {
@@ -210,7 +210,7 @@ impl World {
         self.take(Message::Stream { stream, events, first });
     }
 
-    /// Hands a message to the loop; what it leads to is committed at once.
+    /// Passes a message to the loop and commits the resulting entries immediately.
     fn take(&mut self, message: Message) {
         self.leader.take(message);
         self.leader.settle().expect("the master leads on");
@@ -250,7 +250,7 @@ impl World {
         let _ = answered.now_or_never().expect("is answered").expect("is answered");
     }
 
-    /// Every command fitted into the log, and others are served as before.
+    /// Checks that every command fitted into the log and that a new framework can still subscribe.
     fn check(&mut self, what: &str) {
         assert!(self.leader.unlogged.is_empty(), "{what} leads to a command that is too large");
         let (events, mut received) = queue::queue(queue::QueueLimits::messages(100));
@@ -260,7 +260,7 @@ impl World {
     }
 }
 
-/// With an id if the agent returns: a new one has no tasks.
+/// Builds a registration. Only a returning agent has an id and may have tasks.
 fn register(
     id: Option<&str>,
     frameworks: Vec<v1::FrameworkInfo>,
@@ -307,9 +307,9 @@ impl Schema {
         Schema(all)
     }
 
-    /// Calls `visit` for each text field below the templates, with its name and a message in which it is huge. Each field
-    /// of a type is visited once: in a part that a template has if there is one, else in a part that is added. Returns how
-    /// many there were.
+    /// Calls `visit` for each string or bytes field reachable from the templates, with its name and a message
+    /// in which it is huge. Visits each field once, adding a submessage only if no template has it. Returns the
+    /// number of fields.
     fn enlarge(
         &self,
         name: &str,
@@ -378,13 +378,13 @@ impl Schema {
     }
 }
 
-/// Where a field lies in an encoded message.
+/// Location of a field in an encoded message.
 struct Part {
     whole: std::ops::Range<usize>,
     content: std::ops::Range<usize>,
 }
 
-/// The first occurrence of a field that has a length.
+/// Finds the first occurrence of a length-delimited field.
 fn part_of(message: &[u8], field: &FieldDescriptorProto) -> Option<Part> {
     let mut rest = message;
     while !rest.is_empty() {
@@ -406,7 +406,7 @@ fn part_of(message: &[u8], field: &FieldDescriptorProto) -> Option<Part> {
     None
 }
 
-/// The message with other content in one of its parts, or with one more part.
+/// Returns the message with one field replaced or appended.
 fn with_part(
     message: &[u8],
     field: &FieldDescriptorProto,
@@ -428,7 +428,7 @@ fn with_part(
 }
 
 #[test]
-fn no_call_of_a_framework_ends_the_lead() {
+fn leader_survives_oversized_scheduler_calls() {
     let schema = Schema::new();
     for kind in (1..100).filter_map(|number| scheduler::call::Type::try_from(number).ok()) {
         let name = kind.as_str_name();
@@ -457,7 +457,7 @@ fn no_call_of_a_framework_ends_the_lead() {
 }
 
 #[test]
-fn no_call_of_an_operator_ends_the_lead() {
+fn leader_survives_oversized_operator_calls() {
     let schema = Schema::new();
     for kind in (1..200).filter_map(|number| master::call::Type::try_from(number).ok()) {
         let name = kind.as_str_name();
@@ -502,10 +502,10 @@ fn input_of(kind: master::call::Type, call: master::Call, request: RequestId) ->
     }
 }
 
-/// An agent may bring records that were written before there were limits. If the log cannot take one, the agent loses its
-/// connection, and nobody else notices.
+/// An agent may report records that predate the size limits. If such a record does not fit the log, only that
+/// agent loses its connection.
 #[test]
-fn no_registration_of_an_agent_ends_the_lead() {
+fn leader_survives_oversized_agent_registrations() {
     let framework = v1::FrameworkInfo {
         user: "nobody".to_owned(),
         id: Some(v1::FrameworkId { value: "lost".to_owned() }),

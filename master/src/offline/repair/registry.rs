@@ -1,4 +1,4 @@
-//! What of the registry's records makes sense, and what follows for tasks and frameworks from what does not.
+//! Drops invalid registry records and reports the consequences for tasks and frameworks.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use crate::registry::store::{
     WEIGHTS,
 };
 
-/// Numbers that are skipped where the record of the counters is lost, beyond the highest that is known.
+/// Number of ids to skip beyond the highest known id if the counters are lost.
 const IDS_SKIPPED: u64 = 1000;
 
 pub(super) fn mend_registry(
@@ -28,19 +28,20 @@ pub(super) fn mend_registry(
 ) {
     if retain(agents, AGENTS, report) {
         report.consequences.push(
-            "a lost agent that lives registers again and keeps its tasks; of one that never comes back \
-             nobody is told"
+            "an agent whose record is lost registers again and keeps its tasks; if it never \
+             returns, frameworks are not notified"
                 .to_owned(),
         );
     }
     if retain(frameworks, FRAMEWORKS, report) {
         report.consequences.push(
-            "a lost framework that lives subscribes again with its id; until then its tasks are unknown"
+            "a framework whose record is lost subscribes again with its id; until then its tasks \
+             are unknown"
                 .to_owned(),
         );
     }
     let mut lost = retain(placements, PLACEMENTS, report);
-    // No master would take notice of them, nor ever remove them.
+    // Drop tasks without an agent or framework, which the master would ignore and never remove.
     let (agents_left, frameworks_left) = (admitted(agents), active(frameworks));
     placements.retain(|key, value| {
         let known = Placement::decode(value.as_slice()).is_ok_and(|placement| {
@@ -49,14 +50,15 @@ pub(super) fn mend_registry(
         });
         if !known {
             let what = keys::name(PLACEMENTS, key);
-            report.lost.push(format!("{what}, as its agent or framework is not there"));
+            report.lost.push(format!("{what}, because its agent or framework is missing"));
             lost = true;
         }
         known
     });
     if lost {
         report.consequences.push(
-            "a lost task that runs is learned again from its agent; of others the frameworks hear when they reconcile"
+            "agents report running tasks again; frameworks learn about other lost tasks when \
+             they reconcile"
                 .to_owned(),
         );
     }
@@ -68,21 +70,21 @@ pub(super) fn mend_registry(
     meta.remove(COUNTERS_KEY);
     if let Some(counters) = counters_of(agents, frameworks, masters) {
         report.lost.push(format!(
-            "the counters of ids: those of cluster '{}' go on far above the highest that is known",
+            "the counters of ids: cluster '{}' continues far above the highest known id",
             counters.cluster_id
         ));
         meta.insert(COUNTERS_KEY.to_vec(), counters.encode_to_vec());
     } else if found {
         report.lost.push("the identity of the cluster".to_owned());
         report.consequences.push(
-            "the master founds a new cluster, which the agents of the old one refuse to join"
+            "the master creates a new cluster, which the old cluster's agents refuse to join"
                 .to_owned(),
         );
     }
 }
 
-/// What is in flight on agents, and what operators decided.
-pub(super) fn mend_orders(
+/// Repairs pending operations, weights, quotas and the maintenance schedule.
+pub(super) fn mend_operations_and_settings(
     operations: &mut Records,
     weights: &mut Records,
     quotas: &mut Records,
@@ -91,7 +93,8 @@ pub(super) fn mend_orders(
 ) {
     if retain(operations, OPERATIONS, report) {
         report.consequences.push(
-            "of a lost operation its agent says what became of the resources; its framework is not told"
+            "agents report the resources that result from lost operations; frameworks are not \
+             notified"
                 .to_owned(),
         );
     }
@@ -105,23 +108,24 @@ pub(super) fn mend_orders(
     }
     if weights || quotas || schedule {
         report.consequences.push(
-            "what is lost of weights, quotas and maintenance is to be set again by an operator"
+            "an operator must set the lost weights, quotas or maintenance schedule again"
                 .to_owned(),
         );
     }
 }
 
-/// Where the other masters are.
+/// Repairs the masters' records.
 pub(super) fn mend_masters(masters: &mut Records, report: &mut RepairReport) {
     if retain(masters, MASTERS, report) {
         report.consequences.push(
-            "a lost master is a member still; `mezzo masters` shows which are to be added again"
+            "a master whose record is lost is still a member; use `mezzo masters` to see which \
+             must be added again"
                 .to_owned(),
         );
     }
 }
 
-/// Keeps the records that are under their own keys; whether any was lost.
+/// Keeps the records that decode and match their keys. Returns whether any record was dropped.
 fn retain(records: &mut Records, family: &str, report: &mut RepairReport) -> bool {
     let before = records.len();
     records.retain(|key, value| {
@@ -152,7 +156,8 @@ fn active(frameworks: &Records) -> BTreeSet<&[u8]> {
     frameworks.iter().filter(|(_, value)| !is_over(value)).map(|(key, _)| key.as_slice()).collect()
 }
 
-/// Every id begins with the cluster's: `<cluster>-S<number>` an agent's, `<cluster>-<number>` a framework's.
+/// Reconstructs the counters from existing ids: `<cluster>-S<number>` for agents, `<cluster>-<number>` for
+/// frameworks.
 fn counters_of(agents: &Records, frameworks: &Records, masters: &Records) -> Option<Counters> {
     let mut counters = Counters::default();
     for key in agents.keys() {

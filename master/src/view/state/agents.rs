@@ -1,32 +1,32 @@
-//! Agents, wherever they stand.
+//! Adds, updates and removes agents.
 
 use std::sync::Arc;
 
 use mezzo_types::AgentId;
 
-use super::{Shelf, State, with_load};
+use super::{AgentList, State, with_load};
 use crate::view::agent::{AgentEntry, AgentFacts, Load};
-use crate::view::event::Happening;
-use crate::view::role::Way;
+use crate::view::event::EventData;
+use crate::view::role::Direction;
 
 impl State {
     pub(super) fn put_agent(&mut self, facts: AgentFacts) {
         let Some(id) = facts.info.id.as_ref().map(AgentId::from) else { return };
         let (before, load) = match self.take_agent(&id) {
             Some(entry) => (Some(entry.facts.state), entry.load.clone()),
-            None => (None, self.strangers.remove(&id).unwrap_or_default()),
+            None => (None, self.unknown_agents.remove(&id).unwrap_or_default()),
         };
-        let shelf = Shelf::from(facts.state);
-        if shelf == Shelf::Registered {
-            self.roles.reserved(&facts.total, Way::Add);
+        let shelf = AgentList::from(facts.state);
+        if shelf == AgentList::Registered {
+            self.roles.reserved(&facts.total, Direction::Add);
         }
         let entry = Arc::new(AgentEntry { facts: Arc::new(facts), load });
         let at = self.agents.on(shelf).push(Arc::clone(&entry));
         self.agent_index.insert(id.clone(), (shelf, at));
-        let was_registered = before.map(Shelf::from) == Some(Shelf::Registered);
-        match (was_registered, shelf == Shelf::Registered) {
-            (false, true) => self.tell(Happening::AgentAdded(entry)),
-            (true, false) => self.tell(Happening::AgentRemoved(id)),
+        let was_registered = before.map(AgentList::from) == Some(AgentList::Registered);
+        match (was_registered, shelf == AgentList::Registered) {
+            (false, true) => self.tell(EventData::AgentAdded(entry)),
+            (true, false) => self.tell(EventData::AgentRemoved(id)),
             _ => {}
         }
     }
@@ -41,8 +41,8 @@ impl State {
         {
             *of_moved = at;
         }
-        if shelf == Shelf::Registered {
-            self.roles.reserved(&entry.facts.total, Way::Subtract);
+        if shelf == AgentList::Registered {
+            self.roles.reserved(&entry.facts.total, Direction::Subtract);
         }
         Some(entry)
     }
@@ -50,14 +50,14 @@ impl State {
     pub(super) fn remove_agent(&mut self, id: &AgentId) {
         let Some(entry) = self.take_agent(id) else { return };
         if !entry.load.is_empty() {
-            self.strangers.insert(id.clone(), entry.load.clone());
+            self.unknown_agents.insert(id.clone(), entry.load.clone());
         }
-        if Shelf::from(entry.facts.state) == Shelf::Registered {
-            self.tell(Happening::AgentRemoved(id.clone()));
+        if AgentList::from(entry.facts.state) == AgentList::Registered {
+            self.tell(EventData::AgentRemoved(id.clone()));
         }
     }
 
     pub(super) fn load(&mut self, agent: &AgentId, change: impl FnOnce(&mut Load)) {
-        with_load(&mut self.agents, &self.agent_index, &mut self.strangers, agent, change);
+        with_load(&mut self.agents, &self.agent_index, &mut self.unknown_agents, agent, change);
     }
 }

@@ -1,4 +1,4 @@
-//! Frameworks that come, change and go.
+//! Adds, updates and completes frameworks.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -6,10 +6,10 @@ use std::sync::Arc;
 use mezzo_types::{AgentId, FrameworkId, TaskId};
 
 use super::{FrameworkIndex, State, with_load};
-use crate::view::event::Happening;
+use crate::view::event::EventData;
 use crate::view::framework::{FrameworkEntry, FrameworkFacts};
 use crate::view::pages::Pages;
-use crate::view::role::Way;
+use crate::view::role::Direction;
 use crate::view::small::OfferEntry;
 use crate::view::sum::Sum;
 
@@ -18,26 +18,26 @@ impl State {
         let Some(id) = facts.info.id.as_ref().map(FrameworkId::from) else { return };
         let facts = Arc::new(facts);
         let Some(entry) = self.framework_mut(&id) else {
-            self.roles.subscribed(&facts.info, Way::Add);
+            self.roles.subscribed(&facts.info, Direction::Add);
             let entry = FrameworkEntry::new((*facts).clone());
             let at = self.frameworks.push(Arc::new(entry));
             let index = FrameworkIndex { at, tasks: HashMap::new(), executors: HashMap::new() };
             self.framework_index.insert(id, index);
-            return self.tell(Happening::FrameworkAdded(facts));
+            return self.tell(EventData::FrameworkAdded(facts));
         };
         if entry.facts == facts {
             return;
         }
         let before = std::mem::replace(&mut entry.facts, Arc::clone(&facts));
-        self.roles.subscribed(&before.info, Way::Subtract);
-        self.roles.subscribed(&facts.info, Way::Add);
-        self.tell(Happening::FrameworkUpdated(facts));
+        self.roles.subscribed(&before.info, Direction::Subtract);
+        self.roles.subscribed(&facts.info, Direction::Add);
+        self.tell(EventData::FrameworkUpdated(facts));
     }
 
     pub(super) fn complete_framework(&mut self, id: &FrameworkId, unix_ns: i64) {
         let Some(index) = self.framework_index.get(id) else { return };
         let mut tasks: Vec<TaskId> = index.tasks.keys().cloned().collect();
-        // In the order of their ids, so that what is remembered does not depend on chance.
+        // Sort by id, so that the retained history is deterministic.
         tasks.sort();
         let executors: Vec<_> = index.executors.keys().cloned().collect();
         for task in tasks {
@@ -57,11 +57,11 @@ impl State {
         for offer in completed.offers.iter() {
             let OfferEntry(offer) = &**offer;
             self.offers.remove(&offer.id);
-            self.roles.offered(&offer.resources, Way::Subtract);
+            self.roles.offered(&offer.resources, Direction::Subtract);
             with_load(
                 &mut self.agents,
                 &self.agent_index,
-                &mut self.strangers,
+                &mut self.unknown_agents,
                 &offer.agent,
                 |load| load.offered.subtract(&offer.resources),
             );
@@ -69,12 +69,12 @@ impl State {
         for offer in completed.inverse_offers.iter() {
             self.inverse_offers.remove(&offer.id.value);
         }
-        // The summaries of agents tell of frameworks that are there.
+        // Agent summaries count only the tasks of current frameworks.
         for task in completed.completed.iter() {
             with_load(
                 &mut self.agents,
                 &self.agent_index,
-                &mut self.strangers,
+                &mut self.unknown_agents,
                 &AgentId::from(task.agent_id()),
                 |load| load.hide(id, task.state()),
             );
@@ -90,12 +90,12 @@ impl State {
             ..(*completed.facts).clone()
         });
         completed.facts = Arc::clone(&facts);
-        self.roles.subscribed(&facts.info, Way::Subtract);
+        self.roles.subscribed(&facts.info, Direction::Subtract);
         self.completed.push_back(entry);
         while self.completed.len() > self.memory.completed_frameworks {
             let oldest = self.completed.pop_front();
             self.history_bytes -= oldest.map_or(0, |oldest| oldest.completed_bytes);
         }
-        self.tell(Happening::FrameworkRemoved(facts));
+        self.tell(EventData::FrameworkRemoved(facts));
     }
 }

@@ -1,4 +1,4 @@
-//! Ended tasks: how many and how large they may be together.
+//! Limits the total size of completed tasks.
 
 use std::sync::Arc;
 
@@ -7,8 +7,8 @@ use mezzo_types::AgentId;
 use super::{State, with_load};
 
 impl State {
-    /// Forgets ended tasks until all of them together have room: the older half of the framework that takes the most,
-    /// then of the next. Looks at every framework, and frees so much that this is rare.
+    /// Drops completed tasks until they fit the limit, each time the older half from the framework with the
+    /// largest history. This visits every framework, but frees enough to be rare.
     pub(super) fn shorten_history(&mut self) {
         while self.history_bytes > self.memory.completed_tasks_bytes {
             let here = self.frameworks.iter().map(|entry| entry.completed_bytes).enumerate();
@@ -29,7 +29,7 @@ impl State {
                 return;
             }
             if is_over {
-                // Agents do not count tasks of frameworks that are over.
+                // Agents do not count the tasks of completed frameworks.
                 continue;
             }
             let framework = entry.id().into();
@@ -37,7 +37,7 @@ impl State {
                 with_load(
                     &mut self.agents,
                     &self.agent_index,
-                    &mut self.strangers,
+                    &mut self.unknown_agents,
                     &AgentId::from(task.agent_id()),
                     |load| load.hide(&framework, task.state()),
                 );

@@ -1,4 +1,4 @@
-//! Offers and inverse offers that are out.
+//! Outstanding offers and inverse offers.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use mezzo_proto::v1;
 use mezzo_types::{FrameworkId, OfferId};
 
 use super::State;
-use crate::view::role::Way;
+use crate::view::role::Direction;
 use crate::view::small::OfferEntry;
 
 impl State {
@@ -19,7 +19,7 @@ impl State {
         framework.offered.add(&offer.resources);
         let at = framework.offers.push(Arc::clone(&entry));
         self.offers.insert(offer.id.clone(), (offer.framework.clone(), at));
-        self.roles.offered(&offer.resources, Way::Add);
+        self.roles.offered(&offer.resources, Direction::Add);
         self.load(&offer.agent, |load| load.offered.add(&offer.resources));
     }
 
@@ -33,7 +33,7 @@ impl State {
         if let Some((_, of_moved)) = moved.and_then(|moved| self.offers.get_mut(&moved.0.id)) {
             *of_moved = at;
         }
-        self.roles.offered(&offer.resources, Way::Subtract);
+        self.roles.offered(&offer.resources, Direction::Subtract);
         self.load(&offer.agent, |load| load.offered.subtract(&offer.resources));
     }
 

@@ -8,7 +8,7 @@ use mezzo_proto::v1::master::response::get_executors;
 use mezzo_types::{AgentId, ExecutorId, FrameworkId, Resources};
 
 use super::State;
-use crate::view::role::Way;
+use crate::view::role::Direction;
 
 impl State {
     pub(super) fn put_executor(
@@ -34,9 +34,9 @@ impl State {
             }
         };
         if let Some(replaced) = &replaced {
-            self.executor_holds(framework, &agent, replaced, Way::Subtract);
+            self.executor_holds(framework, &agent, replaced, Direction::Subtract);
         }
-        self.executor_holds(framework, &agent, &held, Way::Add);
+        self.executor_holds(framework, &agent, &held, Direction::Add);
     }
 
     pub(super) fn remove_executor(
@@ -57,23 +57,24 @@ impl State {
             index.executors.insert(key, at);
         }
         if let Some(held) = &held {
-            self.executor_holds(framework, &agent, held, Way::Subtract);
+            self.executor_holds(framework, &agent, held, Direction::Subtract);
         }
     }
 
-    /// What an executor takes beside its tasks counts for framework, role and agent, from its launch on.
+    /// Adds or subtracts an executor's own resources for its framework, role and agent. They count from its
+    /// launch.
     fn executor_holds(
         &mut self,
         framework: &FrameworkId,
         agent: &AgentId,
         held: &Resources,
-        way: Way,
+        direction: Direction,
     ) {
         if let Some(entry) = self.framework_mut(framework) {
-            entry.allocated.change(held, way);
+            entry.allocated.change(held, direction);
         }
-        self.roles.allocated(held, way);
-        self.load(agent, |load| load.allocated.change(held, way));
+        self.roles.allocated(held, direction);
+        self.load(agent, |load| load.allocated.change(held, direction));
     }
 
     pub(super) fn put_operation(&mut self, operation: v1::Operation) {

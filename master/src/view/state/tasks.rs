@@ -1,4 +1,4 @@
-//! Tasks, from their launch until they are history.
+//! Adds, updates and completes tasks.
 
 use std::sync::Arc;
 
@@ -9,9 +9,9 @@ use mezzo_types::{AgentId, FrameworkId, Resources, TaskId};
 
 use super::{State, TaskIndex};
 use crate::view::agent::count;
-use crate::view::event::Happening;
+use crate::view::event::EventData;
 use crate::view::framework::FrameworkFacts;
-use crate::view::role::Way;
+use crate::view::role::Direction;
 use crate::view::task::{TaskEntry, holds};
 
 impl State {
@@ -22,7 +22,7 @@ impl State {
         let state = task.state;
         let Some(index) = self.framework_index.get(&framework) else { return };
         match index.tasks.get(&id) {
-            // Another task of that name: the one before it is over.
+            // The id was reused on another agent, so the previous task has ended.
             Some(known) if known.agent != agent => self.complete_task(&framework, &id),
             Some(_) => {
                 let status = task.statuses.last().cloned().map(Arc::new);
@@ -37,7 +37,7 @@ impl State {
             holds(state).then(|| Resources::from_proto(&task.resources).unwrap_or_default());
         let status = task.statuses.last().map(|status| status.state);
         let new = TaskEntry::new(task, None);
-        let added = self.watched.then(|| Happening::TaskAdded {
+        let added = self.watched.then(|| EventData::TaskAdded {
             task: new.clone(),
             framework: Arc::clone(&entry.facts),
         });
@@ -48,7 +48,7 @@ impl State {
         count(&mut entry.counts, state, true);
         if let Some(resources) = &resources {
             entry.allocated.add(resources);
-            self.roles.allocated(resources, Way::Add);
+            self.roles.allocated(resources, Direction::Add);
         }
         self.load(&agent, |load| {
             load.show(&framework, state);
@@ -61,7 +61,7 @@ impl State {
         }
     }
 
-    /// There is news of a task that is known; of others it is no news.
+    /// Applies an update to a task. Ignores unknown tasks.
     pub(super) fn take_news(&mut self, news: &TaskNews) {
         let change = Change {
             framework: &news.framework,
@@ -72,7 +72,7 @@ impl State {
         self.change_task(change, |before| before.after(news));
     }
 
-    /// Puts what `make` makes of a known task in its place.
+    /// Replaces a known task with the result of `make`.
     fn change_task(&mut self, change: Change<'_>, make: impl FnOnce(&TaskEntry) -> TaskEntry) {
         let Change { framework, id, state, status } = change;
         let Some(index) = self.framework_index.get_mut(framework) else { return };
@@ -86,10 +86,10 @@ impl State {
         };
         let Some(old) = from.get(left) else { return };
         let facts = &entry.facts;
-        let updated = self.watched.then(|| happening(known, facts, old, state, &status));
+        let updated = self.watched.then(|| event_data(known, facts, old, state, &status));
         let updated = updated.flatten();
         let new = make(old);
-        // Decoding a task is dear: only where its resources come or go.
+        // Decoding is expensive, so do it only if the task acquires or releases its resources.
         let changed = (holds(state) != holds(before)).then(|| new.resources());
         known.state = state;
         if let Some(status) = &status {
@@ -110,16 +110,16 @@ impl State {
         }
         count(&mut entry.counts, before, false);
         count(&mut entry.counts, state, true);
-        let way = if holds(state) { Way::Add } else { Way::Subtract };
+        let direction = if holds(state) { Direction::Add } else { Direction::Subtract };
         if let Some(resources) = &changed {
-            entry.allocated.change(resources, way);
-            self.roles.allocated(resources, way);
+            entry.allocated.change(resources, direction);
+            self.roles.allocated(resources, direction);
         }
         if before != state {
             self.load(&agent, |load| {
                 load.moved(before, state);
                 if let Some(resources) = &changed {
-                    load.allocated.change(resources, way);
+                    load.allocated.change(resources, direction);
                 }
             });
         }
@@ -128,7 +128,7 @@ impl State {
         }
     }
 
-    /// The task is history from now on.
+    /// Moves a task to the history.
     pub(super) fn complete_task(&mut self, framework: &FrameworkId, id: &TaskId) {
         let room = self.memory.completed_tasks_per_framework;
         let Some(index) = self.framework_index.get_mut(framework) else { return };
@@ -144,7 +144,7 @@ impl State {
         let held = holds(known.state).then(|| task.resources());
         if let Some(held) = &held {
             entry.allocated.subtract(held);
-            self.roles.allocated(held, Way::Subtract);
+            self.roles.allocated(held, Direction::Subtract);
         }
         let mut forgotten = None;
         let kept_bytes = entry.completed_bytes;
@@ -174,7 +174,7 @@ impl State {
     }
 }
 
-/// What changes of a known task.
+/// New state and status of a known task.
 struct Change<'a> {
     framework: &'a FrameworkId,
     id: &'a TaskId,
@@ -182,14 +182,14 @@ struct Change<'a> {
     status: Option<Arc<v1::TaskStatus>>,
 }
 
-/// The TASK_UPDATED that a change is worth: Mesos tells of new states, and of checks.
-fn happening(
+/// Returns the TASK_UPDATED event for a change. As in Mesos, only new states and check results cause an event.
+fn event_data(
     known: &TaskIndex,
     framework: &Arc<FrameworkFacts>,
     task: &TaskEntry,
     state: i32,
     status: &Option<Arc<v1::TaskStatus>>,
-) -> Option<Happening> {
+) -> Option<EventData> {
     let is_check = |status: &v1::TaskStatus| {
         matches!(
             status.reason(),
@@ -201,7 +201,7 @@ fn happening(
     if known.state == state && status.is_none() {
         return None;
     }
-    // A new state without a word about it: the state is the word.
+    // The state changed without a status, so build a minimal status.
     let status = status.unwrap_or_else(|| {
         Arc::new(v1::TaskStatus {
             task_id: v1::TaskId { value: task.task_id().to_owned() },
@@ -211,5 +211,5 @@ fn happening(
         })
     });
     let (framework, user) = (Arc::clone(framework), task.user().map(Into::into));
-    Some(Happening::TaskUpdated { framework, user, status, state })
+    Some(EventData::TaskUpdated { framework, user, status, state })
 }

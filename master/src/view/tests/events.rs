@@ -1,4 +1,4 @@
-//! The stream of events: what it begins with and what follows make the state.
+//! Tests of the event stream: the initial state plus the events must equal the current state.
 
 use std::collections::BTreeMap;
 
@@ -9,9 +9,9 @@ use mezzo_proto::v1::master::event::Type;
 
 use super::*;
 use crate::access::callers::{anybody, caller_by};
-use crate::view::{Cut, Memory, Watch};
+use crate::view::{CloseReason, HistoryLimits, Watch};
 
-/// A listener that keeps the state up to date with what it hears.
+/// A subscriber that rebuilds the state from its events.
 struct Mirror {
     watch: Watch,
     encoding: Encoding,
@@ -100,7 +100,7 @@ impl Mirror {
 }
 
 #[tokio::test]
-async fn who_listens_knows_the_state_whenever_it_began() {
+async fn subscriber_rebuilds_state_from_any_starting_point() {
     let view = View::default();
     let passing = tokio::spawn(view.clone().pass_on());
     view.apply(framework("f"));
@@ -140,14 +140,14 @@ async fn who_listens_knows_the_state_whenever_it_began() {
 }
 
 #[tokio::test]
-async fn news_is_what_mesos_calls_news() {
+async fn emits_events_for_same_changes_as_mesos() {
     let view = View::default();
     let passing = tokio::spawn(view.clone().pass_on());
     view.apply(framework("f"));
     let mut mirror = Mirror::new(&view, Encoding::Json);
     let running = task("f", "t", "a", TaskState::TaskRunning);
     view.apply(ViewChange::Task(running.clone()));
-    // The same again is no news, a check is.
+    // A repeated state causes no event, but a check result does.
     view.apply(ViewChange::Task(running.clone()));
     view.apply(framework("f"));
     let mut checked = running.clone();
@@ -182,34 +182,34 @@ async fn news_is_what_mesos_calls_news() {
 }
 
 #[tokio::test]
-async fn the_oldest_goes_when_there_are_too_many() {
-    let view = View::new(Memory::default(), 2);
+async fn disconnects_oldest_subscriber_above_limit() {
+    let view = View::new(HistoryLimits::default(), 2);
     let mut first = view.watch(&anybody(), Encoding::Json);
     let _second = view.watch(&anybody(), Encoding::Json);
     let _third = view.watch(&anybody(), Encoding::Json);
-    assert_eq!(first.records().await, Err(Cut::Oldest));
+    assert_eq!(first.records().await, Err(CloseReason::Oldest));
     drop(first);
     assert_eq!(view.subscribers(), 2);
 }
 
 #[tokio::test]
 async fn subscribers_of_one_principal_do_not_cut_off_others() {
-    let view = View::new(Memory::default(), 10);
+    let view = View::new(HistoryLimits::default(), 10);
     let watch = |principal| view.watch(&caller_by(principal, "{}"), Encoding::Json);
     let mut ops = watch("ops");
     let mut guests = Vec::from_iter((0..30).map(|_| watch("guest")));
-    assert_eq!(guests[20].records().await, Err(Cut::Oldest));
+    assert_eq!(guests[20].records().await, Err(CloseReason::Oldest));
     assert!(futures::poll!(Box::pin(ops.records())).is_pending(), "goes on");
     drop(guests);
     assert_eq!(view.subscribers(), 1);
 }
 
 #[tokio::test]
-async fn who_is_too_slow_is_cut_off_and_others_go_on() {
+async fn disconnects_only_slow_subscriber() {
     let view = View::default();
     let mut slow = view.watch(&anybody(), Encoding::Protobuf);
     let mut quick = view.watch(&anybody(), Encoding::Protobuf);
-    // Large statuses, so that what is kept is full soon.
+    // Large statuses fill the event buffer quickly.
     let mut big = task("f", "t", "a", TaskState::TaskRunning);
     big.statuses[0].message = Some("x".repeat(1 << 20));
     view.apply(framework("f"));
@@ -224,6 +224,6 @@ async fn who_is_too_slow_is_cut_off_and_others_go_on() {
         assert_eq!(quick.records().await.expect("goes on").len(), 1);
     }
     let cut = slow.records().await.expect_err("too slow");
-    assert_eq!(cut, Cut::Slow { behind: 101 });
+    assert_eq!(cut, CloseReason::Slow { behind: 101 });
     assert!(cut.to_string().contains("subscribe again"), "{cut}");
 }

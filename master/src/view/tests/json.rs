@@ -1,4 +1,4 @@
-//! Every old endpoint against JSON that was written by hand from Mesos' sources.
+//! Compares every legacy endpoint with JSON written by hand from Mesos' sources.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -100,7 +100,7 @@ fn value(answer: Answer) -> Value {
     serde_json::from_slice(&text).expect("JSON")
 }
 
-/// Equal values are not enough where tools look at the text: `1.0` is no integer.
+/// Checks the raw text, because some tools distinguish `1.0` from `1`.
 fn has(answer: Answer, part: &str) {
     let text = String::from_utf8(answer.concat().to_vec()).expect("UTF-8");
     assert!(text.contains(part), "{part} in {text}");
@@ -255,7 +255,7 @@ fn merge(into: &mut Value, more: Value) {
 }
 
 #[test]
-fn state() {
+fn state_matches_mesos() {
     let answer = cluster().snapshot().state(&master());
     has(answer.clone(), r#""cpus":1.0"#);
     has(answer.clone(), r#""start_time":10.5,"elected_time":11.0"#);
@@ -292,7 +292,7 @@ fn state() {
 }
 
 #[test]
-fn summary() {
+fn state_summary_matches_mesos() {
     let counts = json!({
         "TASK_STAGING": 0,
         "TASK_STARTING": 0,
@@ -323,7 +323,7 @@ fn summary() {
 }
 
 #[test]
-fn slaves() {
+fn slaves_match_mesos() {
     let scalar = |name: &str, value: f64| {
         json!({
             "name": name, "type": "SCALAR", "scalar": {"value": value}, "role": "*"
@@ -381,7 +381,7 @@ fn slaves() {
 }
 
 #[test]
-fn frameworks() {
+fn frameworks_match_mesos() {
     let view = cluster();
     view.apply(framework("g"));
     view.apply(ViewChange::Task(task("g", "x", "a", TaskState::TaskKilled)));
@@ -404,7 +404,7 @@ fn frameworks() {
 }
 
 #[test]
-fn tasks() {
+fn tasks_match_mesos() {
     let snapshot = cluster().snapshot();
     let query = TasksQuery { limit: 100, ..TasksQuery::default() };
     let newest_first = json!({"tasks": [done_task(), running_task()]});
@@ -424,12 +424,12 @@ fn tasks() {
 }
 
 #[test]
-fn pages_of_tasks_are_pieces_of_the_whole_list() {
+fn task_pagination_matches_full_list() {
     let view = View::default();
     view.apply(framework("f"));
     for number in 0..200_u32 {
         let mut task = task("f", &number.to_string(), "a", TaskState::TaskRunning);
-        // Many began at the same time, in no order; one did not begin.
+        // Start times are unordered and often equal; one task has no status.
         task.statuses[0].timestamp = Some(f64::from(number * 7 % 10));
         if number == 50 {
             task.statuses.clear();
@@ -461,7 +461,7 @@ fn pages_of_tasks_are_pieces_of_the_whole_list() {
 }
 
 #[test]
-fn roles() {
+fn roles_match_mesos() {
     let view = cluster();
     view.apply(ViewChange::Weights(BTreeMap::from([("role-f".to_owned(), 2.5)])));
     let scalar = |value| v1::value::Scalar { value };

@@ -1,11 +1,11 @@
-//! Readers and the writer at the same time.
+//! Tests of concurrent reads and writes.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use super::*;
 
-/// Changes until `count` were made; the time that each took.
+/// Applies `count` changes and returns their durations, sorted.
 fn write(view: &View, from: u32, count: u32) -> Vec<Duration> {
     let mut times = Vec::new();
     for number in from..from + count {
@@ -21,7 +21,7 @@ fn write(view: &View, from: u32, count: u32) -> Vec<Duration> {
 }
 
 #[test]
-fn readers_see_one_moment_and_do_not_hold_up_the_writer() {
+fn reads_are_consistent_and_do_not_block_writer() {
     let view = View::default();
     view.apply(framework("f"));
     for number in 0..100 {
@@ -47,7 +47,7 @@ fn readers_see_one_moment_and_do_not_hold_up_the_writer() {
                         .map(|task| task.task_id.value.parse().expect("a number"))
                         .collect();
                     ids.sort_unstable();
-                    // Tasks came in order: whoever sees one sees all before it, once each.
+                    // Tasks were added in order, so a snapshot must contain an exact prefix.
                     let all = u32::try_from(ids.len()).expect("few");
                     assert!(ids.iter().copied().eq(0..all), "a state of one moment");
                     assert!(all >= seen, "time goes on");

@@ -1,4 +1,4 @@
-//! Random changes: pages show what plain maps show.
+//! Property test that compares the view with a simple model under random changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use mezzo_types::{FrameworkId, OfferId, TaskId};
 use proptest::prelude::*;
 
 use super::*;
-use crate::view::Memory;
+use crate::view::HistoryLimits;
 
 const FRAMEWORKS: [&str; 3] = ["f0", "f1", "f2"];
 const AGENTS: [&str; 3] = ["a0", "a1", "a2"];
@@ -20,7 +20,7 @@ const STATES: [TaskState; 6] = [
     TaskState::TaskFailed,
     TaskState::TaskLost,
 ];
-/// Completed tasks of a framework.
+/// Maximum number of completed tasks per framework.
 const KEPT: usize = 5;
 
 #[derive(Debug, Clone)]
@@ -66,15 +66,15 @@ fn act() -> impl Strategy<Value = Act> {
     ]
 }
 
-/// What there is, without any thought of speed.
+/// Reference model made of plain maps.
 #[derive(Debug, Default, Clone, PartialEq)]
 struct Model {
     frameworks: BTreeSet<String>,
     completed_frameworks: Vec<String>,
     agents: BTreeMap<String, AgentState>,
-    /// By framework and id: agent and state.
+    /// Agent and state, by framework id and task id.
     tasks: BTreeMap<(String, String), (String, TaskState)>,
-    /// By framework: the newest.
+    /// The most recently completed tasks of each framework.
     completed: BTreeMap<String, Vec<(String, String, TaskState)>>,
     /// Framework and agent.
     offers: BTreeMap<String, (String, String)>,
@@ -99,7 +99,7 @@ fn apply(view: &View, model: &mut Model, act: &Act) {
     match act {
         Act::Framework(at) => {
             let id = FRAMEWORKS[*at];
-            // An id that is gone does not come back.
+            // The id of a completed framework is never reused.
             if model.completed_frameworks.iter().all(|gone| gone != id) {
                 model.frameworks.insert(id.to_owned());
                 view.apply(framework(id));
@@ -132,7 +132,7 @@ fn apply(view: &View, model: &mut Model, act: &Act) {
             let id = format!("t{id}");
             let whole = task(framework, &id, agent, state);
             let known = model.tasks.get(&(framework.to_owned(), id.clone()));
-            // Half of what becomes of known tasks comes as news.
+            // Send half of the changes to known tasks as incremental updates.
             view.apply(match known {
                 Some((on, _)) if *on == agent && (id.len() + state as usize).is_multiple_of(2) => {
                     ViewChange::TaskNews(TaskNews {
@@ -204,12 +204,12 @@ fn apply(view: &View, model: &mut Model, act: &Act) {
     }
 }
 
-/// What an executor takes beside its tasks.
+/// Returns an executor's own resources.
 fn own_resources(framework: &str) -> Vec<v1::Resource> {
     resources("cpus:0.25", Some(&format!("role-{framework}")))
 }
 
-/// What the executors take for which `of` holds.
+/// Returns the resources of the executors that match `of`.
 fn of_executors(
     model: &Model,
     of: impl Fn(&(String, String, String)) -> bool,
@@ -369,11 +369,11 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn pages_show_what_plain_maps_show(acts in proptest::collection::vec(act(), 0..150)) {
-        let memory = Memory {
+    fn view_matches_model(acts in proptest::collection::vec(act(), 0..150)) {
+        let memory = HistoryLimits {
             completed_frameworks: 3,
             completed_tasks_per_framework: KEPT,
-            ..Memory::default()
+            ..HistoryLimits::default()
         };
         let view = View::new(memory, 10);
         let mut model = Model::default();

@@ -1,7 +1,7 @@
-//! Large tasks in history, and long lists in pieces.
+//! Tests of the history's size limit and of chunked lists.
 
 use super::*;
-use crate::view::Memory;
+use crate::view::HistoryLimits;
 
 fn large_task(framework: &str, id: &str, bytes: usize) -> v1::Task {
     let label = v1::Label { key: "k".to_owned(), value: Some("v".repeat(bytes)) };
@@ -16,8 +16,8 @@ fn end(view: &View, framework: &str, number: u32, bytes: usize) {
 }
 
 #[test]
-fn ended_tasks_are_bounded_in_bytes_at_the_cost_of_who_has_the_largest() {
-    let memory = Memory { completed_tasks_bytes: 1_000_000, ..Memory::default() };
+fn history_limit_evicts_from_largest_framework() {
+    let memory = HistoryLimits { completed_tasks_bytes: 1_000_000, ..HistoryLimits::default() };
     let view = View::new(memory, 10);
     for id in ["small", "large", "over"] {
         view.apply(framework(id));
@@ -42,7 +42,7 @@ fn ended_tasks_are_bounded_in_bytes_at_the_cost_of_who_has_the_largest() {
 }
 
 #[test]
-fn pieces_of_a_list_are_the_whole_list() {
+fn chunks_merge_to_full_list() {
     let view = View::default();
     view.apply(framework("f"));
     view.apply(agent("a", AgentState::Active));
@@ -54,7 +54,7 @@ fn pieces_of_a_list_are_the_whole_list() {
         let pieces = snapshot.pieces(read);
         assert!(pieces.iter().all(|piece| piece.bytes < 3_000_000 || read == Read::State));
         assert_eq!(pieces.len() > 3, read == Read::Tasks, "{read:?} has {} pieces", pieces.len());
-        // Messages that follow each other are merged by whoever decodes them.
+        // Protobuf decoders merge concatenated messages.
         let merged: Vec<u8> = pieces.into_iter().flat_map(|piece| piece.concat()).collect();
         let merged = Response::decode(merged.as_slice()).expect("responses");
         let whole = Response::decode(snapshot.response(read, Encoding::Protobuf).concat());

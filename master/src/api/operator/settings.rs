@@ -1,4 +1,4 @@
-//! What operators decided, and what this process was told at its start.
+//! Calls that read weights, quotas, maintenance and the master's flags.
 
 use mezzo_access::Caller;
 use mezzo_proto::v1::master::Response;
@@ -10,30 +10,30 @@ use mezzo_proto::v1::master::response::{
 use super::{CallError, not_answered};
 use crate::api::Context;
 
-/// Answers one of these calls, once what it says is certain.
+/// Answers such a call once the read is confirmed as linearizable.
 pub(super) async fn answer(
     context: &Context,
     caller: &Caller,
     kind: Type,
 ) -> Result<Response, CallError> {
-    let decisions = &context.decisions;
+    let settings = &context.settings;
     let mut response = Response::default();
     match kind {
         Type::GetWeights => {
-            response.get_weights = Some(GetWeights { weight_infos: decisions.weights(caller) });
+            response.get_weights = Some(GetWeights { weight_infos: settings.weights(caller) });
         }
-        Type::GetQuota => response.get_quota = Some(GetQuota { status: decisions.quotas(caller) }),
+        Type::GetQuota => response.get_quota = Some(GetQuota { status: settings.quotas(caller) }),
         Type::GetMaintenanceSchedule => {
-            let schedule = decisions.schedule(caller);
+            let schedule = settings.schedule(caller);
             response.get_maintenance_schedule = Some(GetMaintenanceSchedule { schedule });
         }
         Type::GetMaintenanceStatus => {
-            let status = decisions.maintenance_status(caller);
+            let status = settings.maintenance_status(caller);
             response.get_maintenance_status = Some(GetMaintenanceStatus { status });
         }
         Type::GetFlags => {
             let mut flags = (*context.flags).clone();
-            // Those that count now, wherever they come from.
+            // Report the ACLs in effect, which may come from a file or an authorizer.
             if let Some(acls) = flags.iter_mut().find(|flag| flag.name == "acls") {
                 acls.value = Some(caller.acls().to_string());
             }

@@ -1,4 +1,4 @@
-//! What is left of answers and events for those who may not see all.
+//! Tests of responses and events for callers with restricted permissions.
 
 use mezzo_access::Caller;
 use mezzo_master_core::TaskNews;
@@ -6,7 +6,7 @@ use mezzo_master_core::TaskNews;
 use super::*;
 use crate::access::callers::caller_by;
 
-/// `ann` sees what runs as her, and the role `web`.
+/// `ann` may see frameworks and tasks that run as `ann`, and the role `role-ann`.
 const ACLS: &str = r#"{
     "view_frameworks": [{"principals": {"values": ["ann"]}, "users": {"values": ["ann"]}},
                         {"principals": {"values": ["ann"]}, "users": {"type": "NONE"}}],
@@ -16,7 +16,7 @@ const ACLS: &str = r#"{
                    {"principals": {"values": ["ann"]}, "roles": {"type": "NONE"}}]
 }"#;
 
-/// Frameworks whose users are called like them, and an agent that reserves something for each.
+/// Builds two frameworks named after their users, and an agent with a reservation for each.
 fn view() -> View {
     let view = View::default();
     fill(&view);
@@ -43,7 +43,7 @@ fn fill(view: &View) {
             TaskState::TaskRunning,
         )));
     }
-    // Of ann's framework, but as somebody else.
+    // A task of ann's framework that runs as another user.
     let other = v1::Task {
         user: Some("root".to_owned()),
         ..task("ann", "task-root", "a", TaskState::TaskRunning)
@@ -56,7 +56,7 @@ fn text(answer: crate::view::Answer) -> String {
 }
 
 #[test]
-fn an_answer_has_nothing_of_what_its_reader_may_not_see() {
+fn responses_omit_hidden_objects() {
     let view = view();
     let (ann, ops) = (caller_by("ann", ACLS), caller_by("ops", ACLS));
     for read in [Read::State, Read::Tasks, Read::Frameworks, Read::Agents, Read::Roles] {
@@ -77,7 +77,7 @@ fn an_answer_has_nothing_of_what_its_reader_may_not_see() {
 }
 
 #[tokio::test]
-async fn events_are_told_to_those_who_may_see_what_they_are_about() {
+async fn events_omit_hidden_objects() {
     let view = View::default();
     let mut ann = view.watch(&caller_by("ann", ACLS), Encoding::Json);
     let mut ops = view.watch(&caller_by("ops", ACLS), Encoding::Json);

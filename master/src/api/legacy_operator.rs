@@ -1,7 +1,6 @@
-//! The endpoints of Mesos before its v1 API that operators' tools post to: they say in other words
-//! what calls of the operator API say, and go the same way.
+//! Legacy Mesos operator endpoints, which predate the v1 API. Requests are translated to v1 operator calls.
 
-#![expect(clippy::result_large_err, reason = "a refusal is a whole answer, made once")]
+#![expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
 
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
@@ -23,8 +22,8 @@ use super::reservations::is_operation;
 use super::scheduler_http::{receive, refuse, unavailable};
 use super::{Context, form};
 
-/// Whether the path is one of these.
-pub(super) fn is_one(path: &str) -> bool {
+/// Returns whether this module serves the path.
+pub(super) fn serves(path: &str) -> bool {
     let whole = [
         "/weights",
         "/quota",
@@ -48,17 +47,17 @@ pub(super) async fn handle(context: Context, path: String, request: Request) -> 
     answer(context, &path, request).await.unwrap_or_else(|refused| refused)
 }
 
-/// Tells what was decided, once that is certain.
+/// Returns the JSON once the read is confirmed as linearizable.
 async fn decided(context: &Context, json: String, parts: &Parts) -> Result<Response, Response> {
     context.handle.confirm().await.map_err(|gone| unavailable(&gone))?;
     json_or_script(json, parts.uri.query())
 }
 
-#[expect(deprecated, reason = "old endpoints mean what old calls mean")]
+#[expect(deprecated, reason = "legacy endpoints map to deprecated calls")]
 async fn answer(context: Context, path: &str, request: Request) -> Result<Response, Response> {
     let (parts, body) = request.into_parts();
     let caller = Caller::of(&parts.extensions);
-    let decisions = &context.decisions;
+    let settings = &context.settings;
     let order = match (path, &parts.method) {
         ("/flags", _) => {
             let seen = caller.check(Action::ViewFlags, None);
@@ -66,18 +65,18 @@ async fn answer(context: Context, path: &str, request: Request) -> Result<Respon
             return json_or_script(flags(&context), parts.uri.query());
         }
         ("/weights", &Method::GET) => {
-            let weights = decisions.weights(&caller);
+            let weights = settings.weights(&caller);
             let weights: Vec<String> = weights.iter().map(json::to_string).collect();
             return decided(&context, format!("[{}]", weights.join(",")), &parts).await;
         }
         ("/quota", &Method::GET) => {
-            return decided(&context, json::to_string(&decisions.quotas(&caller)), &parts).await;
+            return decided(&context, json::to_string(&settings.quotas(&caller)), &parts).await;
         }
         ("/maintenance/schedule", &Method::GET) => {
-            return decided(&context, json::to_string(&decisions.schedule(&caller)), &parts).await;
+            return decided(&context, json::to_string(&settings.schedule(&caller)), &parts).await;
         }
         ("/maintenance/status", &Method::GET) => {
-            let status = json::to_string(&decisions.maintenance_status(&caller));
+            let status = json::to_string(&settings.maintenance_status(&caller));
             return decided(&context, status, &parts).await;
         }
         ("/maintenance/status", other) => return Err(not_allowed(&["GET"], other)),
@@ -94,7 +93,7 @@ async fn answer(context: Context, path: &str, request: Request) -> Result<Respon
             Call { set_quota, ..call_of(Type::SetQuota) }
         }
         ("/quota", &Method::DELETE) => {
-            let message = "the path names no role: ask DELETE /quota/ROLE";
+            let message = "the role is missing from the path: use DELETE /quota/ROLE";
             return Err(refuse(StatusCode::BAD_REQUEST, message.to_owned()));
         }
         ("/quota", other) => return Err(not_allowed(&["GET", "POST", "DELETE"], other)),
@@ -150,7 +149,7 @@ async fn answer(context: Context, path: &str, request: Request) -> Result<Respon
         }
         (_, other) => return Err(not_allowed(&["DELETE"], other)),
     };
-    // It is done when the agent has done it.
+    // Operations complete later, on the agent.
     let code = if is_operation(&order) { StatusCode::ACCEPTED } else { StatusCode::OK };
     match invoke(&context, order, &caller).await {
         Ok(_) => Ok(code.into_response()),
@@ -169,9 +168,9 @@ fn object<M: JsonMessage>(what: &str, body: &Bytes) -> Result<M, Response> {
     json::from_slice(body).map_err(|error| malformed(what, &error))
 }
 
-/// Reads a body that is a JSON array, as the field of a message that consists of it.
+/// Parses a JSON array as the only field of a message.
 fn array<M: JsonMessage>(field: &str, what: &str, body: &Bytes) -> Result<M, Response> {
-    // Its own text could otherwise close the array and go on with other fields.
+    // Parse the array first, so that its text cannot inject other fields.
     let elements: Vec<serde_json::Value> =
         serde_json::from_slice(body).map_err(|error| malformed(what, &error))?;
     let text = serde_json::json!({ field: elements }).to_string();

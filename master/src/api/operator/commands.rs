@@ -1,4 +1,4 @@
-//! Calls that order: what they mean is decided in the core, and they are answered once it is committed.
+//! Operator calls that change the cluster. The core executes them; the response follows the commit.
 
 use mezzo_access::Caller;
 use mezzo_master_core::{Answer, OperatorCommand, Refusal};
@@ -11,7 +11,7 @@ use super::{CallError, missing, not_answered};
 use crate::api::Context;
 use crate::leader::handle::Gone;
 
-/// Carries out one of them.
+/// Executes a call that changes the cluster.
 pub(super) async fn carry_out(
     context: &Context,
     caller: &Caller,
@@ -33,7 +33,7 @@ pub(super) async fn carry_out(
     }
 }
 
-/// A decision, as the core takes it.
+/// Converts a call to a command for the core.
 pub(crate) fn order(kind: Type, call: Call) -> Result<OperatorCommand, CallError> {
     Ok(match kind {
         Type::UpdateWeights => {
@@ -45,12 +45,12 @@ pub(crate) fn order(kind: Type, call: Call) -> Result<OperatorCommand, CallError
             let force = update.force.unwrap_or(false);
             OperatorCommand::UpdateQuotas { quotas: update.quota_configs, force }
         }
-        #[expect(deprecated, reason = "old clients set quotas so")]
+        #[expect(deprecated, reason = "old clients use the deprecated quota calls")]
         Type::SetQuota => {
             let set = call.set_quota.ok_or_else(|| missing("set_quota"))?;
             OperatorCommand::SetQuota(set.quota_request)
         }
-        #[expect(deprecated, reason = "old clients remove quotas so")]
+        #[expect(deprecated, reason = "old clients use the deprecated quota calls")]
         Type::RemoveQuota => {
             let remove = call.remove_quota.ok_or_else(|| missing("remove_quota"))?;
             OperatorCommand::RemoveQuota { role: remove.role }
@@ -96,7 +96,7 @@ fn drain_config(drain: &DrainAgent) -> v1::DrainConfig {
     }
 }
 
-/// The outcome of an order that has no answer but that it was carried out.
+/// Converts the result of a command that has no response body.
 pub(super) fn done(result: Result<Result<Answer, Refusal>, Gone>) -> Result<(), CallError> {
     match result {
         Ok(Ok(_)) => Ok(()),

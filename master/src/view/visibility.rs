@@ -1,4 +1,5 @@
-//! What one caller may see of the state, by the rules of Mesos' `VIEW_` actions (`src/common/authorization.hpp`).
+//! Filters the state by a caller's permissions, following Mesos' `VIEW_` actions
+//! (`src/common/authorization.hpp`).
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, OnceLock};
@@ -17,12 +18,12 @@ use super::state::Agents;
 use super::sum::Sum;
 use super::task::TaskEntry;
 
-/// One from whom something may have to be hidden.
+/// A caller with restricted view permissions.
 #[derive(Debug, Clone)]
 pub(super) struct Viewer(Caller);
 
 impl Viewer {
-    /// `None`: the caller may see everything, as most may.
+    /// Returns `None` if the caller may see everything, which is the usual case.
     pub(super) fn of(caller: &Caller) -> Option<Viewer> {
         let views =
             [Action::ViewFrameworks, Action::ViewTasks, Action::ViewExecutors, Action::ViewRoles];
@@ -34,7 +35,7 @@ impl Viewer {
         self.0.may(Action::ViewRoles, Some(role))
     }
 
-    /// What is for several roles, one below the other, is seen by those who may see all of them.
+    /// A resource is visible only if all its reservation roles and its allocation role are visible.
     fn sees_resource(&self, resource: &Resource) -> bool {
         let reserved = resource.reservations.iter().map(|level| &*level.role);
         reserved.chain(resource.allocation_role.as_deref()).all(|role| self.sees_role(role))
@@ -44,7 +45,7 @@ impl Viewer {
         self.0.may(Action::ViewFrameworks, Some(&info.user))
     }
 
-    /// `user` is the task's own, if it has one.
+    /// Returns whether a task is visible. `user` overrides the framework's user.
     pub(super) fn sees_task(&self, user: Option<&str>, framework: &v1::FrameworkInfo) -> bool {
         self.sees_framework(framework)
             && self.0.may(Action::ViewTasks, Some(user.unwrap_or(&framework.user)))
@@ -78,7 +79,7 @@ impl Viewer {
         }))
     }
 
-    /// `frameworks` are those that it sees; `None`: nobody asks.
+    /// Filters an agent. `frameworks` has the visible framework ids; without it, the agent lists no frameworks.
     pub(super) fn agent(
         &self,
         entry: &AgentEntry,
@@ -117,7 +118,7 @@ impl Viewer {
         }
     }
 
-    /// Takes out of what is said of roles what it may not see.
+    /// Removes hidden roles and frameworks.
     pub(super) fn roles(
         &self,
         mut roles: BTreeMap<String, RoleUse>,
@@ -133,7 +134,7 @@ impl Viewer {
 }
 
 impl Snapshot {
-    /// Without what the caller may not see.
+    /// Removes everything that the caller may not see.
     pub(crate) fn seen_by(self, caller: &Caller) -> Snapshot {
         let Some(viewer) = Viewer::of(caller) else { return self };
         let frameworks: Pages<_> =

@@ -1,4 +1,4 @@
-//! What operators decided, for readers: weights, quotas, maintenance.
+//! Read-only copy of the operator settings: weights, quotas and maintenance.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
@@ -11,9 +11,9 @@ use mezzo_proto::v1::quota::{QuotaConfig, QuotaInfo, QuotaStatus};
 
 use mezzo_access::Caller;
 
-/// Cheap to clone; all clones show the same.
+/// The operator settings. Clones are cheap and share their state.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Decisions {
+pub(crate) struct OperatorSettings {
     state: Arc<RwLock<State>>,
 }
 
@@ -25,8 +25,8 @@ struct State {
     status: ClusterStatus,
 }
 
-impl Decisions {
-    /// Takes over a change, if it is about a decision.
+impl OperatorSettings {
+    /// Applies a change if it concerns these settings.
     pub(crate) fn apply(&self, change: &ViewChange) {
         let write = || self.state.write().unwrap_or_else(PoisonError::into_inner);
         match change {
@@ -41,7 +41,7 @@ impl Decisions {
         }
     }
 
-    /// GET_WEIGHTS: those that are not 1, of roles that the caller may see.
+    /// GET_WEIGHTS: the weights other than 1, for roles that the caller may see.
     pub(crate) fn weights(&self, caller: &Caller) -> Vec<v1::WeightInfo> {
         let weight = |(role, weight): (&String, &f64)| v1::WeightInfo {
             role: Some(role.clone()),
@@ -53,7 +53,7 @@ impl Decisions {
         seen.map(weight).collect()
     }
 
-    /// GET_QUOTA, also in the form of old clients.
+    /// GET_QUOTA, in both the current and the deprecated format.
     #[expect(deprecated, reason = "old clients read the old form")]
     pub(crate) fn quotas(&self, caller: &Caller) -> QuotaStatus {
         let state = self.read();
@@ -63,13 +63,13 @@ impl Decisions {
         QuotaStatus { infos: configs.iter().map(old_form).collect(), configs }
     }
 
-    /// GET_MAINTENANCE_SCHEDULE: empty for those who may not see it, as in Mesos.
+    /// GET_MAINTENANCE_SCHEDULE: empty if the caller lacks the permission, as in Mesos.
     pub(crate) fn schedule(&self, caller: &Caller) -> Schedule {
         let is_seen = caller.may(Action::GetMaintenanceSchedules, None);
         if is_seen { self.read().schedule.clone() } else { Schedule::default() }
     }
 
-    /// GET_MAINTENANCE_STATUS, the same way.
+    /// GET_MAINTENANCE_STATUS: empty if the caller lacks the permission.
     pub(crate) fn maintenance_status(&self, caller: &Caller) -> ClusterStatus {
         let is_seen = caller.may(Action::GetMaintenanceStatuses, None);
         if is_seen { self.read().status.clone() } else { ClusterStatus::default() }

@@ -9,16 +9,17 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::hash::Hash;
 use std::time::Duration;
 
-/// Callers without waiting messages that are remembered before any is forgotten.
+/// Minimum number of tracked callers before idle callers are forgotten.
 const IDLE_MAX: usize = 1024;
 
 /// The waiting messages of all callers.
 #[derive(Debug)]
-pub(crate) struct Turns<C, M> {
+pub(crate) struct FairQueue<C, M> {
     callers: HashMap<C, Queue<M>>,
     /// Callers with waiting messages, by the time that they have used.
     waiting: BTreeSet<(Duration, C)>,
-    /// Time used by the caller that had the last turn. New callers start with it, so that nobody saves time up.
+    /// Virtual time: the time used by the caller that was served last. New and idle callers start here, so they
+    /// cannot accumulate credit.
     reached: Duration,
     /// Size of `callers` at which idle ones are forgotten.
     crowded: usize,
@@ -30,7 +31,7 @@ struct Queue<M> {
     used: Duration,
 }
 
-impl<C, M> Default for Turns<C, M> {
+impl<C, M> Default for FairQueue<C, M> {
     fn default() -> Self {
         Self {
             callers: HashMap::new(),
@@ -41,7 +42,7 @@ impl<C, M> Default for Turns<C, M> {
     }
 }
 
-impl<C: Clone + Eq + Hash + Ord, M> Turns<C, M> {
+impl<C: Clone + Eq + Hash + Ord, M> FairQueue<C, M> {
     pub(crate) fn push(&mut self, caller: C, message: M) {
         let reached = self.reached;
         let queue = self.callers.entry(caller.clone());
@@ -65,7 +66,7 @@ impl<C: Clone + Eq + Hash + Ord, M> Turns<C, M> {
         Some((caller, message))
     }
 
-    /// Notes how long a message of the caller took.
+    /// Charges a message's processing time to its caller.
     pub(crate) fn charge(&mut self, caller: C, took: Duration) {
         let Some(queue) = self.callers.get_mut(&caller) else { return };
         let before = queue.used;
@@ -85,11 +86,13 @@ impl<C: Clone + Eq + Hash + Ord, M> Turns<C, M> {
 mod tests {
     use super::*;
 
-    /// Takes `count` messages and returns their callers. Messages of "greedy" take a second, others a millisecond.
-    fn take(turns: &mut Turns<&'static str, u32>, count: usize) -> Vec<&'static str> {
+    /// Takes `count` messages and returns their callers. Messages of "greedy" cost a second, the rest a
+    /// millisecond.
+    fn take(fair_queue: &mut FairQueue<&'static str, u32>, count: usize) -> Vec<&'static str> {
         let mut next = || {
-            let (caller, _) = turns.pop()?;
-            turns.charge(caller, Duration::from_millis(if caller == "greedy" { 1000 } else { 1 }));
+            let (caller, _) = fair_queue.pop()?;
+            fair_queue
+                .charge(caller, Duration::from_millis(if caller == "greedy" { 1000 } else { 1 }));
             Some(caller)
         };
         (0..count).map_while(|_| next()).collect()
@@ -97,50 +100,53 @@ mod tests {
 
     #[test]
     fn a_caller_waits_for_one_message_of_a_greedy_one_at_most() {
-        let mut turns = Turns::default();
-        (0..100).for_each(|number| turns.push("greedy", number));
-        assert_eq!(take(&mut turns, 2), ["greedy"; 2]);
+        let mut fair_queue = FairQueue::default();
+        (0..100).for_each(|number| fair_queue.push("greedy", number));
+        assert_eq!(take(&mut fair_queue, 2), ["greedy"; 2]);
         for _ in 0..10 {
-            (0..3).for_each(|number| turns.push("modest", number));
-            assert_eq!(take(&mut turns, 3), ["modest"; 3]);
+            (0..3).for_each(|number| fair_queue.push("modest", number));
+            assert_eq!(take(&mut fair_queue, 3), ["modest"; 3]);
         }
-        assert_eq!(take(&mut turns, 200), ["greedy"; 98]);
+        assert_eq!(take(&mut fair_queue, 200), ["greedy"; 98]);
     }
 
     #[test]
     fn a_greedy_caller_gains_nothing_by_sending_one_message_at_a_time() {
-        let mut turns = Turns::default();
-        turns.push("greedy", 0);
-        take(&mut turns, 1);
-        turns.push("greedy", 1);
-        turns.push("modest", 0);
-        assert_eq!(take(&mut turns, 2), ["modest", "greedy"]);
+        let mut fair_queue = FairQueue::default();
+        fair_queue.push("greedy", 0);
+        take(&mut fair_queue, 1);
+        fair_queue.push("greedy", 1);
+        fair_queue.push("modest", 0);
+        assert_eq!(take(&mut fair_queue, 2), ["modest", "greedy"]);
     }
 
     #[test]
-    fn nobody_saves_time_up() {
-        let mut turns = Turns::default();
+    fn idle_caller_accumulates_no_credit() {
+        let mut fair_queue = FairQueue::default();
         for number in 0..10 {
-            turns.push("greedy", number);
-            take(&mut turns, 1);
+            fair_queue.push("greedy", number);
+            take(&mut fair_queue, 1);
         }
-        (0..3000).for_each(|number| turns.push("new", number));
-        (0..2).for_each(|number| turns.push("greedy", number));
-        // It starts where the others are, not at zero: after a second of its own the greedy one has a turn.
-        assert_eq!(take(&mut turns, 1100).iter().filter(|caller| **caller == "greedy").count(), 1);
+        (0..3000).for_each(|number| fair_queue.push("new", number));
+        (0..2).for_each(|number| fair_queue.push("greedy", number));
+        // The new caller starts at the virtual time, not at zero, so "greedy" gets a turn after one second.
+        assert_eq!(
+            take(&mut fair_queue, 1100).iter().filter(|caller| **caller == "greedy").count(),
+            1
+        );
     }
 
     #[test]
     fn messages_of_one_caller_keep_their_order_and_idle_callers_are_forgotten() {
-        let mut turns = Turns::default();
+        let mut fair_queue = FairQueue::default();
         for caller in 0..10_000 {
-            turns.push(caller, 0);
-            turns.push(caller, 1);
-            let taken = [turns.pop(), turns.pop()];
+            fair_queue.push(caller, 0);
+            fair_queue.push(caller, 1);
+            let taken = [fair_queue.pop(), fair_queue.pop()];
             assert_eq!(taken, [Some((caller, 0)), Some((caller, 1))]);
-            turns.charge(caller, Duration::from_millis(1));
-            assert_eq!(turns.pop(), None);
+            fair_queue.charge(caller, Duration::from_millis(1));
+            assert_eq!(fair_queue.pop(), None);
         }
-        assert!(turns.callers.len() <= IDLE_MAX + 1, "{}", turns.callers.len());
+        assert!(fair_queue.callers.len() <= IDLE_MAX + 1, "{}", fair_queue.callers.len());
     }
 }
