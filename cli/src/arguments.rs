@@ -1,8 +1,10 @@
-//! The command line.
+//! Definition of the command line.
 
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, Parser, Subcommand};
 use mezzo_sdk::{Identity, IdentityFlags, Master, Transport};
 
+use crate::admin::{DrainArguments, MaintenanceCommand, QuotaCommand, WeightsCommand};
 use crate::can_i::CanIArguments;
 use crate::certs::CertsArguments;
 use crate::completion::CompletionArguments;
@@ -14,12 +16,11 @@ use crate::kill::KillArguments;
 use crate::list::{FrameworksArguments, PsArguments};
 use crate::log::LogCommand;
 use crate::logs::LogsArguments;
-use crate::orders::{DrainArguments, MaintenanceCommand, QuotaCommand, WeightsCommand};
 use crate::output::Format;
 use crate::run::RunArguments;
 use crate::usage::{StatsArguments, TopArguments};
 
-/// Mezzo: a cluster as one computer.
+/// Mezzo runs your programs on a cluster of Linux machines.
 #[derive(Debug, Parser)]
 #[command(name = "mezzo", version, propagate_version = true, max_term_width = 100)]
 pub(crate) struct Arguments {
@@ -32,9 +33,10 @@ pub(crate) struct Arguments {
 
 /// Options of every command that talks to a master.
 #[derive(Debug, Clone, Args)]
+#[command(next_help_heading = "Connection")]
 pub(crate) struct Global {
-    /// Where masters are: HOST:PORT[,HOST:PORT...], zk://HOST:PORT,.../PATH,
-    /// srv://NAME, or file:///PATH of a file that holds one of these. The one that leads is talked to.
+    /// Addresses of the masters: HOST:PORT[,HOST:PORT...], zk://HOST:PORT,.../PATH, srv://NAME, or file:///PATH
+    /// of a file that contains one of these. Requests go to the leader.
     #[arg(
         long,
         value_name = "MASTERS",
@@ -47,13 +49,14 @@ pub(crate) struct Global {
     #[command(flatten)]
     pub(crate) identity: IdentityFlags,
 
-    /// Form of what is printed on stdout.
-    #[arg(long, value_enum, value_name = "FORM", global = true, default_value_t = Format::Table)]
+    /// Output format.
+    #[arg(long, value_enum, value_name = "FORMAT", global = true, default_value_t = Format::Table)]
+    #[arg(help_heading = "Output")]
     pub(crate) output: Format,
 }
 
 impl Global {
-    /// What masters are shown.
+    /// Loads the certificates and credentials to present to the masters.
     pub(crate) fn identity(&self) -> Result<Identity, Failure> {
         Identity::read(&self.identity).map_err(|error| Failure::of(&error))
     }
@@ -72,7 +75,7 @@ pub(crate) enum Command {
     Agent(Box<daemon::agent::Flags>),
     /// Start a master and an agent in one process, to try things out.
     Dev(DevFlags),
-    /// Run a command on the cluster, show its output and end with its exit code.
+    /// Run a command on the cluster, show its output and exit with its exit code.
     Run(RunArguments),
     /// List tasks.
     Ps(PsArguments),
@@ -80,60 +83,78 @@ pub(crate) enum Command {
     Agents,
     /// List masters.
     Masters,
-    /// Look at the replicated log of a stopped master, check it, back it up and restore it.
+    /// Inspect, verify, back up or restore the masters' replicated log. For task output, see `logs`.
     #[command(subcommand)]
     Log(LogCommand),
-    /// Say that an agent will never come back: its tasks are gone, and its id is barred.
+    /// Mark an agent and its tasks as permanently gone. Its id can never register again.
     MarkAgentGone {
         /// The agent's host, or its id as `mezzo agents` shows it.
         agent: String,
     },
-    /// End an agent's tasks, and offer it to nobody until it is reactivated.
+    /// Kill an agent's tasks and stop offering its resources until it is reactivated.
     Drain(DrainArguments),
-    /// Offer an agent to nobody; its tasks go on.
+    /// Stop offering an agent's resources. Its tasks keep running.
     Deactivate {
         /// The agent's host, or its id as `mezzo agents` shows it.
         agent: String,
     },
-    /// Offer an agent again that was drained or deactivated.
+    /// Offer the resources of a drained or deactivated agent again.
     Reactivate {
         /// The agent's host, or its id as `mezzo agents` shows it.
         agent: String,
     },
-    /// Plan, begin and end the maintenance of machines.
+    /// Schedule, start and stop machine maintenance.
     #[command(subcommand)]
     Maintenance(MaintenanceCommand),
-    /// Why a framework, a role or an agent is offered what it is, or nothing.
+    /// Explain the offers for a framework, role or agent, or the history of a task.
     #[command(subcommand)]
     Explain(ExplainCommand),
-    /// What roles may have at most, and what is kept free for them.
+    /// Manage the resource guarantees and limits of roles.
     #[command(subcommand)]
     Quota(QuotaCommand),
-    /// Which share of the cluster roles get.
+    /// Manage the weights that determine each role's share of the cluster.
     #[command(subcommand)]
     Weights(WeightsCommand),
     /// List frameworks, or remove one.
     Frameworks(FrameworksArguments),
-    /// Print what a task has written to stdout and stderr.
+    /// Print a task's stdout and stderr.
     Logs(LogsArguments),
     /// List a directory of a task's sandbox, or print a file.
     Fs(FsArguments),
     /// Copy a file of a task's sandbox to this machine.
     Cp(CpArguments),
-    /// Show what a running task uses.
+    /// Show the resource usage of a running task.
     Stats(StatsArguments),
-    /// Watch what all running tasks use.
+    /// Watch the resource usage of all running tasks.
     Top(TopArguments),
-    /// End a task.
+    /// Kill a task.
     Kill(KillArguments),
-    /// Whether a principal may do something, and which rule of the masters' --acls says so.
+    /// Check whether the ACLs allow a principal to perform an action, and show the deciding rule.
     CanI(CanIArguments),
-    /// Make certificates, and first an authority for them: connections are encrypted, and masters know their callers.
+    /// Create a TLS certificate, and on first use the cluster's certificate authority.
     Certs(CertsArguments),
-    /// Read a secret from stdin and print a hash to put in its place into the masters' --credentials.
+    /// Read a secret from stdin and print its hash, for the masters' --credentials file.
     HashSecret,
-    /// Print the completion script of a shell.
+    /// Print a shell completion script.
     Completion(CompletionArguments),
+}
+
+/// Adds a tip to two common usage errors: `mezzo run echo` and `mezzo log TASK`.
+pub(crate) fn add_tip(mut error: clap::Error) -> clap::Error {
+    let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+    let usage = context(ContextKind::Usage);
+    let is_flag = context(ContextKind::InvalidArg).starts_with('-');
+    let tip = match error.kind() {
+        ErrorKind::UnknownArgument if usage.contains("mezzo run ") && !is_flag => {
+            "put -- before the command, as in 'mezzo run -- echo hello'"
+        }
+        ErrorKind::InvalidSubcommand if usage.contains("mezzo log ") => {
+            "to print a task's output, use 'mezzo logs TASK'"
+        }
+        _ => return error,
+    };
+    error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+    error
 }
 
 #[cfg(test)]
@@ -143,12 +164,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_consistent() {
+    fn command_line_is_consistent() {
         Arguments::command().debug_assert();
     }
 
     #[test]
-    fn the_agent_takes_its_master_from_either_place() {
+    fn help_lists_own_flags_before_connection_flags() {
+        let help = Arguments::try_parse_from(["mezzo", "run", "-h"]).expect_err("help").to_string();
+        let parts = ["Arguments:", "--detach", "Health check:", "Connection:", "--tls-ca"];
+        assert!(parts.map(|part| help.find(part).expect(part)).is_sorted(), "{help}");
+    }
+
+    #[test]
+    fn common_usage_errors_get_tip() {
+        let error = |line: [&str; 3]| {
+            add_tip(Arguments::try_parse_from(line).expect_err("invalid")).to_string()
+        };
+        assert!(error(["mezzo", "run", "echo"]).contains("put -- before"));
+        assert!(!error(["mezzo", "run", "--typo"]).contains("put -- before"));
+        assert!(error(["mezzo", "log", "web"]).contains("mezzo logs TASK"));
+    }
+
+    #[test]
+    fn agent_accepts_master_flag_before_or_after_subcommand() {
         for line in [["mezzo", "agent", "--master", "m:1"], ["mezzo", "--master", "m:1", "agent"]] {
             let arguments = Arguments::try_parse_from(line).expect("valid");
             let Command::Agent(flags) = arguments.command else { panic!("agent") };
@@ -156,7 +194,7 @@ mod tests {
         }
     }
     #[test]
-    fn the_master_that_leaves_is_not_the_one_that_is_asked() {
+    fn leave_argument_does_not_override_master_flag() {
         let arguments =
             Arguments::try_parse_from(["mezzo", "--master", "m:1", "master", "leave", "3"]);
         assert_eq!(arguments.expect("valid").global.master, "m:1");

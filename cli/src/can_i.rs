@@ -1,4 +1,4 @@
-//! `mezzo can-i`: what the access control lists say.
+//! `mezzo can-i`: checks an action against the access control lists.
 
 use std::path::PathBuf;
 
@@ -9,23 +9,23 @@ use crate::arguments::Global;
 use crate::failure::Failure;
 use crate::output::print_text;
 
-/// The exit code of a no.
+/// Exit code if the action is denied.
 const NO: u8 = 1;
 
 #[derive(Debug, Args)]
 pub(crate) struct CanIArguments {
-    /// Who wants to: the name in a credential or certificate.
+    /// Principal to check: the name in a credential or certificate.
     principal: String,
-    /// What: run_tasks, update_quotas … as Mesos names its lists.
+    /// Action, named as in Mesos ACLs, for example run_tasks or update_quotas.
     action: Action,
-    /// With which role, user, principal …; all there are if it is left out.
+    /// Object of the action, such as a role, user or principal [default: all objects]
     object: Option<String>,
-    /// Ask these lists rather than those of the leading master: to try them before they count.
+    /// Use this ACL file instead of the leader's ACLs, to test it before you deploy it.
     #[arg(long, value_name = "FILE")]
     acls: Option<PathBuf>,
 }
 
-/// Prints yes or no, and what decided; the exit code says it, too.
+/// Prints yes or no and the deciding rule. Returns the exit code: 0 for yes, 1 for no.
 pub(crate) async fn answer(global: &Global, arguments: CanIArguments) -> Result<u8, Failure> {
     let CanIArguments { principal, action, object, acls } = arguments;
     let text = match &acls {
@@ -41,7 +41,7 @@ pub(crate) async fn answer(global: &Global, arguments: CanIArguments) -> Result<
         Some(text) => text.parse().map_err(|error| Failure::of(&error))?,
         None => {
             print_text(
-                "yes: the masters have no --acls, so whoever is let in may do everything\n",
+                "yes: the masters have no --acls, so every admitted caller may do everything\n",
             )?;
             return Ok(0);
         }

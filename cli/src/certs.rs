@@ -1,4 +1,4 @@
-//! `mezzo certs`: an authority for a cluster that has none, and what it certifies.
+//! `mezzo certs`: creates a certificate authority (CA) for a cluster and issues certificates.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -15,53 +15,58 @@ use time::{Duration, OffsetDateTime};
 use crate::failure::Failure;
 use crate::output::print_text;
 
-/// Of the authority: whoever replaces it has to tell everybody.
+/// Validity of the CA certificate. It is long because a new CA must be copied to every machine.
 const AUTHORITY_DAYS: i64 = 3650;
 
 /// The principal whose certificates are for masters.
 const MASTERS: &str = "master";
 
-/// Clocks differ.
-const BEFORE: Duration = Duration::hours(1);
+/// Certificates are backdated by this much, to allow for clock skew.
+const BACKDATE: Duration = Duration::hours(1);
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The first call also makes the cluster's authority: ca.pem, which everybody gets, and ca-key.pem, which nobody else may \
-see. All masters are one principal, so one certificate with all their names does:
+The first call also creates the cluster's certificate authority. Copy ca.pem to every machine, \
+and keep ca-key.pem secret. All masters share one principal, so one certificate with all their \
+host names is enough:
 
   mezzo certs master --host m1.example.org,m2.example.org,m3.example.org
   mezzo certs agent-1 --host a1.example.org
   mezzo certs agent-2 --host a2.example.org
   mezzo certs ops
 
-The certificate of the principal `master` is good for masters everywhere. To name them otherwise, add master.mezzo to --host.
+A certificate for the principal `master` identifies its owner as a master. To use another \
+principal for the masters, add master.mezzo to --host.
 
-Called again, it makes a new certificate and key; daemons that show the old ones notice.")]
+To renew a certificate and its key, run the same command again. Running daemons reload the \
+files.")]
 pub(crate) struct CertsArguments {
-    /// Whom the certificate is for: the principal that masters know its owner as.
+    /// Principal that the certificate identifies.
     #[arg(value_parser = principal)]
     principal: String,
 
-    /// Names and addresses at which others reach its owner; masters and agents need them.
+    /// Host names and IP addresses of the certificate's owner. Required for masters and agents.
     #[arg(long, value_name = "HOST,...", value_delimiter = ',')]
     host: Vec<String>,
 
-    /// How long it is good for.
+    /// Number of days for which the certificate is valid.
     #[arg(long, value_name = "DAYS", default_value_t = 365, value_parser = clap::value_parser!(i64).range(1..=AUTHORITY_DAYS))]
     days: i64,
 
-    /// Where the files are.
+    /// Directory for the certificates and keys.
     #[arg(long, value_name = "DIR", default_value = ".")]
     dir: PathBuf,
 }
 
-/// It becomes the name of a file.
+/// Checks that a principal can be used as a file name.
 fn principal(text: &str) -> Result<String, String> {
     let is_sound = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '@');
     match text {
-        "ca" => Err("the authority's own files have this name".to_owned()),
+        "ca" => Err("this name is reserved for the files of the certificate authority".to_owned()),
         _ if text.is_empty() || text.starts_with('.') || !text.chars().all(is_sound) => {
-            Err("letters, digits, '-', '_', '.' and '@' make a principal".to_owned())
+            Err("must consist of letters, digits, '-', '_', '.' and '@', and must not start with \
+                 '.'"
+            .to_owned())
         }
         _ => Ok(text.to_owned()),
     }
@@ -74,33 +79,34 @@ pub(crate) fn certs(arguments: &CertsArguments) -> Result<(), Failure> {
     print_text(&format!("{}\n", flags.collect::<Vec<_>>().join(" ")))
 }
 
-/// Makes a certificate, and the authority in `dir` unless there is one; returns the files by which `principal` is known.
+/// Issues a certificate for `principal`, after creating the CA if `dir` has no CA yet. Returns the paths of the
+/// files.
 pub(crate) fn issue(
     dir: &Path,
     principal: &str,
     host: &[String],
     days: i64,
 ) -> Result<IdentityFlags, Failure> {
-    fs::create_dir_all(dir).map_err(|error| unwritten(dir, &error))?;
+    fs::create_dir_all(dir).map_err(|error| write_failure(dir, &error))?;
     let authority = match dir.join("ca.pem").exists() {
-        true => found(dir)?,
-        false => founded(dir)?,
+        true => load_authority(dir)?,
+        false => create_authority(dir)?,
     };
-    let unsigned = |error| Failure::from_error("could not make the certificate", &error);
+    let unsigned = |error| Failure::from_error("could not create the certificate", &error);
     let mut names = host.to_vec();
     if principal == MASTERS {
         names.push(MASTER_NAME.to_owned());
     }
-    let mut about = CertificateParams::new(names).map_err(unsigned)?;
-    about.distinguished_name.push(DnType::CommonName, principal);
-    about.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    about.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+    let mut params = CertificateParams::new(names).map_err(unsigned)?;
+    params.distinguished_name.push(DnType::CommonName, principal);
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
     if !host.is_empty() {
-        about.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
+        params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
     }
-    lasts(&mut about, days);
+    set_validity(&mut params, days);
     let key = KeyPair::generate().map_err(unsigned)?;
-    let certificate = about.signed_by(&key, &authority).map_err(unsigned)?;
+    let certificate = params.signed_by(&key, &authority).map_err(unsigned)?;
     let at = |name: &str| dir.join(name);
     let (tls_cert, tls_key) =
         (at(&format!("{principal}.pem")), at(&format!("{principal}-key.pem")));
@@ -114,45 +120,44 @@ pub(crate) fn issue(
     })
 }
 
-fn lasts(about: &mut CertificateParams, days: i64) {
+fn set_validity(params: &mut CertificateParams, days: i64) {
     let now = OffsetDateTime::now_utc();
-    about.not_before = now - BEFORE;
-    about.not_after = now + Duration::days(days);
+    params.not_before = now - BACKDATE;
+    params.not_after = now + Duration::days(days);
 }
 
-/// The authority that was made before.
-fn found(dir: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
+/// Loads the existing CA from `dir`.
+fn load_authority(dir: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
     let read = |name: &str| {
         let path = dir.join(name);
         fs::read_to_string(&path).map_err(|error| {
-            Failure::from_error(format!("could not read {}", path.display()), &error).hint(
-                "the authority's key is where its certificate was made; --dir DIR names the place",
-            )
+            Failure::from_error(format!("could not read {}", path.display()), &error)
+                .hint("set --dir to the directory that contains ca.pem and ca-key.pem")
         })
     };
     let (certificate, key) = (read("ca.pem")?, read("ca-key.pem")?);
     let issuer =
         KeyPair::from_pem(&key).and_then(|key| Issuer::from_ca_cert_pem(&certificate, key));
-    issuer.map_err(|error| Failure::from_error("ca.pem and ca-key.pem are no authority", &error))
+    issuer.map_err(|error| Failure::from_error("invalid ca.pem or ca-key.pem", &error))
 }
 
-fn founded(dir: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
-    let unmade = |error| Failure::from_error("could not make an authority", &error);
+fn create_authority(dir: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
+    let unmade = |error| Failure::from_error("could not create the certificate authority", &error);
     let key = KeyPair::generate().map_err(unmade)?;
-    let mut about = CertificateParams::new(Vec::new()).map_err(unmade)?;
-    // A name of its own: whoever believes another one is told so, and not that a signature is bad.
+    let mut params = CertificateParams::new(Vec::new()).map_err(unmade)?;
+    // With a unique name, a peer that trusts another CA reports an unknown issuer instead of a bad signature.
     let made = OffsetDateTime::now_utc().unix_timestamp();
-    about.distinguished_name.push(DnType::CommonName, format!("Mezzo cluster authority {made}"));
-    about.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    about.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    lasts(&mut about, AUTHORITY_DAYS);
-    let certificate = about.self_signed(&key).map_err(unmade)?;
+    params.distinguished_name.push(DnType::CommonName, format!("Mezzo cluster authority {made}"));
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    set_validity(&mut params, AUTHORITY_DAYS);
+    let certificate = params.self_signed(&key).map_err(unmade)?;
     write(&dir.join("ca-key.pem"), &key.serialize_pem())?;
     write(&dir.join("ca.pem"), &certificate.pem())?;
-    Ok(Issuer::new(about, key))
+    Ok(Issuer::new(params, key))
 }
 
-/// Whole or not at all; keys are for their owner only.
+/// Writes a file atomically. Key files are readable only by their owner.
 fn write(path: &Path, text: &str) -> Result<(), Failure> {
     let is_key = path.to_string_lossy().ends_with("-key.pem");
     let new = path.with_extension("new");
@@ -164,12 +169,12 @@ fn write(path: &Path, text: &str) -> Result<(), Failure> {
         file.sync_all()?;
         fs::rename(&new, path)
     };
-    written().map_err(|error| unwritten(path, &error))
+    written().map_err(|error| write_failure(path, &error))
 }
 
-fn unwritten(path: &Path, error: &std::io::Error) -> Failure {
+fn write_failure(path: &Path, error: &std::io::Error) -> Failure {
     Failure::from_error(format!("could not write {}", path.display()), error)
-        .hint("--dir DIR names another directory")
+        .hint("choose another directory with --dir DIR")
 }
 
 #[cfg(test)]
@@ -177,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn principals_are_names_of_files() {
+    fn principal_must_be_valid_file_name() {
         for good in ["master", "ops@example.org", "a_b-1"] {
             assert_eq!(principal(good).as_deref(), Ok(good));
         }

@@ -1,4 +1,4 @@
-//! `mezzo explain`: why somebody gets offers, or none.
+//! `mezzo explain`: explains offer decisions and task histories.
 
 mod history;
 
@@ -18,17 +18,17 @@ use crate::output::{self, Row};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ExplainCommand {
-    /// Show which agents a framework is offered, and what keeps the others from it.
+    /// Show which agents can be offered to a framework, and why the rest cannot.
     Framework {
         /// Id or name of the framework.
         framework: String,
     },
-    /// Show the same for all frameworks in a role and below it, with the role's quota.
+    /// Explain the offers to all frameworks in a role and its subroles, and show the role's quota.
     Role {
         /// Name of the role, such as eng or eng/web.
         role: String,
     },
-    /// Show who is offered an agent next, and what keeps it from others.
+    /// Show which framework is offered an agent next, and why other frameworks are not.
     Agent {
         /// Host or id of the agent.
         agent: String,
@@ -64,25 +64,25 @@ pub(crate) async fn explain(global: &Global, command: ExplainCommand) -> Result<
     output::print(global.output, &rows(&explanation, about_agent))?;
     if explanation.left_out > 0 {
         eprintln!(
-            "{} more come after these; `mezzo explain framework` tells of one of them",
+            "{} more are not shown; use `mezzo explain framework` for a single framework",
             explanation.left_out
         );
     }
     Ok(())
 }
 
-/// One framework in one role, and the agents that are the same to it.
+/// One framework in one role, and a group of agents with the same verdict.
 #[derive(Debug, PartialEq, Serialize)]
 struct ExplanationRow {
     framework: String,
     role: String,
-    /// So many are served before it; none if it wants no offers.
+    /// Number of frameworks ahead in the allocation order; null if this framework wants no offers.
     before: Option<u64>,
     weight: f64,
     dominant_resource: Option<String>,
-    /// From 0 to 1.
+    /// Dominant share, from 0 to 1.
     dominant_share: f64,
-    /// What the role's quota says, if it has one.
+    /// The role's quota, if set.
     quota: Option<String>,
     agents: u64,
     reason: String,
@@ -140,40 +140,43 @@ fn rows(explanation: &ExplainResponse, about_agent: bool) -> Vec<ExplanationRow>
     rows
 }
 
-/// Why there is no agent to say anything about.
+/// Returns the reason to show for a claim that lists no agents.
 fn nothing(claim: &Claim, explanation: &ExplainResponse, about_agent: bool) -> String {
     match claim.standing() {
-        Standing::Suppressed => "it suppressed offers: none before it calls REVIVE".to_owned(),
-        Standing::Disconnected => "it is not connected".to_owned(),
+        Standing::Suppressed => "the framework suppressed offers; it must call REVIVE".to_owned(),
+        Standing::Disconnected => "the framework is not connected".to_owned(),
         Standing::Waiting if about_agent && explanation.inactive_agents > 0 => {
             "the agent is deactivated, draining or disconnected".to_owned()
         }
-        Standing::Waiting if about_agent => "nothing is free there".to_owned(),
+        Standing::Waiting if about_agent => "nothing is free on this agent".to_owned(),
         Standing::Waiting => match explanation.inactive_agents {
             0 => "nothing is free on any agent".to_owned(),
-            inactive => format!("nothing is free on any agent; {inactive} are not offered at all"),
+            inactive => format!("nothing is free on any agent; {inactive} are inactive"),
         },
     }
 }
 
 fn reason(verdict: &AgentsVerdict) -> String {
     let text = match verdict.obstacle() {
-        Obstacle::None => "to be offered, unless somebody before it takes it",
+        Obstacle::None => "will be offered, unless an earlier framework takes it",
         Obstacle::Gpus => "has GPUs, and the framework lacks the capability GPU_RESOURCES",
         Obstacle::Region => "is in another region, and the framework lacks REGION_AWARE",
-        Obstacle::TooLittle => "what it may have is less than the least that is offered",
+        Obstacle::TooLittle => "the available resources are below the minimum offer size",
         Obstacle::Limit => "the limit of its role is reached",
         Obstacle::Headroom => "kept free for roles whose guarantees are not met",
         Obstacle::Refused => {
-            return format!("refused; the first for {:.1} s more", verdict.refused_for_seconds);
+            return format!(
+                "declined by the framework; will be offered again in {:.1} s",
+                verdict.refused_for_seconds
+            );
         }
-        Obstacle::Constraints => "its offer constraints exclude it",
+        Obstacle::Constraints => "excluded by the framework's offer constraints",
         Obstacle::Kept => "kept for a framework that waits for a large offer",
     };
     text.to_owned()
 }
 
-/// `cpus 3, guaranteed 2, at most 4; …`, of what the quota names.
+/// Formats usage and quota per resource: `cpus 3, guaranteed 2, at most 4; …`.
 fn quota(quota: &ConsumedQuota) -> String {
     let mut parts = BTreeMap::<&String, String>::new();
     for (amounts, word) in [(&quota.guarantees, "guaranteed"), (&quota.limits, "at most")] {
@@ -191,7 +194,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_explanation_is_a_row_for_each_reason() {
+    fn prints_one_row_per_reason() {
         let verdict = |obstacle: Obstacle, agents| AgentsVerdict {
             obstacle: obstacle.into(),
             agents,
@@ -226,9 +229,11 @@ mod tests {
         assert_eq!(
             cells,
             [
-                "F | eng/web | 3 | 12.5% of mem | cpus 3, at most 4 | 4 | refused; the first for 3.2 s more | S1",
+                "F | eng/web | 3 | 12.5% of mem | cpus 3, at most 4 | 4 | declined by the \
+                 framework; will be offered again in 3.2 s | S1",
                 "F | eng/web | 3 | 12.5% of mem | cpus 3, at most 4 | 1 | has GPUs, and the framework lacks the capability GPU_RESOURCES | S1",
-                "F | eng/web | - | nothing | cpus 3, at most 4 | 0 | it suppressed offers: none before it calls REVIVE | -",
+                "F | eng/web | - | nothing | cpus 3, at most 4 | 0 | the framework suppressed \
+                 offers; it must call REVIVE | -",
             ]
         );
     }

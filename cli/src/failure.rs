@@ -1,4 +1,4 @@
-//! What is said on stderr when a command fails.
+//! Error messages, warnings and notes on stderr.
 
 use std::error::Error;
 use std::fmt::Write as _;
@@ -9,13 +9,13 @@ use mezzo_sdk::{ConnectError, OperatorError, ServerKind};
 
 use crate::terminal;
 
-/// Exit code of a failure without one of its own.
+/// Default exit code of a failed command.
 const FAILED: u8 = 1;
 
-/// Exit code of a program whose reader went away, as a shell reports SIGPIPE.
+/// Exit code after a broken pipe; shells report SIGPIPE with the same code.
 pub(crate) const BROKEN_PIPE: u8 = 141;
 
-/// A failed command: a sentence, what is behind it, and what to do.
+/// Error of a command: a message, its causes, and a hint.
 #[derive(Debug)]
 pub(crate) struct Failure {
     sentence: String,
@@ -43,7 +43,7 @@ impl Failure {
         failure
     }
 
-    /// The error is the sentence, its sources say why.
+    /// Uses the error as the message and its sources as the causes.
     pub(crate) fn of(error: &dyn Error) -> Self {
         let mut failure = Failure::new(error.to_string());
         if let Some(source) = error.source() {
@@ -71,18 +71,18 @@ impl Failure {
         self
     }
 
-    /// It passes when this program, with the same arguments, starts again.
+    /// Requests a restart of this program with the same arguments, which resolves the failure.
     pub(crate) fn and_start_again(mut self) -> Self {
         self.starts_again = true;
         self
     }
 
-    /// Whether the program should start again.
+    /// Returns whether the program should restart.
     pub(crate) fn starts_again(&self) -> bool {
         self.starts_again
     }
 
-    /// The output's reader has gone: nothing is said, and nobody would read it.
+    /// Returns a silent failure for a closed output pipe.
     pub(crate) fn broken_pipe() -> Self {
         Failure { code: BROKEN_PIPE, ..Failure::new("") }
     }
@@ -96,7 +96,7 @@ impl Failure {
         ExitCode::from(self.code)
     }
 
-    /// The exit code that goes with it.
+    /// Returns the exit code.
     pub(crate) fn code(&self) -> u8 {
         self.code
     }
@@ -121,7 +121,7 @@ impl std::fmt::Display for Failure {
     }
 }
 
-/// Prints a line of decoration on stderr.
+/// Prints an informational line on stderr.
 pub(crate) fn note(text: &str) {
     let _ = writeln!(std::io::stderr(), "{}", terminal::lines(text));
 }
@@ -132,7 +132,7 @@ pub(crate) fn warn(text: &str) {
     let _ = writeln!(std::io::stderr(), "{mark}warning:{reset} {}", terminal::lines(text));
 }
 
-/// Colour is for terminals whose owner did not set `NO_COLOR` (no-color.org).
+/// Returns whether to use colour: stderr is a terminal and `NO_COLOR` is not set (no-color.org).
 fn colored() -> bool {
     let refused = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
     !refused && std::io::stderr().is_terminal()
@@ -150,7 +150,10 @@ impl From<ConnectError> for Failure {
                 | ConnectError::Protocol { server: ServerKind::Master, .. }
         );
         if names_master {
-            failure.hint("--master HOST:PORT[,HOST:PORT...], zk://..., srv://... or file:///..., or MEZZO_MASTER, names other masters")
+            failure.hint(
+                "--master HOST:PORT[,HOST:PORT...] or MEZZO_MASTER selects other masters; \
+                 zk://..., srv://... and file:///... also work",
+            )
         } else {
             failure
         }
@@ -198,13 +201,13 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_left_is_no_error_to_talk_about() {
+    fn broken_pipe_is_silent() {
         let failure = Failure::from(std::io::Error::from(std::io::ErrorKind::BrokenPipe));
         assert_eq!((failure.code, failure.sentence.as_str()), (BROKEN_PIPE, ""));
     }
 
     #[test]
-    fn a_bad_master_address_names_the_ways_to_give_a_good_one() {
+    fn invalid_master_address_gets_hint() {
         let error = ConnectError::Address {
             server: ServerKind::Master,
             address: "::".to_owned(),

@@ -80,7 +80,7 @@ pub(crate) async fn cp(global: &Global, arguments: &CpArguments) -> Result<(), F
     let failed = |error: std::io::Error| {
         Failure::from_error(format!("could not write {}", to.display()), &error)
     };
-    let draft = draft_of(&to).map_err(failed)?;
+    let draft = temporary_beside(&to).map_err(failed)?;
     let file = File::from_std(draft.as_file().try_clone().map_err(failed)?);
     let bytes = copy(&agent, request(&task, path), file).await?;
     draft.persist(&to).map_err(|error| failed(error.error))?;
@@ -98,8 +98,8 @@ async fn open(
     Ok((master.agent(&agent).await?, task))
 }
 
-/// Opens the task of `TASK:PATH`. Both may have colons: the part is meant that is the whole id or name of a task, or else the beginning
-/// of an id.
+/// Opens the task of `TASK:PATH`. Both parts may contain colons, so a split that gives a task's full id or name
+/// is preferred to a split that gives an id prefix.
 async fn open_file<'a>(
     global: &Global,
     from: &'a str,
@@ -123,7 +123,7 @@ async fn open_file<'a>(
     }))
 }
 
-/// All ways to read `TASK:PATH`.
+/// Returns every possible split of `TASK:PATH`.
 fn parts(from: &str) -> impl Iterator<Item = (&str, &str)> {
     let parts = from.match_indices(':').map(|(at, _)| (&from[..at], &from[at + 1..]));
     parts.filter(|(task, path)| !task.is_empty() && !path.is_empty())
@@ -136,9 +136,9 @@ fn destination(to: &Path, path: &str) -> PathBuf {
     }
 }
 
-/// Creates a file beside `to`, which takes its place once it is complete. Other users may write to the directory, as to `/tmp`, so its
-/// name cannot be guessed and a file that is there is not taken.
-fn draft_of(to: &Path) -> std::io::Result<NamedTempFile> {
+/// Creates a temporary file next to `to`, to be renamed once complete. Other users may have write access to the
+/// directory (as with `/tmp`), so the name is random and an existing file is never reused.
+fn temporary_beside(to: &Path) -> std::io::Result<NamedTempFile> {
     let directory = to.parent().filter(|parent| !parent.as_os_str().is_empty());
     tempfile::Builder::new()
         .prefix(".mezzo-cp-")
@@ -146,7 +146,7 @@ fn draft_of(to: &Path) -> std::io::Result<NamedTempFile> {
         .tempfile_in(directory.unwrap_or(Path::new(".")))
 }
 
-/// As Mesos names places in sandboxes; a command task is its own executor.
+/// Returns the Mesos virtual path of a sandbox file. A command task is its own executor.
 fn virtual_path(task: &Task, path: &str) -> String {
     let (framework, id) = (&task.framework_id.value, &task.task_id.value);
     format!("/frameworks/{framework}/executors/{id}/runs/latest/{}", path.trim_start_matches("./"))
@@ -163,7 +163,7 @@ fn request(task: &Task, path: &str) -> FileRequest {
     }
 }
 
-/// The number of bytes copied.
+/// Copies a sandbox file to `sink` and returns the number of bytes.
 async fn copy(
     agent: &Agent,
     request: FileRequest,
@@ -173,7 +173,7 @@ async fn copy(
     let mut bytes = 0;
     while let Some(chunk) = reader.next().await? {
         if chunk.offset != bytes {
-            return Err(Failure::new("the file was cut short while it was copied; try again"));
+            return Err(Failure::new("the file was truncated during the copy; try again"));
         }
         sink.write_all(&chunk.data).await?;
         bytes += chunk.data.len() as u64;
@@ -186,7 +186,7 @@ async fn copy(
 struct FileRow {
     name: String,
     size_bytes: u64,
-    /// As `ls -l` shows it.
+    /// File mode in the format of `ls -l`.
     mode: String,
     user: String,
     group: String,
@@ -227,7 +227,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_task_and_a_file_are_told_apart() {
+    fn splits_task_and_path() {
         let all = |from| Vec::from_iter(parts(from));
         assert_eq!(all("web:stdout"), [("web", "stdout")]);
         assert_eq!(all("w:gc-12:00.log"), [("w", "gc-12:00.log"), ("w:gc-12", "00.log")]);
@@ -237,12 +237,13 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_does_not_follow_links_that_others_laid() {
+    fn copy_does_not_follow_symlink_at_destination() {
         let directory = tempfile::tempdir().expect("a directory");
         let (to, secret) = (directory.path().join("core.1"), directory.path().join("secret"));
         std::fs::write(&secret, "secret").expect("written");
         std::os::unix::fs::symlink(&secret, &to).expect("linked");
-        let drafts = [draft_of(&to).expect("created"), draft_of(&to).expect("created")];
+        let drafts =
+            [temporary_beside(&to).expect("created"), temporary_beside(&to).expect("created")];
         assert_ne!(drafts[0].path(), drafts[1].path());
         let [draft, _] = drafts;
         std::fs::write(draft.path(), "copy").expect("written");
@@ -252,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_keeps_its_name_unless_it_gets_another() {
+    fn copy_into_directory_keeps_file_name() {
         let directory = std::env::temp_dir();
         assert_eq!(destination(&directory, "logs/a.log"), directory.join("a.log"));
         assert_eq!(destination(Path::new("new.log"), "logs/a.log"), Path::new("new.log"));

@@ -1,4 +1,4 @@
-//! Finding tasks, agents and frameworks by what people call them: an id or a part of it, a name, a host.
+//! Looks up tasks, agents and frameworks by id, partial id, name or host.
 
 use mezzo_sdk::v1::master::response::{GetFrameworks, GetTasks, get_agents, get_frameworks};
 use mezzo_sdk::v1::{self, Task};
@@ -7,13 +7,13 @@ use tokio::task::JoinSet;
 
 use crate::failure::Failure;
 
-/// Agents that are asked at a time for a task that the master has forgotten.
+/// Number of agents queried concurrently for a task that the master has forgotten.
 const ASKED_AT_A_TIME: usize = 32;
-/// The most agents that are asked.
+/// Maximum cluster size, in agents, for that query.
 const ASKED: usize = 2000;
 
-/// Returns the task that is meant by `wanted`: its id, its name, or the beginning of its id. Active tasks come before those that have
-/// ended, and among those the newest. Ids are unique within a framework only, so two active tasks may share one.
+/// Finds a task by id, name or id prefix. Prefers an active task, then the most recently ended task. Ids are
+/// unique only within a framework, so two active tasks may have the same id.
 pub(crate) fn task<'t>(
     tasks: &'t GetTasks,
     wanted: &str,
@@ -40,7 +40,8 @@ pub(crate) fn task<'t>(
             several => return Err(ambiguous(wanted, several)),
         }
         let ended = ended.iter().filter(way).copied();
-        if let Some(task) = ended.max_by(|a, b| last_news(a).total_cmp(&last_news(b))) {
+        if let Some(task) = ended.max_by(|a, b| last_status_time(a).total_cmp(&last_status_time(b)))
+        {
             return Ok(task);
         }
     }
@@ -52,7 +53,7 @@ pub(crate) fn task<'t>(
 /// Returns whether `id` begins with `part`. `web.1` is not the beginning of `web.10`, which is another task.
 fn begins(id: &str, part: &str) -> bool {
     let Some(rest) = id.strip_prefix(part).filter(|_| !part.is_empty()) else { return false };
-    // The word that is cut in two. A number may have letters before it, as in `S10`.
+    // Examine the word in which the prefix ends. Letters may precede a number, as in `S10`.
     let is_end = |c: char| !c.is_ascii_alphanumeric();
     let before = part.rsplit(is_end).next().unwrap_or_default();
     let before = before.trim_start_matches(|c: char| c.is_ascii_alphabetic());
@@ -86,8 +87,8 @@ fn ambiguous(wanted: &str, several: &[&Task]) -> Failure {
     }
 }
 
-/// When the newest status was made, in seconds since 1970.
-pub(crate) fn last_news(task: &Task) -> f64 {
+/// Returns the time of the newest status, in seconds since 1970.
+pub(crate) fn last_status_time(task: &Task) -> f64 {
     task.statuses.iter().filter_map(|status| status.timestamp).fold(0.0, f64::max)
 }
 
@@ -106,8 +107,8 @@ pub(crate) async fn sandbox(
     }
 }
 
-/// Returns the task as [`task`] does. Agents remember ended tasks that the master forgot when another one took the lead; then the
-/// agent comes with it.
+/// Finds a task as [`task`] does, but falls back to the agents, which remember ended tasks that the master
+/// forgot in a failover. In that case the agent is returned too.
 pub(crate) async fn remembered(
     master: &Master,
     wanted: &str,
@@ -124,7 +125,8 @@ pub(crate) async fn remembered(
     }
 }
 
-/// Asks the agents for a task that the master does not know. In a large cluster that would take too long.
+/// Asks the agents for a task that the master does not know. Skips large clusters, where that would take too
+/// long.
 async fn forgotten(
     master: &Master,
     wanted: &str,
@@ -151,7 +153,9 @@ async fn forgotten(
         }
         let Some(answer) = asked.join_next().await else { return found };
         if let Ok(Some(answer)) = answer
-            && found.as_ref().is_none_or(|(task, _)| last_news(task) < last_news(&answer.0))
+            && found
+                .as_ref()
+                .is_none_or(|(task, _)| last_status_time(task) < last_status_time(&answer.0))
         {
             found = Some(answer);
         }
@@ -170,25 +174,26 @@ pub(crate) async fn agent(
             "the agent {} of the task is not connected to the master",
             agent_id.value
         ))
-        .hint("the task's files are on that agent's machine; `mezzo agents` lists those connected")
+        .hint("the task's files are on that agent's machine; `mezzo agents` shows its state")
     })
 }
 
-/// Returns the id of the agent that is meant: by its id, its host, or the beginning or the end of its id. A host may have had other
-/// agents before: those that are registered come first.
+/// Finds an agent by id, host, id prefix or id suffix. A host may have had other agents before, so registered
+/// agents take precedence.
 pub(crate) async fn agent_id(master: &Master, wanted: &str) -> Result<v1::AgentId, Failure> {
     let (registered, away) = agents(master).await?;
     Ok(v1::AgentId { value: choose_from("agent", wanted, &[registered, away])? })
 }
 
-/// The same, for an order that cannot be taken back: all agents that a host had count, so that the wrong one is not chosen.
+/// Like [`agent_id`], for irreversible commands: registered agents take no precedence, so a host with several
+/// agents is rejected as ambiguous.
 pub(crate) async fn only_agent_id(master: &Master, wanted: &str) -> Result<v1::AgentId, Failure> {
     let (mut all, away) = agents(master).await?;
     all.extend(away);
     Ok(v1::AgentId { value: choose_from("agent", wanted, &[all])? })
 }
 
-/// Returns the agents that are registered, and those that are away but not gone.
+/// Returns the registered agents, and the recovered or unreachable agents.
 async fn agents(master: &Master) -> Result<(Vec<Named>, Vec<Named>), Failure> {
     let all = master.agents().await?;
     let named = |info: &v1::AgentInfo| {
@@ -201,12 +206,12 @@ async fn agents(master: &Master) -> Result<(Vec<Named>, Vec<Named>), Failure> {
     Ok((registered.filter_map(named).collect(), away.filter_map(named).collect()))
 }
 
-/// Returns the id of the framework that is meant: by its id, its name, or the beginning or the end of its id.
+/// Finds a framework by id, name, id prefix or id suffix.
 pub(crate) async fn framework_id(master: &Master, wanted: &str) -> Result<String, Failure> {
     framework_among(&master.frameworks().await?, wanted)
 }
 
-/// Returns the id of the framework that `--framework` means, if it was given.
+/// Resolves `--framework` to a framework id, if the flag was given.
 pub(crate) async fn given_framework(
     master: &Master,
     wanted: Option<&str>,
@@ -217,7 +222,7 @@ pub(crate) async fn given_framework(
     }
 }
 
-/// Returns what [`framework_id`] does, from frameworks that the master has listed already.
+/// Like [`framework_id`], for a list that was already fetched.
 pub(crate) fn framework_among(all: &GetFrameworks, wanted: &str) -> Result<String, Failure> {
     let named = |frameworks: &[get_frameworks::Framework]| {
         let infos = frameworks.iter().map(|framework| &framework.framework_info);
@@ -234,7 +239,7 @@ struct Named {
     names: Vec<String>,
 }
 
-/// Returns the id of the one item that is meant in the first group that has such an item.
+/// Returns the id of the matching item from the first group that has a match.
 fn choose_from(what: &str, wanted: &str, groups: &[Vec<Named>]) -> Result<String, Failure> {
     for group in groups {
         if let Some(id) = choose(what, wanted, group)? {
@@ -245,11 +250,11 @@ fn choose_from(what: &str, wanted: &str, groups: &[Vec<Named>]) -> Result<String
         .hint(format!("`mezzo {what}s` lists them")))
 }
 
-/// Returns the id of the one item that is meant, if there is one.
+/// Returns the id of the matching item, if any. Fails if several items match.
 fn choose(what: &str, wanted: &str, items: &[Named]) -> Result<Option<String>, Failure> {
     let is_id = |item: &&Named| item.id == wanted;
     let is_name = |item: &&Named| item.names.iter().any(|name| name == wanted);
-    // All ids of a cluster begin alike.
+    // All ids of a cluster share a prefix, so accept the suffix too.
     let is_part = |item: &&Named| {
         !wanted.is_empty()
             && (begins(&item.id, wanted) || item.id.rsplit('-').next() == Some(wanted))
@@ -318,15 +323,15 @@ mod tests {
     }
 
     #[test]
-    fn active_before_completed_and_newest_among_those() {
+    fn prefers_active_task_then_newest_completed() {
         check("web", None, Ok("f1"));
         check("web", Some("f0"), Ok("f0"));
         check("old", None, Ok("f2"));
     }
 
-    /// An order for one that is gone must not reach another one.
+    /// A command for a removed agent or task must not hit another agent or task.
     #[test]
-    fn a_number_is_not_the_beginning_of_a_larger_one() {
+    fn prefix_does_not_split_number() {
         let named = |id: &str| Named { id: id.to_owned(), names: Vec::new() };
         let agents = ["c1-S10", "c1-S11", "c1-S2"].map(named);
         let chosen = |wanted| choose("agent", wanted, &agents).ok().flatten();
@@ -340,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn twins_and_strangers_are_told() {
+    fn reports_ambiguous_and_unknown_tasks() {
         check("twin", None, Err("twin (framework f1), twin (framework f2)"));
         check("twin", Some("f2"), Ok("f2"));
         check("nobody", None, Err("knows no task"));

@@ -12,15 +12,15 @@ use tokio::time::{Instant, sleep};
 
 use crate::failure::warn;
 
-/// Between attempts to reach an agent that is away, for instance because it restarts.
+/// Pause between attempts to reach an unavailable agent, for example during its restart.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// How long an agent that is away is waited for once the task is over, and while it is not known to be.
+/// Time to wait for an unavailable agent after the task has ended. `PATIENCE` applies before that.
 const PATIENCE_AFTER_END: Duration = Duration::from_secs(10);
 const PATIENCE: Duration = Duration::from_secs(600);
-/// An agent that has just registered may not accept the first token yet. Each attempt has a new one.
+/// Maximum number of tokens to try. An agent that has just registered may reject the first token.
 const TOKENS_MAX: u32 = 10;
-/// A restart of the agent is not worth a word.
+/// Delay before warning about an unavailable agent, so that a restart causes no warning.
 const SILENCE: Duration = Duration::from_secs(10);
 
 /// This process's stdout, to be written without blocking a thread of the runtime.
@@ -28,7 +28,7 @@ pub(crate) fn stdout() -> std::io::Result<File> {
     Ok(File::from_std(std::io::stdout().as_fd().try_clone_to_owned()?.into()))
 }
 
-/// This process's stderr, likewise.
+/// Like [`stdout`], for stderr.
 pub(crate) fn stderr() -> std::io::Result<File> {
     Ok(File::from_std(std::io::stderr().as_fd().try_clone_to_owned()?.into()))
 }
@@ -36,32 +36,32 @@ pub(crate) fn stderr() -> std::io::Result<File> {
 /// Why a copy is incomplete.
 #[derive(Debug)]
 pub(crate) enum Interrupted {
-    /// The reader of the copy has gone.
+    /// The output pipe was closed.
     ReaderGone,
     /// The copy could not be written.
     Write(std::io::Error),
-    /// The agent refuses, or is away for too long.
+    /// The agent refused the request or was unavailable for too long.
     Read(String),
 }
 
 /// A file to copy and the agent to copy it from.
 #[derive(Debug, Clone)]
 pub(crate) struct Source {
-    /// Asked for a new token at each connection to the agent.
+    /// Issues a new token for each connection to the agent.
     pub(crate) master: Master,
     pub(crate) agent: get_agents::Agent,
     pub(crate) request: FileRequest,
 }
 
-/// Copies until the task has ended and the file with it. `over` says when the task is over. A file
-/// that does not exist is an empty one.
+/// Copies a file until the task has ended and all data is read. `over` becomes true when the task ends. A
+/// missing file counts as empty.
 pub(crate) async fn copy(
     source: Source,
     mut sink: impl AsyncWrite + Unpin,
     over: watch::Receiver<bool>,
 ) -> Result<(), Interrupted> {
     let mut request = source.request;
-    // Where the next byte is, once it is known.
+    // Offset of the next byte, once known.
     let mut expected = u64::try_from(request.offset).ok().filter(|offset| *offset > 0);
     let mut away = Away::default();
     loop {
@@ -77,7 +77,7 @@ pub(crate) async fn copy(
             }
         };
         away.refused = if problem.is_unauthenticated() { away.refused + 1 } else { 0 };
-        // The master does not find an agent that returns until it has registered.
+        // The master reports a restarting agent as not found until the agent has registered again.
         let may_pass =
             problem.is_lost() || problem.is_not_found() || (1..TOKENS_MAX).contains(&away.refused);
         let patience = if *over.borrow() { PATIENCE_AFTER_END } else { PATIENCE };
@@ -87,18 +87,18 @@ pub(crate) async fn copy(
         }
         if away_for >= SILENCE && !std::mem::replace(&mut away.is_told, true) {
             let minutes = PATIENCE.as_secs() / 60;
-            warn(&format!("{problem}; it is tried again for {minutes} minutes"));
+            warn(&format!("{problem}; retrying for {minutes} minutes"));
         }
         sleep(RETRY_PAUSE).await;
     }
 }
 
-/// An agent that does not answer.
+/// Retry state while the agent is unavailable.
 #[derive(Default)]
 struct Away {
     since: Option<Instant>,
     is_told: bool,
-    /// Tokens that it refused, one after the other.
+    /// Number of consecutive tokens that the agent rejected.
     refused: u32,
 }
 
@@ -107,7 +107,7 @@ enum Stop {
     Interrupted(Interrupted),
 }
 
-/// Copies from `request.offset` on, and keeps it at what has been written.
+/// Copies from `request.offset` on, and advances that offset as data is written.
 async fn read(
     agent: &Agent,
     request: &mut FileRequest,
@@ -129,14 +129,14 @@ async fn read(
     Ok(())
 }
 
-/// What happened between the end of one chunk and the next, if not nothing.
+/// Returns a warning if a chunk does not start where the previous chunk ended.
 fn jump(expected: u64, offset: u64) -> Option<String> {
     match offset.checked_sub(expected) {
         Some(0) => None,
         Some(lost) => {
             Some(format!("{lost} bytes are missing: they were rotated away, or never written"))
         }
-        None => Some("the file was cut short; it is read anew".to_owned()),
+        None => Some("the file was truncated; reading it again".to_owned()),
     }
 }
 
@@ -156,9 +156,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn jumps_are_told_with_what_was_lost() {
+    fn reports_gaps_and_truncation() {
         assert_eq!(jump(5, 5), None);
         assert!(jump(5, 12).expect("a jump").contains("7 bytes"));
-        assert!(jump(5, 0).expect("a jump").contains("cut short"));
+        assert!(jump(5, 0).expect("a jump").contains("truncated"));
     }
 }

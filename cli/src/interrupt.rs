@@ -1,4 +1,4 @@
-//! Ctrl-C and its relatives.
+//! Handling of SIGINT, SIGTERM and SIGHUP.
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -13,7 +13,7 @@ pub(crate) struct Interrupts {
 }
 
 impl Interrupts {
-    /// From here on the signals no longer end the process by themselves.
+    /// Installs the handlers. The signals then no longer terminate the process.
     pub(crate) fn listen() -> Result<Self, Failure> {
         let install = |kind| {
             signal(kind).map_err(|error| Failure::from_error("could not handle signals", &error))
@@ -25,7 +25,7 @@ impl Interrupts {
         })
     }
 
-    /// Waits for the next one and returns its number. Cancel-safe.
+    /// Waits for the next signal and returns its number. Cancel-safe.
     pub(crate) async fn next(&mut self) -> u8 {
         tokio::select! {
             _ = self.interrupt.recv() => 2,

@@ -20,7 +20,7 @@ pub(crate) struct KillArguments {
     #[arg(long, value_name = "ID")]
     framework: Option<String>,
 
-    /// Time between SIGTERM and SIGKILL; otherwise as the task or its agent has it.
+    /// Time between SIGTERM and SIGKILL [default: the task's or the agent's setting]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     grace: Option<Duration>,
 }
@@ -30,7 +30,7 @@ pub(crate) async fn kill(global: &Global, arguments: KillArguments) -> Result<()
     let framework = find::given_framework(&master, arguments.framework.as_deref()).await?;
     let framework_id = framework.clone().map(|value| FrameworkId { value });
     let task_id = TaskId { value: arguments.task.clone() };
-    // Most callers give the whole id, and some may not list tasks.
+    // Try the argument as a full id first: that is the usual case, and needs no permission to list tasks.
     match master.kill_task(task_id, framework_id, arguments.grace).await {
         Err(OperatorError::Refused { code: 404, .. }) => {}
         answer => return told(&arguments.task, answer?),

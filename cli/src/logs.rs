@@ -9,11 +9,11 @@ use crate::arguments::Global;
 use crate::failure::{Failure, note};
 use crate::find;
 use crate::follow::{self, Interrupted, Source};
-use crate::run::complaint;
+use crate::run::failure_message;
 
-/// Bytes that are read for each line that is asked for; more if lines are longer.
+/// Initial estimate of a line's length in bytes, for `--tail`.
 const LINE_BYTES: i64 = 128;
-/// The most that is read to find the beginning of the last lines.
+/// Maximum number of bytes to read for `--tail`.
 const TAIL_BYTES_MAX: i64 = 64 << 20;
 
 #[derive(Debug, clap::Args)]
@@ -21,15 +21,15 @@ pub(crate) struct LogsArguments {
     /// Id or name of the task, or the beginning of its id.
     task: String,
 
-    /// Go on with what the task writes, until it ends.
+    /// Keep printing new output until the task ends.
     #[arg(short, long)]
     follow: bool,
 
-    /// Print only what the task wrote to stdout.
+    /// Print only the task's stdout.
     #[arg(long)]
     stdout: bool,
 
-    /// Print only what the task wrote to stderr, to stdout.
+    /// Print only the task's stderr (on stdout).
     #[arg(long, conflicts_with = "stdout")]
     stderr: bool,
 
@@ -37,7 +37,7 @@ pub(crate) struct LogsArguments {
     #[arg(long, value_name = "PATH", conflicts_with_all = ["stdout", "stderr"])]
     file: Option<String>,
 
-    /// Print the last lines only.
+    /// Number of lines to print from the end.
     #[arg(long, value_name = "LINES", value_parser = clap::value_parser!(u32).range(1..))]
     tail: Option<u32>,
 
@@ -47,7 +47,7 @@ pub(crate) struct LogsArguments {
 }
 
 impl LogsArguments {
-    /// The files to print, and whether to stderr.
+    /// Returns the files to print, each with a flag that is true if it goes to stderr.
     fn files(&self) -> Vec<(&str, bool)> {
         match &self.file {
             Some(path) => vec![(path, false)],
@@ -64,29 +64,29 @@ pub(crate) async fn logs(global: &Global, arguments: &LogsArguments) -> Result<(
     let framework = arguments.framework.as_deref();
     let (task, agent) = find::sandbox(&master, &arguments.task, framework).await?;
     let ending = task.statuses.last().filter(|status| is_terminal(status.state()));
-    let complaint = ending.and_then(|status| complaint(&task.task_id.value, status));
+    let failure_message = ending.and_then(|status| failure_message(&task.task_id.value, status));
     let printed = print(arguments, &master, &agent, &task).await;
     let has_run = task.statuses.iter().any(|status| status.state() == TaskState::TaskRunning);
-    match (printed, complaint) {
-        // There is nothing to print, and this is why.
-        (Err(_), Some(complaint)) if !has_run => Err(Failure::new(complaint)),
-        (Ok(()), Some(complaint)) => {
-            note(&complaint);
+    match (printed, failure_message) {
+        // The task never ran, so report its failure instead of the missing file.
+        (Err(_), Some(failure_message)) if !has_run => Err(Failure::new(failure_message)),
+        (Ok(()), Some(failure_message)) => {
+            note(&failure_message);
             Ok(())
         }
         (printed, _) => printed,
     }
 }
 
-/// Prints the files that were asked for, side by side.
+/// Prints the requested files concurrently.
 async fn print(
     arguments: &LogsArguments,
     master: &Master,
     agent: &get_agents::Agent,
     task: &Task,
 ) -> Result<(), Failure> {
-    // All files are looked up before the first one is printed: from then on, an agent that restarts
-    // is waited for.
+    // Look up all files before printing: the lookup fails fast, whereas copying waits for an agent that
+    // restarts.
     let connected = master.agent(agent).await?;
     let mut copies = Vec::new();
     for (path, to_stderr) in arguments.files() {
@@ -120,7 +120,7 @@ async fn request(
     Ok(request)
 }
 
-/// Copies a file to stdout or stderr; while it is followed, until the task ends.
+/// Copies a file to stdout or stderr. With `--follow`, continues until the task ends.
 async fn copy(source: Source, to_stderr: bool, has_ended: bool) -> Result<(), Failure> {
     let FileRequest { task_id, path, follow, .. } = source.request.clone();
     let (_over, is_over) = watch::channel(!follow || has_ended);
@@ -153,7 +153,7 @@ async fn offset_of_last(
         let offset = i64::try_from(offset.unwrap_or_default()).unwrap_or(i64::MAX);
         match beginning_of_last(&end, lines) {
             Some(at) => return Ok(offset.saturating_add(at as i64)),
-            // All of it is there, or enough.
+            // The whole file was read, or the limit is reached.
             None if (end.len() as i64) < length || length == TAIL_BYTES_MAX => return Ok(offset),
             None => length = length.saturating_mul(8).min(TAIL_BYTES_MAX),
         }

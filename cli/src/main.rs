@@ -1,28 +1,30 @@
-//! `mezzo`: all that an operator or a user types.
+//! The `mezzo` binary: daemons and command-line tools.
 //!
-//! | module | what it does |
+//! | module | purpose |
 //! |---|---|
-//! | `arguments` | the command line as types |
+//! | `arguments` | definition of the command line |
 //! | `daemon` | `mezzo master`, `mezzo agent`, `mezzo dev` |
-//! | `run` | `mezzo run`, a framework |
+//! | `run` | `mezzo run`, a small framework |
 //! | `list` | `mezzo ps`, `mezzo agents`, `mezzo frameworks` |
-//! | `masters` | the masters themselves: who there is, who leaves, who leads |
-//! | `log` | a stopped master's replicated log: looked at, checked, copied |
-//! | `logs`, `files`, `kill`, `find` | one task: its output, its files, its end, where it is |
+//! | `masters` | listing and removing masters, leadership transfer |
+//! | `log` | inspection, backup and restore of the replicated log |
+//! | `logs`, `files`, `kill` | reading a task's output and files, killing a task |
+//! | `find` | lookup of tasks, agents and frameworks |
 //! | `usage` | `mezzo stats`, `mezzo top` |
-//! | `gone` | an agent that never comes back |
-//! | `explain` | why somebody gets offers, or none; what happened to a task |
+//! | `gone` | `mezzo mark-agent-gone` |
+//! | `explain` | offer decisions and task histories |
 //! | `waiting` | tasks that wait for an offer, and why |
-//! | `orders` | what operators decide: drain, maintenance, quotas, weights |
-//! | `can_i` | what the access control lists say |
+//! | `admin` | drains, maintenance, quotas, weights |
+//! | `can_i` | queries of the access control lists |
 //! | `certs`, `secret` | certificates, and hashes of secrets |
 //! | `output` | tables and JSON on stdout |
-//! | `terminal` | makes text of others harmless for terminals |
-//! | `failure` | what goes to stderr when something fails, and the exit code |
+//! | `terminal` | escaping of untrusted text |
+//! | `failure` | error messages and exit codes |
 //!
-//! What a program may want to read goes to stdout, everything else to stderr. Exit codes: 0 done,
-//! 1 failed, 2 wrong usage; `mezzo run` ends with the code of its task.
+//! Results go to stdout, diagnostics to stderr. Exit codes: 0 for success, 1 for failure, 2 for a usage error.
+//! `mezzo run` exits with the code of its task.
 
+mod admin;
 mod arguments;
 mod can_i;
 mod certs;
@@ -40,7 +42,6 @@ mod list;
 mod log;
 mod logs;
 mod masters;
-mod orders;
 mod output;
 mod quantity;
 mod run;
@@ -58,19 +59,19 @@ use clap::Parser;
 use crate::arguments::{Arguments, Command};
 use crate::failure::Failure;
 
-/// Daemons live for months and allocate from all threads: glibc's heap would grow with what was, not with what is. RocksDB
-/// uses it, too.
+/// Daemons run for months and allocate from many threads; glibc's heap would fragment and stay at its peak
+/// size. RocksDB uses this allocator too.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     // Prints help, version and usage errors itself, with the exit codes 0, 0 and 2.
-    let arguments = Arguments::parse();
+    let arguments = Arguments::try_parse().unwrap_or_else(|error| arguments::add_tip(error).exit());
     if let Err(problem) = mezzo_fault_points::arm() {
         return Failure::new(problem).report();
     }
-    daemon::be_killed_last(&arguments.command);
-    // Before there are threads, which would keep what they have.
+    daemon::lower_oom_score(&arguments.command);
+    // This must precede the first thread, because existing threads would keep their privileges.
     if let Err(failure) = daemon::give_up_privileges(&arguments.command) {
         return failure.report();
     }
@@ -81,7 +82,7 @@ fn main() -> ExitCode {
         }
     };
     let outcome = runtime.block_on(dispatch(arguments));
-    // Whatever still waits, such as a write to a terminal that is stopped, is not waited for.
+    // Do not wait for blocked work, such as a write to a stopped terminal.
     runtime.shutdown_background();
     let code = match outcome {
         Ok(code) => code,
@@ -95,18 +96,18 @@ fn main() -> ExitCode {
     };
     // Nothing is left to be done if stdout is closed.
     let _ = std::io::stdout().flush();
-    // A daemon's store may have threads of RocksDB at work, from under which an ordinary exit would
-    // take the library's statics: the process would abort. What was promised is on the disk.
+    // RocksDB threads may still be running. A normal exit would destroy the statics they use, and the process
+    // would abort. All acknowledged writes are already on disk.
     mezzo_agent_sys::exit_at_once(code)
 }
 
-/// Becomes this program anew, in the same process, with the same arguments. Comes back only if that fails.
+/// Re-executes this program with the same arguments. Returns only on failure.
 fn start_again() -> Failure {
     let error = match std::env::current_exe() {
         Ok(program) => std::process::Command::new(program).args(std::env::args_os().skip(1)).exec(),
         Err(error) => error,
     };
-    Failure::from_error("could not start again", &error)
+    Failure::from_error("could not restart", &error)
 }
 
 async fn dispatch(arguments: Arguments) -> Result<u8, Failure> {
@@ -121,13 +122,13 @@ async fn dispatch(arguments: Arguments) -> Result<u8, Failure> {
         Command::Masters => masters::list(&global).await,
         Command::Log(command) => log::run(&global, command).await,
         Command::MarkAgentGone { agent } => gone::mark(&global, &agent).await,
-        Command::Drain(arguments) => orders::drain(&global, arguments).await,
-        Command::Deactivate { agent } => orders::deactivate(&global, &agent).await,
-        Command::Reactivate { agent } => orders::reactivate(&global, &agent).await,
-        Command::Maintenance(command) => orders::maintenance(&global, command).await,
+        Command::Drain(arguments) => admin::drain(&global, arguments).await,
+        Command::Deactivate { agent } => admin::deactivate(&global, &agent).await,
+        Command::Reactivate { agent } => admin::reactivate(&global, &agent).await,
+        Command::Maintenance(command) => admin::maintenance(&global, command).await,
         Command::Explain(command) => explain::explain(&global, command).await,
-        Command::Quota(command) => orders::quota(&global, command).await,
-        Command::Weights(command) => orders::weights(&global, command).await,
+        Command::Quota(command) => admin::quota(&global, command).await,
+        Command::Weights(command) => admin::weights(&global, command).await,
         Command::Frameworks(arguments) => list::frameworks(&global, &arguments).await,
         Command::Logs(arguments) => logs::logs(&global, &arguments).await,
         Command::Fs(arguments) => files::fs(&global, &arguments).await,

@@ -5,7 +5,7 @@ use mezzo_sdk::v1::master::MasterStatus;
 use serde::Serialize;
 
 use crate::arguments::Global;
-use crate::failure::Failure;
+use crate::failure::{Failure, note};
 use crate::output::{self, Row};
 
 /// The JSON form of a master.
@@ -13,17 +13,17 @@ use crate::output::{self, Row};
 struct MasterRow {
     node_id: u64,
     address: String,
-    /// `leading`; `following`; `joining`: it has no vote before it has caught up; `silent`: the leader has not heard of it
-    /// within the last election timeout.
+    /// One of `leading`, `following`, `joining` (cannot vote until it has caught up) or `silent` (the leader
+    /// has not heard from it within the last election timeout).
     state: &'static str,
     votes: bool,
-    /// Entries of the log that it is not known to have.
+    /// Number of log entries that the master has not confirmed.
     behind: u64,
-    /// Of its program; none if the leader has not heard of it, or it is of before releases were told.
+    /// Mezzo release; null if the master has not reported it, or is too old to do so.
     release: Option<String>,
-    /// The newest format of what masters replicate that it understands.
+    /// Highest registry format that the master supports.
     format: u32,
-    /// The format that the cluster has: the newest that all understand.
+    /// Registry format in use: the highest that all masters support.
     cluster_format: u32,
 }
 
@@ -37,7 +37,7 @@ impl MasterRow {
         };
         let MasterStatus { node_id, address, votes, behind, release, format, .. } = master;
         let release = (!release.is_empty()).then_some(release);
-        // Who says nothing of it understands the first one.
+        // A master that reports no format supports format 1.
         let (format, cluster_format) = (format.max(1), cluster_format.max(1));
         Self { node_id, address, state, votes, behind, release, format, cluster_format }
     }
@@ -73,19 +73,23 @@ pub(crate) async fn list(global: &Global) -> Result<(), Failure> {
 pub(crate) async fn leave(global: &Global, master: &str) -> Result<(), Failure> {
     let leader = global.connect().await?;
     let node_id = number(&leader, master).await?;
-    Ok(leader.remove_master(node_id).await?)
+    leader.remove_master(node_id).await?;
+    note(&format!("master {node_id} is being removed from the cluster"));
+    Ok(())
 }
 
 pub(crate) async fn hand_over(global: &Global, to: Option<&str>) -> Result<(), Failure> {
     let leader = global.connect().await?;
-    let heir = match to {
+    let successor = match to {
         Some(master) => Some(number(&leader, master).await?),
         None => None,
     };
-    Ok(leader.hand_over(heir).await?)
+    leader.hand_over(successor).await?;
+    note("leadership handed over; `mezzo masters` shows the new leader");
+    Ok(())
 }
 
-/// The number of a master that is named by it, or by its address.
+/// Resolves a master's number or address to its node id.
 async fn number(leader: &Master, master: &str) -> Result<u64, Failure> {
     if let Ok(number) = master.parse() {
         return Ok(number);
@@ -93,7 +97,7 @@ async fn number(leader: &Master, master: &str) -> Result<u64, Failure> {
     let masters = leader.masters().await?.masters;
     let found = masters.iter().find(|known| known.address == master);
     found.map(|known| known.node_id).ok_or_else(|| {
-        Failure::new(format!("no master is reached at {master}"))
+        Failure::new(format!("no master has the address {master}"))
             .hint("`mezzo masters` lists them with their numbers and addresses")
     })
 }
@@ -103,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn states() {
+    fn derives_master_state() {
         let follower = MasterStatus { votes: true, active: true, ..MasterStatus::default() };
         let state = |master| MasterRow::new(master, 0).state;
         assert_eq!(state(follower.clone()), "following");
@@ -113,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn releases_and_formats() {
+    fn shows_release_and_format() {
         let cells = |release: &str, format, cluster_format| {
             let release = release.to_owned();
             let master = MasterStatus { release, format, ..MasterStatus::default() };

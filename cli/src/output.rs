@@ -9,21 +9,21 @@ use serde::Serialize;
 use crate::failure::Failure;
 use crate::terminal;
 
-/// Form of a list.
+/// Output format of a list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Format {
-    /// Columns for people; may change from version to version.
+    /// Human-readable columns; may change between versions.
     Table,
-    /// One array of flat objects; members are added, never renamed or removed.
+    /// An array of flat objects; fields may be added but are never renamed or removed.
     Json,
 }
 
-/// An item of a list. Its JSON form is that of `Serialize`: a flat object, names ending in their
-/// unit, absent values null. What an item has many of is a list of such objects.
+/// An item of a list. `Serialize` gives its JSON form: a flat object whose field names end in their unit, with
+/// null for absent values. Repeated parts are lists of such objects.
 pub(crate) trait Row: Serialize {
     const HEADINGS: &'static [&'static str];
 
-    /// One text for each heading.
+    /// Returns one cell per heading.
     fn cells(&self) -> Vec<String>;
 }
 
@@ -36,7 +36,7 @@ pub(crate) fn print<R: Row>(format: Format, rows: &[R]) -> Result<(), Failure> {
     print_text(&text)
 }
 
-/// Prints text to stdout. What a terminal would act upon is escaped, except for line ends and tabs.
+/// Prints text to stdout, escaping control characters other than newlines and tabs.
 pub(crate) fn print_text(text: &str) -> Result<(), Failure> {
     print_raw(&terminal::lines(text))
 }
@@ -69,7 +69,7 @@ pub(crate) fn table<R: Row>(rows: &[R]) -> String {
     text
 }
 
-/// One object a line, which is valid JSON as a whole and easy to look through with line tools.
+/// Formats a JSON array with one object per line, which suits tools such as grep.
 pub(crate) fn json<R: Serialize>(rows: &[R]) -> Result<String, Failure> {
     let mut text = String::from("[");
     for (position, row) in rows.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! Amounts and times, as people type and read them.
+//! Parsing and formatting of amounts and durations.
 
 use std::time::Duration;
 
@@ -28,13 +28,15 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     };
     let number: f64 =
         number.trim().parse().map_err(|_| "not a time, such as 30s or 5m".to_owned())?;
-    Duration::try_from_secs_f64(number * seconds)
-        .ok()
-        .filter(|time| !time.is_zero())
-        .ok_or_else(|| "the time must be greater than zero and not beyond all bounds".to_owned())
+    Duration::try_from_secs_f64(number * seconds).ok().filter(|time| !time.is_zero()).ok_or_else(
+        || {
+            "the time is out of bounds: it must be greater than zero and less than 2^64 seconds"
+                .to_owned()
+        },
+    )
 }
 
-/// Sum of a scalar resource, in thousandths inside so that tenths add up.
+/// Sums a scalar resource. Adds thousandths as integers to avoid rounding errors.
 pub(crate) fn scalar(resources: &[v1::Resource], name: &str) -> f64 {
     let thousandths: i64 = resources
         .iter()
@@ -70,7 +72,7 @@ pub(crate) fn ports(resources: &[v1::Resource]) -> String {
     ranges.join(",")
 }
 
-/// The time since, in the two largest units at most: `12s`, `3m20s`, `5h`, `2d`.
+/// Formats an age with at most two units: `12s`, `3m20s`, `5h00m`, `2d03h`.
 pub(crate) fn age(seconds: f64) -> String {
     let seconds = if seconds.is_finite() && seconds > 0.0 { seconds as u64 } else { 0 };
     match seconds {
@@ -86,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn adds_up_resources_beyond_all_bounds() {
+    fn sum_saturates_on_overflow() {
         let scalar = v1::value::Scalar { value: 1e15 };
         let cpus = v1::Resource {
             name: "cpus".to_owned(),
@@ -97,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn durations() {
+    fn parses_durations() {
         for (text, millis) in [
             ("500ms", 500),
             ("30s", 30_000),
@@ -132,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn ages() {
+    fn formats_ages() {
         let cases =
             [(-3.0, "0s"), (59.9, "59s"), (61.0, "1m01s"), (3_660.0, "1h01m"), (90_000.0, "1d01h")];
         for (seconds, text) in cases {

@@ -1,21 +1,21 @@
-//! Text of others on a terminal. Names of frameworks, tasks and files, and messages of tasks, may hold escape sequences
-//! that forge rows, change the title or hide what follows. They are shown instead of obeyed.
+//! Escapes untrusted text for terminals. Names of frameworks, tasks and files, and task messages, may contain
+//! escape sequences that forge rows, change the title or hide output.
 
 use std::borrow::Cow;
 
-/// Replaces everything that a terminal would act upon, line ends included: for a name or a cell of a table.
+/// Escapes all control characters, including newlines. For names and table cells.
 pub(crate) fn name(text: &str) -> Cow<'_, str> {
     escaped(text, |_| false, as_in_rust)
 }
 
-/// As [`name`], but keeps line ends and tabs: for sentences and reports.
+/// Like [`name`], but keeps newlines and tabs. For messages and reports.
 pub(crate) fn lines(text: &str) -> Cow<'_, str> {
     escaped(text, |c| matches!(c, '\n' | '\t'), as_in_rust)
 }
 
-/// As [`lines`] for JSON, whose own escapes leave out some control characters.
+/// Like [`lines`], for JSON, whose own escaping misses some control characters.
 pub(crate) fn json(text: &str) -> Cow<'_, str> {
-    // Each of them is a single UTF-16 unit.
+    // Every escaped character is a single UTF-16 code unit.
     escaped(text, |c| c == '\n', |c| format!("\\u{:04x}", u32::from(c)))
 }
 

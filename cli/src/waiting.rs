@@ -1,5 +1,5 @@
-//! Tasks that wait for an offer. Only the `mezzo run` that wants to launch them knows them, so it tells the master in a label of its
-//! framework, and `mezzo ps` shows them with what keeps them waiting.
+//! Tasks that wait for an offer. Only their `mezzo run` knows about them, so it publishes them in framework
+//! labels. `mezzo ps` reads the labels and shows why the tasks wait.
 
 use mezzo_sdk::v1::FrameworkInfo;
 use mezzo_sdk::v1::master::response::get_agents::Agent;
@@ -20,7 +20,7 @@ pub(crate) struct Waiting {
 }
 
 impl Waiting {
-    /// Adds this to what the framework says of itself.
+    /// Adds the labels to a framework.
     pub(crate) fn tell(&self, framework: Framework) -> Framework {
         let Demand { cpus, mem_mb, disk_mb, ports, gpus } = self.demand;
         framework
@@ -28,7 +28,7 @@ impl Waiting {
             .label(DEMAND, format!("{cpus} {mem_mb} {disk_mb} {ports} {gpus}"))
     }
 
-    /// Reads what a framework says of itself. Labels of others may be anything.
+    /// Parses a framework's labels. Any framework can set them, so they may be malformed.
     pub(crate) fn of(info: &FrameworkInfo) -> Option<Waiting> {
         let label = |key: &str| {
             let mut labels = info.labels.iter().flat_map(|labels| &labels.labels);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn is_told_by_labels() {
+    fn round_trips_through_labels() {
         let waiting = Waiting { count: 3, demand: DEMAND };
         let info = waiting.tell(Framework::new("f", "u")).into();
         assert_eq!(Waiting::of(&info), Some(waiting));
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn says_whether_any_agent_will_ever_do() {
+    fn reports_whether_any_agent_is_large_enough() {
         for (agents, sentence) in [
             (vec![], "no agent takes tasks"),
             (vec![agent(1.0, 999.0)], "no agent has 1.5 CPUs: the largest has 1"),

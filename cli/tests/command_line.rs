@@ -1,4 +1,4 @@
-//! The binary as a user meets it before there is any cluster.
+//! Tests of the binary that need no running cluster.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -24,7 +24,7 @@ fn nowhere() -> String {
 }
 
 #[test]
-fn without_a_master_every_command_names_the_address_and_the_way_out() {
+fn unreachable_master_error_shows_address_and_hint() {
     let address = nowhere();
     for arguments in [
         &["ps"][..],
@@ -46,7 +46,7 @@ fn without_a_master_every_command_names_the_address_and_the_way_out() {
 }
 
 #[test]
-fn the_option_comes_before_the_environment() {
+fn flag_overrides_environment() {
     let (wanted, other) = (nowhere(), nowhere());
     for arguments in [&["--master", &wanted, "ps"], &["ps", "--master", &wanted]] {
         let output = mezzo(arguments, Some(&other));
@@ -60,13 +60,13 @@ fn a_malformed_address_is_quoted_with_the_rule() {
     let output = mezzo(&["ps", "--master", "host:99999"], None);
     assert_eq!(output.status.code(), Some(1));
     let stderr = text(&output.stderr);
-    let expect = "error: address \"host:99999\" of the master cannot be used: \
+    let expect = "error: invalid master address \"host:99999\": \
                   the port is not a number from 1 to 65535\n";
     assert!(stderr.starts_with(expect), "{stderr}");
 }
 
 #[test]
-fn wrong_usage_ends_with_two() {
+fn usage_error_exits_with_2() {
     for arguments in [
         &[][..],
         &["run"],
@@ -93,7 +93,7 @@ fn help_and_completion_go_to_stdout() {
 }
 
 #[test]
-fn access_control_lists_can_be_tried_before_they_count() {
+fn can_i_checks_local_acl_file() {
     let file = std::env::temp_dir().join(format!("mezzo-acls-{}", std::process::id()));
     let acls = r#"{"run_tasks": [{"principals": {"type": "ANY"}, "users": {"values": ["www"]}},
                                  {"principals": {"type": "ANY"}, "users": {"type": "NONE"}}]}"#;
@@ -103,9 +103,9 @@ fn access_control_lists_can_be_tried_before_they_count() {
         let output = mezzo(&[&["can-i", "--acls", &path], wish].concat(), None);
         (output.status.code(), text(&output.stdout).to_owned())
     };
-    let yes = "yes: rule 1 of run_tasks says so\n".to_owned();
+    let yes = "yes: rule 1 of run_tasks matches\n".to_owned();
     assert_eq!(ask(&["ann", "run_tasks", "www"]), (Some(0), yes));
-    let no = "no: rule 2 of run_tasks says so\n".to_owned();
+    let no = "no: rule 2 of run_tasks matches\n".to_owned();
     assert_eq!(ask(&["ann", "run_tasks", "root"]), (Some(1), no));
     assert_eq!(ask(&["ann", "fly"]), (Some(2), String::new()), "no such action");
     std::fs::remove_file(file).expect("there");

@@ -16,20 +16,19 @@ use crate::output::print_text;
 #[command(
     args_conflicts_with_subcommands = true,
     after_help = "\
-When the agent serves, one line is printed on stdout: `ready HOST:PORT`. The log goes to stderr.
+When the agent is ready, it prints `ready HOST:PORT` on stdout. The log goes to stderr.
 
-Tasks outlive their agent: after Ctrl-C or SIGTERM they run on, and an agent started again in the \
-same work directory takes them over. SIGUSR1 makes the agent leave for good: it ends its tasks, \
-tells the master and exits.
+Tasks keep running after Ctrl-C or SIGTERM, and an agent restarted with the same work directory \
+recovers them. SIGUSR1 removes the agent permanently: it kills its tasks, unregisters and exits.
 
-Under a service manager (sd_notify) the agent says when it serves, and shows signs of life."
+Under systemd, the agent sends readiness and watchdog notifications (sd_notify)."
 )]
 pub(crate) struct Flags {
     #[command(flatten)]
     pub(crate) agent: mezzo_agent::Flags,
 
-    /// What to log: error, warn, info, debug or trace, or directives such as
-    /// `info,mezzo_agent=debug` [default: RUST_LOG, or info]
+    /// Log level: error, warn, info, debug or trace, or directives such as `info,mezzo_agent=debug` [default:
+    /// RUST_LOG, or info]
     #[arg(long, alias = "log_level", value_name = "LEVEL")]
     log_level: Option<String>,
 
@@ -39,31 +38,33 @@ pub(crate) struct Flags {
 
 #[derive(Debug, clap::Subcommand)]
 enum Task {
-    /// Look at the records of an agent that does not start any more, and save what can be saved.
+    /// Check and repair the store of an agent that no longer starts.
     #[command(long_about = "\
-Look at the records of an agent that does not start any more, and save what can be saved.
+Check and repair the store of an agent that no longer starts.
 
-The agent must not run. Says what is damaged, what is lost and what becomes of the tasks. Changes nothing without \
---yes; with it, the damaged store is kept beside the new one. Exit code 1 while damage is left.")]
+Stop the agent first. The command reports the damage, the lost records and the effect on tasks. \
+It changes nothing without --yes. A repair keeps the damaged store next to the new one. Exits \
+with 1 if damage remains.")]
     Repair {
         #[command(flatten)]
         records: Records,
 
-        /// Repair, and not only look.
+        /// Perform the repair. Without this flag the command only reports.
         #[arg(long)]
         yes: bool,
     },
 
-    /// Let an agent register again with a master whose term is lower than one that the agent has seen.
+    /// Reset the highest term an agent has seen, so that it accepts a master with a lower term.
     #[command(long_about = "\
-Let an agent register again with a master whose term is lower than one that the agent has seen.
+Reset the highest term an agent has seen, so that it accepts a master with a lower term.
 
-For an agent that has obeyed an impostor of its master. The agent must not run; it keeps its id and its tasks. Before you \
-start it, end the impostor and see to it that --master leads to the right master.")]
+Use this after an agent has registered with a rogue master. Stop the agent first; it keeps its id \
+and its tasks. Before you restart it, stop the rogue master and check that --master points to the \
+right cluster.")]
     ResetTerm(Records),
 }
 
-/// Records of an agent that does not run.
+/// Location of a stopped agent's store.
 #[derive(Debug, clap::Args)]
 struct Records {
     /// The agent's work directory.
@@ -87,7 +88,8 @@ pub(crate) async fn run(global: &Global, flags: Flags) -> Result<(), Failure> {
         Some(Task::ResetTerm(Records { work_dir })) => {
             let seen = mezzo_agent::reset_term(&work_dir).map_err(|error| Failure::of(&error))?;
             return print_text(&format!(
-                "the agent has forgotten term {seen} and obeys the next master that it finds\n"
+                "the agent has forgotten term {seen} and will accept the next master that it \
+                 finds\n"
             ));
         }
         None => {}
@@ -109,7 +111,7 @@ pub(crate) async fn run(global: &Global, flags: Flags) -> Result<(), Failure> {
     };
     let ready = |address| {
         manager.ready(&format!("serving at {address}"));
-        // Whoever started the agent may not care to read it.
+        // The parent process may have closed stdout.
         let _ = print_text(&format!("ready {address}\n"));
     };
     let agent = mezzo_agent::Flags { identity: global.identity.clone(), ..flags.agent };

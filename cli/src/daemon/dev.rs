@@ -18,38 +18,39 @@ use crate::output::print_text;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-When the cluster is ready, one line is printed on stdout: `ready HOST:PORT`, the master's address. \
-Ctrl-C ends the tasks, then the agent and the master; the data stays, and `mezzo dev` goes on with \
-it. A second Ctrl-C leaves at once.")]
+When the cluster is ready, it prints `ready HOST:PORT` with the master's address on stdout.
+
+Ctrl-C stops the tasks, then the agent and the master; a second Ctrl-C exits immediately. The \
+data is kept for the next `mezzo dev`.")]
 pub(crate) struct DevFlags {
-    /// Directory of all data. Tasks of other users need to get there, so it should not be in a home directory.
+    /// Data directory. Tasks of other users need access to it, so avoid home directories.
     #[arg(long, value_name = "DIR", default_value = "/var/lib/mezzo/dev")]
     data_dir: PathBuf,
 
-    /// Port of the master; 0 takes a free one.
+    /// Port of the master; 0 picks a free port.
     #[arg(long, default_value_t = 5050)]
     port: u16,
 
-    /// Port of the agent; 0 takes a free one.
+    /// Port of the agent; 0 picks a free port.
     #[arg(long, default_value_t = 5051)]
     agent_port: u16,
 
-    /// Encrypt all that is said, and let in only who shows a certificate. Those of the master, the agent and yours are made in the
-    /// data directory; what is printed tells how to show yours.
+    /// Encrypt all connections and require client certificates. Creates certificates for the master, the agent
+    /// and you in the data directory, and prints how to use yours.
     #[arg(long)]
     tls: bool,
 
-    /// What tasks may use, such as `cpus:4;mem:8192`; what is not named is detected.
+    /// Resources available to tasks, such as `cpus:4;mem:8192`. Omitted resources are detected.
     #[arg(long)]
     resources: Option<String>,
 
-    /// What to log: error, warn, info, debug or trace, or directives such as
-    /// `info,mezzo_agent=debug` [default: RUST_LOG, or warn]
+    /// Log level: error, warn, info, debug or trace, or directives such as `info,mezzo_agent=debug` [default:
+    /// RUST_LOG, or warn]
     #[arg(long, value_name = "LEVEL")]
     log_level: Option<String>,
 }
 
-/// By which certificates everybody is known; by default there are none.
+/// Certificates of the daemons and the user. Empty without `--tls`.
 #[derive(Debug, Default)]
 struct Identities {
     master: IdentityFlags,
@@ -63,7 +64,7 @@ impl Identities {
         let here = ["localhost".to_owned(), "127.0.0.1".to_owned()];
         let issue = |principal, host: &[String]| {
             certs::issue(&directory, principal, host, CERTIFIED_DAYS)
-                .map_err(|failure| failure.hint("--data-dir DIR names another directory"))
+                .map_err(|failure| failure.hint("choose another directory with --data-dir DIR"))
         };
         Ok(Identities {
             master: issue("master", &here)?,
@@ -73,10 +74,10 @@ impl Identities {
     }
 }
 
-/// They are made anew at each start.
+/// Validity of the certificates, which are reissued at each start.
 const CERTIFIED_DAYS: i64 = 365;
 
-/// The daemons' own flags, to be filled from their defaults.
+/// Parser for the master's flags, so that clap fills in their defaults.
 #[derive(Debug, Parser)]
 struct MasterFlags {
     #[command(flatten)]
@@ -99,7 +100,7 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
     init_logging(level).map_err(|error| Failure::of(&error))?;
     if !nix::unistd::geteuid().is_root() {
         return Err(Failure::new("`mezzo dev` has to run as root")
-            .hint("its agent makes control groups and namespaces for the tasks; try sudo"));
+            .hint("the agent creates cgroups and namespaces for the tasks; try sudo"));
     }
     let mut interrupts = Interrupts::listen()?;
     let directory = data_directory(&flags.data_dir)?;
@@ -110,7 +111,7 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
         mezzo_master::Flags { identity: identities.master, ..master_flags(&flags, &directory)? };
     let mut master = Daemon::start(|ready, stop| async move {
         let stop = async {
-            // Without its sender nobody cares any more, which is an order, too.
+            // A dropped sender also means stop.
             let _: Result<(), _> = stop.await;
         };
         mezzo_master::run(master_flags, Heartbeat::default, ready, stop)
@@ -130,7 +131,7 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
             .map_err(|error| Failure::of(&error))
     });
     let started = tokio::select! {
-        // Both arms are cancel-safe: nothing is taken before it is there.
+        // Both arms are cancel-safe: neither consumes anything before it completes.
         address = agent.ready() => address.map(Some),
         _ = interrupts.next() => Ok(None),
     };
@@ -159,7 +160,7 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
             }
         }
     }
-    note("ending the tasks, then the agent and the master; Ctrl-C again leaves at once");
+    note("stopping the tasks, the agent and the master; press Ctrl-C again to exit now");
     let orderly = async {
         let agent = agent.stop(Shutdown::EndTasksAndLeave).await;
         let master = master.stop(()).await;
@@ -169,13 +170,13 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
         // Dropping the first arm is what the second interrupt asks for.
         outcome = orderly => outcome,
         _ = interrupts.next() => {
-            warn("left before the end of the tasks; `mezzo dev`, started again, finds them");
+            warn("tasks may still be running; the next `mezzo dev` recovers them");
             Ok(())
         }
     }
 }
 
-/// A daemon on a task of its own, and the ways to speak with it. `S` is what it is told to end.
+/// Handle to a daemon that runs in its own Tokio task. `S` is the message that stops the daemon.
 struct Daemon<S> {
     address: oneshot::Receiver<SocketAddr>,
     stop: Option<oneshot::Sender<S>>,
@@ -199,40 +200,40 @@ impl<S> Daemon<S> {
         Daemon { address, stop: Some(stop), task }
     }
 
-    /// Waits until it serves, and says where.
+    /// Waits until the daemon is ready and returns its address.
     async fn ready(&mut self) -> Result<SocketAddr, Failure> {
         match (&mut self.address).await {
             Ok(address) => Ok(address),
             Err(_) => {
                 self.end().await?;
-                Err(Failure::new("a daemon ended before it served"))
+                Err(Failure::new("a daemon exited before it was ready"))
             }
         }
     }
 
-    /// Waits for its end.
+    /// Waits for the daemon to exit.
     async fn end(&mut self) -> Result<(), Failure> {
         match (&mut self.task).await {
             Ok(outcome) => outcome,
-            Err(error) => Err(Failure::from_error("a daemon broke down", &error)),
+            Err(error) => Err(Failure::from_error("a daemon crashed", &error)),
         }
     }
 
-    /// Tells it to end and waits until it has.
+    /// Stops the daemon and waits for it to exit.
     async fn stop(&mut self, order: S) -> Result<(), Failure> {
         if let Some(stop) = self.stop.take() {
-            // Fails if it has just ended by itself; its outcome says why.
+            // Sending fails if the daemon has just exited; its result gives the reason.
             let _ = stop.send(order);
         }
         self.end().await
     }
 }
 
-/// The directory of all data, made if need be, as an absolute path.
+/// Creates the data directory if necessary and returns its absolute path.
 fn data_directory(directory: &Path) -> Result<PathBuf, Failure> {
     std::fs::create_dir_all(directory).and_then(|()| directory.canonicalize()).map_err(|error| {
         Failure::from_error(format!("could not create {}", directory.display()), &error)
-            .hint("--data-dir DIR names another directory")
+            .hint("choose another directory with --data-dir DIR")
     })
 }
 
@@ -247,7 +248,7 @@ fn master_flags(flags: &DevFlags, directory: &Path) -> Result<mezzo_master::Flag
     ];
     match MasterFlags::try_parse_from(line) {
         Ok(parsed) => Ok(parsed.flags),
-        Err(error) => Err(Failure::from_error("the master's flags are not as expected", &error)),
+        Err(error) => Err(Failure::from_error("invalid flags for the master", &error)),
     }
 }
 
@@ -270,7 +271,7 @@ fn agent_flags(
     }
     match AgentFlags::try_parse_from(line) {
         Ok(parsed) => Ok(parsed.flags),
-        Err(error) => Err(Failure::from_error("the agent's flags are not as expected", &error)),
+        Err(error) => Err(Failure::from_error("invalid flags for the agent", &error)),
     }
 }
 
@@ -280,8 +281,8 @@ fn option(name: &str, path: &Path) -> OsString {
     option
 }
 
-/// Clusters in different directories must not share control groups, and one that is started again
-/// must find its own: the name follows from the directory (FNV-1a of its path).
+/// Derives the cgroup name from the directory (FNV-1a of its path). Clusters in different directories must not
+/// share cgroups, and a restarted cluster must find its cgroups again.
 fn cgroups_root(directory: &Path) -> String {
     let hash =
         directory.as_os_str().as_encoded_bytes().iter().fold(0x811c_9dc5_u32, |hash, byte| {
@@ -290,7 +291,7 @@ fn cgroups_root(directory: &Path) -> String {
     format!("mezzo-dev-{hash:08x}")
 }
 
-/// What to do next.
+/// Returns the welcome message, with commands to try next.
 fn welcome(
     master: SocketAddr,
     agent: SocketAddr,
@@ -332,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn the_daemons_get_their_places_and_addresses() {
+    fn daemons_get_directories_and_addresses() {
         let flags = dev(&["--port", "0", "--resources", "cpus:2;mem:512"]);
         let directory = Path::new("/data dir");
         let master = master_flags(&flags, directory).expect("flags");
@@ -347,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn control_groups_follow_the_directory() {
+    fn cgroup_root_depends_on_directory() {
         let root = cgroups_root(Path::new("/root/.mezzo/dev"));
         assert_eq!(root, cgroups_root(Path::new("/root/.mezzo/dev")));
         assert_ne!(root, cgroups_root(Path::new("/root/.mezzo/dev2")));
@@ -355,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn the_welcome_names_the_master_where_it_is_not_the_default() {
+    fn welcome_exports_non_default_master() {
         let agent = "127.0.0.1:1".parse().expect("address");
         let at = |port: &str| {
             let master = format!("127.0.0.1:{port}").parse().expect("address");
@@ -366,14 +367,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_daemon_that_cannot_start_says_why() {
+    async fn reports_why_daemon_cannot_start() {
         let mut daemon: Daemon<()> =
             Daemon::start(|_ready, _stop| async { Err(Failure::new("no port")) });
         assert_eq!(daemon.ready().await.expect_err("failed").to_string(), "no port");
     }
 
     #[tokio::test]
-    async fn a_daemon_is_told_how_to_end() {
+    async fn daemon_receives_stop_message() {
         let (told, hears) = oneshot::channel();
         let mut daemon = Daemon::start(|ready, stop| async move {
             ready("127.0.0.1:7".parse().expect("address"));

@@ -18,21 +18,21 @@ use crate::output::print_text;
     mut_args(add_variable),
     args_conflicts_with_subcommands = true,
     after_help = "\
-When the master serves, one line is printed on stdout: `ready HOST:PORT`. The log goes to stderr.
+When the master is ready, it prints `ready HOST:PORT` on stdout. The log goes to stderr.
 
-Under a service manager (sd_notify) the master says when it serves, and shows signs of life."
+Under systemd, the master sends readiness and watchdog notifications (sd_notify)."
 )]
 pub(crate) struct Flags {
     #[command(flatten)]
     master: mezzo_master::Flags,
 
-    /// As of every command, with variables of the master.
-    #[command(flatten)]
+    /// The global identity flags, repeated so that they get the master's environment variables.
+    #[command(flatten, next_help_heading = "Connection")]
     identity: IdentityFlags,
 
-    /// What to log: error, warn, info, debug or trace, or directives such as
-    /// `info,mezzo_master=debug` [default: RUST_LOG, or info]
-    #[arg(long, alias = "log_level", value_name = "LEVEL")]
+    /// Log level: error, warn, info, debug or trace, or directives such as `info,mezzo_master=debug` [default:
+    /// RUST_LOG, or info]
+    #[arg(long, alias = "log_level", value_name = "LEVEL", help_heading = "Logging")]
     log_level: Option<String>,
 
     #[command(subcommand)]
@@ -41,32 +41,32 @@ pub(crate) struct Flags {
 
 #[derive(Debug, clap::Subcommand)]
 enum Task {
-    /// Start a master that joins a cluster, or comes back to it.
+    /// Start a master that joins or rejoins an existing cluster.
     #[command(
         mut_args(add_variable),
         long_about = "\
-Start a master that joins a cluster, or comes back to it.
+Start a master that joins or rejoins an existing cluster.
 
-The leader gives it a number and has the others speak to it. It counts for the majority once it has everything that \
-they have. Where a master was reached at the same address before, that one is taken out: so a master whose disk is lost \
-is replaced by one with an empty work directory at its address.
+The leader assigns the new master a number. The master can vote once it has caught up with the \
+log. A former master with the same address is removed, so to replace a master that lost its disk, \
+join from its address with an empty work directory.
 
-All flags of `mezzo master` are taken, but for --initial-cluster."
+Accepts all flags of `mezzo master` except --initial-cluster."
     )]
     Join {
-        /// Masters of the cluster, of which one has to answer.
+        /// Addresses of the cluster's masters; at least one must be reachable.
         #[arg(required = true, value_name = "HOST:PORT,…", value_delimiter = ',', value_parser = mezzo_master::master_address)]
         masters: Vec<String>,
 
         #[command(flatten)]
         master: Box<mezzo_master::Flags>,
 
-        /// What to log, as of `mezzo master`.
-        #[arg(long, alias = "log_level", value_name = "LEVEL")]
+        /// Log level, as for `mezzo master`.
+        #[arg(long, alias = "log_level", value_name = "LEVEL", help_heading = "Logging")]
         log_level: Option<String>,
     },
 
-    /// Take a master out of the cluster for ever. One that leads hands its lead over first.
+    /// Remove a master from the cluster permanently. A leader transfers its leadership first.
     Leave {
         /// Number or address of the master, as `mezzo masters` shows them.
         // The global `--master` has that name already.
@@ -74,19 +74,20 @@ All flags of `mezzo master` are taken, but for --initial-cluster."
         master: String,
     },
 
-    /// Have another master lead, before the host of the one that leads is worked on.
+    /// Transfer the leadership to another master, for example before maintenance.
     HandOver {
-        /// Number or address of the one that is to lead [default: one that has everything]
+        /// Number or address of the new leader [default: the most up-to-date follower]
         #[arg(long, value_name = "MASTER")]
         to: Option<String>,
     },
 
-    /// Look at the records of a master that does not start any more, and save what can be saved.
+    /// Check and repair the store of a master that no longer starts.
     #[command(long_about = "\
-Look at the records of a master that does not start any more, and save what can be saved.
+Check and repair the store of a master that no longer starts.
 
-The master must not run. Says what is damaged, what is lost and what the frameworks will hear. Changes nothing without \
---yes; with it, the damaged store is kept beside the new one. Exit code 1 while damage is left.")]
+Stop the master first. The command reports the damage, the lost records and the effect on \
+frameworks. It changes nothing without --yes. A repair keeps the damaged store next to the new \
+one. Exits with 1 if damage remains.")]
     Repair {
         /// The master's work directory.
         #[arg(
@@ -97,18 +98,21 @@ The master must not run. Says what is damaged, what is lost and what the framewo
         )]
         work_dir: PathBuf,
 
-        /// Repair, and not only look.
+        /// Perform the repair. Without this flag the command only reports.
         #[arg(long)]
         yes: bool,
     },
 
-    /// Have a master lead alone because most of the others are lost for ever. What only they had is lost.
+    /// Recover the cluster from this master after a majority is permanently lost.
     #[command(long_about = "\
-Have a master lead alone because most of the others are lost for ever. What only they had is lost.
+Recover the cluster from this master after a majority is permanently lost.
 
-The master must not run. It becomes a cluster of one that keeps its id, agents, frameworks and tasks; other masters join it \
-anew. Changes nothing without --yes-lose-what-the-others-had: it shows what this master has. Take the one that has most \
-(`mezzo log inspect`), and see to it that the others never start again with what they have.")]
+Choose the surviving master with the most recent log (`mezzo log inspect`) and stop it. It \
+becomes a single-master cluster with the same id, agents, frameworks and tasks, which new masters \
+can join. Changes that only the other masters had are lost. Never start those masters with their \
+old data again.
+
+Without --yes-lose-what-the-others-had, the command only reports what this master has.")]
     RecoverFromMinority {
         /// The master's work directory.
         #[arg(
@@ -119,13 +123,13 @@ anew. Changes nothing without --yes-lose-what-the-others-had: it shows what this
         )]
         work_dir: PathBuf,
 
-        /// Do it, and not only look.
+        /// Perform the recovery and accept the data loss. Without this flag the command only reports.
         #[arg(long)]
         yes_lose_what_the_others_had: bool,
     },
 }
 
-/// Serves until it is interrupted, or does something else for a master.
+/// Runs the subcommand or, without a subcommand, serves until interrupted.
 pub(crate) async fn run(global: &Global, flags: Flags) -> Result<(), Failure> {
     let identity = flags.identity;
     match flags.task {
@@ -156,15 +160,15 @@ fn recover(work_dir: &Path, accept_loss: bool) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::new("nothing was changed").hint(
-        "if the others are lost for ever: --yes-lose-what-the-others-had; if a majority of them can be started, start them \
-         instead",
+        "if a majority of the masters can be started, start them; if they are permanently lost, \
+         add --yes-lose-what-the-others-had",
     ))
 }
 
 async fn serve(flags: mezzo_master::Flags, log_level: Option<String>) -> Result<(), Failure> {
     init_logging(log_level.as_deref()).map_err(|error| Failure::of(&error))?;
     if let Err(error) = mezzo_agent_sys::free_memory_last() {
-        tracing::warn!(%error, "if this master is killed, the others will notice later than they could");
+        tracing::warn!(%error, "if this master is killed, the other masters will take longer to notice");
     }
     let manager = ServiceManager::from_environment().map_err(|error| Failure::of(&error))?;
     let mut interrupts = Interrupts::listen()?;
@@ -175,7 +179,7 @@ async fn serve(flags: mezzo_master::Flags, log_level: Option<String>) -> Result<
     };
     let ready = |address| {
         manager.ready(&format!("serving at {address}"));
-        // Whoever started the master may not care to read it.
+        // The parent process may have closed stdout.
         let _ = print_text(&format!("ready {address}\n"));
     };
     let running = mezzo_master::run(flags, || of_loop.heartbeat(), ready, shutdown);

@@ -9,23 +9,23 @@ mod variables;
 use crate::arguments::Command;
 use crate::failure::Failure;
 
-/// As in the units of the package.
+/// Same value as `OOMScoreAdjust` in the packaged systemd units.
 const DAEMON_OOM_SCORE: &str = "-900";
 
-/// Has the kernel kill other processes before a daemon when memory runs out. Tasks can cause that with memory that is counted for
-/// nobody, such as queues of netlink sockets. A value that an operator has set stays.
-pub(crate) fn be_killed_last(command: &Command) {
+/// Makes the OOM killer prefer other processes to a daemon. Tasks can exhaust the host's memory through
+/// unaccounted allocations, such as netlink socket queues. Keeps a value that an operator has set.
+pub(crate) fn lower_oom_score(command: &Command) {
     if !matches!(command, Command::Master(_) | Command::Agent(_) | Command::Dev(_)) {
         return;
     }
     let path = "/proc/self/oom_score_adj";
     if std::fs::read_to_string(path).is_ok_and(|score| score.trim() == "0") {
-        // Only root may do so. Others run as before.
+        // Only root may lower the score; for other users it stays unchanged.
         let _ = std::fs::write(path, DAEMON_OOM_SCORE);
     }
 }
 
-/// What an agent does not need, the process that it will run in gives up.
+/// Drops the privileges that an agent does not need, if this process will run an agent.
 pub(crate) fn give_up_privileges(command: &Command) -> Result<(), Failure> {
     match command {
         Command::Agent(_) | Command::Dev(_) => {

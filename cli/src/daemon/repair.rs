@@ -5,8 +5,8 @@ use std::fmt::Display;
 use crate::failure::Failure;
 use crate::output::print_text;
 
-/// Prints what a repair found and did. Damage that is left is a failure, for scripts; `instead` is what to do about it where
-/// a repair is not.
+/// Prints a repair report. Fails if damage remains, so that scripts notice. `instead` is the advice to give if
+/// a repair is not the right remedy.
 pub(crate) fn print(
     report: &impl Display,
     sound: bool,
@@ -17,6 +17,6 @@ pub(crate) fn print(
     if sound || replaced {
         return Ok(());
     }
-    let next = instead.unwrap_or("--yes repairs, and keeps the damaged store beside");
+    let next = instead.unwrap_or("add --yes to repair; a copy of the damaged store is kept");
     Err(Failure::new("nothing was changed").hint(next))
 }

@@ -4,11 +4,11 @@ use std::env::var_os;
 
 use clap::Arg;
 
-/// Gives a flag of the master its variable: `--work-dir` is `MEZZO_MASTER_WORK_DIR`. The agent's variables have no such
-/// part in their names, so that both daemons can share an environment.
+/// Adds the environment variable to a master flag: `--work-dir` gets `MEZZO_MASTER_WORK_DIR`. The agent's
+/// variables lack the `MASTER_` part, so both daemons can share an environment.
 ///
-/// A few flags have a variable that several programs read, such as `MEZZO_TLS_CERT`. It counts as long as the master's own
-/// variable is not set.
+/// A few flags have a variable that several programs read, such as `MEZZO_TLS_CERT`. That variable applies
+/// unless the master's own variable is set.
 pub(super) fn add_variable(flag: Arg) -> Arg {
     let Some(name) = flag.get_long() else { return flag };
     let variable = format!("MEZZO_MASTER_{}", name.replace('-', "_").to_uppercase());
@@ -24,7 +24,7 @@ mod tests {
 
     use crate::arguments::Arguments;
 
-    /// Variables that mean something else to the agent, and to the unit of the master.
+    /// Variables that the agent and the master's systemd unit already use.
     const TAKEN: [&str; 2] = ["MEZZO_MASTER_USER", "MEZZO_MASTER_OPTIONS"];
 
     fn variables(command: &Command) -> BTreeSet<String> {
@@ -45,7 +45,7 @@ mod tests {
                 let expected = format!("MEZZO_MASTER_{}", name.to_uppercase().replace('-', "_"));
                 let variable = flag.get_env().map(|variable| variable.to_string_lossy());
                 assert_eq!(variable.as_deref(), Some(expected.as_str()), "--{name}");
-                // A variable is one text: lists need a separator.
+                // A variable is a single string, so lists need a separator.
                 let is_list = matches!(flag.get_action(), clap::ArgAction::Append);
                 assert!(!is_list || flag.get_value_delimiter().is_some(), "--{name}");
                 count += 1;
@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_of_the_master_mean_nothing_else() {
+    fn master_variables_do_not_collide_with_other_commands() {
         let arguments = Arguments::command();
         let own = variables(arguments.find_subcommand("master").expect("a command"));
         let others = arguments.get_subcommands().filter(|command| command.get_name() != "master");

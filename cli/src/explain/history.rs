@@ -18,7 +18,7 @@ pub(super) struct StatusRow {
     message: Option<String>,
     agent_id: String,
 
-    /// Since the status before.
+    /// Seconds since the previous status.
     #[serde(skip)]
     seconds_later: Option<f64>,
 }

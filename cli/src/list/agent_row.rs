@@ -14,13 +14,17 @@ pub(crate) struct AgentRow {
     agent_id: String,
     hostname: String,
     port: i32,
-    /// `active`: connected, gets tasks. `deactivated`: connected, gets none, by an operator's
-    /// order. `draining`: its tasks are being ended, by an operator's order; `drained`: they have
-    /// ended. `disconnected`: not connected, and expected back. `recovering`: known to the registry,
-    /// and has not come back since the master took over. `unreachable`: silent or away for too long,
-    /// welcome when it returns. `gone`: marked so by an operator, and barred.
+    /// One of:
+    ///
+    /// - `active`: connected and accepting tasks
+    /// - `deactivated`: connected, but an operator stopped its offers
+    /// - `draining`, `drained`: its tasks are being killed, or were killed, at an operator's request
+    /// - `disconnected`: not connected, but expected to return
+    /// - `recovering`: in the registry, but not re-registered since the last failover
+    /// - `unreachable`: unresponsive or disconnected for too long; may still return
+    /// - `gone`: marked gone by an operator; may not return
     state: &'static str,
-    /// Since when it is in that state, where the master says it.
+    /// Time at which the state was entered, if the master reports it.
     since: Option<f64>,
     version: Option<String>,
     registered: Option<f64>,
@@ -108,7 +112,7 @@ impl AgentRow {
         }
     }
 
-    /// One that is not counted on.
+    /// Builds the row of an unreachable or gone agent.
     pub(crate) fn away(agent: &Away, state: &'static str, now: f64) -> Self {
         let since = agent.since.map(seconds);
         let age_seconds = since.map(|since| now - since);
@@ -174,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn an_active_agent() {
+    fn shows_active_agent() {
         let row = AgentRow::known(&agent(), 17.0);
         let cells = row.cells();
         assert_eq!(cells.len(), AgentRow::HEADINGS.len());
@@ -185,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn states() {
+    fn derives_agent_state() {
         let deactivated = Agent { deactivated: Some(true), ..agent() };
         assert_eq!(AgentRow::known(&deactivated, 0.0).state, "deactivated");
         for (state, name) in [(DrainState::Draining, "draining"), (DrainState::Drained, "drained")]

@@ -21,9 +21,13 @@ pub(crate) struct FrameworkRow {
     principal: Option<String>,
     hostname: Option<String>,
     webui_url: Option<String>,
-    /// `active`: connected, gets offers. `inactive`: connected, gets none. `disconnected`: its
-    /// tasks run on until its failover timeout. `recovered`: known to the registry, and has not
-    /// come back since the master took over. `completed`: over.
+    /// One of:
+    ///
+    /// - `active`: connected and receiving offers
+    /// - `inactive`: connected, but receiving no offers
+    /// - `disconnected`: its tasks keep running until its failover timeout
+    /// - `recovered`: in the registry, but not resubscribed since the last failover
+    /// - `completed`: removed
     state: &'static str,
     failover_timeout_seconds: f64,
     registered: Option<f64>,
@@ -86,7 +90,7 @@ fn state(framework: &Framework, completed: bool) -> &'static str {
     }
 }
 
-/// Frameworks without the MULTI_ROLE capability have one role, `*` if they name none.
+/// Returns the roles. A framework without the MULTI_ROLE capability has one role, `*` by default.
 #[expect(deprecated, reason = "frameworks of old clients carry `role`")]
 fn roles(info: &FrameworkInfo) -> Vec<String> {
     if info.roles.is_empty() {
@@ -138,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn states() {
+    fn derives_framework_state() {
         for (connected, active, recovered, completed, expect) in [
             (true, true, false, false, "active"),
             (true, false, false, false, "inactive"),

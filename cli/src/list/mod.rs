@@ -24,7 +24,7 @@ pub(crate) struct PsArguments {
     #[arg(short, long)]
     all: bool,
 
-    /// Only the tasks of this framework: its id or name.
+    /// List only the tasks of this framework (id or name).
     #[arg(long, value_name = "ID")]
     framework: Option<String>,
 }
@@ -37,12 +37,12 @@ pub(crate) struct FrameworksArguments {
     all: bool,
 
     #[command(subcommand)]
-    order: Option<FrameworksOrder>,
+    order: Option<FrameworksCommand>,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum FrameworksOrder {
-    /// End all tasks of a framework, and forget it.
+enum FrameworksCommand {
+    /// Remove a framework and kill all its tasks.
     Remove {
         /// Id or name of the framework, or the beginning of its id.
         framework: String,
@@ -53,7 +53,7 @@ pub(crate) async fn tasks(global: &Global, arguments: &PsArguments) -> Result<()
     let master = global.connect().await?;
     let (tasks, agents, frameworks) =
         tokio::try_join!(master.tasks(), master.agents(), master.frameworks())?;
-    // The frameworks are here already.
+    // Reuse the framework list that was just fetched.
     let wanted = arguments.framework.as_deref();
     let framework = wanted.map(|wanted| find::framework_among(&frameworks, wanted)).transpose()?;
     let hostnames: HashMap<&str, &str> = agents
@@ -107,7 +107,7 @@ pub(crate) async fn frameworks(
     arguments: &FrameworksArguments,
 ) -> Result<(), Failure> {
     let master = global.connect().await?;
-    if let Some(FrameworksOrder::Remove { framework }) = &arguments.order {
+    if let Some(FrameworksCommand::Remove { framework }) = &arguments.order {
         let value = find::framework_id(&master, framework).await?;
         master.teardown(v1::FrameworkId { value: value.clone() }).await?;
         note(&format!("framework {value} is removed; its tasks are being ended"));
@@ -136,7 +136,7 @@ fn now_seconds() -> f64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0.0, |time| time.as_secs_f64())
 }
 
-/// An amount as a table shows it: without a point where none is needed.
+/// Formats an amount with up to three decimals and no trailing zeros.
 fn amount(value: f64) -> String {
     format!("{}", (value * 1000.0).round() / 1000.0)
 }

@@ -4,13 +4,13 @@ use mezzo_sdk::v1::{CheckStatusInfo, FrameworkInfo, Task, TaskState};
 use mezzo_sdk::{Ending, is_terminal, state_name};
 use serde::Serialize;
 
-use crate::find::last_news;
+use crate::find::last_status_time;
 use crate::list::amount;
 use crate::output::Row;
 use crate::quantity;
 use crate::waiting::Waiting;
 
-/// Characters of a message that a table shows. `mezzo explain task` shows all of it.
+/// Maximum length of a message in the table, in characters. `mezzo explain task` shows the full text.
 const DETAILS_MAX: usize = 80;
 
 /// The JSON form of a task. Times are seconds since 1970.
@@ -29,15 +29,15 @@ pub(crate) struct TaskRow {
     cpus: f64,
     mem_mb: f64,
     disk_mb: f64,
-    /// As in `31000-31002,31007`; empty without ports.
+    /// Port ranges, such as `31000-31002,31007`; empty without ports.
     ports: String,
-    /// What its health check found last, if it has one and that has found anything.
+    /// Latest result of the health check, if any.
     healthy: Option<bool>,
-    /// What its check found last: the exit code, the HTTP status, or whether there was a connection.
+    /// Latest result of the check: the exit code, the HTTP status, or whether TCP connected.
     check: Option<String>,
-    /// When the state was entered.
+    /// Time at which the state was entered.
     since: Option<f64>,
-    /// When the task was first seen running.
+    /// Time of the first `TASK_RUNNING` status.
     started: Option<f64>,
     exit_code: Option<u8>,
     signal: Option<u8>,
@@ -46,7 +46,7 @@ pub(crate) struct TaskRow {
 
     #[serde(skip)]
     age_seconds: Option<f64>,
-    /// It has a health check.
+    /// True if the task is running and has a health check.
     #[serde(skip)]
     unknown_health: bool,
 }
@@ -54,7 +54,7 @@ pub(crate) struct TaskRow {
 impl TaskRow {
     pub(crate) fn new(task: &Task, hostname: Option<&str>, now: f64) -> Self {
         let newest = task.statuses.last();
-        let since = Some(last_news(task)).filter(|time| *time > 0.0);
+        let since = Some(last_status_time(task)).filter(|time| *time > 0.0);
         let running = newest.filter(|status| status.state() == TaskState::TaskRunning);
         let unknown = running.is_some() && task.health_check.is_some();
         let ending = newest.and_then(Ending::of);
@@ -101,7 +101,7 @@ impl TaskRow {
         }
     }
 
-    /// Tasks that wait for an offer, in one line.
+    /// Builds one row for all tasks of a framework that wait for an offer.
     pub(crate) fn waiting(info: &FrameworkInfo, waiting: &Waiting, obstacle: String) -> Self {
         let Waiting { count, demand } = waiting;
         let name = info.name.strip_prefix("mezzo run ").unwrap_or(&info.name);
@@ -122,7 +122,7 @@ impl TaskRow {
         }
     }
 
-    /// Active tasks first, each group by id.
+    /// Returns the sort key: active tasks first, then by id.
     pub(crate) fn order(&self) -> (bool, &str, &str) {
         let over = TaskState::from_str_name(self.state).is_some_and(is_terminal);
         (over, &self.task_id, &self.framework_id)
@@ -156,9 +156,9 @@ impl TaskRow {
     }
 }
 
-/// The first line of a message, as much as a table has room for.
+/// Returns the first line of a message, truncated to fit the table.
 fn shortened(message: &str) -> String {
-    // Said of every launch that fails.
+    // Every launch failure has this prefix.
     let message = message.trim_start_matches("Failed to launch container: ");
     let line = message.lines().next().unwrap_or_default();
     match line.char_indices().nth(DETAILS_MAX) {
@@ -167,7 +167,7 @@ fn shortened(message: &str) -> String {
     }
 }
 
-/// The result in words; `None` while there is none.
+/// Formats the result of a check, if the check has run.
 fn check_result(status: &CheckStatusInfo) -> Option<String> {
     if let Some(code) = status.command.and_then(|command| command.exit_code) {
         return Some(format!("exit {code}"));
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn health_is_that_of_the_newest_status_while_it_runs() {
+    fn shows_latest_health_while_task_runs() {
         let shown = |task: &Task| TaskRow::new(task, None, 95.0).health();
         let mut task = failed_task();
         task.health_check = Some(v1::HealthCheck::default());

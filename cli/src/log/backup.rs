@@ -11,7 +11,7 @@ use crate::arguments::Global;
 use crate::failure::Failure;
 use crate::output::print_text;
 
-/// A file on its way: it has its name when it is whole and on the disk.
+/// A temporary file that gets its final name once it is complete and synced.
 struct Unfinished {
     path: PathBuf,
     temporary: PathBuf,
@@ -23,15 +23,15 @@ impl Unfinished {
         let mut name = path.file_name().unwrap_or_default().to_owned();
         name.push(".unfinished");
         let temporary = path.with_file_name(name);
-        // With a backup an impostor of the master can be started.
-        // One that was left by an earlier run may be readable for others.
+        // A backup is enough to impersonate the master, so always create a new, private file. A leftover from
+        // an earlier run may be readable by other users.
         let _ = fs::remove_file(&temporary);
         let file = File::options().write(true).create_new(true).mode(0o600).open(&temporary);
         let file = file.map_err(|error| failed(&temporary, &error))?;
         Ok(Self { path: path.to_owned(), temporary, out: BufWriter::new(file) })
     }
 
-    /// Reads it back, so that nobody relies on a file that is of no use.
+    /// Syncs the file, verifies it by reading it back, and renames it.
     fn finish(mut self) -> Result<BackupHeader, Failure> {
         let synced = self.out.flush().and_then(|()| self.out.get_ref().sync_all());
         synced.map_err(|error| failed(&self.temporary, &error))?;
@@ -48,7 +48,7 @@ impl Unfinished {
 
 impl Drop for Unfinished {
     fn drop(&mut self) {
-        // Finished, it has another name.
+        // After `finish` the temporary name no longer exists.
         let _ = fs::remove_file(&self.temporary);
     }
 }

@@ -1,4 +1,4 @@
-//! `mezzo log`: what a master that does not run has on its disk, whether it is sound, and copies of it.
+//! `mezzo log`: inspects, verifies, backs up and restores a master's replicated log.
 
 mod backup;
 
@@ -11,38 +11,40 @@ use crate::arguments::Global;
 use crate::failure::Failure;
 use crate::output::{self, Format, Row, print_text};
 
-/// Entries that are shown if nobody says how many.
+/// Default number of entries to show.
 const ENTRIES: usize = 100;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum LogCommand {
-    /// Show whose log a stopped master has, how far it is, and what is in it.
+    /// Show a summary or the entries of a stopped master's log.
     #[command(long_about = "\
-Show whose log a stopped master has, how far it is, and what is in it.
+Show a summary or the entries of a stopped master's log.
 
-Only reads. Without --from and --limit it shows the cluster, the group and its masters, and how much there is of \
-everything; with either, the entries of the log, one a line: the commands in it and what they are about.")]
+Changes nothing. The summary has the cluster id, the raft group and its masters, the log position \
+and the number of records. With --from or --limit, prints one line per log entry instead.")]
     Inspect(InspectArguments),
 
-    /// Check the records of a stopped master. Exit code 1 if anything is wrong.
+    /// Check the store of a stopped master. Exits with 1 if there are problems.
     #[command(long_about = "\
-Check the records of a stopped master. Exit code 1 if anything is wrong.
+Check the store of a stopped master. Exits with 1 if there are problems.
 
-Only reads. The log must go on without a hole, its terms must grow, every entry and every record must be readable and under \
-its own key, and what the records say must fit together. What to do is said at the end.")]
+Changes nothing. Checks that the log has no gaps, that its terms never decrease, that all entries \
+and records are readable and stored under the right key, and that the records are consistent. \
+Suggests a remedy if a check fails.")]
     Verify {
         #[command(flatten)]
-        place: Place,
+        place: WorkDir,
     },
 
-    /// Write what a cluster must not forget into a file, from which a master can be restored.
+    /// Write the cluster's persistent state to a backup file.
     #[command(long_about = "\
-Write what a cluster must not forget into a file, from which a master can be restored.
+Write the cluster's persistent state to a backup file.
 
-Asks the master that leads (--master), which goes on meanwhile; or reads the records of a master that does not run \
-(--work-dir). The file appears when it is whole. `head -1 FILE` says what it is of.")]
+Reads from the running leader (--master) without interrupting it, or from a stopped master \
+(--work-dir). The file appears only once it is complete. `head -1 FILE` shows the cluster id and \
+the log position.")]
     Backup {
-        /// The file; one that is there is replaced.
+        /// Backup file to write. An existing file is replaced.
         file: PathBuf,
 
         /// Read this work directory of a stopped master instead of asking the leader.
@@ -50,25 +52,27 @@ Asks the master that leads (--master), which goes on meanwhile; or reads the rec
         work_dir: Option<PathBuf>,
     },
 
-    /// Make the work directory of a new master from a backup: a cluster of one, which others join.
+    /// Restore a backup into the work directory of a new master.
     #[command(long_about = "\
-Make the work directory of a new master from a backup: a cluster of one, which others join.
+Restore a backup into the work directory of a new master.
 
-For when no master is left that has more. The cluster keeps its id, so its agents come back with their tasks. What was decided \
-since the backup is lost. No master of before may start again with what it has: there would be two clusters.")]
+Use this only if no master with newer data is left: changes since the backup are lost. The result \
+is a single-master cluster, which new masters can join. The cluster keeps its id, so its agents \
+reconnect with their tasks. Never start a former master with its old data again, or there will be \
+two clusters.")]
     Restore {
         /// A file that `mezzo log backup` has written.
         file: PathBuf,
 
-        /// The directory to make; nothing may be in it.
+        /// Work directory to create. It must be empty if it exists.
         #[arg(long, alias = "work_dir")]
         work_dir: PathBuf,
     },
 }
 
-/// Whose records.
+/// Location of a stopped master's store.
 #[derive(Debug, Args)]
-pub(crate) struct Place {
+pub(crate) struct WorkDir {
     /// The master's work directory.
     #[arg(long, alias = "work_dir", default_value = "/var/lib/mezzo/master")]
     work_dir: PathBuf,
@@ -77,13 +81,13 @@ pub(crate) struct Place {
 #[derive(Debug, Args)]
 pub(crate) struct InspectArguments {
     #[command(flatten)]
-    place: Place,
+    place: WorkDir,
 
-    /// Show the entries from this one on.
+    /// Index of the first entry to show.
     #[arg(long, value_name = "INDEX")]
     from: Option<u64>,
 
-    /// Show at most so many entries; without --from the last ones [default: 100]
+    /// Maximum number of entries; without --from, the last N are shown [default: 100]
     #[arg(long, value_name = "N")]
     limit: Option<usize>,
 }
@@ -98,7 +102,7 @@ pub(crate) async fn run(global: &Global, command: LogCommand) -> Result<(), Fail
     }
 }
 
-fn read(place: &Place) -> Result<Stored, Failure> {
+fn read(place: &WorkDir) -> Result<Stored, Failure> {
     Stored::read(&place.work_dir).map_err(|error| Failure::of(&error))
 }
 
@@ -125,7 +129,7 @@ impl Row for EntryLine {
     }
 }
 
-/// An array of one object, or a line for each fact.
+/// Prints the summary as a JSON array of one object, or as one line per field.
 fn summary(format: Format, summary: &Summary) -> Result<(), Failure> {
     if format == Format::Json {
         return print_text(&output::json(std::slice::from_ref(summary))?);
@@ -164,7 +168,7 @@ fn summary(format: Format, summary: &Summary) -> Result<(), Failure> {
     print_text(&lines)
 }
 
-fn verify(place: &Place) -> Result<(), Failure> {
+fn verify(place: &WorkDir) -> Result<(), Failure> {
     let stored = read(place)?;
     let faults = stored.faults();
     let summary = stored.summary();
@@ -177,11 +181,7 @@ fn verify(place: &Place) -> Result<(), Failure> {
     let lines: String = faults.iter().map(|fault| format!("wrong: {fault}\n")).collect();
     print_text(&lines)?;
     let count = faults.len();
-    let what = if count == 1 {
-        "1 thing is wrong".to_owned()
-    } else {
-        format!("{count} things are wrong")
-    };
+    let what = if count == 1 { "1 problem".to_owned() } else { format!("{count} problems") };
     Err(Failure::new(format!("{what} with the records in {}", place.work_dir.display()))
         .hint(stored.remedy()))
 }

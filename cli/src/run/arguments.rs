@@ -1,4 +1,4 @@
-//! What `mezzo run` is asked for.
+//! Arguments of `mezzo run`, and the tasks built from them.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::time::Duration;
@@ -10,52 +10,53 @@ use crate::failure::Failure;
 use crate::quantity::{parse_amount, parse_duration};
 use crate::run::health::HealthArguments;
 
-/// Longest part of a task's id taken from the command; ids end at 255 bytes.
+/// Maximum length of a task name derived from the command. Task ids are limited to 255 bytes.
 const NAME_LENGTH: usize = 64;
 
-/// CPUs that an instance asks for if it is not said how many.
+/// CPUs that an instance requests without `--cpus`.
 const CPUS: f64 = 0.1;
 
-/// Least memory of a task in megabytes: agents give every task as much, as in Mesos.
+/// Minimum memory of a task in megabytes. Agents round smaller requests up, as in Mesos.
 const MEMORY_MIN: f64 = 32.0;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The exit code is that of the command, or 128 + N if signal N ended it; 124 after --timeout, 130 \
-after Ctrl-C; 1 if it could not be run. With several instances it is that of the first that failed.
+Exits with the command's exit code, or 128 + N if signal N killed it; 124 after --timeout; 130 \
+after Ctrl-C; 1 if the command could not be run. With several instances, the first failed \
+instance determines the exit code.
 
-Ctrl-C ends the task with SIGTERM, and with SIGKILL after its grace period, and waits for that. \
-A second Ctrl-C no longer waits.
+Ctrl-C sends the task SIGTERM, then SIGKILL after its grace period, and waits for it to end. A \
+second Ctrl-C exits without waiting.
 
-With --detach the task's id is printed as soon as it runs; `mezzo logs` shows its output, \
-`mezzo kill` ends it. Nobody starts it again when it ends.")]
+After --detach, use `mezzo logs` to see the task's output and `mezzo kill` to stop it. The task \
+is not restarted when it ends.")]
 pub(crate) struct RunArguments {
-    /// CPUs for each instance, and the most that it may use. Without it an instance asks for 0.1 CPUs, and uses more while others do
-    /// not need them.
+    /// CPU request and limit per instance. Without this flag an instance requests 0.1 CPUs and may use more
+    /// while they are idle.
     #[arg(long, value_name = "N", value_parser = parse_amount)]
     pub(crate) cpus: Option<f64>,
 
-    /// Megabytes of memory for each instance, at least 32; it is ended if it uses more.
+    /// Megabytes of memory per instance, at least 32. An instance that uses more is killed.
     #[arg(long, value_name = "MB", default_value = "32", value_parser = parse_memory)]
     pub(crate) mem: f64,
 
-    /// Megabytes of disk for each instance.
+    /// Megabytes of disk to allocate per instance.
     #[arg(long, value_name = "MB", value_parser = parse_amount)]
     pub(crate) disk: Option<f64>,
 
-    /// Ports for each instance, in the variables PORT0, PORT1, ….
+    /// Number of ports per instance, passed in the variables PORT0, PORT1 and so on.
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub(crate) ports: u16,
 
-    /// GPUs for each instance, which it has for itself.
+    /// Number of dedicated GPUs per instance.
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub(crate) gpus: u32,
 
-    /// Name of the task, and its id; without it, one is made from the command.
+    /// Name and id of the task [default: derived from the command]
     #[arg(long, value_parser = parse_name)]
     pub(crate) name: Option<String>,
 
-    /// User to run as [default: the one who runs `mezzo run`]
+    /// User to run the task as [default: the current user]
     #[arg(long)]
     pub(crate) user: Option<String>,
 
@@ -63,50 +64,51 @@ pub(crate) struct RunArguments {
     #[arg(long, default_value = "*")]
     pub(crate) role: String,
 
-    /// Variable for the command's environment; may be repeated.
+    /// Set an environment variable; may be repeated.
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_variable)]
     pub(crate) env: Vec<(String, String)>,
 
-    /// Variable whose value the agent finds under this name where its --secrets are; may be repeated.
+    /// Set an environment variable to a secret from the agent's --secrets; may be repeated.
     #[arg(long, value_name = "NAME=SECRET", value_parser = parse_variable)]
     pub(crate) secret: Vec<(String, String)>,
 
-    /// File to fetch into the sandbox, by path on the agent or HTTP(S) address; archives are
-    /// unpacked; may be repeated.
+    /// File to fetch into the sandbox: a path on the agent or an HTTP(S) URL. Archives are unpacked. May be
+    /// repeated.
     #[arg(long, value_name = "URI")]
     pub(crate) uri: Vec<String>,
 
-    /// The same for a program: it is made executable, and not unpacked.
+    /// Like --uri, but make the file executable and do not unpack it.
     #[arg(long, value_name = "URI")]
     pub(crate) uri_executable: Vec<String>,
 
-    /// Run so many copies. Their ids end in .0, .1, …, their output is left to `mezzo logs`, and
-    /// a summary is printed.
+    /// Number of instances. With more than one, the ids end in .0, .1 and so on, and a summary is printed
+    /// instead of the output; use `mezzo logs` to see the output.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(crate) instances: u32,
 
-    /// End the tasks after this time, such as 30s or 5m.
+    /// Kill the tasks after this time, such as 30s or 5m.
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) timeout: Option<Duration>,
 
-    /// Time between SIGTERM and SIGKILL when a task is ended; the agent's default is 3s.
+    /// Time between SIGTERM and SIGKILL when a task is killed; the agent's default is 3s.
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) grace: Option<Duration>,
 
-    /// Say what is missing when nothing has been launched after this time.
+    /// Time to wait for a suitable offer before reporting which resources are missing.
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse_duration)]
     pub(crate) patience: Duration,
 
-    #[command(flatten)]
-    pub(crate) health: HealthArguments,
-
-    /// Print the tasks' ids when they run, and leave them running.
+    /// Print the task ids once the tasks are running, and leave them running in the background.
     #[arg(short, long)]
     pub(crate) detach: bool,
 
-    /// The command and its arguments. No shell is involved: `-- sh -c '…'` starts one.
+    /// Command and its arguments. For shell syntax, use `-- sh -c '…'`.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub(crate) command: Vec<String>,
+
+    // Keep this last: clap applies its help heading to all later fields.
+    #[command(flatten)]
+    pub(crate) health: HealthArguments,
 }
 
 impl RunArguments {
@@ -118,8 +120,8 @@ impl RunArguments {
         match nix::unistd::User::from_uid(uid) {
             Ok(Some(user)) => Ok(user.name),
             Ok(None) | Err(_) => {
-                Err(Failure::new(format!("the user with the number {uid} has no name here"))
-                    .hint("--user NAME says as whom to run"))
+                Err(Failure::new(format!("uid {uid} has no user name on this machine"))
+                    .hint("choose a user with --user NAME"))
             }
         }
     }
@@ -132,13 +134,13 @@ impl RunArguments {
         }
     }
 
-    /// The tasks, in the order of their numbers. A name that was given is the id as it stands; one
-    /// made from the command gets a random ending, so that it can be told from other runs.
+    /// Builds the tasks in instance order. `--name` is used as the id. A name derived from the command gets a
+    /// random suffix to distinguish it from other runs.
     pub(crate) fn tasks(&self) -> Vec<Task> {
         let name = self.name();
         let stem = match &self.name {
             Some(name) => name.clone(),
-            None => format!("{name}-{}", random_ending()),
+            None => format!("{name}-{}", random_suffix()),
         };
         (0..self.instances)
             .map(|number| {
@@ -187,7 +189,7 @@ impl RunArguments {
 
 fn parse_memory(text: &str) -> Result<f64, String> {
     match parse_amount(text)? {
-        amount if amount < MEMORY_MIN => Err(format!("a task has at least {MEMORY_MIN} MB")),
+        amount if amount < MEMORY_MIN => Err(format!("a task needs at least {MEMORY_MIN} MB")),
         amount => Ok(amount),
     }
 }
@@ -200,16 +202,16 @@ fn parse_variable(text: &str) -> Result<(String, String), String> {
     }
 }
 
-/// As a task's id has to be, with some room for a number behind it.
+/// Checks that a name is a valid task id and leaves room for an instance number.
 fn parse_name(text: &str) -> Result<String, String> {
     if text.is_empty() || text == "." || text == ".." {
-        return Err("a task's id is not empty, . or ..".to_owned());
+        return Err("must not be empty, '.' or '..'".to_owned());
     }
     if text.len() > 240 {
-        return Err("a task's id has at most 240 bytes here".to_owned());
+        return Err("must not be longer than 240 bytes".to_owned());
     }
     if text.contains(|c: char| c.is_control() || c == '/' || c == '\\') {
-        return Err("a task's id has no /, \\ or control characters".to_owned());
+        return Err("must not contain /, \\ or control characters".to_owned());
     }
     Ok(text.to_owned())
 }
@@ -223,7 +225,7 @@ fn name_of_command(program: &str) -> String {
 
 /// Five letters and digits that cannot be mistaken for each other. The standard library seeds
 /// every `RandomState` differently.
-fn random_ending() -> String {
+fn random_suffix() -> String {
     const LETTERS: &[u8; 32] = b"23456789abcdefghijkmnpqrstuvwxyz";
     let bits = RandomState::new().build_hasher().finish();
     (0..5).map(|n| char::from(LETTERS[(bits >> (5 * n)) as usize & 31])).collect()
@@ -254,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn defaults() {
+    fn applies_defaults() {
         let arguments = parse(&["--", "/bin/sleep", "1"]).expect("valid");
         let tasks = arguments.tasks();
         assert_eq!(tasks.len(), 1);
@@ -266,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_given_name_is_the_id_and_copies_are_numbered() {
+    fn uses_name_as_id_and_numbers_instances() {
         let arguments = parse(&["--name", "web", "--", "true"]).expect("valid");
         assert_eq!(arguments.tasks()[0].id(), "web");
         let arguments = parse(&["--name", "web", "--instances", "3", "--", "true"]).expect("valid");
@@ -276,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_that_can_be_asked_for_is_in_the_task() {
+    fn passes_all_flags_to_task() {
         let arguments = parse(&[
             "--cpus",
             "0.5",
@@ -337,16 +339,16 @@ mod tests {
         refused(&["true"], "unexpected argument");
         refused(&["--"], "required");
         refused(&["--cpus", "0", "--", "true"], "--cpus <N>': the amount must be greater");
-        refused(&["--mem", "1", "--", "true"], "a task has at least 32 MB");
+        refused(&["--mem", "1", "--", "true"], "a task needs at least 32 MB");
         refused(&["--env", "A", "--", "true"], "not of the form NAME=VALUE");
         refused(&["--env", "=A", "--", "true"], "the name before the = is missing");
-        refused(&["--name", "a/b", "--", "true"], "has no /");
+        refused(&["--name", "a/b", "--", "true"], "must not contain /");
         refused(&["--instances", "0", "--", "true"], "0 is not in 1..");
         refused(&["--timeout", "5x", "--", "true"], "unknown unit");
     }
 
     #[test]
-    fn names_of_odd_commands() {
+    fn derives_valid_name_from_any_command() {
         for (program, name) in
             [("/usr/bin/env", "env"), ("a\\b\n", "ab"), ("/", "task"), ("..", "task")]
         {
@@ -355,8 +357,8 @@ mod tests {
     }
 
     #[test]
-    fn endings_differ() {
-        let endings: std::collections::HashSet<String> = (0..20).map(|_| random_ending()).collect();
+    fn random_suffixes_differ() {
+        let endings: std::collections::HashSet<String> = (0..20).map(|_| random_suffix()).collect();
         assert!(endings.len() > 15);
     }
 }

@@ -1,4 +1,4 @@
-//! The tasks of a run and where each of them stands. Pure: events in, decisions out.
+//! Tracks the state of the tasks of a run. Does no I/O.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -6,18 +6,18 @@ use mezzo_sdk::v1::{
     self, Offer, TaskInfo, TaskState, TaskStatus,
     task_status::{Reason, Source},
 };
-use mezzo_sdk::{Room, Task, is_terminal};
+use mezzo_sdk::{OfferCapacity, Task, is_terminal};
 
 #[derive(Debug, Clone, PartialEq)]
 enum Phase {
-    /// Wants an offer.
+    /// Waiting for an offer.
     Waiting,
     /// Sent to the master on an offer. `sure` turns false when the connection broke before the
     /// master answered: the launch may or may not have arrived.
     Launched {
         sure: bool,
     },
-    /// An update told that the agent has it.
+    /// A status update has confirmed the launch.
     Alive {
         running: bool,
     },
@@ -29,23 +29,23 @@ struct Entry {
     task: Task,
     phase: Phase,
     agent_id: Option<v1::AgentId>,
-    /// Whether an agent had a word to say about it, so that there is a sandbox to look into.
+    /// True once an agent has reported on the task, which means that a sandbox exists.
     on_agent: bool,
     last: Option<TaskStatus>,
 }
 
-/// What an update meant.
+/// Effect of a status update.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Change {
-    /// Nothing new, or none of our tasks.
+pub(crate) enum Transition {
+    /// Nothing changed, or the task is not part of this run.
     None,
     /// The task has begun to run.
     Running(usize),
-    /// The master or agent never ran it, through no fault of the task: it waits again.
+    /// The launch was lost through no fault of the task, which waits for an offer again.
     Waiting,
-    /// Its agent is out of reach.
+    /// The task's agent is unreachable.
     Unreachable(usize),
-    /// The task is over.
+    /// The task has ended.
     Over(usize),
 }
 
@@ -97,13 +97,13 @@ impl Batch {
         self.entries[at].agent_id.as_ref()
     }
 
-    /// The agent that has the task's sandbox; none as long as only the master spoke of the task.
+    /// Returns the agent that has the task's sandbox, once that agent has reported on the task.
     pub(crate) fn sandbox(&self, at: usize) -> Option<&v1::AgentId> {
         let entry = &self.entries[at];
         entry.agent_id.as_ref().filter(|_| entry.on_agent)
     }
 
-    /// The last status of each task that is over and had one.
+    /// Returns the ended tasks that have a status, each with its last status.
     pub(crate) fn endings(&self) -> impl Iterator<Item = (&Task, &TaskStatus)> {
         self.entries
             .iter()
@@ -115,7 +115,7 @@ impl Batch {
         !self.waiting.is_empty()
     }
 
-    /// How many tasks want an offer.
+    /// Returns the number of tasks that wait for an offer.
     pub(crate) fn waiting(&self) -> usize {
         self.waiting.len()
     }
@@ -124,7 +124,7 @@ impl Batch {
         self.unfinished == 0
     }
 
-    /// Whether each task runs or is over: what a detached run waits for.
+    /// Returns whether every task is running or has ended. `--detach` waits for this.
     pub(crate) fn has_started(&self) -> bool {
         self.entries
             .iter()
@@ -133,7 +133,7 @@ impl Batch {
 
     /// Puts as many waiting tasks on the offer as fit.
     pub(crate) fn place(&mut self, offer: &Offer) -> Vec<TaskInfo> {
-        let mut room = Room::of(offer);
+        let mut room = OfferCapacity::of(offer);
         let mut placed = Vec::new();
         while let Some(at) = self.waiting.front().copied() {
             let entry = &mut self.entries[at];
@@ -146,7 +146,7 @@ impl Batch {
         placed
     }
 
-    /// The connection broke before the master answered the launch of these tasks.
+    /// Records that the connection broke before the master answered the launch of these tasks.
     pub(crate) fn launch_unanswered<'i>(&mut self, ids: impl IntoIterator<Item = &'i str>) {
         for id in ids {
             let Some(at) = self.by_id.get(id) else { continue };
@@ -156,46 +156,46 @@ impl Batch {
         }
     }
 
-    /// Takes an update in.
-    pub(crate) fn update(&mut self, status: &TaskStatus) -> Change {
-        let Some(&at) = self.by_id.get(&status.task_id.value) else { return Change::None };
+    /// Applies a status update.
+    pub(crate) fn update(&mut self, status: &TaskStatus) -> Transition {
+        let Some(&at) = self.by_id.get(&status.task_id.value) else { return Transition::None };
         let entry = &mut self.entries[at];
         if matches!(entry.phase, Phase::Over | Phase::Waiting) {
-            return Change::None;
+            return Transition::None;
         }
         let state = status.state();
         if never_ran(&entry.phase, status) {
             entry.phase = Phase::Waiting;
             entry.agent_id = None;
             self.waiting.push_back(at);
-            return Change::Waiting;
+            return Transition::Waiting;
         }
         entry.on_agent |= status.source.is_some_and(|source| source != Source::Master as i32);
         entry.last = Some(status.clone());
-        // An agent that nobody knows any more will not come back with the task.
+        // TASK_UNKNOWN means that the master no longer knows the agent, so the task will not return.
         if is_terminal(state) || state == TaskState::TaskUnknown {
             entry.phase = Phase::Over;
             self.unfinished -= 1;
-            return Change::Over(at);
+            return Transition::Over(at);
         }
         let was_running = entry.phase == Phase::Alive { running: true };
         match state {
             TaskState::TaskRunning => {
                 entry.phase = Phase::Alive { running: true };
-                if was_running { Change::None } else { Change::Running(at) }
+                if was_running { Transition::None } else { Transition::Running(at) }
             }
-            TaskState::TaskUnreachable => Change::Unreachable(at),
-            // A launch that a master knows of has arrived.
+            TaskState::TaskUnreachable => Transition::Unreachable(at),
+            // Any other state proves that the launch arrived.
             _ => {
                 if !was_running {
                     entry.phase = Phase::Alive { running: false };
                 }
-                Change::None
+                Transition::None
             }
         }
     }
 
-    /// Drops the tasks that were not launched: they are over without having begun.
+    /// Marks the tasks that were never launched as ended.
     pub(crate) fn abandon_waiting(&mut self) {
         while let Some(at) = self.waiting.pop_front() {
             self.entries[at].phase = Phase::Over;
@@ -203,8 +203,8 @@ impl Batch {
         }
     }
 
-    /// Launched tasks that are not over: what is to be killed, or asked for after a reconnection.
-    pub(crate) fn out_there(&self) -> Vec<(v1::TaskId, Option<v1::AgentId>)> {
+    /// Returns the launched tasks that have not ended, for killing or reconciliation.
+    pub(crate) fn launched(&self) -> Vec<(v1::TaskId, Option<v1::AgentId>)> {
         self.entries
             .iter()
             .filter(|entry| matches!(entry.phase, Phase::Launched { .. } | Phase::Alive { .. }))
@@ -213,7 +213,7 @@ impl Batch {
     }
 }
 
-/// Whether the status tells that the launch came to nothing and may be repeated.
+/// Returns whether the status proves that the launch had no effect and may be retried.
 fn never_ran(phase: &Phase, status: &TaskStatus) -> bool {
     let state = status.state();
     let offer_was_gone = status.reason == Some(Reason::InvalidOffers as i32)
@@ -278,64 +278,64 @@ mod tests {
         assert!(batch.place(&offer(0.4)).is_empty());
         assert_eq!(batch.place(&offer(0.5)).len(), 1);
         assert!(!batch.is_waiting());
-        assert_eq!(batch.out_there().len(), 3);
+        assert_eq!(batch.launched().len(), 3);
     }
 
     #[test]
-    fn a_life_from_staging_to_the_end() {
+    fn tracks_task_from_launch_to_finish() {
         let mut batch = batch(1);
         batch.place(&offer(1.0));
-        assert_eq!(batch.update(&status("t.0", TaskState::TaskStarting)), Change::None);
+        assert_eq!(batch.update(&status("t.0", TaskState::TaskStarting)), Transition::None);
         assert!(!batch.has_started());
         assert_eq!(batch.sandbox(0), None);
         let running = TaskStatus {
             source: Some(Source::Executor as i32),
             ..status("t.0", TaskState::TaskRunning)
         };
-        assert_eq!(batch.update(&running), Change::Running(0));
+        assert_eq!(batch.update(&running), Transition::Running(0));
         assert_eq!(batch.sandbox(0).map(|agent| agent.value.as_str()), Some("a"));
-        assert_eq!(batch.update(&running), Change::None);
+        assert_eq!(batch.update(&running), Transition::None);
         assert!(batch.has_started() && !batch.is_finished());
-        assert_eq!(batch.update(&status("t.0", TaskState::TaskFinished)), Change::Over(0));
+        assert_eq!(batch.update(&status("t.0", TaskState::TaskFinished)), Transition::Over(0));
         assert!(batch.is_finished());
         // Sent again because its acknowledgement was lost.
-        assert_eq!(batch.update(&status("t.0", TaskState::TaskFinished)), Change::None);
+        assert_eq!(batch.update(&status("t.0", TaskState::TaskFinished)), Transition::None);
         assert_eq!(batch.endings().count(), 1);
     }
 
     #[test]
-    fn a_stale_offer_is_no_failure_of_the_task() {
+    fn retries_launch_after_stale_offer() {
         let mut batch = batch(1);
         batch.place(&offer(1.0));
         let dropped = because(Reason::InvalidOffers, status("t.0", TaskState::TaskDropped));
-        assert_eq!(batch.update(&dropped), Change::Waiting);
+        assert_eq!(batch.update(&dropped), Transition::Waiting);
         assert_eq!(batch.place(&offer(1.0)).len(), 1);
-        // Any other reason is told to the user.
+        // Any other reason ends the task and is reported to the user.
         let dropped = because(Reason::AgentRestarted, status("t.0", TaskState::TaskDropped));
-        assert_eq!(batch.update(&dropped), Change::Over(0));
+        assert_eq!(batch.update(&dropped), Transition::Over(0));
     }
 
     #[test]
-    fn an_unanswered_launch_is_repeated_only_when_nobody_knows_the_task() {
+    fn retries_unanswered_launch_only_if_task_is_unknown() {
         let unknown = because(Reason::Reconciliation, status("t.0", TaskState::TaskGone));
         let mut batch = batch(1);
         batch.place(&offer(1.0));
         batch.launch_unanswered(["t.0", "stranger"]);
-        assert_eq!(batch.update(&unknown), Change::Waiting);
+        assert_eq!(batch.update(&unknown), Transition::Waiting);
 
         batch.place(&offer(1.0));
         batch.launch_unanswered(["t.0"]);
-        assert_eq!(batch.update(&status("t.0", TaskState::TaskStaging)), Change::None);
-        assert_eq!(batch.update(&unknown), Change::Over(0), "it was there, and is lost");
+        assert_eq!(batch.update(&status("t.0", TaskState::TaskStaging)), Transition::None);
+        assert_eq!(batch.update(&unknown), Transition::Over(0), "it was there, and is lost");
     }
 
     #[test]
-    fn abandoned_tasks_are_over_and_those_out_there_are_not() {
+    fn abandons_waiting_tasks_but_not_launched_tasks() {
         let mut batch = batch(2);
         batch.place(&offer(0.5));
         batch.abandon_waiting();
         assert!(!batch.is_finished() && !batch.is_waiting());
-        assert_eq!(batch.out_there().len(), 1);
+        assert_eq!(batch.launched().len(), 1);
         batch.update(&status("t.0", TaskState::TaskKilled));
         assert!(batch.is_finished());
         assert_eq!(batch.endings().count(), 1, "t.1 never had a status");
@@ -347,8 +347,8 @@ mod tests {
         batch.place(&offer(0.5));
         batch.update(&status("t.0", TaskState::TaskRunning));
         let lost = status("t.0", TaskState::TaskUnreachable);
-        assert_eq!(batch.update(&lost), Change::Unreachable(0));
+        assert_eq!(batch.update(&lost), Transition::Unreachable(0));
         assert!(!batch.is_finished());
-        assert_eq!(batch.update(&status("t.0", TaskState::TaskFinished)), Change::Over(0));
+        assert_eq!(batch.update(&status("t.0", TaskState::TaskFinished)), Transition::Over(0));
     }
 }

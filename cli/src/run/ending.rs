@@ -1,4 +1,4 @@
-//! How a task's end becomes an exit code and a sentence.
+//! Converts a task's final status to an exit code and a message.
 
 use mezzo_sdk::v1::{TaskState, TaskStatus};
 use mezzo_sdk::{Ending, state_name};
@@ -10,7 +10,7 @@ pub(crate) const FAILED: u8 = 1;
 pub(crate) fn exit_code(status: &TaskStatus) -> u8 {
     match (status.state(), Ending::of(status)) {
         (TaskState::TaskFinished, None) => 0,
-        // Failed for another reason than its process: what the process returned is not the answer.
+        // The task failed for another reason, so its process's exit code of 0 would mislead.
         (TaskState::TaskFailed, Some(Ending::Exited(0))) => FAILED,
         (TaskState::TaskKilled, Some(Ending::Exited(0))) if unhealthy(status) => FAILED,
         (_, Some(ending)) => ending.shell_code(),
@@ -18,14 +18,14 @@ pub(crate) fn exit_code(status: &TaskStatus) -> u8 {
     }
 }
 
-/// A last status says so only of a task that was killed for it.
+/// Returns whether a final status says that the task was killed by its health check.
 fn unhealthy(status: &TaskStatus) -> bool {
     status.healthy == Some(false)
 }
 
-/// What went wrong with a task: a sentence, and below it what else its message says. None if
-/// nothing did.
-pub(crate) fn complaint(task_id: &str, status: &TaskStatus) -> Option<String> {
+/// Describes a task's failure: a summary line, then the rest of the status message. Returns `None` if the task
+/// succeeded.
+pub(crate) fn failure_message(task_id: &str, status: &TaskStatus) -> Option<String> {
     let verb = match status.state() {
         TaskState::TaskFinished if exit_code(status) == 0 => return None,
         TaskState::TaskFinished | TaskState::TaskFailed => "failed".to_owned(),
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn exit_codes_are_those_of_a_shell() {
+    fn exit_codes_follow_shell_convention() {
         use TaskState::{TaskDropped, TaskError, TaskFailed, TaskFinished, TaskKilled};
         for (state, code, signal, expect) in [
             (TaskFinished, Some(0), None, 0),
@@ -95,31 +95,31 @@ mod tests {
     }
 
     #[test]
-    fn who_was_killed_for_its_health_did_not_succeed() {
+    fn task_killed_as_unhealthy_counts_as_failed() {
         let mut ended = status(TaskState::TaskKilled, Some(0), None);
         assert_eq!(exit_code(&ended), 0);
         ended.healthy = Some(false);
         assert_eq!(exit_code(&ended), FAILED);
         assert_eq!(
-            complaint("t", &ended).as_deref(),
+            failure_message("t", &ended).as_deref(),
             Some("t was killed because its health check failed")
         );
     }
 
     #[test]
-    fn sentences_have_the_message_and_the_reason() {
+    fn failure_text_includes_message_and_reason() {
         let mut failed = status(TaskState::TaskFailed, None, Some(9));
         failed.message = Some("Memory limit exceeded: 64 MB\n\nrss 1\ncache 2\n".to_owned());
         failed.reason = Some(Reason::ContainerLimitationMemory as i32);
         assert_eq!(
-            complaint("hog", &failed).as_deref(),
+            failure_message("hog", &failed).as_deref(),
             Some(
                 "hog failed: Memory limit exceeded: 64 MB (REASON_CONTAINER_LIMITATION_MEMORY)\n  \
                  rss 1\n  cache 2"
             )
         );
-        assert_eq!(complaint("t", &status(TaskState::TaskFinished, Some(0), None)), None);
+        assert_eq!(failure_message("t", &status(TaskState::TaskFinished, Some(0), None)), None);
         let gone = status(TaskState::TaskGone, None, None);
-        assert_eq!(complaint("t", &gone).as_deref(), Some("t ended as TASK_GONE"));
+        assert_eq!(failure_message("t", &gone).as_deref(), Some("t ended as TASK_GONE"));
     }
 }

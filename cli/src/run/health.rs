@@ -6,49 +6,49 @@ use mezzo_sdk::{CheckPort, HealthCheck};
 
 use crate::quantity::parse_duration;
 
-/// At most one of the four ways to look; the rest says when and how often.
+/// Health check flags: at most one of the four check types, and its timing.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Health check")]
 pub(crate) struct HealthArguments {
-    /// Have the agent run this line of shell beside the command; 0 is healthy.
+    /// Shell command that checks the task's health; exit code 0 means healthy.
     #[arg(long, value_name = "LINE", group = "health")]
     pub(crate) health_cmd: Option<String>,
 
-    /// Have the agent GET this path; 200 to 399 is healthy. Without a port it is the first of --ports.
+    /// Path to check with HTTP GET; status 200 to 399 means healthy. The port defaults to PORT0.
     #[arg(long, value_name = "[PORT]/PATH", group = "health", value_parser = parse_place)]
     pub(crate) health_http: Option<(CheckPort, String)>,
 
-    /// As --health-http, with TLS; the certificate is not verified.
+    /// Like --health-http, but over TLS. The certificate is not verified.
     #[arg(long, value_name = "[PORT]/PATH", group = "health", value_parser = parse_place)]
     pub(crate) health_https: Option<(CheckPort, String)>,
 
-    /// Have the agent connect to this port; `PORT0`, `PORT1`, … are those of --ports.
+    /// Port to check with a TCP connection: a number, or `PORT0`, `PORT1`, … from --ports.
     #[arg(long, value_name = "PORT", group = "health", value_parser = parse_port)]
     pub(crate) health_tcp: Option<CheckPort>,
 
-    /// Time from the start to the first look [default: 15s]
+    /// Time before the first check [default: 15s]
     #[arg(long, value_name = "TIME", requires = "health", value_parser = parse_span)]
     pub(crate) health_delay: Option<Duration>,
 
-    /// Time from a result to the next look [default: 10s]
+    /// Time between checks [default: 10s]
     #[arg(long, value_name = "TIME", requires = "health", value_parser = parse_duration)]
     pub(crate) health_interval: Option<Duration>,
 
-    /// Time for one look [default: 20s]
+    /// Timeout of each check [default: 20s]
     #[arg(long, value_name = "TIME", requires = "health", value_parser = parse_duration)]
     pub(crate) health_timeout: Option<Duration>,
 
-    /// Failures in this time after the start do not count, until the first success [default: 10s]
+    /// Time after the start in which failures are ignored, until the first success [default: 10s]
     #[arg(long, value_name = "TIME", requires = "health", value_parser = parse_span)]
     pub(crate) health_start_period: Option<Duration>,
 
-    /// Failures in a row after which the task is ended [default: 3]
+    /// Number of consecutive failures after which the task is killed [default: 3]
     #[arg(long, value_name = "N", requires = "health", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) health_retries: Option<u32>,
 }
 
 impl HealthArguments {
-    /// `None` if nothing is to be looked at.
+    /// Returns the health check, if the flags request a check.
     pub(crate) fn check(&self) -> Option<HealthCheck> {
         let mut check = if let Some(line) = &self.health_cmd {
             HealthCheck::shell(line)
@@ -77,7 +77,7 @@ impl HealthArguments {
         Some(check)
     }
 
-    /// How many ports the task must have for its check.
+    /// Returns the number of ports that the task needs for its check.
     pub(crate) fn ports_needed(&self) -> usize {
         let places = [&self.health_http, &self.health_https].into_iter().flatten();
         let ports = places.map(|(port, _)| *port).chain(self.health_tcp);
@@ -89,7 +89,7 @@ impl HealthArguments {
     }
 }
 
-/// As any time, and 0 for none.
+/// Parses a duration that may be zero.
 fn parse_span(text: &str) -> Result<Duration, String> {
     if text.trim_end_matches("ms").trim_end_matches('s') == "0" {
         return Ok(Duration::ZERO);
@@ -101,20 +101,22 @@ fn parse_span(text: &str) -> Result<Duration, String> {
 fn parse_place(text: &str) -> Result<(CheckPort, String), String> {
     let text = text.strip_prefix(':').unwrap_or(text);
     let Some(at) = text.find('/') else {
-        return Err("the path is missing, which begins with a slash".to_owned());
+        return Err("the path is missing; use [PORT]/PATH, for example 8080/health".to_owned());
     };
     let (port, path) = text.split_at(at);
     let port = if port.is_empty() { CheckPort::Own(0) } else { parse_port(port)? };
     Ok((port, path.to_owned()))
 }
 
-/// A number, or the name of a variable that has it.
+/// Parses a port number or a variable name such as `PORT0`.
 fn parse_port(text: &str) -> Result<CheckPort, String> {
     if let Some(place) = text.strip_prefix("PORT").and_then(|place| place.parse().ok()) {
         return Ok(CheckPort::Own(place));
     }
     match text.parse() {
-        Ok(0) | Err(_) => Err(format!("'{text}' is no port: 1 to 65535, or PORT0, PORT1, …")),
+        Ok(0) | Err(_) => {
+            Err(format!("'{text}' is not a port; use 1 to 65535, or PORT0, PORT1, …"))
+        }
         Ok(port) => Ok(CheckPort::Number(port)),
     }
 }
@@ -144,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn one_way_to_look_with_its_times() {
+    fn parses_check_type_and_timing() {
         check(&[], None, 0);
         check(&["--health-cmd", "test -e up"], Some(HealthCheck::shell("test -e up")), 0);
         check(&["--health-http", "/h"], Some(HealthCheck::http(CheckPort::Own(0), "/h")), 1);
@@ -182,8 +184,8 @@ mod tests {
         for (line, part) in [
             (&["--health-tcp", "80", "--health-cmd", "x"][..], "cannot be used with"),
             (&["--health-retries", "2"], "required"),
-            (&["--health-tcp", "0"], "'0' is no port"),
-            (&["--health-tcp", "PORTX"], "'PORTX' is no port"),
+            (&["--health-tcp", "0"], "'0' is not a port"),
+            (&["--health-tcp", "PORTX"], "'PORTX' is not a port"),
             (&["--health-http", "health"], "the path is missing"),
         ] {
             let error = parse(line).expect_err("refused");

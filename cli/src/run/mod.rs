@@ -1,13 +1,13 @@
-//! `mezzo run`: a framework that runs one command, once or several times, and waits for it.
+//! `mezzo run`: a framework that runs one or more instances of a command and waits for them.
 //!
-//! - `arguments`: what is asked for, and the tasks made of it;
-//! - `health`: its health check, as far as one is asked for;
-//! - `batch`: the tasks and where each stands; pure;
-//! - `ending`: exit codes and sentences; pure;
-//! - `shortage`: what is said when no offer fits; pure;
-//! - `summary`: what is printed about several tasks; pure;
-//! - `output`: the task's output, copied as it is written;
-//! - `runner`: the loop that ties these to the master.
+//! - `arguments`: the flags, and the tasks built from them
+//! - `health`: the health check flags
+//! - `batch`: the state of each task (no I/O)
+//! - `ending`: exit codes and failure messages (no I/O)
+//! - `shortage`: the warning that no offer fits (no I/O)
+//! - `summary`: the result of several instances (no I/O)
+//! - `output`: streaming of the task's output
+//! - `runner`: the event loop that talks to the master
 
 mod arguments;
 mod batch;
@@ -30,24 +30,24 @@ use crate::run::batch::Batch;
 use crate::run::runner::Runner;
 
 pub(crate) use crate::run::arguments::RunArguments;
-pub(crate) use crate::run::ending::complaint;
+pub(crate) use crate::run::ending::failure_message;
 
-/// How long tasks outlive a `mezzo run` that died: long enough to ride out a broken connection.
+/// Time for which tasks outlive a crashed `mezzo run`; long enough to survive a broken connection.
 const FAILOVER: Duration = Duration::from_secs(15);
 
-/// How long detached tasks may run: there is no scheduler that will come back for them.
+/// Maximum lifetime of detached tasks, whose scheduler never reconnects.
 const DETACHED_FAILOVER: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Runs to the end and returns the exit code.
 pub(crate) async fn run(global: &Global, arguments: RunArguments) -> Result<u8, Failure> {
-    // First of all: a Ctrl-C during the start must not leave a half-known framework behind.
+    // Install the handlers first, so that Ctrl-C during startup cannot leave a framework behind.
     let interrupts = Interrupts::listen()?;
     let user = arguments.user()?;
     let name = arguments.name();
     let framework = Framework::new(format!("mezzo run {name}"), user)
         .roles([arguments.role.clone()])
         .hostname(hostname());
-    // Agents with GPUs are left to those who want them.
+    // Leave agents with GPUs to frameworks that need GPUs.
     let framework = match arguments.gpus {
         0 => framework,
         _ => framework.capability(Capability::GpuResources),
@@ -55,8 +55,8 @@ pub(crate) async fn run(global: &Global, arguments: RunArguments) -> Result<u8, 
     let framework = if arguments.detach {
         framework
             .failover_timeout(DETACHED_FAILOVER)
-            // Nobody will acknowledge TASK_KILLING, and what is not acknowledged holds back the
-            // news that the task was killed.
+            // No scheduler will acknowledge TASK_KILLING, and an unacknowledged update would delay
+            // TASK_KILLED.
             .without_capability(Capability::TaskKillingState)
     } else {
         framework.failover_timeout(FAILOVER)
@@ -70,9 +70,10 @@ pub(crate) async fn run(global: &Global, arguments: RunArguments) -> Result<u8, 
     Runner::new(global, &arguments, framework, calls, events, interrupts, batch).run().await
 }
 
-/// Checks that no active task has the id of one of these: `mezzo kill` and `mezzo logs` could not tell them apart.
+/// Rejects ids that an active task already uses, because `mezzo kill` and `mezzo logs` could not tell the tasks
+/// apart.
 async fn check_names(global: &Global, batch: &Batch) -> Result<(), Failure> {
-    // Those who may launch tasks may not be allowed to list them.
+    // The user may have permission to launch tasks but not to list them.
     let Ok(tasks) = global.connect().await?.tasks().await else { return Ok(()) };
     let taken = tasks
         .tasks

@@ -1,4 +1,4 @@
-//! The output of the one task of a run, copied while it is written.
+//! Streams the task's output in a run with a single instance.
 
 use std::time::Duration;
 
@@ -12,13 +12,13 @@ use crate::failure::{Failure, warn};
 use crate::find;
 use crate::follow::{self, Interrupted, Source};
 
-/// How long the last of the output may take after the end of the task.
+/// Time to wait for the remaining output after the task has ended.
 const DRAIN: Duration = Duration::from_secs(15);
 
 /// Copies of `stdout` and `stderr`.
 #[derive(Debug)]
 pub(crate) struct Output {
-    /// Each ends with whether its copy is complete.
+    /// One Tokio task per file; each returns whether its copy is complete.
     copies: JoinSet<bool>,
     over: watch::Sender<bool>,
     reader_gone: mpsc::Receiver<()>,
@@ -51,15 +51,13 @@ impl Output {
                 let is_complete = copied.is_ok();
                 match copied {
                     Ok(()) => {}
-                    // Nobody waits for a second word on it.
+                    // One notification is enough.
                     Err(Interrupted::ReaderGone) => drop(gone.try_send(())),
                     Err(Interrupted::Write(error)) => {
                         warn(&format!("could not print {path}: {error}"))
                     }
                     Err(Interrupted::Read(problem)) => {
-                        warn(&format!(
-                            "the task's {path} is not shown, or not all of it: {problem}"
-                        ));
+                        warn(&format!("the task's {path} is missing or incomplete: {problem}"));
                     }
                 }
                 is_complete
@@ -68,8 +66,7 @@ impl Output {
         Output { copies, over, reader_gone }
     }
 
-    /// Waits until whoever reads our stdout or stderr has gone; for ever if nobody goes.
-    /// Cancel-safe.
+    /// Waits until the reader of stdout or stderr closes its pipe, which may never happen. Cancel-safe.
     pub(crate) async fn reader_gone(&mut self) {
         if self.reader_gone.recv().await.is_none() {
             std::future::pending::<()>().await;

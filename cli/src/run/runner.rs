@@ -11,29 +11,29 @@ use crate::failure::{BROKEN_PIPE, Failure, note, warn};
 use crate::interrupt::Interrupts;
 use crate::output::{self, Format, print_text};
 use crate::run::RunArguments;
-use crate::run::batch::{Batch, Change};
-use crate::run::ending::{FAILED, complaint, exit_code};
+use crate::run::batch::{Batch, Transition};
+use crate::run::ending::{FAILED, exit_code, failure_message};
 use crate::run::output::Output;
 use crate::run::shortage::Shortage;
 use crate::run::summary::{Detached, Summary};
 use crate::waiting::{Waiting, obstacle};
 
-/// Kills are not reliable across failures, so they are repeated.
+/// Interval at which kills are repeated, because a failure can lose them.
 const KILL_AGAIN: Duration = Duration::from_secs(5);
 
 /// The shortage is explained again after this time.
 const EXPLAIN_AGAIN: Duration = Duration::from_secs(30);
 
-/// A master that does not answer the farewell is left without it.
-const FAREWELL: Duration = Duration::from_secs(5);
+/// Time to wait for the master to answer the teardown.
+const TEARDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Failures of a large run that are told one by one.
-const COMPLAINTS: usize = 10;
+/// Maximum number of task failures that are reported individually.
+const FAILURES_SHOWN: usize = 10;
 
-/// Exit code of a run that was ended by `--timeout`, as of timeout(1).
+/// Exit code after `--timeout`, the same as that of timeout(1).
 const TIMED_OUT: u8 = 124;
 
-/// Long enough not to be asked again before the run is over; a revival forgets it.
+/// Refusal time for offers that are no longer needed. REVIVE clears it.
 const NO_MORE_OFFERS: Duration = Duration::from_secs(3600);
 
 pub(crate) struct Runner<'r> {
@@ -49,7 +49,7 @@ pub(crate) struct Runner<'r> {
     batch: Batch,
     shortage: Shortage,
     output: Option<Output>,
-    /// The exit code to end with, once the tasks are being ended before their time.
+    /// Exit code to return; set once the run starts to kill its tasks.
     ending_with: Option<u8>,
     first_launch: Option<Instant>,
     explain_at: Instant,
@@ -92,20 +92,18 @@ impl<'r> Runner<'r> {
         match outcome {
             Ok(Over::Finished) => {
                 let code = self.report().await?;
-                self.farewell().await;
+                self.teardown().await;
                 Ok(code)
             }
             Ok(Over::Detached) => self.leave().await,
             Ok(Over::GivenUp(code)) => {
-                warn(
-                    "not waiting for the end of the tasks: the master ends them if they still run",
-                );
-                self.farewell().await;
+                warn("no longer waiting; the master will kill any tasks that are still running");
+                self.teardown().await;
                 Ok(code)
             }
             Err(failure) => {
                 // The tasks end with their framework.
-                self.farewell().await;
+                self.teardown().await;
                 Err(failure)
             }
         }
@@ -127,7 +125,7 @@ impl<'r> Runner<'r> {
                     if self.ending_with.is_some() {
                         return Ok(Over::GivenUp(128 + signal));
                     }
-                    note("ending the task; Ctrl-C again leaves without waiting for its end");
+                    note("stopping the task; press Ctrl-C again to exit without waiting");
                     self.end_tasks(128 + signal).await;
                 }
                 () = reader_gone(&mut self.output), if self.ending_with.is_none() => {
@@ -136,7 +134,7 @@ impl<'r> Runner<'r> {
                 () = sleep_until(self.timeout_at.unwrap_or(far)),
                     if self.timeout_at.is_some() && self.ending_with.is_none() =>
                 {
-                    note("the time is up: ending the task");
+                    note("the time is up (--timeout); stopping the task");
                     self.end_tasks(TIMED_OUT).await;
                 }
                 () = sleep_until(self.explain_at), if self.batch.is_waiting() => {
@@ -150,11 +148,11 @@ impl<'r> Runner<'r> {
         }
     }
 
-    /// Says what keeps tasks waiting, here and to those who ask the master.
+    /// Prints why tasks are waiting, and publishes them on the master for `mezzo ps`.
     async fn explain(&mut self) {
         let (count, demand) = (self.batch.waiting(), self.demand());
         let mut text = self.shortage.explain(count, demand);
-        // Those who may launch tasks may not be allowed to list agents.
+        // The user may have permission to launch tasks but not to list agents.
         if let Ok(master) = self.global.connect().await
             && let Ok(agents) = master.agents().await
         {
@@ -165,12 +163,12 @@ impl<'r> Runner<'r> {
         self.is_waiting_told = true;
     }
 
-    /// Changes what the master shows of this run. It is for people to read, so a failure changes nothing.
+    /// Updates the framework's labels. They are only informational, so errors are ignored.
     async fn tell_waiting(&self, framework: Framework) {
         let _ = self.calls.update_framework(framework, Vec::new(), None).await;
     }
 
-    /// All tasks of a run ask for the same.
+    /// Returns the resources of one task; all tasks of a run need the same.
     fn demand(&self) -> Demand {
         self.batch.task(0).demand()
     }
@@ -188,7 +186,7 @@ impl<'r> Runner<'r> {
             }
             Ok(Event::Disconnected { reason }) => {
                 self.shortage.clear();
-                warn(&format!("connection to the master lost ({reason}); trying to get it back"));
+                warn(&format!("connection to the master lost ({reason}); reconnecting"));
                 Ok(())
             }
             Ok(_) => Ok(()),
@@ -196,13 +194,13 @@ impl<'r> Runner<'r> {
         }
     }
 
-    /// Asks after what is out there, after the first subscription (nothing) and each later one.
+    /// Reconciles the launched tasks and repeats pending kills after each subscription.
     async fn catch_up(&mut self) {
-        let out_there = self.batch.out_there();
-        if !out_there.is_empty() {
+        let launched = self.batch.launched();
+        if !launched.is_empty() {
             note("connected to the master again");
-            // If it fails the connection broke, and its return brings us here again.
-            let _ = self.calls.reconcile(out_there).await;
+            // An error means that the connection broke; the next subscription retries.
+            let _ = self.calls.reconcile(launched).await;
         }
         if self.kill_at.is_some() {
             self.kill_all().await;
@@ -219,7 +217,7 @@ impl<'r> Runner<'r> {
                 } else {
                     Some(NO_MORE_OFFERS)
                 };
-                // A lost connection gives every offer back.
+                // If the connection is lost, the master takes the offer back anyway.
                 let _ = self.calls.decline(vec![offer.id.clone()], refuse).await;
                 continue;
             }
@@ -244,25 +242,25 @@ impl<'r> Runner<'r> {
 
     async fn take(&mut self, status: &TaskStatus) {
         match self.batch.update(status) {
-            Change::None => {}
-            Change::Running(at) => self.show_output(at),
-            Change::Waiting if self.ending_with.is_some() => self.batch.abandon_waiting(),
-            Change::Waiting => {
+            Transition::None => {}
+            Transition::Running(at) => self.show_output(at),
+            Transition::Waiting if self.ending_with.is_some() => self.batch.abandon_waiting(),
+            Transition::Waiting => {
                 self.explain_at = Instant::now() + self.arguments.patience;
                 let _ = self.calls.revive(Vec::new()).await;
             }
-            Change::Unreachable(at) => warn(&format!(
-                "the agent of {} is out of reach; waiting for it",
+            Transition::Unreachable(at) => warn(&format!(
+                "the agent of {} is unreachable; waiting for it",
                 self.batch.task(at).id()
             )),
-            Change::Over(at) => {
-                // Too short to be seen running, or over before it ran: it may have said why.
+            Transition::Over(at) => {
+                // A task that was never seen running may still have written output.
                 self.show_output(at);
             }
         }
     }
 
-    /// Copies the output of the one task of an attended run.
+    /// Starts to stream the output, unless the run is detached or has several instances.
     fn show_output(&mut self, at: usize) {
         if self.batch.len() > 1 || self.arguments.detach || self.output.is_some() {
             return;
@@ -282,31 +280,31 @@ impl<'r> Runner<'r> {
     }
 
     async fn kill_all(&mut self) {
-        for (task_id, agent_id) in self.batch.out_there() {
-            // Repeated until the task is over, so a failure needs no answer.
+        for (task_id, agent_id) in self.batch.launched() {
+            // The kill is repeated until the task ends, so errors can be ignored.
             let _ = self.calls.kill(task_id, agent_id, None).await;
         }
         self.kill_at = Some(Instant::now() + KILL_AGAIN);
     }
 
-    /// Prints what there is to say about tasks that are over; the exit code.
+    /// Reports the results of the ended tasks and returns the exit code.
     async fn report(&mut self) -> Result<u8, Failure> {
         let elapsed = self.first_launch.map_or(Duration::ZERO, |first| first.elapsed());
         let is_complete = match self.output.take() {
             Some(output) => output.finish().await,
             None => true,
         };
-        let mut complaints = self
+        let mut failures = self
             .batch
             .endings()
-            .filter_map(|(task, status)| complaint(task.id(), status))
+            .filter_map(|(task, status)| failure_message(task.id(), status))
             .peekable();
-        // Who ended the task himself need not be told.
+        // Do not report a single task that this run killed itself.
         if self.ending_with.is_none() || self.batch.len() > 1 {
-            for sentence in complaints.by_ref().take(COMPLAINTS) {
+            for sentence in failures.by_ref().take(FAILURES_SHOWN) {
                 note(&sentence);
             }
-            let more = complaints.count();
+            let more = failures.count();
             if more > 0 {
                 note(&format!("and {more} more"));
             }
@@ -322,20 +320,20 @@ impl<'r> Runner<'r> {
         let first_failure =
             self.batch.endings().map(|(_, status)| exit_code(status)).find(|code| *code != 0);
         let code = self.ending_with.or(first_failure).unwrap_or(0);
-        // Who reads the output must not take it for all of it.
+        // Fail if output is missing, so that scripts do not mistake it for complete.
         Ok(if code == 0 && !is_complete { FAILED } else { code })
     }
 
-    /// Leaves the tasks running, and the framework registered for them. If all are over already
-    /// there is nothing to keep it for.
+    /// Detaches, leaving the tasks running and the framework registered. Removes the framework if all tasks
+    /// have already ended.
     async fn leave(&mut self) -> Result<u8, Failure> {
         let unattended = self.framework.clone().unattended();
         if let Err(error) = self.calls.update_framework(unattended, Vec::new(), None).await {
-            warn(&format!("the master will keep this run when its tasks have ended: {error}"));
+            warn(&format!("the framework will stay registered after its tasks end: {error}"));
         }
-        // An update that nobody acknowledges would hold back the later ones of its task.
+        // An unacknowledged update would delay the task's later updates.
         if let Err(error) = self.events.settle().await {
-            warn(&format!("the last update is not acknowledged: {error}"));
+            warn(&format!("could not acknowledge the last status update: {error}"));
         }
         let rows: Vec<Detached> = (0..self.batch.len())
             .map(|at| Detached {
@@ -353,7 +351,7 @@ impl<'r> Runner<'r> {
         }
         let mut code = 0;
         for (task, status) in self.batch.endings() {
-            if let Some(sentence) = complaint(task.id(), status) {
+            if let Some(sentence) = failure_message(task.id(), status) {
                 note(&sentence);
             }
             if code == 0 {
@@ -361,19 +359,18 @@ impl<'r> Runner<'r> {
             }
         }
         if self.batch.is_finished() {
-            self.farewell().await;
+            self.teardown().await;
         }
         Ok(code)
     }
 
-    /// Removes the framework, and with it whatever may be left of its tasks.
-    async fn farewell(&mut self) {
-        match timeout(FAREWELL, self.calls.teardown()).await {
+    /// Removes the framework, which also kills its remaining tasks.
+    async fn teardown(&mut self) {
+        match timeout(TEARDOWN_TIMEOUT, self.calls.teardown()).await {
             Ok(Ok(()) | Err(CallError::Ended { .. })) => {}
-            Ok(Err(_)) | Err(_) => warn(
-                "the master did not take the farewell; it forgets this run by itself in some \
-                 seconds",
-            ),
+            Ok(Err(_)) | Err(_) => {
+                warn("could not remove the framework; the master will remove it later")
+            }
         }
     }
 }
@@ -381,7 +378,7 @@ impl<'r> Runner<'r> {
 enum Over {
     Finished,
     Detached,
-    /// By a second interrupt.
+    /// A second interrupt ended the wait.
     GivenUp(u8),
 }
 

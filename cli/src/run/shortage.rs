@@ -1,11 +1,11 @@
-//! What is said when a task finds no place: what it asks for, and what there was.
+//! Builds the warning for tasks that fit no offer: the requested and the offered resources.
 
 use std::collections::BTreeMap;
 
 use mezzo_sdk::v1::Offer;
-use mezzo_sdk::{Demand, Room};
+use mezzo_sdk::{Demand, OfferCapacity};
 
-/// Agents listed by name; more are counted.
+/// Maximum number of agents listed by name; the rest are counted.
 const LISTED: usize = 8;
 
 /// The offers that were too small, the newest of each agent.
@@ -15,9 +15,9 @@ pub(crate) struct Shortage {
 }
 
 impl Shortage {
-    /// Remembers an offer that was given back.
+    /// Records a declined offer.
     pub(crate) fn note(&mut self, offer: &Offer) {
-        let room = Room::of(offer);
+        let room = OfferCapacity::of(offer);
         let mut text = amounts(
             room.scalar("cpus"),
             room.scalar("mem"),
@@ -35,7 +35,7 @@ impl Shortage {
         self.seen.clear();
     }
 
-    /// The sentence for the user.
+    /// Returns the warning text.
     pub(crate) fn explain(&self, waiting: usize, demand: Demand) -> String {
         let Demand { cpus, mem_mb, disk_mb, ports, gpus } = demand;
         let asked = amounts(cpus, mem_mb, disk_mb, ports, f64::from(gpus));
@@ -45,16 +45,16 @@ impl Shortage {
         };
         let mut text = format!("{tasks} for an offer with {asked}; ");
         if self.seen.is_empty() {
-            text.push_str("no offer came so far: `mezzo agents` shows who has something to offer");
+            text.push_str("no offers so far: `mezzo agents` shows the free resources");
             return text;
         }
-        text.push_str("offered were");
+        text.push_str("offers so far:");
         for (hostname, amounts) in self.seen.iter().take(LISTED) {
             text.push_str(&format!("\n  {hostname}: {amounts}"));
         }
         if self.seen.len() > LISTED {
             text.push_str(&format!(
-                "\n  and less than enough on {} more",
+                "\n  and insufficient offers from {} more",
                 self.seen.len() - LISTED
             ));
         }
@@ -62,7 +62,7 @@ impl Shortage {
     }
 }
 
-/// `cpus:0.5; mem:64; ports:2`, without what is zero.
+/// Formats the non-zero amounts: `cpus:0.5; mem:64; ports:2`.
 fn amounts(cpus: f64, mem_mb: f64, disk_mb: f64, ports: usize, gpus: f64) -> String {
     let mut parts = Vec::new();
     for (name, amount) in [("cpus", cpus), ("mem", mem_mb), ("disk", disk_mb), ("gpus", gpus)] {
@@ -97,29 +97,29 @@ mod tests {
     const DEMAND: Demand = Demand { cpus: 8.0, mem_mb: 64.0, disk_mb: 0.0, ports: 1, gpus: 0 };
 
     #[test]
-    fn says_what_was_asked_and_what_was_there() {
+    fn lists_requested_and_offered_resources() {
         let mut shortage = Shortage::default();
         assert_eq!(
             shortage.explain(1, DEMAND),
-            "a task waits for an offer with cpus:8; mem:64; ports:1; no offer came so far: \
-             `mezzo agents` shows who has something to offer"
+            "a task waits for an offer with cpus:8; mem:64; ports:1; no offers so far: `mezzo \
+             agents` shows the free resources"
         );
         shortage.note(&offer("node2", 2.0));
         shortage.note(&offer("node1", 1.0));
         shortage.note(&offer("node2", 0.5));
         assert_eq!(
             shortage.explain(3, DEMAND),
-            "3 tasks wait for an offer with cpus:8; mem:64; ports:1; offered were\n  \
-             node1: cpus:1\n  node2: cpus:0.5"
+            "3 tasks wait for an offer with cpus:8; mem:64; ports:1; offers so far:\n  node1: \
+             cpus:1\n  node2: cpus:0.5"
         );
     }
 
     #[test]
-    fn a_large_cluster_is_counted() {
+    fn truncates_long_agent_list() {
         let mut shortage = Shortage::default();
         for n in 0..20 {
             shortage.note(&offer(&format!("node{n:02}"), 1.0));
         }
-        assert!(shortage.explain(1, DEMAND).ends_with("and less than enough on 12 more"));
+        assert!(shortage.explain(1, DEMAND).ends_with("and insufficient offers from 12 more"));
     }
 }

@@ -1,4 +1,4 @@
-//! What is printed about a run of several tasks, and about a detached one.
+//! Output of runs that are detached or have several instances.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ pub(crate) struct Summary {
     killed: usize,
     /// Refused, dropped, lost with their agent, or never launched.
     other: usize,
-    /// From the first launch to the last ending.
+    /// Time from the first launch until the last task ended.
     seconds: f64,
     /// Tasks that ended, per second.
     tasks_per_second: f64,
@@ -54,7 +54,7 @@ impl Summary {
         }
     }
 
-    /// One line for people.
+    /// Formats the summary as one line.
     pub(crate) fn line(&self) -> String {
         let mut text = format!("{} tasks: {} finished", self.tasks, self.finished);
         for (count, word) in
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_and_rate() {
+    fn reports_counts_and_rate() {
         use TaskState::{TaskDropped, TaskFailed, TaskFinished, TaskKilled};
         let all = statuses(&[TaskFinished, TaskFinished, TaskFailed, TaskKilled, TaskDropped]);
         let summary = Summary::new(6, all.iter(), Duration::from_millis(2500));

@@ -1,8 +1,8 @@
-//! Amounts, as people read them.
+//! Human-readable formatting of amounts.
 
 const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
 
-/// In the place of what is not measured.
+/// Returns the placeholder for a value that is not measured.
 pub(crate) fn absent() -> String {
     "-".to_owned()
 }
@@ -11,13 +11,13 @@ pub(crate) fn cpus(cpus: f64) -> String {
     format!("{cpus:.2}")
 }
 
-/// In the largest unit that leaves a number of one digit at least.
+/// Formats bytes in the largest unit in which the value is at least 1.
 pub(crate) fn bytes(bytes: u64) -> String {
     let (value, power) = scaled(bytes as f64);
     format!("{} {}", digits(value, power), UNITS[power])
 }
 
-/// The same in six characters at most, without a fraction of less than a tenth: `12.0M`, `0`.
+/// Formats bytes in at most six characters: `12.0M`, `0`.
 pub(crate) fn short_bytes(bytes: f64) -> String {
     let (value, power) = scaled(bytes);
     let unit = if power == 0 { "" } else { &UNITS[power][..1] };
@@ -33,7 +33,7 @@ fn scaled(mut value: f64) -> (f64, usize) {
     (value, power)
 }
 
-/// Whole in the smallest unit, and where there are three digits anyhow.
+/// Formats with one decimal, except in the smallest unit and from 100 on.
 fn digits(value: f64, power: usize) -> String {
     if power == 0 || value >= 100.0 { format!("{value:.0}") } else { format!("{value:.1}") }
 }

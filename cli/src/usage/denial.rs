@@ -1,4 +1,4 @@
-//! What a task was refused.
+//! Port and device accesses that were denied to a task.
 
 use mezzo_sdk::v1::agent::denial::What;
 use mezzo_sdk::v1::agent::port_denial::Way;
@@ -8,30 +8,30 @@ use serde::Serialize;
 use crate::quantity::age;
 use crate::usage::figures::Figure;
 
-/// The JSON form of one refusal. Members that its kind does not have are null.
+/// The JSON form of a denial. Fields that do not apply are null.
 #[derive(Debug, Serialize)]
 pub(crate) struct Refusal {
     /// In seconds since 1970.
     timestamp: f64,
-    /// Which process, as the agent's host numbers it, and the name of its program.
+    /// Process id on the agent's host.
     process: u32,
     command: String,
-    /// Whether it was prevented, and not only seen.
+    /// True if the access was blocked, false if it was only reported.
     enforced: bool,
     /// `bind`, `bind-ephemeral`, `listen`, `open` or `mknod`.
     call: &'static str,
     protocol: Option<String>,
     family: Option<&'static str>,
-    /// Null if the kernel had not chosen one yet.
+    /// Port number; null if the kernel had not chosen a port yet.
     port: Option<u32>,
     /// `c` or `b` for character and block, and the device's numbers.
     device: Option<String>,
-    /// Of `r`, `w` and `m`: what was asked for.
+    /// Requested access: any of `r`, `w` and `m`.
     access: Option<String>,
 }
 
 impl Refusal {
-    /// `None` of a kind that this version does not know.
+    /// Converts a denial. Returns `None` for a kind that this version does not know.
     pub(crate) fn new(denial: &Denial) -> Option<Self> {
         let refusal = Refusal {
             timestamp: denial.timestamp,
@@ -64,7 +64,7 @@ impl Refusal {
                 Way::Listen => "listen",
             },
             protocol: Some(protocol),
-            // Where a listener was never bound, nothing says.
+            // The address family of an unbound listener is not recorded.
             family: (denial.way() != Way::Listen).then_some(if denial.ipv6 {
                 "ipv6"
             } else {
@@ -86,7 +86,7 @@ impl Refusal {
         }
     }
 
-    /// A line for people; `now` is in seconds since 1970, by the agent's clock.
+    /// Formats the denial as a line. `now` is in seconds since 1970, by the agent's clock.
     pub(crate) fn line(&self, now: f64) -> Figure {
         let what = match (&self.device, &self.protocol, self.port) {
             (Some(device), ..) => {
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_one_sentence() {
+    fn formats_denial_as_one_line() {
         for (line, expected) in [
             (
                 line(true, port(Way::Bind, 8080)),

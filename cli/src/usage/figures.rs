@@ -1,4 +1,4 @@
-//! What one task uses, and how fast.
+//! Resource usage of one task: totals and rates.
 
 use mezzo_sdk::v1::ResourceStatistics;
 use mezzo_sdk::v1::agent::TaskStatistics;
@@ -8,10 +8,10 @@ use crate::output::Row;
 use crate::usage::amount::{absent, bytes, cpus, short_bytes};
 use crate::usage::kernel::Kernel;
 
-/// Characters of a task's id in a table of many tasks.
+/// Maximum width of a task id in `mezzo top`.
 const ID_WIDTH: usize = 16;
 
-/// The JSON form of what a task uses. Rates need two measurements and are null without an earlier one.
+/// The JSON form of a task's usage. Rates are null without an earlier measurement.
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct Figures {
     task_id: String,
@@ -21,13 +21,13 @@ pub(crate) struct Figures {
     agent_id: String,
     agent: String,
     container_id: String,
-    /// Processors used since the earlier measurement.
+    /// Average number of CPUs used since the earlier measurement.
     cpus: Option<f64>,
     cpus_requested: Option<f64>,
     cpus_limit: Option<f64>,
     cpu_user_seconds: Option<f64>,
     cpu_system_seconds: Option<f64>,
-    /// Share of the scheduler's windows in which the task ran into its limit, 0 to 1, since the earlier measurement.
+    /// Fraction of CFS periods since the earlier measurement in which the task was throttled, 0 to 1.
     throttled: Option<f64>,
     throttled_seconds: Option<f64>,
     mem_bytes: Option<u64>,
@@ -38,15 +38,15 @@ pub(crate) struct Figures {
     threads: Option<u32>,
     #[serde(flatten)]
     kernel: Kernel,
-    /// Refused ports and devices; null if neither is guarded.
+    /// Number of denied port and device accesses; null if neither is controlled.
     denials: Option<u64>,
-    /// When it was measured, in seconds since 1970.
+    /// Time of the measurement, in seconds since 1970.
     timestamp: f64,
 }
 
-/// Where a task runs.
+/// The agent that runs a task.
 #[derive(Debug, Clone)]
-pub(crate) struct Place {
+pub(crate) struct AgentRef {
     pub(crate) agent_id: String,
     pub(crate) hostname: String,
 }
@@ -55,10 +55,10 @@ impl Figures {
     pub(crate) fn new(
         now: &TaskStatistics,
         before: Option<&TaskStatistics>,
-        place: &Place,
+        place: &AgentRef,
     ) -> Self {
         let statistics = now.statistics.clone().unwrap_or_default();
-        // Another run of the same id begins to count anew.
+        // Counters restart when the same task id runs in a new container.
         let earlier = before.filter(|before| before.container_id == now.container_id);
         let before = earlier.and_then(|before| before.statistics.as_ref());
         let elapsed = before.map(|before| statistics.timestamp - before.timestamp);
@@ -126,12 +126,12 @@ impl Figures {
         self.denials.unwrap_or_default()
     }
 
-    /// When it was measured, in seconds since 1970, by the agent's clock.
+    /// Returns the time of the measurement, in seconds since 1970, by the agent's clock.
     pub(crate) fn timestamp(&self) -> f64 {
         self.timestamp
     }
 
-    /// Everything, name and value, for people.
+    /// Returns all values as lines for `mezzo stats`.
     pub(crate) fn lines(&self) -> Vec<Figure> {
         let limit = |limit: Option<f64>| limit.map_or_else(|| "none".to_owned(), cpus);
         let seconds = |seconds: Option<f64>| seconds.map(|seconds| format!("{seconds:.2} s"));
@@ -172,7 +172,7 @@ impl Figures {
         self.throttled.map(|share| format!("{:.0}%", share * 100.0))
     }
 
-    /// In short.
+    /// Formats memory usage and limit compactly.
     fn memory(&self) -> Option<String> {
         let used = short_bytes(self.mem_bytes? as f64);
         Some(match self.mem_limit_bytes {
@@ -183,7 +183,7 @@ impl Figures {
 }
 
 impl Row for Figures {
-    /// All but the last one fit on 100 columns, and it is the one to miss on a terminal that has fewer.
+    /// All columns but the last fit into 100 characters. The last is the least important on a narrow terminal.
     const HEADINGS: &'static [&'static str] = &[
         "TASK", "CPUS", "OF", "THROT", "RUNQ99", "MEMORY", "THR", "RX/s", "TX/s", "RD/s", "WR/s",
         "DENIED", "AGENT",
@@ -207,7 +207,7 @@ impl Row for Figures {
     }
 }
 
-/// Ids that differ do so at their ends most often, so the middle is left out.
+/// Shortens an id by removing its middle, because ids usually differ at the ends.
 fn shortened(id: &str) -> String {
     let characters = Vec::from_iter(id.chars());
     if characters.len() <= ID_WIDTH {
@@ -284,12 +284,12 @@ mod tests {
     }
 
     fn cells(now: &TaskStatistics, before: Option<&TaskStatistics>) -> Vec<String> {
-        let place = Place { agent_id: "S0".to_owned(), hostname: "node1".to_owned() };
+        let place = AgentRef { agent_id: "S0".to_owned(), hostname: "node1".to_owned() };
         Figures::new(now, before, &place).cells()
     }
 
     #[test]
-    fn rates_are_of_one_run() {
+    fn rates_compare_only_same_container() {
         let before = measured("c1", 10.0, 1.0, 100, 10);
         let now = measured("c1", 12.0, 2.0, 120, 15);
         let memory = "12.0M/32.0M";
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_kernel_counts_is_in_the_line() {
+    fn row_includes_kernel_counters() {
         let counting = |at, bytes_in| {
             let udp = Traffic { bytes_in, packets_in: 1, ..Traffic::default() };
             let ipv6 = FamilyTraffic { udp: Some(udp), ..FamilyTraffic::default() };
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_fits_a_screen() {
+    fn row_fits_100_columns() {
         let at = |timestamp, amount: u64| {
             let traffic = Traffic { bytes_in: amount, bytes_out: amount, ..Traffic::default() };
             let ipv4 = FamilyTraffic { tcp: Some(traffic), ..FamilyTraffic::default() };
@@ -346,7 +346,7 @@ mod tests {
             let task_id = Some(v1::TaskId { value: "a-long-name.of.the.task-0001".to_owned() });
             TaskStatistics { task_id, kernel: Some(kernel), ..measured }
         };
-        let place = Place { agent_id: "S0".to_owned(), hostname: "node1".to_owned() };
+        let place = AgentRef { agent_id: "S0".to_owned(), hostname: "node1".to_owned() };
         let figures = Figures::new(&at(12.0, 2046 << 20), Some(&at(10.0, 0)), &place);
         let table = crate::output::table(&[figures]);
         let line = table.lines().last().expect("a line");

@@ -1,4 +1,4 @@
-//! What the kernel counts of a task. A figure that its agent does not count is absent.
+//! Kernel counters of a task. Values that its agent does not measure are absent.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,8 @@ use serde::Serialize;
 use crate::usage::amount::{absent, bytes, short_bytes, wait};
 use crate::usage::figures::Figure;
 
-/// The JSON form. All amounts are since the task began; rates are since the earlier measurement, and null without one.
+/// The JSON form of the counters. Totals count from the task's start. Rates cover the time since the earlier
+/// measurement, and are null at the first measurement.
 #[derive(Debug, Clone, Default, Serialize)]
 pub(crate) struct Kernel {
     net_in_bytes: Option<u64>,
@@ -26,10 +27,10 @@ pub(crate) struct Kernel {
     tcp_rtt_mean_us: Option<u64>,
     on_cpu_seconds: Option<f64>,
     run_queue_delay_seconds: Option<f64>,
-    /// What half of all waits, and all but a hundredth, did not exceed; rounded up to a power of two of 1.024 µs.
+    /// Median and 99th percentile of the run-queue delay, rounded up to 1.024 µs times a power of two.
     run_queue_delay_p50_ns: Option<u64>,
     run_queue_delay_p99_ns: Option<u64>,
-    /// The same of the waits since the earlier measurement.
+    /// The 99th percentile since the earlier measurement.
     latest_run_queue_delay_p99_ns: Option<u64>,
     voluntary_switches: Option<u64>,
     involuntary_switches: Option<u64>,
@@ -53,7 +54,7 @@ pub(crate) struct Kernel {
 }
 
 impl Kernel {
-    /// `before` is what was measured so many seconds earlier.
+    /// Computes totals and rates. `before` is the earlier measurement and its age in seconds.
     pub(crate) fn new(now: &KernelStatistics, before: Option<(&KernelStatistics, f64)>) -> Self {
         let rate = |of: fn(&KernelStatistics) -> Option<u64>| {
             let (before, seconds) = before?;
@@ -104,7 +105,7 @@ impl Kernel {
         }
     }
 
-    /// Refused ports and devices; absent if neither is guarded.
+    /// Returns the number of denied port and device accesses, if either is controlled.
     pub(crate) fn denials(&self) -> Option<u64> {
         match (self.port_denials, self.device_denials) {
             (None, None) => None,
@@ -122,7 +123,8 @@ impl Kernel {
             + self.block_written_bytes_per_second.unwrap_or_default()
     }
 
-    /// For one line of many: the longest of nearly all waits of late; bytes a second in, out, read, written.
+    /// Returns the cells for `mezzo top`: the recent p99 run-queue delay, then bytes per second received, sent,
+    /// read and written.
     pub(crate) fn cells(&self) -> [String; 5] {
         let rate = |rate: Option<f64>| rate.map_or_else(absent, short_bytes);
         [
@@ -134,7 +136,7 @@ impl Kernel {
         ]
     }
 
-    /// Everything that is counted, for people.
+    /// Returns all measured values as lines for `mezzo stats`.
     pub(crate) fn lines(&self) -> Vec<Figure> {
         let mut lines = Vec::new();
         let rate = |rate: Option<f64>| {
@@ -162,7 +164,7 @@ impl Kernel {
             ),
         );
         for (name, packets) in &self.flows {
-            // Those without traffic would only be in the way.
+            // Skip flows without traffic.
             let Some(flow) = name.strip_suffix("_packets").filter(|_| *packets > Some(0)) else {
                 continue;
             };
@@ -193,7 +195,7 @@ impl Kernel {
                 self.block_written_bytes_per_second,
             ),
         );
-        add("on cpu, witness", self.on_cpu_seconds.map(|seconds| format!("{seconds:.2} s")));
+        add("cpu time, from eBPF", self.on_cpu_seconds.map(|seconds| format!("{seconds:.2} s")));
         add(
             "run-queue delay",
             self.run_queue_delay_seconds.map(|seconds| {
@@ -222,7 +224,7 @@ impl Kernel {
         add(
             "processes",
             self.forks.zip(self.execs).zip(self.exits).map(|((forks, execs), exits)| {
-                format!("{forks} forked, {execs} programs begun, {exits} ended")
+                format!("{forks} forked, {execs} programs started, {exits} ended")
             }),
         );
         add("out-of-memory kills", count(self.oom_kills));
@@ -276,7 +278,7 @@ fn flows(of: Option<&NetworkStatistics>) -> BTreeMap<String, Option<u64>> {
     flows
 }
 
-/// What came to a histogram since `before`; `None` if they are not the same histogram.
+/// Subtracts `before` from a histogram. Returns `None` if their buckets differ.
 fn grown(now: &[DelayBucket], before: &[DelayBucket]) -> Option<Vec<DelayBucket>> {
     let same = now.len() == before.len()
         && now.iter().zip(before).all(|(now, before)| now.below_ns == before.below_ns);
@@ -287,7 +289,7 @@ fn grown(now: &[DelayBucket], before: &[DelayBucket]) -> Option<Vec<DelayBucket>
     same.then(|| now.iter().zip(before).map(bucket).collect())
 }
 
-/// The bound of the bucket that this share of all waits does not go beyond; `None` if there were none.
+/// Returns the upper bound of the bucket that contains the quantile, or `None` for an empty histogram.
 fn quantile_ns(buckets: &[DelayBucket], share: f64) -> Option<u64> {
     let total: u64 = buckets.iter().map(|bucket| bucket.count).sum();
     if total == 0 {
@@ -296,7 +298,7 @@ fn quantile_ns(buckets: &[DelayBucket], share: f64) -> Option<u64> {
     let wanted = (total as f64 * share).ceil().max(1.0) as u64;
     let (mut seen, mut bound) = (0, 0);
     for bucket in buckets {
-        // What is above all bounds is told as twice the last.
+        // The overflow bucket counts as twice the last bound.
         bound = bucket.below_ns.unwrap_or(bound * 2);
         seen += bucket.count;
         if seen >= wanted {
@@ -332,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn rates_and_quantiles_are_of_the_time_between() {
+    fn rates_and_quantiles_cover_interval() {
         let before = counted(1000, 0, [100, 0, 0]);
         let now = counted(5096, 8192, [100, 99, 1]);
         let kernel = Kernel::new(&now, Some((&before, 2.0)));
@@ -345,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_counted_is_null_and_has_no_line() {
+    fn unmeasured_values_are_null_and_not_printed() {
         let nothing = Kernel::new(&KernelStatistics::default(), None);
         assert_eq!(nothing.lines().len(), 0);
         assert_eq!(nothing.denials(), None);
@@ -355,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_say_what_there_was() {
+    fn lines_show_measured_values() {
         let kernel = Kernel::new(&counted(5096, 8192, [100, 0, 1]), None);
         let lines = Vec::from_iter(kernel.lines().iter().map(|line| line.cells().join(": ")));
         for line in [

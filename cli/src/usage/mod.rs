@@ -1,4 +1,4 @@
-//! `mezzo stats TASK` and `mezzo top`: what running tasks use, as their agents measure it.
+//! `mezzo stats TASK` and `mezzo top`: resource usage of running tasks, as measured by their agents.
 
 mod amount;
 mod denial;

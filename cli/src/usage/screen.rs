@@ -1,4 +1,4 @@
-//! A table that is drawn again in its place on a terminal, and one below the other elsewhere.
+//! Redraws a table in place on a terminal, or appends it if stdout is not a terminal.
 
 use std::io::IsTerminal;
 
@@ -8,7 +8,7 @@ use crate::failure::Failure;
 use crate::output::{self, Row};
 use crate::terminal;
 
-/// To the upper left corner; the rest of the line; the rest of the screen.
+/// ANSI sequences that move the cursor home, and clear the rest of the line and of the screen.
 const HOME: &str = "\x1b[H";
 const CLEAR_LINE: &str = "\x1b[K";
 const CLEAR_REST: &str = "\x1b[J";
@@ -35,14 +35,14 @@ impl Screen {
     }
 }
 
-/// `height` lines of `width` characters at most; the last one says how many rows did not fit.
+/// Renders at most `height` lines of `width` characters. The last line counts the rows that did not fit.
 fn frame(heading: &str, table: &str, width: usize, height: usize) -> String {
     let lines = Vec::from_iter(std::iter::once(heading).chain([""]).chain(table.lines()));
     let room = height.saturating_sub(1).max(4);
     let mut text = HOME.to_owned();
     let shown = if lines.len() > room { room - 1 } else { lines.len() };
     for line in &lines[..shown] {
-        // A line that went on in the next one would shift all the others.
+        // Truncate, because a wrapped line would shift the lines below.
         text.extend(line.chars().take(width));
         text.push_str(CLEAR_LINE);
         text.push('\n');
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_does_not_fit_is_counted() {
+    fn counts_rows_that_do_not_fit() {
         let table = "TASK\na\nb\nc\n";
         let all = frame("heading", table, 80, 24);
         assert!(all.contains("c\x1b[K\n") && !all.contains("more"), "{all:?}");

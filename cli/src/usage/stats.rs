@@ -12,7 +12,7 @@ use crate::find;
 use crate::output::{self, Format};
 use crate::quantity::parse_duration;
 use crate::usage::denial::Refusal;
-use crate::usage::figures::{Figure, Figures, Place};
+use crate::usage::figures::{AgentRef, Figure, Figures};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct StatsArguments {
@@ -34,8 +34,11 @@ pub(crate) async fn stats(global: &Global, arguments: &StatsArguments) -> Result
     let tasks = master.tasks().await?;
     let task = find::task(&tasks, &arguments.task, framework.as_deref())?;
     if is_terminal(task.state()) {
-        return Err(Failure::new(format!("{} is over and uses nothing any more", arguments.task))
-            .hint("`mezzo ps --all` shows how it ended"));
+        return Err(Failure::new(format!(
+            "task {} has ended and uses no resources",
+            arguments.task
+        ))
+        .hint("`mezzo ps --all` shows how it ended"));
     }
     let found = find::agent(&master, &task.agent_id).await?;
     let agent = master.agent(&found).await?;
@@ -44,10 +47,10 @@ pub(crate) async fn stats(global: &Global, arguments: &StatsArguments) -> Result
     tokio::time::sleep(arguments.interval).await;
     let now = agent.statistics(only()).await?;
     let place =
-        Place { agent_id: task.agent_id.value.clone(), hostname: found.agent_info.hostname };
+        AgentRef { agent_id: task.agent_id.value.clone(), hostname: found.agent_info.hostname };
     let report = Report::new(&now, before.tasks.first(), &place);
     let Some(report) = report else {
-        return Err(Failure::new(format!("{} has ended meanwhile", arguments.task)));
+        return Err(Failure::new(format!("task {} ended during the measurement", arguments.task)));
     };
     match global.output {
         Format::Json => output::print_text(&output::json(&[report])?),
@@ -55,18 +58,18 @@ pub(crate) async fn stats(global: &Global, arguments: &StatsArguments) -> Result
     }
 }
 
-/// Everything about one task.
+/// Full usage report of one task.
 #[derive(Debug, Serialize)]
 struct Report {
     #[serde(flatten)]
     figures: Figures,
-    /// The latest, oldest first.
+    /// Most recent denials, oldest first.
     recent_denials: Vec<Refusal>,
-    /// Why figures are null or estimates.
+    /// Disabled features, which explain null or estimated values.
     features_off: Vec<Off>,
 }
 
-/// Something that the kernel does not do on the task's agent.
+/// A kernel feature that is disabled on the task's agent.
 #[derive(Debug, Serialize)]
 struct Off {
     name: String,
@@ -78,7 +81,7 @@ impl Report {
     fn new(
         now: &StatisticsResponse,
         before: Option<&TaskStatistics>,
-        place: &Place,
+        place: &AgentRef,
     ) -> Option<Self> {
         let task = now.tasks.first()?;
         let off = |off: &FeatureOff| Off {
@@ -105,7 +108,7 @@ impl Report {
 impl Off {
     fn line(&self) -> Figure {
         let Off { name, reason, instead } = self;
-        Figure::new("off", format!("{name}: {instead}, for {reason}"))
+        Figure::new("off", format!("{name}: {instead}, because {reason}"))
     }
 }
 
@@ -117,7 +120,7 @@ mod tests {
     use crate::output::Row;
 
     #[test]
-    fn a_report_has_refusals_and_what_is_off() {
+    fn report_lists_denials_and_disabled_features() {
         let port = PortDenial { protocol: 17, port: 53, ..PortDenial::default() };
         let denial = Denial {
             command: "dns".to_owned(),
@@ -132,7 +135,7 @@ mod tests {
             instead: "block I/O is not counted".to_owned(),
         };
         let now = StatisticsResponse { tasks: vec![task], features_off: vec![off] };
-        let place = Place { agent_id: "S0".to_owned(), hostname: "node1".to_owned() };
+        let place = AgentRef { agent_id: "S0".to_owned(), hostname: "node1".to_owned() };
         let report = Report::new(&now, None, &place).expect("of a task");
         let json = serde_json::to_value(&report).expect("json");
         assert_eq!(json["recent_denials"][0]["port"], 53);
@@ -146,7 +149,7 @@ mod tests {
         );
         assert_eq!(
             off.cells(),
-            ["off", "block: block I/O is not counted, for there is no such tracepoint"]
+            ["off", "block: block I/O is not counted, because there is no such tracepoint"]
         );
     }
 }

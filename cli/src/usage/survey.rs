@@ -1,4 +1,4 @@
-//! Asking all agents what their tasks use, and comparing it with what they said before.
+//! Polls all agents for task usage and compares it with the previous poll.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -9,20 +9,20 @@ use mezzo_sdk::{Agent, Master, OperatorError};
 use tokio::task::JoinSet;
 
 use crate::failure::Failure;
-use crate::usage::figures::{Figures, Place};
+use crate::usage::figures::{AgentRef, Figures};
 
-/// An agent that takes longer is left out this time.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// Agents that are asked at the same time.
+/// Timeout after which an agent is left out of the current poll.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// Number of agents queried concurrently.
 const AT_ONCE: usize = 64;
 
 /// Framework and task.
 type Key = (String, String);
 
-/// What an agent said, and the connection to ask it again.
+/// An agent's response, with the connection to reuse.
 type Answer = Result<(Agent, StatisticsResponse), OperatorError>;
 
-/// What was seen of the whole cluster the last time.
+/// Connections and measurements from the previous poll.
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
     connections: HashMap<String, Agent>,
@@ -30,30 +30,30 @@ pub(crate) struct Survey {
     asked: bool,
 }
 
-/// One look at the cluster.
+/// Result of one poll.
 #[derive(Debug, Default)]
-pub(crate) struct Seen {
+pub(crate) struct Sample {
     pub(crate) tasks: Vec<Figures>,
     pub(crate) agents: usize,
     /// Host names of agents that did not answer.
     pub(crate) silent: Vec<String>,
-    /// Why the first of them refused, if one did.
+    /// First error that an agent returned, if any.
     refusal: Option<String>,
-    /// Agents whose kernels do not count everything.
+    /// Number of agents with disabled kernel features.
     pub(crate) partial: usize,
-    /// There was a look before this one, so rates are known.
+    /// True from the second poll on, when rates are known.
     pub(crate) compared: bool,
 }
 
 impl Survey {
-    /// Asks every agent that is connected to the master, or the one of this id or host name.
-    pub(crate) async fn look(
+    /// Polls all registered agents, or only the agent with the id or host name `only`.
+    pub(crate) async fn poll(
         &mut self,
         master: &Master,
         only: Option<&str>,
-    ) -> Result<Seen, Failure> {
+    ) -> Result<Sample, Failure> {
         let agents = master.agents().await?.agents;
-        let mut seen = Seen { compared: self.asked, ..Seen::default() };
+        let mut seen = Sample { compared: self.asked, ..Sample::default() };
         let mut before = std::mem::take(&mut self.before);
         let mut asking = JoinSet::new();
         let mut connections = std::mem::take(&mut self.connections);
@@ -65,7 +65,7 @@ impl Survey {
                 continue;
             }
             seen.agents += 1;
-            let place = Place { agent_id, hostname };
+            let place = AgentRef { agent_id, hostname };
             let known = connections.remove(&place.agent_id);
             if asking.len() >= AT_ONCE
                 && let Some(Ok(answer)) = asking.join_next().await
@@ -74,7 +74,7 @@ impl Survey {
             }
             let master = master.clone();
             asking.spawn(async move {
-                let answer = tokio::time::timeout(PATIENCE, ask(known, &master, &agent)).await;
+                let answer = tokio::time::timeout(TIMEOUT, ask(known, &master, &agent)).await;
                 (place, answer.ok())
             });
         }
@@ -87,7 +87,8 @@ impl Survey {
             return Err(Failure::new(format!("no agent {only:?} is connected to the master"))
                 .hint("`mezzo agents` lists them"));
         }
-        // Later refusals pass: an agent that restarts accepts nobody until it has registered.
+        // Fail only on the first poll. Later refusals are temporary: a restarted agent rejects all callers
+        // until it has registered.
         if let (false, Some(refusal)) = (self.asked, &seen.refusal)
             && seen.silent.len() == seen.agents
         {
@@ -99,9 +100,9 @@ impl Survey {
 
     fn take(
         &mut self,
-        (place, answer): (Place, Option<Answer>),
+        (place, answer): (AgentRef, Option<Answer>),
         before: &mut HashMap<Key, TaskStatistics>,
-        seen: &mut Seen,
+        seen: &mut Sample,
     ) {
         let (agent, told) = match answer {
             Some(Ok(answer)) => answer,
@@ -125,7 +126,7 @@ impl Survey {
     }
 }
 
-/// Asks over the connection that is `known`, or over a new one with a new token.
+/// Queries an agent over the `known` connection, or else over a new connection with a new token.
 async fn ask(known: Option<Agent>, master: &Master, agent: &get_agents::Agent) -> Answer {
     if let Some(agent) = known
         && let Ok(told) = agent.statistics(None).await

@@ -10,37 +10,37 @@ use crate::output::{self, Format};
 use crate::quantity::parse_duration;
 use crate::usage::figures::Figures;
 use crate::usage::screen::Screen;
-use crate::usage::survey::{Seen, Survey};
+use crate::usage::survey::{Sample, Survey};
 
-/// What comes first.
+/// Sort order of the tasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Sort {
     Cpus,
     Mem,
-    /// Bytes a second over the network.
+    /// Network bytes per second.
     Net,
-    /// Bytes a second to and from block devices.
+    /// Block I/O bytes per second.
     Io,
-    /// Refused ports and devices.
+    /// Denied port and device accesses.
     Denials,
     Task,
 }
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct TopArguments {
-    /// Time between two looks; rates are of this time.
+    /// Refresh interval, over which rates are measured.
     #[arg(short, long, value_name = "TIME", default_value = "2s", value_parser = parse_duration)]
     interval: Duration,
 
-    /// End after so many looks; without it, with Ctrl-C.
+    /// Exit after N refreshes [default: run until Ctrl-C]
     #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
 
-    /// What comes first.
+    /// Column to sort by.
     #[arg(short, long, value_enum, default_value_t = Sort::Cpus)]
     sort: Sort,
 
-    /// Only the tasks of the agent of this id or host name.
+    /// Show only the tasks of this agent (id or host name).
     #[arg(long, value_name = "AGENT")]
     agent: Option<String>,
 }
@@ -53,8 +53,8 @@ pub(crate) async fn top(global: &Global, arguments: &TopArguments) -> Result<(),
     let mut left = arguments.count;
     loop {
         let mut seen = tokio::select! {
-            // Both arms are cancel-safe: what was asked in vain is asked again, or never.
-            seen = survey.look(&master, arguments.agent.as_deref()) => seen?,
+            // Both arms are cancel-safe: a cancelled poll is no longer needed.
+            seen = survey.poll(&master, arguments.agent.as_deref()) => seen?,
             _ = interrupts.next() => return Ok(()),
         };
         if seen.compared {
@@ -93,7 +93,7 @@ fn most_first(tasks: &mut [Figures], amount: impl Fn(&Figures) -> f64) {
         .sort_by(|a, b| amount(b).total_cmp(&amount(a)).then_with(|| a.task_id().cmp(b.task_id())));
 }
 
-fn heading(seen: &Seen) -> String {
+fn heading(seen: &Sample) -> String {
     let cpus: f64 = seen.tasks.iter().map(Figures::cpus).sum();
     let (tasks, agents) = (seen.tasks.len(), seen.agents);
     let plural = |count: usize| if count == 1 { "" } else { "s" };
@@ -107,7 +107,7 @@ fn heading(seen: &Seen) -> String {
     }
     if seen.partial > 0 {
         let agents = seen.partial;
-        text.push_str(&format!("; {agents} agent{} cannot count all of it", plural(agents)));
+        text.push_str(&format!("; {agents} agent{} cannot measure all values", plural(agents)));
     }
     text
 }

@@ -1,5 +1,5 @@
-//! A master and an agent that speak the real protocol and run nothing: a task does what its
-//! command says, `exit N`, `signal N` or `sleep` (until it is killed).
+//! A fake master and agent that speak the real protocol but start no processes. A task simulates its command:
+//! `exit N`, `signal N` or `sleep` (until it is killed).
 
 use std::collections::HashMap;
 use std::pin::Pin;
@@ -19,7 +19,7 @@ use tokio_stream::Stream;
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::{Request, Response, Status, Streaming};
 
-/// What happened, for the test to look at.
+/// An event that the fake master observed.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Seen {
     Subscribed(v1::FrameworkInfo),
@@ -37,7 +37,7 @@ pub struct FakeCluster {
 }
 
 impl FakeCluster {
-    /// A cluster whose only agent offers so many CPUs.
+    /// Starts a cluster whose only agent offers `cpus` CPUs.
     pub async fn start(cpus: f64) -> Self {
         let agent_address = serve(|mut server| {
             server.add_service(agent::operator_server::OperatorServer::new(FakeAgent::default()))
@@ -55,7 +55,7 @@ impl FakeCluster {
         FakeCluster { master, seen }
     }
 
-    /// Waits for the next thing seen that `pick` accepts.
+    /// Waits for the next event that `pick` accepts.
     pub async fn wait_for<T>(&mut self, mut pick: impl FnMut(&Seen) -> Option<T>) -> T {
         loop {
             let seen = self.seen.recv().await.expect("the cluster runs");
@@ -297,7 +297,7 @@ impl master::operator_server::Operator for FakeOperator {
     }
 }
 
-/// Breaks off its first reading of a `stdout` in the middle, as an agent that restarts does.
+/// Aborts the first read of `stdout` halfway, like an agent that restarts.
 #[derive(Default)]
 struct FakeAgent {
     has_broken: AtomicBool,

@@ -1,4 +1,4 @@
-//! `mezzo run` against a cluster that only pretends.
+//! Tests of `mezzo run` against a fake cluster.
 
 mod fake_cluster;
 
@@ -47,7 +47,7 @@ fn torn_down(seen: &Seen) -> Option<()> {
 }
 
 #[tokio::test]
-async fn output_is_streamed_across_an_agents_restart_and_the_exit_code_is_the_tasks() {
+async fn streams_output_across_agent_restart_and_returns_exit_code() {
     for (command, code, complaint) in [
         (["exit", "0"], 0, ""),
         (
@@ -61,7 +61,7 @@ async fn output_is_streamed_across_an_agents_restart_and_the_exit_code_is_the_ta
         let child = start(&cluster, &["--name", "t", "--", command[0], command[1]]);
         let (status, stdout, stderr) = finish(child).await;
         assert_eq!((status, stdout.as_str()), (Some(code), "stdout of t\n"), "{stderr}");
-        // Both are written to stderr, one by the task and one about it.
+        // Both the task's stderr and the failure message go to stderr.
         assert!(stderr.contains("stderr of t\n") && stderr.contains(complaint), "{stderr}");
         cluster.wait_for(torn_down).await;
     }
@@ -87,7 +87,7 @@ async fn agents_see_no_credential_when_masters_are_too_old_to_issue_tokens() {
 }
 
 #[tokio::test]
-async fn what_was_asked_for_arrives_at_the_master() {
+async fn sends_requested_settings_to_master() {
     let mut cluster = FakeCluster::start(4.0).await;
     let arguments =
         ["--role", "ads", "--cpus", "1.5", "--env", "A=b", "--name", "web", "--", "exit", "0"];
@@ -111,7 +111,7 @@ async fn what_was_asked_for_arrives_at_the_master() {
 }
 
 #[tokio::test]
-async fn copies_are_summed_up_as_json_and_fail_as_the_first_failed_one() {
+async fn summarizes_instances_and_exits_with_first_failure() {
     // Room for three at a time.
     let cluster = FakeCluster::start(0.3).await;
     let arguments = ["--instances", "20", "--name", "t", "--output", "json", "--", "exit", "0"];
@@ -168,14 +168,14 @@ async fn a_detached_run_prints_the_id_and_leaves_the_framework_in_place() {
 }
 
 #[tokio::test]
-async fn a_task_too_large_for_every_offer_is_explained_and_can_be_given_up() {
+async fn explains_oversized_task_and_exits_on_interrupt() {
     let cluster = FakeCluster::start(2.0).await;
     let mut child =
         start(&cluster, &["--cpus", "64", "--patience", "10ms", "--name", "t", "--", "sleep"]);
     let stderr = child.stderr.take().expect("piped");
     let mut lines = BufReader::new(stderr).lines();
     let mut said = String::new();
-    // Offers may come after the first warning, then the next one tells of them.
+    // Offers may arrive after the first warning, so check only its beginning.
     while let Some(line) = lines.next_line().await.expect("readable") {
         said.push_str(&line);
         said.push('\n');

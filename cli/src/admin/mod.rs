@@ -1,4 +1,4 @@
-//! What an operator decides about agents, machines and roles.
+//! Operator commands for agents, machines and roles.
 
 mod agents;
 mod maintenance;

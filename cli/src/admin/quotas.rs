@@ -10,16 +10,16 @@ use serde::Serialize;
 
 use super::{call_of, invoke};
 use crate::arguments::Global;
-use crate::failure::Failure;
+use crate::failure::{Failure, note};
 use crate::output::{self, Row};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum QuotaCommand {
     /// List the roles that have a quota.
     List,
-    /// Set the quota of a role, in place of the one it has.
+    /// Set or replace the quota of a role.
     Set(SetArguments),
-    /// Remove the quota of a role: nothing is kept free for it, and nothing limits it.
+    /// Remove the guarantees and limits of a role.
     Remove {
         /// A top-level role.
         role: String,
@@ -31,15 +31,15 @@ pub(crate) struct SetArguments {
     /// A top-level role; the quota covers all roles below it.
     role: String,
 
-    /// What is kept free for the role as long as it has less, such as cpus:8;mem:4096.
+    /// Resources to keep available for the role, such as cpus:8;mem:4096.
     #[arg(long, value_name = "AMOUNTS", default_value = "", value_parser = parse_amounts)]
     guarantee: Amounts,
 
-    /// What the role may have at most; resources that are not named have no limit.
+    /// Maximum resources for the role. Omitted resources are unlimited.
     #[arg(long, value_name = "AMOUNTS", default_value = "", value_parser = parse_amounts)]
     limit: Amounts,
 
-    /// Also if the role has more than its limit already, or the cluster less than all guarantees.
+    /// Set the quota even if the role already exceeds the limit or the guarantees exceed the cluster.
     #[arg(long)]
     force: bool,
 }
@@ -51,12 +51,14 @@ pub(crate) async fn quota(global: &Global, command: QuotaCommand) -> Result<(), 
             let (guarantees, limits) = (guarantee.scalars(), limit.scalars());
             (QuotaConfig { role, guarantees, limits }, force)
         }
-        // A quota without anything in it is none.
+        // An empty configuration removes the quota.
         QuotaCommand::Remove { role } => (QuotaConfig { role, ..QuotaConfig::default() }, false),
     };
     let update = call::UpdateQuota { force: Some(force), quota_configs: vec![config] };
     let call = Call { update_quota: Some(update), ..call_of(call::Type::UpdateQuota) };
-    invoke(global, call).await.map(|_| ())
+    invoke(global, call).await?;
+    note("quota updated");
+    Ok(())
 }
 
 async fn list(global: &Global) -> Result<(), Failure> {
@@ -126,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn amounts_are_read() {
+    fn parses_amounts() {
         let amounts = parse_amounts("cpus:8; mem:0.5;").expect("valid").0;
         assert_eq!(amounts, BTreeMap::from([("cpus".into(), 8.0), ("mem".into(), 0.5)]));
         assert_eq!(parse_amounts(""), Ok(Amounts::default()));
@@ -136,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_shows_what_is_set() {
+    fn row_shows_guarantees_and_limits() {
         let row = QuotaRow {
             role: "eng".into(),
             guarantees: BTreeMap::new(),

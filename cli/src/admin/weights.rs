@@ -7,16 +7,16 @@ use serde::Serialize;
 
 use super::{call_of, invoke};
 use crate::arguments::Global;
-use crate::failure::Failure;
+use crate::failure::{Failure, note};
 use crate::output::{self, Row};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum WeightsCommand {
     /// List the roles whose weight is not 1.
     List,
-    /// Set weights: with twice the weight of its siblings a role gets twice their share.
+    /// Set role weights. A role with twice the weight of its siblings gets twice their share.
     Set {
-        /// A role and its weight, such as eng=2.5; 1 is what roles have of themselves.
+        /// A role and its weight, such as eng=2.5. The default weight is 1.
         #[arg(value_name = "ROLE=WEIGHT", required = true, value_parser = parse_weight)]
         weights: Vec<WeightInfo>,
     },
@@ -36,7 +36,9 @@ pub(crate) async fn weights(global: &Global, command: WeightsCommand) -> Result<
         WeightsCommand::Set { weights } => {
             let update = call::UpdateWeights { weight_infos: weights };
             let call = Call { update_weights: Some(update), ..call_of(call::Type::UpdateWeights) };
-            invoke(global, call).await.map(|_| ())
+            invoke(global, call).await?;
+            note("weights updated");
+            Ok(())
         }
     }
 }
@@ -71,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn weights_are_read() {
+    fn parses_weights() {
         let weight = parse_weight("eng/web=2.5").expect("valid");
         assert_eq!((weight.role.as_deref(), weight.weight), (Some("eng/web"), 2.5));
         for bad in ["", "eng", "eng=", "=2", "eng=x"] {

@@ -15,11 +15,11 @@ pub(crate) struct DrainArguments {
     /// The agent's host, or its id as `mezzo agents` shows it.
     agent: String,
 
-    /// No task gets more time than this between SIGTERM and SIGKILL, whatever it asked for.
+    /// Maximum time between SIGTERM and SIGKILL; overrides longer grace periods of tasks.
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     max_grace: Option<Duration>,
 
-    /// When all tasks have ended, say that the agent never comes back, and bar its id.
+    /// Mark the agent as permanently gone once all its tasks have ended.
     #[arg(long)]
     mark_gone: bool,
 }
@@ -35,7 +35,7 @@ pub(crate) async fn drain(global: &Global, arguments: DrainArguments) -> Result<
         mark_gone: Some(mark_gone),
     };
     master.invoke(Call { drain_agent: Some(drain), ..call_of(call::Type::DrainAgent) }).await?;
-    note(&format!("agent {id} ends its tasks and gets no new ones; `mezzo agents` shows it"));
+    note(&format!("agent {id} is draining; `mezzo agents` shows when it is drained"));
     Ok(())
 }
 
@@ -46,7 +46,7 @@ pub(crate) async fn deactivate(global: &Global, agent: &str) -> Result<(), Failu
     let order = call::DeactivateAgent { agent_id };
     let call = Call { deactivate_agent: Some(order), ..call_of(call::Type::DeactivateAgent) };
     master.invoke(call).await?;
-    note(&format!("agent {id} gets no new tasks; those it has go on"));
+    note(&format!("agent {id} gets no new tasks; its current tasks keep running"));
     Ok(())
 }
 

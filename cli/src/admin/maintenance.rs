@@ -12,22 +12,22 @@ use serde::Serialize;
 
 use super::{call_of, invoke};
 use crate::arguments::Global;
-use crate::failure::Failure;
+use crate::failure::{Failure, note};
 use crate::output::{self, Row};
 use crate::quantity::{self, parse_duration};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum MaintenanceCommand {
-    /// Show what is planned, or plan when machines will be unavailable.
+    /// Show the maintenance schedule, or add machines to it.
     Schedule(ScheduleArguments),
-    /// Show the machines that are to be left or are down, and who agreed to leave.
+    /// Show the machines that are draining or down, and which frameworks agreed to leave them.
     Status,
-    /// Take planned machines down: their agents are removed, and refused until they are up.
+    /// Take scheduled machines down. Their agents are removed and cannot register until `stop`.
     Start {
         #[arg(value_name = "MACHINE", required = true, value_parser = parse_machine)]
         machines: Vec<v1::MachineId>,
     },
-    /// Bring machines up that are down.
+    /// End the maintenance of machines, so that their agents can register again.
     Stop {
         #[arg(value_name = "MACHINE", required = true, value_parser = parse_machine)]
         machines: Vec<v1::MachineId>,
@@ -36,20 +36,19 @@ pub(crate) enum MaintenanceCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct ScheduleArguments {
-    /// Machines to plan for: HOST, HOST/IP or IP, as their agents name themselves. None: show what is
-    /// planned.
+    /// Machines to schedule: HOST, HOST/IP or IP, as reported by their agents. Omit to show the schedule.
     #[arg(value_name = "MACHINE", value_parser = parse_machine)]
     machines: Vec<v1::MachineId>,
 
-    /// When they become unavailable, counted from now [default: now]
+    /// Time until the maintenance window starts [default: now]
     #[arg(long = "in", value_name = "TIME", value_parser = parse_duration)]
     start_in: Option<Duration>,
 
-    /// How long they are unavailable [default: for ever]
+    /// Length of the maintenance window [default: unlimited]
     #[arg(long = "for", value_name = "TIME", value_parser = parse_duration)]
     lasts: Option<Duration>,
 
-    /// Plan nothing for them any more.
+    /// Remove the machines from the schedule.
     #[arg(long, requires = "machines", conflicts_with_all = ["start_in", "lasts"])]
     remove: bool,
 }
@@ -64,12 +63,16 @@ pub(crate) async fn maintenance(
         MaintenanceCommand::Start { machines } => {
             let start = Some(call::StartMaintenance { machines });
             let call = Call { start_maintenance: start, ..call_of(call::Type::StartMaintenance) };
-            invoke(global, call).await.map(|_| ())
+            invoke(global, call).await?;
+            note("maintenance started");
+            Ok(())
         }
         MaintenanceCommand::Stop { machines } => {
             let stop = Some(call::StopMaintenance { machines });
             let call = Call { stop_maintenance: stop, ..call_of(call::Type::StopMaintenance) };
-            invoke(global, call).await.map(|_| ())
+            invoke(global, call).await?;
+            note("maintenance stopped");
+            Ok(())
         }
     }
 }
@@ -90,10 +93,12 @@ async fn schedule(global: &Global, arguments: ScheduleArguments) -> Result<(), F
     let schedule = replanned(known, arguments.machines, window);
     let update = Some(call::UpdateMaintenanceSchedule { schedule });
     let kind = call_of(call::Type::UpdateMaintenanceSchedule);
-    invoke(global, Call { update_maintenance_schedule: update, ..kind }).await.map(|_| ())
+    invoke(global, Call { update_maintenance_schedule: update, ..kind }).await?;
+    note("maintenance schedule updated");
+    Ok(())
 }
 
-/// The schedule with these machines in one new window, or in none. Windows without machines go.
+/// Moves the machines to a new window, or removes them if `window` is `None`. Drops empty windows.
 fn replanned(
     mut schedule: Schedule,
     machines: Vec<v1::MachineId>,
@@ -151,7 +156,7 @@ fn planned(schedule: &Schedule, now: f64) -> Vec<PlanRow> {
 struct PlanRow {
     machine: String,
     start: f64,
-    /// Null: for ever.
+    /// Length of the window; null means unlimited.
     duration_seconds: Option<f64>,
 
     #[serde(skip)]
@@ -171,7 +176,7 @@ impl Row for PlanRow {
     }
 }
 
-/// The JSON form of a machine that is to be left or is down.
+/// The JSON form of a machine that is draining or down.
 #[derive(Debug, Serialize)]
 struct StatusRow {
     machine: String,
@@ -226,7 +231,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn machines_are_read_and_shown_alike() {
+    fn machine_names_round_trip() {
         for text in ["node7", "node7/10.0.0.7", "10.0.0.7"] {
             assert_eq!(name(&parse_machine(text).expect(text)), text);
         }
