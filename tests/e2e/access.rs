@@ -1,4 +1,4 @@
-//! Who may talk to masters that know their callers: clients of Mezzo and of Mesos, agents, and the masters themselves.
+//! Authentication and TLS for Mezzo clients, Mesos clients, agents and masters.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -10,9 +10,9 @@ use tempfile::TempDir;
 
 use crate::http::{JSON, request_to};
 
-/// What an executor says first.
+/// An executor's SUBSCRIBE call.
 const EXECUTOR: &str = r#"{"type":"SUBSCRIBE","framework_id":{"value":"f"},"executor_id":{"value":"e"},"subscribe":{}}"#;
-/// `ops:open sesame` and `bob:hunter2`, as RFC 7617 has them.
+/// Basic authentication (RFC 7617) for `ops:open sesame` and `bob:hunter2`.
 pub(crate) const OPS: (&str, &str) = ("Authorization", "Basic b3BzOm9wZW4gc2VzYW1l");
 const BOB: (&str, &str) = ("Authorization", "Basic Ym9iOmh1bnRlcjI=");
 const WRONG: (&str, &str) = ("Authorization", "Basic b3BzOmh1bnRlcjI=");
@@ -20,7 +20,7 @@ const WRONG: (&str, &str) = ("Authorization", "Basic b3BzOmh1bnRlcjI=");
 /// `{"sub": "ops", "exp": 4102444800}`, signed by HS256 with `secret`.
 pub(crate) const TOKEN: &str = "eyJhbGciOiAiSFMyNTYifQ.eyJzdWIiOiAib3BzIiwgImV4cCI6IDQxMDI0NDQ4MDB9.oc5dgzOz-KY5xTqCdqmeqSJB_1Guno2F2UVCdXPzmrY";
 
-/// What masters know, and what their callers show.
+/// Credential files for the masters and their clients.
 pub(crate) struct Keys {
     directory: TempDir,
 }
@@ -28,7 +28,7 @@ pub(crate) struct Keys {
 impl Keys {
     pub(crate) fn new() -> Self {
         let keys = Self { directory: TempDir::new().expect("a directory") };
-        // Those of an operator are hashed, as documented.
+        // The operator's secret is hashed, as documented.
         let hash = keys.hash("open sesame");
         let known = serde_json::json!({ "credentials": [
             { "principal": "ops", "secret": hash },
@@ -71,7 +71,7 @@ impl Keys {
         format!("--{flag}={}", self.path(name).display())
     }
 
-    /// A cluster whose master knows its callers. Whoever only looks need not say who it is: the tests look.
+    /// Starts a cluster that requires authentication, except on the read-only endpoints, which the tests poll.
     pub(crate) fn cluster(&self) -> Cluster {
         let master_flags = vec![
             self.flag("credentials", "known"),
@@ -89,7 +89,7 @@ pub(crate) fn said(output: &Output) -> String {
 }
 
 #[test]
-fn only_those_who_prove_who_they_are_are_answered() {
+fn master_requires_authentication() {
     let keys = Keys::new();
     let cluster = keys.cluster();
     let weights = br#"{"type":"GET_WEIGHTS"}"#;
@@ -130,7 +130,7 @@ fn only_those_who_prove_who_they_are_are_answered() {
 }
 
 #[test]
-fn pymesos_proves_who_it_is() {
+fn pymesos_authenticates() {
     let keys = Keys::new();
     let cluster = keys.cluster();
     let script =
@@ -143,9 +143,9 @@ fn pymesos_proves_who_it_is() {
 }
 
 #[test]
-fn an_agent_answers_whom_it_knows_and_executors_that_it_started() {
+fn agent_authenticates_operators_and_executors() {
     let keys = Keys::new();
-    // The master must know callers of commands, too: it vouches for them.
+    // The master must know the CLI's principal too, because it issues the tokens for the agent.
     let master_flags = vec![
         keys.flag("credentials", "known"),
         "--authenticate-http-readonly=false".to_owned(),
@@ -175,7 +175,7 @@ fn an_agent_answers_whom_it_knows_and_executors_that_it_started() {
     for shown in [&[][..], &[OPS], &[("Authorization", "Bearer x.y.z")]] {
         assert_eq!(ask("POST", "/api/v1/executor", shown, EXECUTOR), token, "{shown:?}");
     }
-    // Those that it started have theirs.
+    // Executors that the agent started have valid tokens.
     crate::sdk_examples::sleepers(&cluster, "grpc");
     crate::sdk_examples::sleepers(&cluster, "http");
 
@@ -184,9 +184,9 @@ fn an_agent_answers_whom_it_knows_and_executors_that_it_started() {
     assert!(said(&greeted).contains("hello"), "{}", said(&greeted));
 }
 
-/// The example in the documentation, which people copy.
+/// Tests the example in the documentation, because users copy it.
 #[test]
-fn the_documented_lists_let_the_right_ones_in() {
+fn documented_acls_allow_and_deny_as_described() {
     let documentation = include_str!("../../docs/security.md");
     let lines = documentation.lines().skip_while(|line| !line.contains(r#""permissive": false,"#));
     let lists = format!("{{{}", Vec::from_iter(lines.take_while(|line| !line.is_empty())).concat());
@@ -238,21 +238,21 @@ fn the_documented_lists_let_the_right_ones_in() {
 }
 
 #[test]
-fn an_agent_that_nobody_knows_is_not_let_in() {
+fn rejects_agent_with_unknown_credential() {
     let keys = Keys::new();
     let mut cluster = keys.cluster();
     cluster.kill_agent().expect("ends");
     cluster.set_agent_flags(&[&keys.flag("credential", "wrong")]);
     cluster.start_agent_alone().expect("it serves, and looks for its master");
     let refused = |cluster: &Cluster| {
-        (cluster.logged(mezzo_tests::Daemon::Agent, "callers have to prove who they are") > 0)
+        (cluster.logged(mezzo_tests::Daemon::Agent, "credentials are missing or wrong") > 0)
             .then_some(())
     };
     cluster.wait("the refusal", refused).expect("said in its log");
 }
 
 #[test]
-fn masters_know_each_other() {
+fn masters_authenticate_each_other() {
     let keys = Keys::new();
     let mut masters = Masters::prepare(3).expect("three masters");
     let complaint = masters.complaint(
@@ -261,7 +261,7 @@ fn masters_know_each_other() {
         &["--initial-cluster=a:1,b:1", &keys.flag("credentials", "known")],
     );
     let complaint = complaint.expect("does not start");
-    assert!(complaint.contains("must know each other"), "{complaint}");
+    assert!(complaint.contains("must authenticate to each other"), "{complaint}");
 
     let credentials = keys.flag("credentials", "known");
     let credential = keys.flag("credential", "master");
@@ -277,7 +277,7 @@ fn masters_know_each_other() {
     let weights = masters.mezzo(&["weights", "list", &ops]).expect("runs");
     assert!(said(&weights).contains("2.5"), "{}", said(&weights));
 
-    // A principal that is known is no master for that.
+    // A valid credential of another principal does not allow replication calls.
     let path = "/mezzo.replicated_log.v1.ReplicatedLog/Messages";
     let other = masters.address((leader + 1) % 3).to_owned();
     let grpc = ("Content-Type", "application/grpc");
@@ -288,9 +288,9 @@ fn masters_know_each_other() {
 }
 
 #[test]
-fn a_token_is_as_good_as_a_secret() {
+fn accepts_jwt_instead_of_secret() {
     let keys = Keys::new();
-    // `{"kty":"oct"}` with the key `secret`; the token is ops' until 2100.
+    // A symmetric JWK with the key `secret`. The token is for `ops` and expires in 2100.
     let set = keys.write("keys", r#"{"keys":[{"kty":"oct","k":"c2VjcmV0"}]}"#);
     let token = keys.write("token", TOKEN);
     let (set, token) = (set.display(), token.display());
@@ -307,7 +307,7 @@ fn a_token_is_as_good_as_a_secret() {
     assert!(said(&greeted).contains("hello"), "{}", said(&greeted));
 }
 
-/// Runs a program that nobody here wrote; what it said, and whether it was content.
+/// Runs a third-party program. Returns whether it succeeded, and its output.
 fn run(program: &str, arguments: &[&str]) -> (bool, String) {
     let mut command = Command::new(program);
     let output = command.args(arguments).stdin(Stdio::null()).output();
@@ -341,7 +341,7 @@ impl Certificates {
         self.directory.path().join(name).display().to_string()
     }
 
-    /// The flags of a principal.
+    /// Returns the TLS flags for a principal.
     pub(crate) fn of(&self, principal: &str) -> [String; 3] {
         [
             format!("--tls-ca={}", self.path("ca.pem")),
@@ -352,7 +352,7 @@ impl Certificates {
 }
 
 #[test]
-fn with_certificates_everything_between_masters_agents_and_clients_is_encrypted() {
+fn tls_encrypts_traffic_of_masters_agents_and_clients() {
     let certificates = Certificates::new();
     let as_ops = certificates.of("ops");
     let as_ops = as_ops.each_ref().map(String::as_str);
@@ -374,9 +374,9 @@ fn with_certificates_everything_between_masters_agents_and_clients_is_encrypted(
     cluster.start_agent_alone().expect("an agent");
     let greet = [&["run"], &as_ops[..], &["--", "echo", "hello"]].concat();
     let greeted = cluster.mezzo(&greet).expect("runs");
-    // Its output comes from the agent, over a port that is encrypted, too.
+    // The task's output comes from the agent, whose port is also encrypted.
     assert!(said(&greeted).contains("hello"), "{}{}", said(&greeted), cluster.logs());
-    // Executors are on the agent's machine and may speak plainly; nobody else may.
+    // Only executors on the agent's own machine may use plaintext.
     let plain = format!("http://{}/api/v1/executor", cluster.agent_address());
     let post = ["--silent", "--include", "--header", "Content-Type: application/json", "--data"];
     for (from, answer) in [("127.0.0.1", "mesos-agent-executor"), ("127.0.0.2", "is encrypted")] {
@@ -390,10 +390,10 @@ fn with_certificates_everything_between_masters_agents_and_clients_is_encrypted(
     assert!(refused.contains(" 401") && refused.contains("mesos-agent-readonly"), "{refused}");
 }
 
-/// Follows the documentation: one daemon after the other gets certificates, while a task runs and clients with and without
-/// certificates work.
+/// Follows the documentation: enables TLS on one daemon at a time, while a task runs and clients with and without
+/// certificates keep working.
 #[test]
-fn an_open_cluster_becomes_an_encrypted_one_while_it_works() {
+fn enables_tls_without_downtime() {
     let certificates = Certificates::new();
     let (of_master, of_agent) = (certificates.of("master"), certificates.of("agent"));
     let (of_master, of_agent) =
@@ -420,7 +420,7 @@ fn an_open_cluster_becomes_an_encrypted_one_while_it_works() {
         for index in 0..3 {
             masters.end(index, Signal::SIGTERM).expect("ends");
             masters.start_founder(index).expect("starts");
-            // It counts again before the next one ends.
+            // Wait until this master has caught up before stopping the next.
             let is_back = |masters: &Masters| {
                 let listed = masters.mezzo(&[&["masters", "--output=json"], who].concat()).ok()?;
                 let listed: serde_json::Value = serde_json::from_slice(&listed.stdout).ok()?;
@@ -449,9 +449,10 @@ fn an_open_cluster_becomes_an_encrypted_one_while_it_works() {
     assert!(said(&listed).contains("lasting"), "{}", said(&listed));
 }
 
-/// Whoever has an agent's certificate and sends others to a master of its own (by DNS, ZooKeeper or a file) gets nothing.
+/// An attacker with an agent's certificate must not be able to pose as a master, even after redirecting clients through
+/// DNS, ZooKeeper or a file.
 #[test]
-fn the_certificate_of_an_agent_is_no_good_for_a_master() {
+fn rejects_master_with_agent_certificate() {
     let certificates = Certificates::new();
     let mut impostor = Masters::prepare(1).expect("a master");
     impostor.set_flags(&certificates.of("agent").each_ref().map(String::as_str));
@@ -470,10 +471,10 @@ fn the_certificate_of_an_agent_is_no_good_for_a_master() {
 }
 
 #[test]
-fn curl_and_openssl_agree_with_what_is_encrypted() {
+fn tls_works_with_curl_and_openssl() {
     let certificates = Certificates::new();
     let mut masters = Masters::prepare(1).expect("a master");
-    // Those without a certificate are known by secrets. Only `ops` may read flags and set weights.
+    // Clients without a certificate authenticate with a secret. Only `ops` may read flags and set weights.
     let keys = Keys::new();
     let acls = r#"--acls={"permissive": false,
         "view_flags": [{"principals": {"values": ["ops"]}, "flags": {"type": "ANY"}}],
@@ -507,7 +508,7 @@ fn curl_and_openssl_agree_with_what_is_encrypted() {
     }
     let (is_content, answer) = curl(&[&url("/health")]);
     assert!(!is_content && answer.contains("certificate"), "{answer}");
-    // Whom nobody certified gets no further, and whom somebody did is known by that.
+    // A client without credentials is rejected; a client certificate is sufficient.
     assert_eq!(curl(&["--cacert", &ca, &url("/state")]), (true, "401".to_owned()));
     let (certificate, key) = (certificates.path("ops.pem"), certificates.path("ops-key.pem"));
     let state = url("/state");

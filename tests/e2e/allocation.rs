@@ -1,4 +1,4 @@
-//! Who is offered what, and why not, from outside.
+//! Offer constraints and `mezzo explain`.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ async fn next_offers(events: &mut Events) -> Vec<v1::Offer> {
     }
 }
 
-/// What `mezzo explain` says first.
+/// Returns the first row of `mezzo explain`.
 fn explain(cluster: &Cluster, whom: &[&str]) -> Value {
     let arguments = [&["--output", "json", "explain"], whom].concat();
     let output = cluster.mezzo(&arguments).expect("runs");
@@ -43,7 +43,7 @@ fn explain(cluster: &Cluster, whom: &[&str]) -> Value {
 }
 
 #[tokio::test]
-async fn constraints_choose_agents_and_whoever_gets_none_is_told_why() {
+async fn constraints_filter_offers_and_explain_gives_reason() {
     let flags = |all: [&str; 2]| all.map(str::to_owned).to_vec();
     let agent_flags = flags(["--attributes=rack:r1", "--domain=eu/a"]);
     let master_flags = flags(["--log-level=info,mezzo::allocation=trace", "--domain=eu/b"]);
@@ -59,7 +59,7 @@ async fn constraints_choose_agents_and_whoever_gets_none_is_told_why() {
     let row = explain(&cluster, &["agent", agent]);
     assert_eq!(
         (&row["framework"], &row["reason"]),
-        (&framework.as_str().into(), &"nothing is free there".into())
+        (&framework.as_str().into(), &"nothing is free on this agent".into())
     );
     assert_eq!(row["dominant_share"], 1.0, "an offer counts");
 
@@ -69,7 +69,7 @@ async fn constraints_choose_agents_and_whoever_gets_none_is_told_why() {
     calls.update_framework(picky(), vec![], Some(on_racks("r[2-9]"))).await.expect("taken");
     calls.decline(vec![offers[0].id.clone()], Some(Duration::ZERO)).await.expect("declined");
     let row = explain(&cluster, &["framework", framework]);
-    assert_eq!(row["reason"], "its offer constraints exclude it");
+    assert_eq!(row["reason"], "excluded by the framework's offer constraints");
     let passed_over =
         format!("passed over agent={agent} framework={framework} role=* why=constraints");
     assert!(cluster.logged(Daemon::Master, &passed_over) > 0, "{}", cluster.logs());

@@ -1,4 +1,4 @@
-//! `mezzo dev`: one command brings a cluster up, one Ctrl-C takes all of it away.
+//! `mezzo dev`: one command starts a cluster, and Ctrl-C stops it and cleans up.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Output, Stdio};
@@ -17,7 +17,7 @@ fn processes(mark: &str) -> Vec<String> {
 }
 
 #[test]
-fn dev_runs_a_task_and_an_interrupt_leaves_nothing_behind() {
+fn dev_runs_task_and_cleans_up_on_interrupt() {
     let directory = tempfile::Builder::new().prefix("mezzo-dev-").tempdir().expect("a directory");
     let mark = directory.path().to_string_lossy().into_owned();
     let mezzo = mezzo_tests::binary("mezzo").expect("built");
@@ -36,7 +36,7 @@ fn dev_runs_a_task_and_an_interrupt_leaves_nothing_behind() {
     let output = run(&["run", "--", "sh", "-c", "echo hello; exit 3"]);
     assert_eq!(output.status.code(), Some(3), "{output:?}");
     assert_eq!(output.stdout, b"hello\n");
-    // A number that no other process of this machine sleeps for.
+    // A unique duration, which identifies this `sleep` process on the machine.
     let nap = format!("{}.25", 1_000_000 + std::process::id());
     let output = run(&["run", "--detach", "--", "sleep", &nap]);
     assert!(output.status.success(), "{output:?}");
@@ -51,7 +51,7 @@ fn dev_runs_a_task_and_an_interrupt_leaves_nothing_behind() {
 }
 
 #[test]
-fn dev_that_was_left_at_once_finds_its_tasks_again() {
+fn dev_recovers_tasks_after_forced_exit() {
     let directory = tempfile::Builder::new().prefix("mezzo-dev-").tempdir().expect("a directory");
     let mezzo = mezzo_tests::binary("mezzo").expect("built");
     let start = || {
@@ -79,7 +79,7 @@ fn dev_that_was_left_at_once_finds_its_tasks_again() {
     run(&address, &task);
     interrupt(&dev);
     let told = BufReader::new(dev.stderr.take().expect("piped")).lines().map_while(Result::ok);
-    let mut told = told.skip_while(|line| !line.contains("Ctrl-C again leaves at once"));
+    let mut told = told.skip_while(|line| !line.contains("Ctrl-C again to exit now"));
     assert!(told.next().is_some(), "the first interrupt is heard");
     interrupt(&dev);
     assert!(end_of(&mut dev).expect("ends").success());
@@ -90,16 +90,16 @@ fn dev_that_was_left_at_once_finds_its_tasks_again() {
     while !run(&address, &["ps"]).contains("stubborn") {
         assert!(Instant::now() < deadline, "the task is lost");
     }
-    // What it prints is not read any more, and must not stop it.
+    // A closed stderr must not stop `mezzo dev`.
     drop(dev.stderr.take());
     run(&address, &["kill", "--grace=1ms", "stubborn"]);
     interrupt(&dev);
     assert!(end_of(&mut dev).expect("ends").success());
 }
 
-/// What `mezzo dev --tls` prints is all that its user needs, and whoever does not have it gets nothing.
+/// The variables that `mezzo dev --tls` prints give access, and a client without the certificate is rejected.
 #[test]
-fn dev_with_certificates_knows_its_user() {
+fn dev_with_tls_requires_client_certificate() {
     let directory = tempfile::Builder::new().prefix("mezzo-dev-").tempdir().expect("a directory");
     let mezzo = mezzo_tests::binary("mezzo").expect("built");
     let mut dev = Command::new(&mezzo)

@@ -76,7 +76,7 @@ fn one_of_three_goes_on_alone_and_the_others_join_it_anew() {
     assert!(code == Some(1) && text.contains("nothing was changed"), "{text}");
     let accept = [&recover[..], &["--yes-lose-what-the-others-had"]].concat();
     let (code, text) = tool(&masters, survivor, &accept);
-    assert!(code == Some(0) && text.contains("must never start again"), "{text}");
+    assert!(code == Some(0) && text.contains("would create two clusters"), "{text}");
     assert_eq!(tool(&masters, survivor, &["log", "verify"]).0, Some(0));
     let (code, text) = tool(&masters, survivor, &accept);
     assert!(code == Some(1) && text.contains("the only one of its cluster"), "{text}");
@@ -90,7 +90,7 @@ fn one_of_three_goes_on_alone_and_the_others_join_it_anew() {
     masters.end(other, SIGKILL).expect("kills");
     let address = masters.address(survivor).to_owned();
     let refused = masters.complaint(other, &["join", &address], &[]).expect("refused");
-    assert!(refused.contains("delete its work directory and let it join anew"), "{refused}");
+    assert!(refused.contains("delete its work directory and join again"), "{refused}");
     masters.lose_disk(other).expect("deletes it");
     masters.start_joiner(other, &address).expect("joins");
     until_following(&mut masters, other);
@@ -123,7 +123,7 @@ fn a_torn_log_heals_and_a_damaged_one_is_had_anew_from_the_others() {
     // What a repair could save is less than what the others have.
     for line in [&["log", "verify"][..], &["master", "repair", "--yes"]] {
         let (code, text) = tool(&masters, ill, line);
-        assert!(code == Some(1) && text.contains("the other masters have everything"), "{text}");
+        assert!(code == Some(1) && text.contains("the other masters have all the data"), "{text}");
     }
     masters.lose_disk(ill).expect("deletes it");
     let others = format!("{},{}", masters.address(leader), masters.address(third));
@@ -163,7 +163,7 @@ fn two_masters_are_not_let_speak_as_one() {
     let refused = masters.complaint(3, &["join", &address], &[]).expect("refused");
     assert!(refused.contains("this is a copy of its work directory"), "{refused}");
     masters.start(3, &[]).expect("it does not ask");
-    until_logged(&mut masters, "two processes speak as node");
+    until_logged(&mut masters, "two processes run as node");
     masters.end(3, SIGKILL).expect("kills");
     until_following(&mut masters, twin);
 
@@ -191,7 +191,7 @@ async fn a_task_outlives_its_master_and_the_restore_of_another_from_a_backup() {
     let work_dir = cluster.master_work_dir().display().to_string();
     let restore = ["log", "restore", &file, "--work-dir", &work_dir];
     let (code, text) = said(&cluster.mezzo(&restore).expect("runs"));
-    assert!(code == Some(1) && text.contains("has something in it"), "{text}");
+    assert!(code == Some(1) && text.contains("is not empty"), "{text}");
     let again = cluster.directory().join("again").display().to_string();
     let offline = ["log", "backup", &again, "--work-dir", &work_dir];
     assert_eq!(cluster.mezzo(&offline).expect("runs").status.code(), Some(0));

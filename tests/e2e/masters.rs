@@ -165,7 +165,7 @@ fn a_leader_hands_over_and_one_that_leaves_ends_with_a_sentence() {
     order(&masters, &["master", "leave", &gone]);
     masters
         .wait("the one that left to say so", |masters| {
-            masters.logs().contains("this master was taken out of the cluster").then_some(())
+            masters.logs().contains("this master was removed from the cluster").then_some(())
         })
         .expect("it is told");
     // This signal ends nobody: it ends by itself.
