@@ -63,7 +63,8 @@ pub(crate) async fn fs(global: &Global, arguments: &FsArguments) -> Result<(), F
         Err(error) => error,
     };
     let message = problem.to_string();
-    if !message.contains("no directory") {
+    // The path is a file. Older agents use the second wording.
+    if !message.contains("not a directory") && !message.contains("no directory") {
         return Err(Failure::of(&problem));
     }
     copy(&agent, request(&task, &arguments.path), follow::stdout()?).await.map(drop)
