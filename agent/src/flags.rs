@@ -15,8 +15,8 @@ use mezzo_agent_containerizer::isolators::{
     AllowedDevicesError, DEFAULT_CAPABILITIES, DEFAULT_ISOLATION, DEFAULT_PIDS_LIMIT,
     IsolationOptions, Profiles, allowed_devices, capabilities,
 };
-use mezzo_agent_containerizer::sandbox::{LogLimits, PIECES_MAX, SandboxOptions};
-use mezzo_agent_core::{ReconfigurationPolicy, Retention};
+use mezzo_agent_containerizer::sandbox::{LogLimits, PIECES_MAX, Retention, SandboxOptions};
+use mezzo_agent_core::ReconfigurationPolicy;
 use mezzo_http_server::{PEER_TIMEOUT_MIN, PageFlags, PageRules};
 use mezzo_proto::v1;
 use mezzo_types::{format_domain, format_duration, parse_domain, parse_duration};

@@ -69,7 +69,8 @@ async fn of_two_tasks_only_the_owner_binds_a_port() {
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?} {said:?}");
     let told = |times: usize| {
         move |cluster: &Cluster| {
-            let told = cluster.logged(Daemon::Agent, "a task tried to use a port that it was not allocated");
+            let told = cluster
+                .logged(Daemon::Agent, "a task tried to use a port that it was not allocated");
             (told >= times).then_some(())
         }
     };

@@ -119,5 +119,9 @@ async fn a_secret_that_is_not_there_is_named() {
     let lacking = task("lacks").shell("true").secret("A", Secret::named("db/password"));
     let status = probe.run(lacking).await;
     assert_eq!(status.state(), TaskState::TaskFailed, "{status:?}");
-    assert!(status.message().contains("secret 'db/password' is referenced"), "{}", status.message());
+    assert!(
+        status.message().contains("secret 'db/password' is referenced"),
+        "{}",
+        status.message()
+    );
 }

@@ -205,7 +205,10 @@ async fn what_is_not_counted_is_absent_and_said_to_be() {
     assert_eq!(figures["features_off"].as_array().map(Vec::len), Some(8), "{figures}");
     let table = cluster.mezzo(&["stats", "--interval", "100ms", "quiet"]).expect("runs");
     let table = String::from_utf8_lossy(&table.stdout).into_owned();
-    assert!(table.contains("network: traffic is not counted, because it is switched off"), "{table}");
+    assert!(
+        table.contains("network: traffic is not counted, because it is switched off"),
+        "{table}"
+    );
     let top = cluster.mezzo(&["top", "-n", "1", "-i", "100ms"]).expect("runs");
     let top = String::from_utf8_lossy(&top.stdout).into_owned();
     assert!(top.contains("; 1 agent cannot measure all values"), "{top}");

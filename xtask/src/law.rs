@@ -8,6 +8,7 @@
 //!    Simulated agents have none: they are a program beside the product.
 //! 4. *Thin xtask*: it depends on no product crate.
 //! 5. *Lints*: every crate takes the workspace's, or is listed here with the reason.
+//! 6. *Layers*: the parts of the agent depend on each other only as [`AGENT_LAYERS`] allows.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -65,8 +66,20 @@ const ONE_IMPORTER: &[(&str, &str)] = &[
     ("hickory-resolver", "mezzo-replicated-log-election"),
     ("cgroups-rs", "mezzo-agent-containerizer"),
     ("nvml-wrapper", "mezzo-agent-containerizer"),
+    ("libseccomp", "mezzo-agent-containerizer"),
     ("aya", "mezzo-agent-accounting"),
     ("tracing-subscriber", "mezzo-telemetry"),
+];
+
+/// Each part of the agent, and the parts that it may use. The core and the containerizer meet only in the container types,
+/// and only the containerizer talks to the launcher. A new part must be listed here before it can use another part.
+const AGENT_LAYERS: &[(&str, &[&str])] = &[
+    ("mezzo-agent", &["accounting", "container", "containerizer", "core", "sys"]),
+    ("mezzo-agent-simulated", &["container", "core"]),
+    ("mezzo-agent-core", &["container"]),
+    ("mezzo-agent-containerizer", &["accounting", "container", "launcher", "sys"]),
+    ("mezzo-agent-launcher", &["container", "sys"]),
+    ("mezzo-agent-accounting", &["ebpf-common", "sys"]),
 ];
 
 /// Programs beside the product: no crate is built on them.
@@ -181,6 +194,11 @@ impl Workspace {
         if APART.contains(&dependency) {
             return Some(format!("{dependency} is no part of anything, but {name} depends on it"));
         }
+        if sides == (Some("agent"), Some("agent")) && !is_lower_layer(name, dependency) {
+            return Some(format!(
+                "{name} must not depend on {dependency}; see AGENT_LAYERS in xtask/src/law.rs"
+            ));
+        }
         let owner = ONE_IMPORTER.iter().find(|(only, _)| *only == dependency)?.1;
         (name != owner)
             .then(|| format!("{dependency} is for {owner} only, but {name} depends on it"))
@@ -193,6 +211,11 @@ fn side(name: &str) -> Option<&'static str> {
         let of_side = name.strip_prefix("mezzo-").and_then(|rest| rest.strip_prefix(side));
         of_side.is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
     })
+}
+
+fn is_lower_layer(name: &str, dependency: &str) -> bool {
+    let Some(part) = dependency.strip_prefix("mezzo-agent-") else { return false };
+    AGENT_LAYERS.iter().any(|(layer, allowed)| *layer == name && allowed.contains(&part))
 }
 
 fn is_impure(name: &str) -> bool {
@@ -244,6 +267,10 @@ mod tests {
             ("mezzo-types", "mezzo-master-core", "master's side"),
             ("mezzo-master", "rocksdb", "for mezzo-store only"),
             ("mezzo-agent", "raft", "for mezzo-replicated-log only"),
+            ("mezzo-agent", "cgroups-rs", "for mezzo-agent-containerizer only"),
+            ("mezzo-agent", "mezzo-agent-launcher", "AGENT_LAYERS"),
+            ("mezzo-agent-containerizer", "mezzo-agent-core", "AGENT_LAYERS"),
+            ("mezzo-agent-container", "mezzo-agent-sys", "AGENT_LAYERS"),
             ("xtask", "mezzo-types", "links no product crate"),
             ("mezzo", "mezzo-agent-simulated", "no part of anything"),
         ];

@@ -17,6 +17,7 @@ mod ending;
 mod event;
 mod observed;
 mod process;
+mod signal;
 mod spec;
 
 pub use check::{Check, CheckKind, CheckOutcome, Probe};
@@ -25,4 +26,5 @@ pub use ending::{Ending, Limitation};
 pub use event::{ContainerEvent, LaunchStage};
 pub use observed::Observed;
 pub use process::{Namespaces, ProcessSpec};
+pub use signal::signal_name;
 pub use spec::{ContainerSpec, Workload};

@@ -14,6 +14,7 @@ pub mod changes;
 mod collector;
 pub mod log;
 mod removal;
+mod retention;
 mod rotation;
 mod sandboxes;
 
@@ -34,6 +35,7 @@ pub(crate) use collector::{REMOVING, SANDBOXES};
 pub use log::LogLimits;
 pub use log::PIECES_MAX;
 pub(crate) use removal::remove_tree;
+pub use retention::{Collection, Retention};
 pub use rotation::OUTPUTS;
 pub use sandboxes::SandboxOptions;
 pub use sandboxes::Sandboxes;

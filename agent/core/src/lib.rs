@@ -22,7 +22,6 @@
 //! | `drain`, `departure` | draining, and leaving the cluster |
 //! | `output` | the queue of effects, and the positions of writes |
 //! | `recovery` | reconciling the checkpoint with the host at startup |
-//! | `collection` | the schedule for deleting old sandboxes |
 //! | `invariants` | conditions that hold after every input |
 //!
 //! # Task lifecycle
@@ -45,7 +44,6 @@
 
 mod allocation;
 mod checks;
-mod collection;
 mod config;
 mod containers;
 mod core;
@@ -74,7 +72,6 @@ mod tests;
 
 pub use crate::core::Core;
 pub use allocation::allocate;
-pub use collection::{Collection, Retention};
 pub use config::{
     Config, DEFAULT_EXECUTOR_REGISTRATION_TIMEOUT, DEFAULT_EXECUTOR_REREGISTRATION_TIMEOUT,
     DEFAULT_EXECUTOR_SHUTDOWN_GRACE, DEFAULT_KILL_GRACE, ReconfigurationPolicy,
@@ -91,4 +88,3 @@ pub use invariants::Violation;
 pub use memory_budget::MemoryBudget;
 pub use recovery::Checkpoint;
 pub use statistics::Statistics;
-pub use tasks::signal_name;

@@ -27,7 +27,6 @@ use mezzo_proto::v1;
 use mezzo_types::{FrameworkId, Now, TaskId};
 
 pub(crate) use self::ending::exit_message;
-pub use self::ending::signal_name;
 pub(crate) use self::launch::command_user;
 pub(crate) use self::spec::{ReceivedTask, TaskSpec, memory_of_task};
 pub(crate) use self::status::Failure;

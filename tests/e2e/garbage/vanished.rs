@@ -140,7 +140,8 @@ fn master_and_agent_notice_that_the_other_has_vanished() {
         assert_eq!(status.reason(), Reason::AgentRemoved);
         // The agent has noticed by itself: its link is gone, and a new one cannot be made.
         let noticed = |cluster: &Cluster| {
-            (cluster.logged(Daemon::Agent, "could not find the leading master yet") > 0).then_some(())
+            (cluster.logged(Daemon::Agent, "could not find the leading master yet") > 0)
+                .then_some(())
         };
         cluster.wait("the agent to notice", noticed).expect("it does");
 

@@ -6,8 +6,7 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::sync::Arc;
 use std::time::Duration;
 
-use mezzo_agent_container::CheckOutcome;
-use mezzo_agent_core::signal_name;
+use mezzo_agent_container::{CheckOutcome, signal_name};
 use mezzo_agent_launcher::{
     CheckReport, ClientError, Enter, LauncherClient, RefusalCode, RunAs, check_socket,
 };

@@ -1,6 +1,6 @@
 //! Garbage collection: removes the sandboxes of ended runs, based on age and disk headroom.
 //!
-//! The core defines the policy ([`Collection`], [`Retention`]); this module supplies the clock and the file operations.
+//! [`Collection`] and [`Retention`] define the policy; this module supplies the clock and the file operations.
 //! The agent stores a run's end time as the sandbox's modification time, so any later agent can read it, even under
 //! another agent id.
 //!
@@ -16,7 +16,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
-use mezzo_agent_core::{Collection, Retention};
 use mezzo_agent_sys::clear_protection;
 use mezzo_store::lacks_room;
 use mezzo_types::ContainerId;
@@ -24,6 +23,7 @@ use nix::sys::statvfs::statvfs;
 use tokio::sync::{Notify, Semaphore};
 
 use super::removal::{RemovalError, remove_tree};
+use super::retention::{Collection, Retention};
 use super::{SandboxOf, sandbox_path};
 use crate::host::clock::Clock;
 

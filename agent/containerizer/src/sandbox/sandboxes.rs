@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use mezzo_agent_core::Retention;
 use mezzo_types::ContainerId;
 use tokio::task::AbortHandle;
 
 use super::collector::{Collector, Removals};
 use super::log::{LogLimits, LogLocks};
+use super::retention::Retention;
 use super::rotation::Rotation;
 use super::{Owner, Sandbox, SandboxError, SandboxOf};
 

@@ -102,22 +102,6 @@ fn terminal_statuses_match_mesos() {
 }
 
 #[test]
-fn signals_have_the_names_of_the_c_library() {
-    let names: Vec<_> = [1, 15, 31, 34, 36, 65].map(crate::signal_name).into();
-    assert_eq!(
-        names,
-        [
-            "Hangup",
-            "Terminated",
-            "Bad system call",
-            "Real-time signal 0",
-            "Real-time signal 2",
-            "Unknown signal 65"
-        ]
-    );
-}
-
-#[test]
 fn exceeded_limit_destroys_container_immediately() {
     let mut world = World::registered();
     let container = world.running("t");

@@ -7,8 +7,6 @@ use std::time::Duration;
 
 use mezzo_types::Now;
 
-use crate::time::nanos;
-
 /// The retention policy for sandboxes of ended runs.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Retention {
@@ -87,6 +85,10 @@ impl<K: Ord + Clone> Collection<K> {
 
 fn monotonic(now: Now) -> i64 {
     i64::try_from(now.mono_ns).unwrap_or(i64::MAX)
+}
+
+fn nanos(duration: Duration) -> i64 {
+    i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]
