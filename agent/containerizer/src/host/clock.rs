@@ -10,9 +10,6 @@ pub struct Clock {
     start: Instant,
 }
 
-/// Upper bound for deadlines, measured from the start of the process.
-const FOREVER: Duration = Duration::from_secs(365 * 24 * 3600);
-
 impl Clock {
     pub fn start() -> Self {
         Clock { start: Instant::now() }
@@ -28,7 +25,21 @@ impl Clock {
 
     /// Converts a monotonic reading to an instant for timers.
     pub fn instant(&self, mono_ns: u64) -> tokio::time::Instant {
-        let delay = Duration::from_nanos(mono_ns).min(FOREVER);
-        tokio::time::Instant::from_std(self.start + delay)
+        // This cannot overflow: a u64 holds 584 years in nanoseconds.
+        tokio::time::Instant::from_std(self.start + Duration::from_nanos(mono_ns))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn timers_work_after_years_of_uptime() {
+        let clock = Clock { start: Instant::now() };
+        let latest = clock.instant(u64::MAX);
+        assert_eq!(latest - clock.instant(0), Duration::from_nanos(u64::MAX));
+        let timer = tokio::time::sleep_until(latest);
+        tokio::time::timeout(Duration::ZERO, timer).await.expect_err("the timer is pending");
     }
 }
