@@ -22,8 +22,7 @@ impl Master {
     pub(crate) fn unregister(&mut self, now: Now, id: &AgentId) {
         let link = self.agents.get(id).and_then(|agent| agent.link());
         let message = format!("Agent '{id}' left the cluster");
-        let Some((agent, position)) = self.remove_with_tasks(now, id, &message) else { return };
-        self.end_operations(&agent, Some((OperationState::OperationUnknown, &message)));
+        let Some(position) = self.remove_with_tasks(now, id, &message) else { return };
         self.send_agent_lost(id, position);
         self.output.view(ViewChange::AgentRemoved(id.clone()));
         if let Some(link) = link {
@@ -79,7 +78,7 @@ impl Master {
     pub(crate) fn remove_downed(&mut self, now: Now, id: &AgentId) {
         let link = self.agents.get(id).and_then(|agent| agent.link());
         let message = format!("The machine of agent '{id}' is down for maintenance");
-        let Some((_, position)) = self.remove_with_tasks(now, id, &message) else { return };
+        let Some(position) = self.remove_with_tasks(now, id, &message) else { return };
         self.send_agent_lost(id, position);
         self.output.view(ViewChange::AgentRemoved(id.clone()));
         if let Some(link) = link {
@@ -87,13 +86,8 @@ impl Master {
         }
     }
 
-    /// Removes an agent and marks its tasks TASK_LOST. Returns the agent and the log position of its removal.
-    fn remove_with_tasks(
-        &mut self,
-        now: Now,
-        id: &AgentId,
-        message: &str,
-    ) -> Option<(Agent, Position)> {
+    /// Removes an agent, marks its tasks TASK_LOST and ends its operations. Returns the log position of its removal.
+    fn remove_with_tasks(&mut self, now: Now, id: &AgentId, message: &str) -> Option<Position> {
         let agent = self.take_agent(now, id)?;
         self.statistics.removals += 1;
         self.statistics.removals_unregistered += 1;
@@ -101,7 +95,8 @@ impl Master {
             self.output.persist(CommandKind::RemoveAgent(RemoveAgent { agent_id: id.to_string() }));
         let lost = (TaskState::TaskLost, Reason::AgentRemoved);
         self.end_tasks(now, &agent, position, message, |_| lost);
-        Some((agent, position))
+        self.end_operations(&agent, Some((OperationState::OperationUnknown, message)));
+        Some(position)
     }
 
     /// Records the agent as gone, so that its id is rejected from now on.

@@ -546,6 +546,18 @@ fn rejects_agent_total_with_changed_quantities() {
 }
 
 #[test]
+fn maintenance_ends_the_operations_of_its_agents() {
+    use super::operator_commands::{done, machine, schedule};
+    let mut rig = Rig::new();
+    rig.accept(vec![with_id(reserve("cpus:1"), "op")]);
+    done(&mut rig.cluster, schedule(&["host"], 100));
+    done(&mut rig.cluster, crate::OperatorCommand::StartMaintenance(vec![machine("host")]));
+    let states = Vec::from_iter(rig.told().iter().map(|status| status.state()));
+    assert_eq!(states, [OperationState::OperationUnknown]);
+    assert!(rig.cluster.registry.operations.is_empty());
+}
+
+#[test]
 fn marking_agent_gone_ends_its_operations() {
     let mut rig = Rig::new();
     rig.accept(vec![with_id(reserve("cpus:1"), "op"), reserve("cpus:1")]);

@@ -424,11 +424,11 @@ fn deactivation_survives_reregistration_and_failover() {
     assert_eq!(kinds(&mut cluster, stream), ["OFFERS"]);
 }
 
-fn machine(hostname: &str) -> v1::MachineId {
+pub(super) fn machine(hostname: &str) -> v1::MachineId {
     v1::MachineId { hostname: Some(hostname.to_owned()), ip: None }
 }
 
-fn schedule(hostnames: &[&str], start: i64) -> OperatorCommand {
+pub(super) fn schedule(hostnames: &[&str], start: i64) -> OperatorCommand {
     let machine_ids = hostnames.iter().map(|name| machine(name)).collect::<Vec<_>>();
     let unavailability = v1::Unavailability {
         start: v1::TimeInfo { nanoseconds: start },
