@@ -78,6 +78,7 @@ pub use credential::Credential;
 #[cfg(feature = "server")]
 pub use credentials::{Credentials, hash_secret};
 pub use dial::dial;
+#[cfg(feature = "server")]
 pub use endpoint::known_endpoint;
 #[cfg(feature = "server")]
 pub use executor_tokens::{ExecutorClaims, ExecutorTokens};
