@@ -1,4 +1,4 @@
-//! An agent's process: the core, and what the real shell (`agent/src/agent.rs`) does around it.
+//! An agent's process: the core, and what the real shell (`agent/src/event_loop.rs`) does around it.
 
 use std::collections::BTreeMap;
 
