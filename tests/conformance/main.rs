@@ -1,14 +1,14 @@
-//! Mezzo held against what Mesos is: its schema, its bytes, its JSON, and a client that was written for it.
+//! Checks Mezzo against Mesos' schema, its protobuf and JSON encodings, and a real Mesos client.
 //!
-//! | module | what it holds Mezzo to |
+//! | Module | Checks |
 //! |---|---|
-//! | `schema` | every message, field, default and enum value of Mesos' v1 API, as a table |
-//! | `vectors` | each call and event in both encodings, byte for byte |
-//! | `records` | what daemons have written down, byte for byte |
-//! | `pymesos` | a client from PyPI, and what it and the daemons say (`transcript`, `wiretap`) |
+//! | `schema` | Every message, field, default and enum value of Mesos' v1 API |
+//! | `vectors` | Each call and event in both encodings, byte for byte |
+//! | `records` | The records that the daemons store, byte for byte |
+//! | `pymesos` | A client from PyPI and its traffic with the daemons (`transcript`, `wiretap`) |
 //!
-//! The tables and vectors are facts about Mesos' interface, made with Google's protobuf for Python from Mesos'
-//! own `.proto` files (see `README.md` beside this file); nothing of Mezzo took part in it.
+//! The tables and vectors are independent of Mezzo. They were made from Mesos' own `.proto` files with Google's
+//! protobuf for Python; see `README.md` next to this file.
 
 mod pymesos;
 mod records;

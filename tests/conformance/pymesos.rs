@@ -1,7 +1,7 @@
-//! pymesos, a Mesos client that nobody here wrote, from PyPI and unchanged.
+//! Tests with pymesos, an unmodified third-party Mesos client from PyPI.
 //!
-//! The distribution on PyPI holds the library, not the examples of its repository: the scripts beside this file do
-//! what those do and more, with all its drivers. What they and the daemons say is recorded and compared.
+//! The PyPI package lacks the examples of its repository. The scripts in `pymesos/` cover those examples and more,
+//! using all its drivers. Their traffic with the daemons is recorded and compared with transcripts.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -25,7 +25,7 @@ fn run(name: &str, arguments: &[&str]) {
 }
 
 #[test]
-fn a_scheduler_of_pymesos_runs_command_tasks() {
+fn scheduler_runs_command_tasks() {
     let resources = "cpus:4;mem:1024;disk:1024;ports:[31000-31009]".to_owned();
     let cluster = Cluster::start(Options { resources, ..Options::default() }).expect("a cluster");
     let tap = Wiretap::before(cluster.address());
@@ -34,7 +34,7 @@ fn a_scheduler_of_pymesos_runs_command_tasks() {
 }
 
 #[test]
-fn an_executor_of_pymesos_runs_tasks_and_talks_to_its_scheduler() {
+fn executor_runs_tasks_and_exchanges_messages() {
     let resources = "cpus:4;mem:1024;disk:1024;ports:[31000-31009]".to_owned();
     let cluster = Cluster::start(Options { resources, ..Options::default() }).expect("a cluster");
     let (master, agent) =
@@ -45,7 +45,7 @@ fn an_executor_of_pymesos_runs_tasks_and_talks_to_its_scheduler() {
 }
 
 #[test]
-fn operators_of_pymesos_are_answered() {
+fn operator_calls_succeed() {
     let resources = "cpus:4;mem:1024;disk:1024;ports:[31000-31009]".to_owned();
     let cluster = Cluster::start(Options { resources, ..Options::default() }).expect("a cluster");
     let (master, agent) =

@@ -1,9 +1,10 @@
-//! What masters and agents have written down, read as it was meant.
+//! Checks that the records stored by earlier releases keep their meaning.
 //!
-//! `records/` holds records and commands as some release wrote them: a file for each `.proto` file of `mezzo.storage.v1`,
-//! three lines for each case (name of the message, its text, its bytes). A case is for ever, for there are disks with such
-//! bytes. What no case shows yet (a new message, field, command or enum value) fails the test; `MEZZO_RECORD=1` adds cases for
-//! it, and never touches one that is there.
+//! `records/` has one file for each `.proto` file of `mezzo.storage.v1`. A case has three lines: message name, text
+//! format and bytes. Never change or remove a case, because existing disks contain such bytes.
+//!
+//! The test fails if no case covers a new message, field, command or enum value. `MEZZO_RECORD=1` adds the missing
+//! cases and leaves existing cases unchanged.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt::Write as _;
@@ -22,7 +23,7 @@ const PACKAGE: &str = "mezzo.storage.v1";
 
 macro_rules! records {
     ($($name:ident)*) => {
-        /// Reads a record as daemons do, and writes it again; `None` for a message that is not listed here.
+        /// Decodes and re-encodes a record as the daemons do. Returns `None` if the message is not listed here.
         fn rewrite(name: &str, bytes: &[u8]) -> Option<Vec<u8>> {
             match name {
                 $(stringify!($name) => {
@@ -47,7 +48,7 @@ struct Case {
     bytes: Vec<u8>,
 }
 
-/// `records/registry.txt` for what `registry.proto` declares.
+/// Returns the case file of a message, such as `records/registry.txt` for `registry.proto`.
 fn file_of(message: &MessageDescriptor) -> PathBuf {
     let file = message.parent_file().name().to_owned();
     let name = PathBuf::from(file).with_extension("txt");
@@ -75,8 +76,7 @@ fn messages(pool: &DescriptorPool) -> Vec<MessageDescriptor> {
     pool.all_messages().filter(|message| message.package_name() == PACKAGE).collect()
 }
 
-/// All that cases have to show of a message: its fields, and each value of an enum of the package but the one that takes no
-/// bytes.
+/// Returns the parts of a message that cases must cover: each field, and each non-zero value of this package's enums.
 fn parts(message: &MessageDescriptor) -> BTreeSet<(String, i32)> {
     let parts_of = |field: FieldDescriptor| match field.kind() {
         Kind::Enum(values) if values.package_name() == PACKAGE => {
@@ -101,7 +101,7 @@ fn parts_shown(message: &DynamicMessage) -> BTreeSet<(String, i32)> {
     shown.collect()
 }
 
-/// A message that shows some of what is `missing`, and nothing else.
+/// Builds a message that sets some of the `missing` parts and nothing else.
 fn sample(message: &MessageDescriptor, missing: &BTreeSet<(String, i32)>) -> DynamicMessage {
     let mut sample = DynamicMessage::new(message.clone());
     for field in message.fields() {
@@ -126,7 +126,7 @@ fn set(message: &mut DynamicMessage, field: &FieldDescriptor, value: Value) {
     }
 }
 
-/// Something that is recognized: a text is the field's name, a number its number.
+/// Returns a recognisable value: the field's name for strings, and the field's number for numbers.
 fn value(field: &FieldDescriptor) -> Value {
     let number = field.number();
     if let (true, Kind::Message(entry)) = (field.is_map(), field.kind()) {
@@ -151,7 +151,8 @@ fn value(field: &FieldDescriptor) -> Value {
     if field.is_list() { Value::List(vec![value]) } else { value }
 }
 
-/// Messages of the package with all their fields; of Mesos', which `vectors` looks after, what must be there and what is short.
+/// Fills in all fields of a storage message. Mesos' messages, which `vectors` covers, get only their required and short
+/// fields.
 fn whole(message: &MessageDescriptor) -> DynamicMessage {
     let mut filled = DynamicMessage::new(message.clone());
     for field in message.fields() {
@@ -167,7 +168,7 @@ fn whole(message: &MessageDescriptor) -> DynamicMessage {
 }
 
 #[test]
-fn what_was_written_down_is_read_as_it_was_meant() {
+fn stored_records_keep_meaning_and_encoding() {
     let pool = DescriptorPool::decode(mezzo_proto::FILE_DESCRIPTOR_SET).expect("descriptors");
     let mut shown: BTreeMap<String, BTreeSet<(String, i32)>> = BTreeMap::new();
     for Case { message, text, bytes } in cases(&pool) {

@@ -1,4 +1,4 @@
-//! No field of Mesos is missing, none means something else, and what is added is out of Mesos' way.
+//! Checks that the schema has all of Mesos' fields unchanged, and that additions cannot collide with them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ const FIELDS: &str = include_str!("schema/fields.tsv");
 const VALUES: &str = include_str!("schema/values.tsv");
 const ADDITIONS: &str = include_str!("schema/additions.tsv");
 
-/// Mesos' numbers stay below; ours begin here.
+/// The first number for Mezzo's additions. Mesos' numbers are lower.
 const FIRST_OWN_NUMBER: i32 = 10_001;
 
 /// Lines of the two tables, in the order of declaration.
@@ -59,7 +59,7 @@ impl Tables {
     }
 }
 
-/// Mesos' name for something of ours.
+/// Converts a Mezzo type or package name to its Mesos name.
 fn theirs(name: &str) -> String {
     let name = name.trim_start_matches('.');
     name.strip_prefix("mezzo.v1").map_or(name.to_owned(), |rest| format!("mesos.v1{rest}"))
@@ -98,14 +98,14 @@ fn line(field: &FieldDescriptorProto, of: &DescriptorProto, name: &str) -> Strin
     .join("\t")
 }
 
-/// What is in `these` and not in `those`.
+/// Returns the lines of `these` that are not in `those`.
 fn without<'a>(these: &'a [String], those: &[String]) -> Vec<&'a str> {
     let those: BTreeSet<&String> = those.iter().collect();
     these.iter().filter(|line| !those.contains(line)).map(String::as_str).collect()
 }
 
 #[test]
-fn nothing_of_mesos_is_missing_or_means_something_else() {
+fn has_all_mesos_fields_and_enum_values() {
     let (mesos, mezzo) = (Tables::of_mesos(), Tables::of_mezzo());
     assert!(mesos.fields.len() > 1200 && mesos.values.len() > 400, "the tables are not whole");
     let missing: Vec<&str> = without(&mesos.fields, &mezzo.fields)
@@ -116,7 +116,7 @@ fn nothing_of_mesos_is_missing_or_means_something_else() {
 }
 
 #[test]
-fn what_is_added_is_listed_and_out_of_the_way() {
+fn additions_are_listed_and_use_reserved_numbers() {
     let (mesos, mezzo) = (Tables::of_mesos(), Tables::of_mezzo());
     let mut added = without(&mezzo.fields, &mesos.fields);
     added.extend(without(&mezzo.values, &mesos.values));
@@ -124,7 +124,7 @@ fn what_is_added_is_listed_and_out_of_the_way() {
         lines.iter().filter_map(|line| line.split('\t').next()).map(str::to_owned).collect()
     };
     let known = &names(&mesos.fields) | &names(&mesos.values);
-    // Messages of our own, for what Mesos has no call for, are in nobody's way.
+    // Messages that exist only in Mezzo cannot collide with Mesos' numbers.
     added.retain(|line| line.split('\t').next().is_some_and(|owner| known.contains(owner)));
     for line in &added {
         let number = line.split('\t').nth(1).and_then(|number| number.parse::<i32>().ok());
@@ -137,7 +137,7 @@ fn what_is_added_is_listed_and_out_of_the_way() {
     assert!(unlisted.is_empty() && gone.is_empty(), "not listed: {unlisted:#?}, gone: {gone:#?}");
 }
 
-/// JSON is written in the order of declaration: the same as that of Mesos.
+/// JSON fields are written in declaration order, so that order must match Mesos.
 #[test]
 fn fields_are_declared_in_the_order_of_mesos() {
     let by_message = |lines: &[String]| {

@@ -1,8 +1,8 @@
-//! A transcript of what a client and a daemon said, the same in every run: what is different each time (ids, times,
-//! ports) is replaced by a name for it.
+//! Reproducible transcripts of the traffic between a client and a daemon. Placeholders replace the values that vary
+//! between runs (ids, times, ports).
 //!
-//! A transcript is compared with the one in `transcripts/`; `MEZZO_RECORD=1` writes it there instead, to be read and
-//! committed.
+//! Each transcript is compared with its file in `transcripts/`. `MEZZO_RECORD=1` rewrites the file instead; review the
+//! change before you commit it.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use crate::wiretap::Said;
 
-/// Compares what was said with what is in the file.
+/// Compares the recorded traffic with the transcript file `name`.
 pub fn check(name: &str, said: &[Said]) {
     let path: PathBuf =
         [env!("CARGO_MANIFEST_DIR"), "conformance", "transcripts", &format!("{name}.txt")]
@@ -47,7 +47,7 @@ fn transcript(said: &[Said]) -> String {
                 let body = body.clone().map(|body| names.of("", body));
                 let body = body.map_or(String::new(), |body| format!(" {body}"));
                 let code = code.map_or("no answer".to_owned(), |code| code.to_string());
-                // What is refused is said in a sentence; other answers are of another test.
+                // Include only the bodies of errors; another test covers successful responses.
                 let refused = code.starts_with(['4', '5']);
                 let answer =
                     if refused { format!(": {}", names.in_text(answer)) } else { String::new() };
@@ -62,7 +62,7 @@ fn transcript(said: &[Said]) -> String {
     out
 }
 
-/// Names for what is different in every run, by what it was called where it first stood.
+/// Placeholders for values that vary between runs, named after the field in which each first appeared.
 #[derive(Default)]
 struct Names {
     of_text: BTreeMap<String, String>,
@@ -117,9 +117,9 @@ impl Names {
         name
     }
 
-    /// Known ids within a sentence.
+    /// Replaces known ids in free text.
     fn in_text(&self, text: &str) -> String {
-        // Longer ones first: an id may begin like another.
+        // Replace longer ids first, because one id may be a prefix of another.
         let mut known: Vec<(&String, &String)> = self.of_text.iter().collect();
         known.sort_by_key(|(id, _)| std::cmp::Reverse(id.len()));
         known.iter().fold(text.to_owned(), |text, (id, name)| match id.len() {
@@ -129,14 +129,14 @@ impl Names {
     }
 }
 
-/// A command without its paths and addresses, which are those of one machine and run.
+/// Masks the paths and addresses in a command, which depend on the machine and the run.
 fn portable(command: &str) -> String {
     let of_here = |word: &str| word.contains('/') || word.parse::<SocketAddr>().is_ok();
     let words = command.split(' ').map(|word| if of_here(word) { "…" } else { word });
     words.collect::<Vec<_>>().join(" ")
 }
 
-/// Numbers that no two runs share.
+/// Returns true for numeric fields that vary between runs.
 fn is_moment(field: &str) -> bool {
     matches!(
         field,

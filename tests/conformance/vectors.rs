@@ -1,4 +1,4 @@
-//! Each call, event and response, in JSON and in protobuf, as Mesos says it.
+//! Checks that each call, event and response has the same JSON and protobuf encoding as in Mesos.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -8,7 +8,7 @@ use mezzo_proto::json::{self, JsonMessage};
 use mezzo_proto::v1::{agent, executor, master, scheduler};
 use mezzo_proto::{DecodeError, Required, decode_checked};
 
-/// Three lines.
+/// A test case: a name and two lines of data.
 struct Case {
     /// File and name.
     name: String,
@@ -16,7 +16,7 @@ struct Case {
     third: String,
 }
 
-/// The cases in a file, or none if there is no such file.
+/// Returns the cases in a file. A missing file has no cases.
 fn cases(file: &str) -> Vec<Case> {
     let path: PathBuf =
         [env!("CARGO_MANIFEST_DIR"), "conformance", "vectors", file].iter().collect();
@@ -45,13 +45,13 @@ pub(crate) fn unhex(text: &str) -> Vec<u8> {
 
 /// A message of the API that is tested here.
 trait Api: Required + JsonMessage + PartialEq + Debug {
-    /// As the files are called.
+    /// The base name of the vector files.
     const NAME: &str;
 
-    /// Name of the message's type; `None` of a message without one.
+    /// Returns the value of the message's `type` field, if it has that field.
     fn kind(&self) -> Option<String>;
 
-    /// All types there are.
+    /// Returns all possible values of `type`.
     fn kinds() -> Vec<&'static str>;
 }
 
@@ -99,7 +99,7 @@ impl Api for scheduler::ApiResult {
     }
 }
 
-/// Both encodings say the same, and each is written exactly so.
+/// Checks that both encodings decode to the same message and are reproduced exactly.
 fn check<M: Api>() {
     let cases = cases(&format!("{}.txt", M::NAME));
     let mut kinds = BTreeSet::new();
@@ -122,7 +122,7 @@ pub(crate) fn to_hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Bytes that leave out what has a default: JSON says it.
+/// Checks that JSON includes the defaults of fields that the protobuf bytes omit.
 fn check_defaults<M: Api>() -> usize {
     let cases = cases(&format!("defaults/{}.txt", M::NAME));
     for Case { name, second: text, third: hex } in &cases {
@@ -134,7 +134,7 @@ fn check_defaults<M: Api>() -> usize {
     cases.len()
 }
 
-/// Texts that Mesos does not write and takes, or does not take.
+/// Checks non-canonical JSON, which Mesos never writes but either accepts or rejects.
 fn check_tolerant<M: Api>() -> usize {
     let cases = cases(&format!("tolerant/{}.txt", M::NAME));
     for Case { name, second: text, third: expected } in &cases {
@@ -147,7 +147,7 @@ fn check_tolerant<M: Api>() -> usize {
     cases.len()
 }
 
-/// Bytes in which required fields are missing: all are named, as Google's protobuf names them.
+/// Checks that the error lists all missing required fields, named as Google's protobuf names them.
 fn check_broken<M: Api>() -> usize {
     let cases = cases(&format!("broken/{}.txt", M::NAME));
     for Case { name, second: hex, third: sentence } in &cases {
@@ -180,21 +180,21 @@ macro_rules! all {
 }
 
 #[test]
-fn every_call_event_and_response_is_said_as_mesos_says_it() {
+fn encodings_match_mesos() {
     all!(check);
 }
 
 #[test]
-fn defaults_are_said_in_json() {
+fn json_includes_defaults() {
     assert!(all!(check_defaults).into_iter().sum::<usize>() >= 9);
 }
 
 #[test]
-fn what_clients_send_instead_is_taken_or_refused_by_name() {
+fn non_canonical_json_is_accepted_or_rejected_with_reason() {
     assert!(all!(check_tolerant).into_iter().sum::<usize>() >= 40);
 }
 
 #[test]
-fn missing_fields_are_named_in_bytes() {
+fn protobuf_error_names_missing_required_fields() {
     assert!(all!(check_broken).into_iter().sum::<usize>() >= 10);
 }

@@ -1,4 +1,4 @@
-//! Listens in on a client of the v1 HTTP API: a relay in front of a daemon that writes down what is said.
+//! A proxy that records the v1 HTTP API traffic between a client and a daemon.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -6,12 +6,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use serde_json::Value;
 
-/// What was said, in the order in which it was begun.
+/// A recorded call or event. They are ordered by start time.
 #[derive(Debug, Clone)]
 pub enum Said {
-    /// By the client: method and path, the body if it is JSON, and the code of the answer once there is one.
+    /// A client's call: method and path, the body if it is JSON, and the response once it has arrived.
     Call { what: String, body: Option<Value>, code: Option<u16>, answer: String },
-    /// By the daemon, on a stream.
+    /// An event that the daemon sent on a stream.
     Event(Value),
 }
 
@@ -30,7 +30,7 @@ impl Wiretap {
         let address = listener.local_addr().expect("bound").to_string();
         let record = Record::default();
         let (of_all, daemon) = (Arc::clone(&record), daemon.to_owned());
-        // Ends with the process: the listener is waited on for as long.
+        // This thread accepts connections until the process exits.
         std::thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 let Ok(upstream) = TcpStream::connect(&daemon) else { continue };
@@ -45,7 +45,7 @@ impl Wiretap {
         &self.address
     }
 
-    /// All that was said so far.
+    /// Returns the traffic recorded so far.
     pub fn said(&self) -> Vec<Said> {
         lock(&self.record).clone()
     }
@@ -55,7 +55,7 @@ fn lock(record: &Record) -> std::sync::MutexGuard<'_, Vec<Said>> {
     record.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Relays both ways, on two threads; the calls of the connection are shared by both, oldest first.
+/// Relays each direction in its own thread. Both threads share the connection's pending calls, oldest first.
 fn relay(client: &TcpStream, upstream: &TcpStream, record: &Record) {
     let calls: Arc<Mutex<Vec<usize>>> = Arc::default();
     let clone = |stream: &TcpStream| stream.try_clone().expect("a descriptor");
@@ -80,13 +80,13 @@ fn relay(client: &TcpStream, upstream: &TcpStream, record: &Record) {
                     break;
                 }
             }
-            // The other direction ends by itself once its reader is told.
+            // The other direction ends once the peer sees the shutdown.
             let _ = to.shutdown(Shutdown::Write);
         });
     }
 }
 
-/// The head of a message if it is whole: its lines, and where the body begins.
+/// Returns the header lines and the body offset of a message, if its head is complete.
 fn head(heard: &[u8]) -> Option<(Vec<String>, usize)> {
     let end = heard.windows(4).position(|four| four == b"\r\n\r\n")?;
     let text = String::from_utf8_lossy(&heard[..end]);

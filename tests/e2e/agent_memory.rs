@@ -1,4 +1,4 @@
-//! What frameworks can make an agent keep in its memory.
+//! Limits on the agent memory that a framework can consume.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,12 +11,12 @@ use mezzo_tests::{Cluster, Options, patience};
 use crate::framework::scalar;
 
 const LAUNCHES: usize = 160;
-/// The most that the master takes in one call.
+/// The largest number of these launches that the master accepts in one call.
 const LAUNCHES_PER_CALL: usize = 8;
 const DATA: usize = 2_800_000;
 const CPUS: f64 = 0.01;
 const MEM: f64 = 1.0;
-/// Most memory that the agent may have taken, of which some 100 MiB are for the tasks of one framework.
+/// Limit on the agent's peak memory. About 100 MiB of it are for the tasks of one framework.
 const PEAK_KIB_MAX: u64 = 512 << 10;
 
 /// A task of an executor that never subscribes.
@@ -40,7 +40,7 @@ fn task(number: usize, agent: &v1::AgentId) -> v1::TaskInfo {
     }
 }
 
-/// Number of tasks for which an offer has resources. What refused tasks give back is offered again in small parts.
+/// Returns the number of tasks that fit in an offer. Resources of rejected tasks are offered again in small parts.
 fn fitting(offer: &v1::Offer) -> usize {
     let amount = |name: &str| -> f64 {
         let own = offer.resources.iter().filter(|resource| resource.name == name);
@@ -58,7 +58,7 @@ fn peak_kib(pid: i32) -> u64 {
 
 /// The attack: large tasks for an executor that never subscribes.
 #[tokio::test]
-async fn tasks_that_wait_for_an_executor_do_not_fill_the_agent() {
+async fn agent_limits_memory_of_tasks_queued_for_executor() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let framework = Framework::new("greedy", "root");
     let (calls, mut events) =
@@ -66,7 +66,7 @@ async fn tasks_that_wait_for_an_executor_do_not_fill_the_agent() {
     let mut launched = 0;
     let mut refused = BTreeSet::new();
     let attack = async {
-        // Those that the agent keeps need 100 MB.
+        // The tasks that the agent keeps use 100 MB; the rest must be rejected.
         while launched < LAUNCHES || refused.len() < LAUNCHES - 40 {
             match events.next().await.expect("the subscription lives") {
                 Event::Offers(offers) if launched < LAUNCHES => {

@@ -1,4 +1,4 @@
-//! What callers show to agents, which an attacker may control.
+//! The credentials that clients send to agents, which an attacker may control.
 
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
@@ -25,7 +25,7 @@ use tonic::{Request, Response, Status};
 use crate::access::{Keys, TOKEN, said};
 use crate::http::{JSON, request_to};
 
-/// `agent:a1`, as RFC 7617 has it.
+/// Basic authentication (RFC 7617) for `agent:a1`.
 const AGENT: &str = "Basic YWdlbnQ6YTE=";
 
 /// An attacker with the credential of one agent. It registers with the master, pretends to run tasks, and keeps what
@@ -132,7 +132,7 @@ impl Operator for Spy {
     }
 }
 
-/// A master and an agent that know the principals of `keys`, and believe [`TOKEN`].
+/// Starts a cluster that accepts the principals of `keys`, and [`TOKEN`].
 fn cluster(keys: &Keys, more_of_agent: &[String]) -> Cluster {
     // `{"kty":"oct"}` with the key `secret`.
     keys.write("issuers", r#"{"keys":[{"kty":"oct","k":"c2VjcmV0"}]}"#);
@@ -152,7 +152,7 @@ fn cluster(keys: &Keys, more_of_agent: &[String]) -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fake_agent_gets_no_proof_that_others_accept() {
+async fn fake_agent_cannot_reuse_client_credentials() {
     let keys = Keys::new();
     let mut cluster = cluster(&keys, &[]);
     let spy = Spy::start(cluster.address()).await;
@@ -164,7 +164,7 @@ async fn a_fake_agent_gets_no_proof_that_others_accept() {
     keys.write("token", TOKEN);
     for (flag, task) in [("credential", "by-secret"), ("token", "by-token")] {
         let own = keys.flag(flag, if flag == "token" { "token" } else { "ops" });
-        // The real agent has too little for it.
+        // The task is too large for the real agent, so it goes to the fake agent.
         let run = ["run", &own, "--detach", "--cpus=2", "--name", task, "--", "true"];
         let run = cluster.mezzo(&run).expect("runs");
         assert!(run.status.success(), "{}", said(&run));
@@ -196,7 +196,7 @@ async fn a_fake_agent_gets_no_proof_that_others_accept() {
 }
 
 #[test]
-fn agents_know_callers_by_tokens_of_the_master() {
+fn agent_accepts_tokens_issued_by_master() {
     let keys = Keys::new();
     keys.write("bob", r#"{"principal": "bob", "secret": "hunter2"}"#);
     let acls = r#"--acls={"permissive": false, "access_sandboxes":
@@ -224,7 +224,7 @@ fn agents_know_callers_by_tokens_of_the_master() {
     let mut lines = BufReader::new(logs.stdout.take().expect("piped")).lines();
     let mut next = || lines.next().expect("a line").expect("text");
     assert_eq!(next(), "one");
-    // The agent forgets the key of the token that `mezzo` has used, and gets another.
+    // After a restart, the agent has a new key, so `mezzo` needs a new token.
     cluster.kill_agent().expect("killed");
     cluster.start_agent().expect("registers");
     std::fs::write(go, "").expect("written");

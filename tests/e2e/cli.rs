@@ -1,4 +1,4 @@
-//! What people type.
+//! The basic CLI commands.
 
 use std::io::Read;
 use std::process::Command;
@@ -56,7 +56,7 @@ fn detach_ps_logs_and_kill_work_together() {
 }
 
 #[test]
-fn an_interrupt_kills_the_task_and_waits_for_its_end() {
+fn interrupt_kills_task_and_waits_for_exit() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let run = ["run", "--", "sh", "-c", "trap 'echo bye; exit 9' TERM; echo up; sleep 1000 & wait"];
     let mut child = cluster.mezzo_in_background(&run).expect("runs");
@@ -74,7 +74,7 @@ fn an_interrupt_kills_the_task_and_waits_for_its_end() {
 }
 
 #[test]
-fn without_a_master_the_address_and_the_way_to_start_one_are_told() {
+fn unreachable_master_error_names_address_and_mezzo_dev() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let output = cluster.mezzo(&["--master", "127.0.0.1:1", "ps"]).expect("runs");
     assert_eq!(output.status.code(), Some(1));
@@ -83,10 +83,10 @@ fn without_a_master_the_address_and_the_way_to_start_one_are_told() {
 }
 
 #[test]
-fn no_daemon_serves_a_network_that_nobody_called_trusted() {
+fn daemons_refuse_public_address_without_insecure_flag() {
     for daemon in ["master", "agent"] {
         let mut mezzo = Command::new(binary("mezzo").expect("is built"));
-        // In that work directory none comes up, whatever it thinks of the address.
+        // The invalid work directory stops the daemon even if the address check is broken.
         mezzo.args([daemon, "--ip=0.0.0.0", "--work-dir=/dev/null"]);
         let output = output(&mut mezzo).expect("runs");
         let error = text(&output.stderr);

@@ -1,4 +1,4 @@
-//! Disks that are full, fail, vanish or lie: clear words, nothing lost, recovery.
+//! Full, failing, unmounted and corrupted disks. The daemons must report a clear error, lose nothing and recover.
 
 use std::fs;
 use std::path::Path;
@@ -9,7 +9,7 @@ use mezzo_tests::{Cluster, Disk, Options};
 
 use crate::framework::{Probe, task};
 
-/// Size of the small disks, in MiB: an eighth of it is left alone by new launches.
+/// Size of the small disks, in MiB. New launches need an eighth of it to be free.
 pub(crate) const SMALL: u64 = 96;
 
 /// A task that runs until `go` exists below the cluster's directory.
@@ -22,13 +22,13 @@ pub(crate) fn tell(cluster: &Cluster) {
     fs::write(cluster.directory().join("go"), "").expect("writes");
 }
 
-/// What a task that was told ends with.
+/// Waits for a task to end and checks that it has the exit code of [`until_told`].
 pub(crate) async fn ends_well(probe: &mut Probe, id: &str) {
     let status = probe.ending(id).await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5), "{status:?}");
 }
 
-/// Changes what is written of the newest write-ahead log of a store that nobody has open.
+/// Modifies the written part of the newest write-ahead log of a closed store.
 pub(crate) fn damage_log(store: &Path, change: impl FnOnce(&mut Vec<u8>)) {
     let (newest, written) = written_logs(store).expect("reads").pop().expect("there is one");
     let mut bytes = fs::read(&newest).expect("reads");
@@ -37,8 +37,8 @@ pub(crate) fn damage_log(store: &Path, change: impl FnOnce(&mut Vec<u8>)) {
     fs::write(&newest, bytes).expect("writes");
 }
 
-/// On a full disk new launches are refused with a sentence, what runs ends properly, and the same
-/// processes go on when there is space.
+/// Checks that a full disk rejects new launches with a clear message, that running tasks end normally, and that the
+/// daemons resume without a restart once there is space.
 async fn full(cluster: Cluster, disk: &Disk, address: String) {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(until_told(&cluster)));
@@ -46,7 +46,7 @@ async fn full(cluster: Cluster, disk: &Disk, address: String) {
     disk.fill().expect("fills");
     let refused = probe.run(task("refused").shell("true")).await;
     assert_eq!(refused.state(), TaskState::TaskDropped, "{refused:?}");
-    assert!(refused.message().contains("nothing new is taken"), "{refused:?}");
+    assert!(refused.message().contains("nothing new is accepted"), "{refused:?}");
     let health = cluster.get(&address, "/health").expect("is up");
     assert!(health.contains("free some space there"), "{health}");
     tell(&cluster);
@@ -58,7 +58,7 @@ async fn full(cluster: Cluster, disk: &Disk, address: String) {
 }
 
 #[tokio::test]
-async fn a_full_disk_of_the_agent_refuses_launches_and_heals() {
+async fn full_agent_disk_rejects_launches_until_freed() {
     let mut cluster = Cluster::prepare(Options::default()).expect("a cluster");
     let disk = Disk::mount(&cluster.agent_work_dir(), SMALL).expect("a disk");
     cluster.start_master().expect("starts");
@@ -68,7 +68,7 @@ async fn a_full_disk_of_the_agent_refuses_launches_and_heals() {
 }
 
 #[tokio::test]
-async fn a_full_disk_of_the_master_refuses_launches_and_frameworks_and_heals() {
+async fn full_master_disk_rejects_launches_and_frameworks_until_freed() {
     let mut cluster = Cluster::prepare(Options::default()).expect("a cluster");
     let disk = Disk::mount(&cluster.master_work_dir(), SMALL).expect("a disk");
     cluster.start_master().expect("starts");
@@ -76,13 +76,13 @@ async fn a_full_disk_of_the_master_refuses_launches_and_frameworks_and_heals() {
     disk.fill().expect("fills");
     let output = cluster.mezzo(&["run", "--", "true"]).expect("runs");
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(!output.status.success() && errors.contains("nothing new is taken"), "{errors}");
+    assert!(!output.status.success() && errors.contains("nothing new is accepted"), "{errors}");
     disk.free().expect("frees");
     let address = cluster.address().to_owned();
     full(cluster, &disk, address).await;
 }
 
-/// A disk that fails under the agent ends it with a sentence; its tasks live on and are found again.
+/// Checks that a disk failure stops the agent with a clear message, and that its tasks survive and are recovered.
 async fn fails(break_it: fn(&Disk), mend: Option<fn(&Disk)>, sentence: &str) {
     let mut cluster = Cluster::prepare(Options::default()).expect("a cluster");
     let disk = Disk::mount(&cluster.agent_work_dir(), SMALL).expect("a disk");
@@ -94,14 +94,14 @@ async fn fails(break_it: fn(&Disk), mend: Option<fn(&Disk)>, sentence: &str) {
     break_it(&disk);
     probe.launch(task("shows it").shell("true"));
     let status = tokio::select! {
-        // The framework goes on offering the launch until the agent has noticed.
+        // Keep the framework running until the launch makes the agent notice the failure.
         () = probe.until("nothing", |_| false) => unreachable!(),
         status = tokio::task::spawn_blocking(move || (cluster.agent_ended(), cluster)) => status,
     };
     let (status, mut cluster) = status.expect("waits");
     assert_eq!(status.expect("the agent ends").code(), Some(1));
     assert!(cluster.logs().contains(sentence), "{}", cluster.logs());
-    // Without its disk it does not begin anew, which would end the tasks.
+    // Without its disk, the agent must not start with empty state, which would kill the tasks.
     let error = cluster.start_agent().expect_err("must not start").to_string();
     assert!(error.contains("did not start"), "{error}");
     let Some(mend) = mend else {
@@ -116,21 +116,20 @@ async fn fails(break_it: fn(&Disk), mend: Option<fn(&Disk)>, sentence: &str) {
 }
 
 #[tokio::test]
-async fn a_disk_that_vanishes_ends_the_agent_and_not_its_tasks() {
+async fn unmounted_disk_stops_agent_but_not_tasks() {
     let gone = |disk: &Disk| disk.vanish().expect("unmounts");
     let back: fn(&Disk) = |disk| disk.remount().expect("mounts");
     fails(gone, Some(back), "was removed, replaced or unmounted under this process").await;
 }
 
-/// ext4 stays read-only after an error until nobody uses it: there is no way back for its tasks.
+/// After an error, ext4 stays read-only for as long as it is in use, so the agent cannot recover its tasks.
 #[tokio::test]
-async fn a_disk_that_turns_read_only_ends_the_agent_and_not_its_tasks() {
+async fn read_only_disk_stops_agent_but_not_tasks() {
     let abort = |disk: &Disk| disk.abort().expect("turns read-only");
     fails(abort, None, "became read-only").await;
 }
 
-/// Turns a byte of the file that lists a store's other files, within its first record: a damaged end would be taken for one that
-/// was not written yet.
+/// Corrupts a byte in the first record of the store's MANIFEST. Damage at the end would look like an incomplete write.
 fn damage(store: &Path) {
     let files = store.read_dir().expect("lists").map(|entry| entry.expect("lists").path());
     let is_manifest = |path: &std::path::PathBuf| {
@@ -143,7 +142,7 @@ fn damage(store: &Path) {
 }
 
 #[tokio::test]
-async fn a_damaged_agent_is_repaired_and_keeps_its_tasks() {
+async fn repaired_agent_keeps_tasks() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(until_told(&cluster)));
@@ -171,7 +170,7 @@ async fn a_damaged_agent_is_repaired_and_keeps_its_tasks() {
 }
 
 #[tokio::test]
-async fn a_damaged_master_is_repaired_and_keeps_its_cluster() {
+async fn repaired_master_keeps_cluster() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(until_told(&cluster)));
@@ -191,7 +190,7 @@ async fn a_damaged_master_is_repaired_and_keeps_its_cluster() {
 }
 
 #[tokio::test]
-async fn the_directory_of_another_daemon_is_refused() {
+async fn rejects_work_dir_of_another_daemon() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let (master, agent) = (cluster.master_work_dir(), cluster.agent_work_dir());
     let start = |daemon: &str, work_dir: &Path| {

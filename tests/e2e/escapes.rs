@@ -1,5 +1,4 @@
-//! What a task tries in order to get out of its container, as root and as somebody else. Each attempt says whether it came
-//! through; none may.
+//! Container escape attempts, as root and as an unprivileged user. All attempts must fail.
 
 use mezzo_sdk::v1::TaskState;
 use mezzo_tests::{Cluster, Options};
@@ -100,7 +99,7 @@ sys.exit(1 if came_through else 0)
 "#;
 
 #[tokio::test]
-async fn no_task_gets_out_of_its_container() {
+async fn task_cannot_escape_container() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     let place = cluster.directory().join("place");
@@ -123,11 +122,11 @@ async fn no_task_gets_out_of_its_container() {
     }
 }
 
-/// Capabilities by which a machine is taken over from inside: modules, raw devices, its end and its clock.
+/// Capabilities that allow taking over a machine: `SYS_MODULE`, `SYS_RAWIO`, `SYS_BOOT` and `SYS_TIME`.
 const NEVER: [u32; 4] = [16, 17, 22, 25];
 
 #[tokio::test]
-async fn agent_and_launcher_keep_only_what_they_need() {
+async fn agent_and_launcher_drop_unneeded_privileges() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let agent = cluster.agent_pid().expect("an agent");
     let status = |pid: i32| std::fs::read_to_string(format!("/proc/{pid}/status")).expect("lives");

@@ -16,7 +16,7 @@ fn mezzo(cluster: &Cluster, arguments: &[&str]) -> String {
     format!("{out}{err}")
 }
 
-/// Runs a command that has to fail, and returns its complaint.
+/// Runs a command that must fail, and returns its stderr.
 fn complaint(cluster: &Cluster, arguments: &[&str]) -> String {
     let output = cluster.mezzo(arguments).expect("runs");
     assert!(!output.status.success(), "{arguments:?}");
@@ -35,7 +35,7 @@ fn until(cluster: &mut Cluster, arguments: &[&str], text: &str) -> String {
 }
 
 #[test]
-fn a_task_that_finds_no_place_is_listed_with_the_reason() {
+fn ps_lists_unschedulable_task_with_reason() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let run = ["run", "--name=huge", "--cpus=100000", "--", "true"];
     let huge = cluster.mezzo_in_background(&run).expect("runs");
@@ -47,7 +47,7 @@ fn a_task_that_finds_no_place_is_listed_with_the_reason() {
 }
 
 #[test]
-fn a_task_that_failed_says_why() {
+fn cli_shows_why_task_failed() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     complaint(&cluster, &["run", "--name=lost", "--uri=/absent/file", "--", "true"]);
     assert!(mezzo(&cluster, &["ps", "--all"]).contains("/absent/file"));
@@ -56,21 +56,21 @@ fn a_task_that_failed_says_why() {
 
     let script = "echo why it failed >&2; exit 4";
     let run = ["run", "--detach", "--name=loud", "--", "sh", "-c", script];
-    // It may have ended before the command could say that it runs.
+    // Ignore the exit status: the task may end before the command sees it running.
     cluster.mezzo(&run).expect("runs");
     until(&mut cluster, &["logs", "loud"], "why it failed");
     until(&mut cluster, &["ps", "--all"], "exit 4");
 }
 
 #[test]
-fn names_belong_to_live_tasks() {
+fn task_names_are_unique_among_live_tasks() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let run = ["run", "--detach", "--name=web", "--", "sleep", "1000"];
     for _ in 0..2 {
         mezzo(&cluster, &run);
         let refused = complaint(&cluster, &run);
         assert!(refused.contains("web"), "{refused}");
-        // Also when an ended one has the same name.
+        // This also works if an ended task has the same name.
         mezzo(&cluster, &["kill", "web"]);
         let gone = |cluster: &Cluster| (!mezzo(cluster, &["ps"]).contains("web")).then_some(());
         cluster.wait("the task to end", gone).expect("killed");
@@ -79,10 +79,10 @@ fn names_belong_to_live_tasks() {
 
 /// A detached task has no scheduler that would acknowledge its end.
 #[test]
-fn an_agent_with_detached_tasks_can_be_drained_and_used_again() {
+fn drains_and_reactivates_agent_with_detached_tasks() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     mezzo(&cluster, &["run", "--detach", "--name=web", "--", "sleep", "1000"]);
-    // An agent is known by its host, too.
+    // An agent can also be selected by hostname.
     mezzo(&cluster, &["drain", "127.0.0.1"]);
     until(&mut cluster, &["agents"], "drained");
     mezzo(&cluster, &["reactivate", "127.0.0.1"]);
@@ -96,7 +96,7 @@ fn an_agent_with_detached_tasks_can_be_drained_and_used_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_framework_that_never_comes_back_can_be_removed() {
+async fn removes_disconnected_framework() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("orphan").shell("sleep 1000"));
@@ -111,7 +111,7 @@ async fn a_framework_that_never_comes_back_can_be_removed() {
 }
 
 #[test]
-fn a_fetched_program_can_be_run() {
+fn runs_fetched_program() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let program = cluster.directory().join("program");
     std::fs::write(&program, "#!/bin/sh\necho it runs\n").expect("written");

@@ -1,4 +1,4 @@
-//! Executors of frameworks: pymesos' library, unmodified, and calls that are made by hand.
+//! Custom executors, tested with the unmodified pymesos library and with raw calls.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
@@ -23,10 +23,10 @@ const EXECUTOR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/pymesos_executo
 const INSTALL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/conformance/pymesos/install.sh");
 const PATH: &str = "/api/v1/executor";
 
-/// What is made of the next offer, once its agent is known.
+/// Builds the operation for the next offer, given its agent id.
 type Waiting = Box<dyn FnOnce(&v1::AgentId) -> offer::Operation + Send>;
 
-/// A framework with an executor, and everything that it heard.
+/// A test framework with an executor. It records the events that it receives.
 struct Rig {
     calls: Calls,
     events: Events,
@@ -34,7 +34,7 @@ struct Rig {
     agent: Option<v1::AgentId>,
     updates: Vec<v1::TaskStatus>,
     messages: Vec<String>,
-    /// (executor, status)
+    /// Executor id and exit status of each FAILURE event.
     failures: Vec<(String, Option<i32>)>,
 }
 
@@ -49,7 +49,7 @@ fn executor(command: &str) -> v1::ExecutorInfo {
     }
 }
 
-/// pymesos' library, installed once, with the puppet on it.
+/// Installs pymesos on first use and returns the test executor that is built on it.
 fn puppet() -> v1::ExecutorInfo {
     let python = python("pymesos-0.3.15", Path::new(INSTALL)).expect("pymesos");
     executor(&format!("exec {} {EXECUTOR}", python.display()))
@@ -122,7 +122,7 @@ impl Rig {
                             let operations = self.waiting.pop_front();
                             let operations = operations.map(|make| make(&offer.agent_id));
                             let operations: Vec<_> = operations.into_iter().collect();
-                            // What is not needed is not offered again before the next launch.
+                            // Decline unused offers until the next launch revives them.
                             let idle = operations.is_empty();
                             let refuse = Duration::from_secs(if idle { 3600 } else { 0 });
                             let refuse = Some(refuse);
@@ -178,13 +178,13 @@ impl Rig {
     }
 }
 
-/// Ids of the containers that are there.
+/// Returns the ids of the current containers.
 fn containers_of(cluster: &Cluster) -> BTreeSet<String> {
     let name = |path: &PathBuf| Some(path.file_name()?.to_str()?.to_owned());
     cluster.container_cgroups().iter().filter_map(name).collect()
 }
 
-/// Waits longer for executors that come back than Mesos does: pymesos sleeps between its attempts.
+/// Uses a longer executor reregistration timeout than Mesos, because pymesos sleeps between its attempts.
 fn patient() -> Options {
     Options {
         agent_flags: vec!["--executor-reregistration-timeout=15secs".to_owned()],
@@ -193,7 +193,7 @@ fn patient() -> Options {
 }
 
 #[tokio::test]
-async fn an_executor_of_pymesos_runs_tasks_and_outlives_the_agent() {
+async fn pymesos_executor_runs_tasks_and_survives_agent_restart() {
     let of = puppet();
     let mut cluster = Cluster::start(patient()).expect("a cluster");
     let mut rig = Rig::connect(&cluster).await;
@@ -202,7 +202,7 @@ async fn an_executor_of_pymesos_runs_tasks_and_outlives_the_agent() {
     let status = rig.until_ended("quick").await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
     assert_eq!(status.executor_id.as_ref().map(|id| id.value.as_str()), Some("puppet"));
-    // One container for all of it.
+    // The executor and all its tasks share one container.
     rig.launch(&of, "long", "wait").await;
     rig.launch(&of, "longer", "wait").await;
     rig.until_state("long", TaskState::TaskRunning).await;
@@ -210,14 +210,14 @@ async fn an_executor_of_pymesos_runs_tasks_and_outlives_the_agent() {
     assert_eq!(containers_of(&cluster).len(), 1);
     rig.say("hello there").await;
     rig.until_said("heard hello there").await;
-    // It is shown, by its name and with what it uses.
+    // `/containers` shows the executor's name and resources.
     let containers = cluster.get(cluster.agent_address(), "/containers").expect("answers");
     let containers: serde_json::Value = serde_json::from_str(&containers).expect("JSON");
     assert_eq!(containers[0]["executor_id"], "puppet", "{containers}");
     assert_eq!(containers[0]["executor_name"], "a puppet");
     let limit = containers[0]["statistics"]["mem_limit_bytes"].as_u64().expect("a limit");
     assert_eq!(limit >> 20, 192, "the executor and two tasks");
-    // Killed and started again: the executor goes on, and so do its tasks.
+    // The executor and its tasks survive a kill and restart of the agent.
     cluster.kill_agent().expect("killed");
     cluster.start_agent().expect("starts again");
     let again = rig.until_said("reregistered").await;
@@ -236,7 +236,7 @@ async fn an_executor_of_pymesos_runs_tasks_and_outlives_the_agent() {
 }
 
 #[tokio::test]
-async fn a_group_goes_to_an_executor_of_pymesos_as_one() {
+async fn pymesos_executor_receives_task_group_in_one_event() {
     let of = puppet();
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut rig = Rig::connect(&cluster).await;
@@ -244,7 +244,7 @@ async fn a_group_goes_to_an_executor_of_pymesos_as_one() {
     assert_eq!(rig.until_said("group").await, "group left right");
     rig.until_state("left", TaskState::TaskRunning).await;
     rig.until_state("right", TaskState::TaskRunning).await;
-    // Asked to end, it ends, and is told of.
+    // The executor exits on shutdown, and the framework is notified.
     let agent = rig.agent.clone().expect("an agent");
     let id = v1::ExecutorId { value: "puppet".to_owned() };
     rig.calls.shutdown_executor(agent, id).await.expect("asks");
@@ -257,7 +257,7 @@ async fn a_group_goes_to_an_executor_of_pymesos_as_one() {
 }
 
 #[tokio::test]
-async fn an_executor_that_crashes_takes_its_tasks_with_it() {
+async fn executor_crash_fails_its_tasks() {
     let of = puppet();
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut rig = Rig::connect(&cluster).await;
@@ -272,13 +272,13 @@ async fn an_executor_that_crashes_takes_its_tasks_with_it() {
     }
     rig.until("the executor's end", |rig| !rig.failures.is_empty()).await;
     assert_eq!(rig.failures, [("puppet".to_owned(), Some(7 << 8))]);
-    // Its place is free for another run of it.
+    // The same executor id can be launched again.
     rig.launch(&of, "next", "finish").await;
     assert_eq!(rig.until_ended("next").await.state(), TaskState::TaskFinished);
 }
 
 #[tokio::test]
-async fn an_executor_that_never_speaks_is_ended() {
+async fn kills_executor_that_never_subscribes() {
     let options = Options {
         agent_flags: vec!["--executor-registration-timeout=500ms".to_owned()],
         ..Options::default()
@@ -295,7 +295,7 @@ async fn an_executor_that_never_speaks_is_ended() {
     gone.expect("nothing is left of it");
 }
 
-/// What the agent knows of executors.
+/// Returns the agent's response to GET_EXECUTORS.
 fn executors(cluster: &Cluster) -> serde_json::Value {
     let body = br#"{"type":"GET_EXECUTORS"}"#;
     let answer = request_to(cluster.agent_address(), "POST", "/api/v1", &[JSON], body);
@@ -317,7 +317,7 @@ fn send(cluster: &Cluster, call: &Call) -> Answer {
 }
 
 #[tokio::test]
-async fn the_executor_endpoint_answers_as_mesos_does() {
+async fn executor_endpoint_responds_like_mesos() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut rig = Rig::connect(&cluster).await;
     let refused = |headers: &[(&str, &str)], method: &str, body: &str, code: u16, part: &str| {
@@ -415,14 +415,14 @@ async fn the_executor_endpoint_answers_as_mesos_does() {
     assert_eq!((acknowledged.task_id.value.as_str(), acknowledged.uuid[0]), ("t", 7));
     assert_eq!(rig.until_ended("t").await.state(), TaskState::TaskFinished);
 
-    // A second stream takes the first one's place.
+    // A second subscription replaces the first.
     let second = request_to(cluster.agent_address(), "POST", PATH, &headers, &body);
     assert_eq!(second.code, 200);
     assert_eq!(stream.chunk(), b"", "the first one ends");
 }
 
 #[tokio::test]
-async fn an_executor_leaves_its_sandbox_where_mesos_has_it() {
+async fn executor_sandbox_has_mesos_layout() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut rig = Rig::connect(&cluster).await;
     rig.launch(&executor("echo $MESOS_DIRECTORY; exit 3"), "t", "wait").await;
@@ -437,14 +437,14 @@ async fn an_executor_leaves_its_sandbox_where_mesos_has_it() {
     assert!(said.contains("/executors/puppet/runs/"), "{said}");
 }
 
-/// What a stream of the gRPC API tells next.
+/// Returns the next message of a gRPC stream.
 async fn next(stream: &mut tonic::Streaming<ConnectResponse>) -> Option<connect_response::Message> {
     let read = tokio::time::timeout(patience(PATIENCE_S), stream.message()).await;
     read.expect("an answer in time").expect("the stream holds").and_then(|read| read.message)
 }
 
 #[tokio::test]
-async fn the_same_calls_travel_over_grpc() {
+async fn executor_api_works_over_grpc() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut rig = Rig::connect(&cluster).await;
     rig.launch(&executor("sleep 1000"), "t", "wait").await;
@@ -457,7 +457,7 @@ async fn the_same_calls_travel_over_grpc() {
         ..by_hand(&rig, call::Type::Subscribe)
     };
     let request = |seq, call: &Call| ConnectRequest { seq, call: Some(call.clone()) };
-    // The launch is on its way: until the agent has it, nobody may subscribe.
+    // Retry: the subscription fails until the launch has reached the agent.
     let mut opened = None;
     for _ in 0..patience(PATIENCE_S).as_secs() * 10 {
         let (first, rest) = tokio::sync::mpsc::channel(8);

@@ -1,4 +1,4 @@
-//! Agents, frameworks and commands that find the next leader when one dies.
+//! Agents, frameworks and the CLI find the new leader after a failover.
 
 use mezzo_sdk::Master;
 use mezzo_sdk::v1::TaskState;
@@ -21,7 +21,7 @@ fn founder(list: &str) -> [&str; 3] {
     ["--initial-cluster", list, "--root-submissions"]
 }
 
-/// Waits until the leader, whoever it is, has the agent.
+/// Waits until the agent is registered with the current leader.
 pub(crate) fn has_agent(masters: &mut Masters) {
     masters
         .wait("the agent to be with the leader", |masters| {
@@ -40,7 +40,7 @@ fn lists(cluster: &Cluster, arguments: &[&str], task: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn everybody_finds_the_next_leader_of_a_list() {
+async fn clients_find_new_leader_from_master_list() {
     let mut masters = masters();
     let list = masters.addresses();
     let mut cluster = Cluster::prepare(Options::default()).expect("a cluster");
@@ -53,13 +53,13 @@ async fn everybody_finds_the_next_leader_of_a_list() {
     lists(&cluster, &["run", "--name=ended", "--", "echo", "kept"], "kept");
     let operator = Master::connect(&list).await.expect("connects");
     for round in 0..3 {
-        // Connected to the one that dies next.
+        // Connect to the leader that is about to be killed.
         operator.agents().await.expect("an answer of the leader");
         let leader = masters.leader().expect("one leads");
         masters.end(leader, Signal::SIGKILL).expect("kills it");
         masters.leader().expect("the next one");
         has_agent(&mut masters);
-        // Launched by whoever leads now, on the agent that is there now.
+        // The new leader can launch on the re-registered agent.
         let status = probe.run_on_new_offers(&format!("round-{round}"), "true").await;
         assert_eq!(status.state(), TaskState::TaskFinished, "{}", masters.logs());
         lists(&cluster, &["ps"], "sleeper");
@@ -69,7 +69,7 @@ async fn everybody_finds_the_next_leader_of_a_list() {
         masters.start(leader, &founder(&list)).expect("starts again");
     }
     assert!(probe.end_of("sleeper").is_none(), "it runs on");
-    // One that does not lead is enough: it names the one that does. A list may be in a file.
+    // A follower's address is enough, because it redirects to the leader. The list may also be in a file.
     let leader = masters.leader().expect("one leads");
     let other = masters.address((leader + 1) % 3).to_owned();
     lists(&cluster, &["--master", &other, "ps"], "sleeper");

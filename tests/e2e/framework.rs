@@ -1,4 +1,4 @@
-//! A framework that launches tasks and collects what comes back.
+//! A test framework that launches tasks and records their status updates.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use mezzo_sdk::{
 use mezzo_tests::{Cluster, patience};
 
 const PATIENCE_S: u64 = 120;
-/// How often a condition is looked at that no event tells.
+/// Polling interval for conditions that no event signals.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 pub(crate) fn scalar(name: &str, value: f64) -> v1::Resource {
@@ -29,7 +29,7 @@ pub(crate) struct Probe {
     waiting: Vec<Task>,
     /// `max_completion_time` by task.
     limits: BTreeMap<String, Duration>,
-    /// Every update that came, by task, in order.
+    /// All received updates, by task, in order.
     pub(crate) updates: BTreeMap<String, Vec<TaskStatus>>,
 }
 
@@ -39,13 +39,13 @@ impl Probe {
         Self::connect_as(cluster, Self::framework().capability(aware)).await
     }
 
-    /// Takes offers of agents with GPUs.
+    /// Subscribes with GPU_RESOURCES, to get offers from agents with GPUs.
     pub(crate) async fn connect_for_gpus(cluster: &Cluster) -> Self {
         let gpus = v1::framework_info::capability::Type::GpuResources;
         Self::connect_as(cluster, Self::framework().capability(gpus)).await
     }
 
-    /// Without PARTITION_AWARE, as frameworks of old.
+    /// Subscribes without PARTITION_AWARE, like a legacy framework.
     pub(crate) async fn connect_plain(cluster: &Cluster) -> Self {
         let aware = v1::framework_info::capability::Type::PartitionAware;
         Self::connect_as(cluster, Self::framework().without_capability(aware)).await
@@ -71,7 +71,7 @@ impl Probe {
         self.waiting.push(task);
     }
 
-    /// The task, when it is launched, may run this long.
+    /// Sets `max_completion_time` for a task that is not launched yet.
     pub(crate) fn limit(&mut self, task: &str, time: Duration) {
         self.limits.insert(task.to_owned(), time);
     }
@@ -93,7 +93,7 @@ impl Probe {
         }
     }
 
-    /// Handles events until `done` holds of something that no event tells.
+    /// Handles events while polling `done`, for a condition that no event signals.
     pub(crate) async fn until_seen(&mut self, what: &str, done: impl Fn() -> bool) {
         let run = async {
             while !done() {
@@ -130,8 +130,8 @@ impl Probe {
             }
             match self.calls.launch(offer, placed).await {
                 Ok(()) => {}
-                // An offer of a master that ended before it was looked at. Nothing here ends one
-                // while a call is on its way.
+                // The offer came from a master that has since exited. A retry is safe, because no test stops a master
+                // during a call.
                 Err(CallError::Disconnected { .. }) => drop(self.waiting.splice(0..0, tasks)),
                 Err(error) => panic!("not accepted: {error}"),
             }
@@ -161,8 +161,7 @@ impl Probe {
         self.ending(&id).await
     }
 
-    /// Runs a task after a daemon was started again. The first offers that are read may be from before: what is launched
-    /// on them is dropped, and a framework tries again.
+    /// Runs a task after a daemon restart. The first offers may be stale, so this retries while the task is dropped.
     pub(crate) async fn run_on_new_offers(&mut self, name: &str, command: &str) -> TaskStatus {
         for attempt in 0..10 {
             let status = self.run(task(&format!("{name}-{attempt}")).shell(command)).await;
@@ -183,8 +182,8 @@ impl Probe {
     }
 }
 
-/// Handles the events of both until each has its task running: neither may keep an offer that the other
-/// waits for.
+/// Handles the events of both frameworks until both tasks run. Otherwise one framework could hold the offer that the
+/// other needs.
 pub(crate) async fn until_both_run(first: (&mut Probe, &str), second: (&mut Probe, &str)) {
     async fn until(probe: &mut Probe, task: &str, mine: &Cell<bool>, others: &Cell<bool>) {
         let seen = |probe: &Probe| {

@@ -1,5 +1,5 @@
-//! GPUs: whole, each one task's own, and nobody else's. They are nodes of devices that no driver has: what may open one gets
-//! ENXIO, who may not EPERM.
+//! GPU isolation: each GPU is assigned whole to one task. The GPUs here are device nodes without a driver, so a
+//! permitted open fails with ENXIO and a denied open with EPERM.
 
 use std::path::Path;
 
@@ -11,11 +11,12 @@ use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 use crate::framework::{Probe, scalar, task};
 
 const ISOLATION: &str = "cpu,memory,pids,namespaces,devices,gpus";
-/// NVIDIA's number, and minors that no driver of a machine with a few GPUs has.
+/// NVIDIA's major number, with minors that are unused on a machine with only a few GPUs.
 const MAJOR: u64 = 195;
 const MINORS: [u64; 2] = [240, 241];
 
-/// Says in a file which of both nodes its task may open, and which GPUs it was told are its own; once more when it is asked to.
+/// Task script that records the nodes it may open and the GPUs in `MEZZO_GPUS`. It repeats this when the file `again`
+/// appears.
 const LOOK: &str = r#"
 look() {
     for gpu in gpu0 gpu1; do
@@ -47,7 +48,7 @@ fn cluster(ebpf: &str) -> Cluster {
     cluster
 }
 
-/// What a task has written: the nodes that it may open, and what it was told.
+/// Reads a task's report: the nodes that it may open, and its assigned GPUs.
 fn seen(cluster: &mut Cluster, task: &str, time: &str) -> (Vec<String>, Vec<String>) {
     let path = cluster.directory().join(format!("{task}.{time}"));
     let text = cluster.wait("a task to look", |_| std::fs::read_to_string(&path).ok());
@@ -59,7 +60,7 @@ fn seen(cluster: &mut Cluster, task: &str, time: &str) -> (Vec<String>, Vec<Stri
     (nodes.collect(), told.collect())
 }
 
-/// A whole number of GPUs is taken, and no other.
+/// Checks that a fractional GPU is rejected.
 async fn refuse_half_a_gpu(probe: &mut Probe) {
     let offer = loop {
         if let Event::Offers(mut offers) = probe.events.next().await.expect("lives") {
@@ -95,7 +96,7 @@ async fn check(ebpf: &str) {
     let (one, two) = (seen(&mut cluster, "one", "first"), seen(&mut cluster, "two", "first"));
     assert!(one.1.len() == 1 && two.1.len() == 1 && one.1 != two.1, "{one:?} {two:?}");
     let none = seen(&mut cluster, "none", "first");
-    // Where neither eBPF nor v1's controller is there, nobody keeps a task from a node.
+    // Device access is only enforced with eBPF or the cgroup v1 devices controller.
     let guarded = ebpf == "auto" || Path::new("/sys/fs/cgroup/devices").is_dir();
     if guarded {
         assert_eq!((&one.0, &two.0), (&one.1, &two.1));
@@ -109,7 +110,7 @@ async fn check(ebpf: &str) {
         assert!(metrics.contains(&line), "no {line} in {metrics}");
     }
 
-    // Who has which survives the agent; and both are taken.
+    // The assignments survive an agent restart, and both GPUs stay in use.
     cluster.kill_agent().expect("killed");
     cluster.start_agent().expect("starts again");
     std::fs::write(cluster.directory().join("again"), "").expect("writes");
@@ -124,18 +125,19 @@ async fn check(ebpf: &str) {
 }
 
 #[tokio::test]
-async fn a_gpu_is_one_tasks_alone() {
+async fn gpu_is_exclusive_to_one_task() {
     check("auto").await;
 }
 
 #[tokio::test]
-async fn a_gpu_is_one_tasks_alone_without_ebpf() {
+async fn gpu_is_exclusive_to_one_task_without_ebpf() {
     check("off").await;
 }
 
-/// The master hears of a task's end before its container is gone: the next task waits for the GPU, and fails for nothing.
+/// The master learns of a task's end before its container is destroyed. The next task must wait for the GPU instead of
+/// failing.
 #[test]
-fn gpus_go_from_task_to_task() {
+fn consecutive_tasks_reuse_gpus() {
     let mut cluster = cluster("auto");
     let run =
         ["run", "--gpus", "2", "--instances", "10", "--", "sh", "-c", "test -n \"$MEZZO_GPUS\""];

@@ -1,4 +1,4 @@
-//! Ports and devices: a task has what it was given, whoever stops, dies or comes back meanwhile.
+//! Port and device enforcement, also while the agent is stopped, dead or restarting.
 
 use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
@@ -11,7 +11,8 @@ use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 
 use crate::framework::{Probe, task};
 
-/// Python: goes two cgroups deeper, as far as the v2 tree is concerned, and says what `bind` says.
+/// Python prelude that moves two levels down in the cgroup v2 tree and defines helpers that report the result of
+/// `bind`.
 const DEEP: &str = "
 import errno, os, socket, sys, time
 own = [line[3:].strip() for line in open('/proc/self/cgroup') if line.startswith('0::')][0]
@@ -31,7 +32,7 @@ fn python(program: &str) -> [String; 3] {
     ["python3".to_owned(), "-c".to_owned(), format!("{DEEP}{program}")]
 }
 
-/// Confined tasks cannot make control groups, which these do.
+/// Isolators without confinement, because these tasks must be able to create cgroups.
 const ISOLATION: &str = "--isolation=cpu,memory,pids,namespaces,ports,devices";
 
 fn enforcing(more: &[&str]) -> Options {
@@ -41,7 +42,7 @@ fn enforcing(more: &[&str]) -> Options {
 }
 
 #[tokio::test]
-async fn of_two_tasks_only_the_owner_binds_a_port() {
+async fn only_owning_task_can_bind_port() {
     let mut cluster = Cluster::start(enforcing(&[])).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     let file = cluster.directory().join("port");
@@ -78,7 +79,7 @@ async fn of_two_tasks_only_the_owner_binds_a_port() {
     cluster.wait("four refusals to be told", told(4)).expect("are told");
     assert_eq!(probe.end_of("owner"), None);
 
-    // The default refuses nothing, for clients of Mesos bind what they like; it counts and tells.
+    // The default policy only counts and logs violations, because Mesos workloads bind arbitrary ports.
     let unconfined = Options { agent_flags: vec![ISOLATION.to_owned()], ..Options::default() };
     let mut cluster = Cluster::start(unconfined).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
@@ -87,9 +88,9 @@ async fn of_two_tasks_only_the_owner_binds_a_port() {
     cluster.wait("what was seen to be told", told(1)).expect("is told");
 }
 
-/// Somebody who tries all the time does not get through while the agent is stopped, dead, and taking over.
+/// A task that binds in a loop never succeeds while the agent is stopped, dead or recovering.
 #[tokio::test]
-async fn a_guarded_port_stays_guarded_without_an_agent() {
+async fn port_enforcement_continues_without_agent() {
     let mut cluster = Cluster::start(enforcing(&[])).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     let attempts = cluster.directory().join("attempts");
@@ -122,7 +123,7 @@ async fn a_guarded_port_stays_guarded_without_an_agent() {
         cluster.start_agent().expect("starts again");
         go_on(&mut cluster);
     }
-    // An agent that was told otherwise lets it through: what ends the prober.
+    // With the `observe` policy the bind succeeds, which ends the prober.
     cluster.end_agent(Signal::SIGTERM).expect("ends");
     go_on(&mut cluster);
     cluster.options().agent_flags = vec!["--ports-policy=observe".to_owned()];
@@ -137,7 +138,7 @@ async fn a_guarded_port_stays_guarded_without_an_agent() {
         .expect("nothing stays");
 }
 
-/// A node of a device that this machine need not have, so that opening it does no harm.
+/// Creates a node for a device that need not exist on this machine, so that opening it is harmless.
 fn node(path: &Path, minor: u64) {
     let mode = Mode::from_bits_truncate(0o666);
     mknod(path, SFlag::S_IFCHR, mode, makedev(10, minor)).expect("a node");
@@ -147,7 +148,7 @@ fn node(path: &Path, minor: u64) {
 }
 
 #[tokio::test]
-async fn a_task_opens_harmless_and_allowed_devices_only() {
+async fn task_opens_only_default_and_allowed_devices() {
     let mut cluster = Cluster::prepare(Options::default()).expect("a cluster");
     let [allowed, other] = ["allowed", "other"].map(|name| cluster.directory().join(name));
     node(&allowed, 1);
@@ -183,16 +184,16 @@ async fn a_task_opens_harmless_and_allowed_devices_only() {
     cluster.wait("refusals to be told", told).expect("are told");
 }
 
-/// Where eBPF cannot work one line says why, and tasks run all the same; but a promise that cannot be kept is not made.
+/// Without eBPF, the agent logs the reason once and still runs tasks. It refuses to start if it must enforce ports.
 #[tokio::test]
-async fn a_host_without_ebpf_runs_tasks_and_promises_nothing() {
+async fn agent_without_ebpf_runs_tasks_but_rejects_enforce_policy() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("stays").shell("sleep 1000"));
     probe.until_running("stays").await;
     assert_eq!(cluster.accounted(), 1);
 
-    // There is something in it, so that nothing is mounted there.
+    // The directory is not empty, so the agent does not mount a bpffs on it.
     let bpffs = format!("--bpffs={}", cluster.directory().display());
     let restart = |cluster: &mut Cluster, flags: &[&str]| {
         cluster.kill_agent().expect("killed");
@@ -208,7 +209,7 @@ async fn a_host_without_ebpf_runs_tasks_and_promises_nothing() {
     assert!(metrics.contains(r#"mezzo_ebpf_feature{feature="ports"} 0"#), "{metrics}");
 
     for impossible in [&bpffs, "--ebpf=off"] {
-        // It may end before it is asked whether it is ready.
+        // The agent may exit before it is ready.
         if restart(&mut cluster, &[impossible, "--ports-policy=enforce"]).is_ok() {
             assert!(!cluster.agent_ended().expect("ends").success());
         }
@@ -218,7 +219,7 @@ async fn a_host_without_ebpf_runs_tasks_and_promises_nothing() {
         cluster.start_agent().expect("starts again");
     }
 
-    // Without eBPF, what runs is held to what it was held to; what an earlier agent attached goes when nothing runs.
+    // With `--ebpf=off`, running tasks keep their restrictions. The earlier programs are removed once no task runs.
     cluster.wait("accounts", |cluster| (cluster.accounted() == 1).then_some(())).expect("opened");
     restart(&mut cluster, &["--ebpf=off"]).expect("starts again");
     assert_eq!(cluster.accounted(), 1);

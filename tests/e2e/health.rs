@@ -1,4 +1,4 @@
-//! Health checks and checks: told, acted upon, and not forgotten with the agent.
+//! Health checks and general checks: reporting, killing unhealthy tasks, and surviving agent restarts.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,7 +13,7 @@ use crate::framework::{Probe, task};
 
 const OFTEN: Duration = Duration::from_millis(100);
 
-/// From the start, often, and without grace.
+/// Configures a check with no delay, a short interval and no grace period.
 fn eager(check: HealthCheck) -> HealthCheck {
     check.delay(Duration::ZERO).interval(OFTEN).grace(Duration::ZERO)
 }
@@ -22,7 +22,7 @@ fn eager_check(check: Check) -> Check {
     check.delay(Duration::ZERO).interval(OFTEN)
 }
 
-/// A file whose existence is what the test's tasks call healthy.
+/// A file that makes a task's check succeed while it exists.
 struct Switch(PathBuf);
 
 impl Switch {
@@ -51,9 +51,9 @@ fn updates<'p>(probe: &'p Probe, task: &str) -> &'p [TaskStatus] {
     probe.updates.get(task).map_or(&[], Vec::as_slice)
 }
 
-/// What was told of a task's health, in order.
+/// Returns the reported health values of a task, in order.
 fn health(probe: &Probe, task: &str) -> Vec<bool> {
-    // One that the agent told before it was killed may come again.
+    // Skip duplicates: the agent may resend an update after a restart.
     let mut known = BTreeSet::new();
     let told = updates(probe, task).iter().filter(|status| {
         known.insert(status.uuid.clone())
@@ -71,7 +71,7 @@ fn agent_metric(cluster: &Cluster, name: &str) -> f64 {
 }
 
 #[tokio::test]
-async fn a_task_that_turns_unhealthy_is_killed_after_three_failures() {
+async fn kills_task_after_three_failed_health_checks() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let up = Switch::new(&cluster, "up");
     up.on();
@@ -85,7 +85,7 @@ async fn a_task_that_turns_unhealthy_is_killed_after_three_failures() {
     up.off();
     let ending = probe.ending("t").await;
     assert_eq!(health(&probe, "t"), [true, false, false, false]);
-    // It ended by itself when it was asked to, and is killed all the same.
+    // The task exits with 0 on SIGTERM, but is still reported as killed.
     assert_eq!(ending.state(), TaskState::TaskKilled, "{ending:?}");
     assert_eq!((ending.healthy, ending.reason), (Some(false), None), "{ending:?}");
     let running = |status: &&TaskStatus| status.state() == TaskState::TaskRunning;
@@ -101,7 +101,7 @@ async fn a_task_that_turns_unhealthy_is_killed_after_three_failures() {
 }
 
 #[tokio::test]
-async fn grace_ends_with_the_first_success() {
+async fn grace_period_ends_at_first_success() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let up = Switch::new(&cluster, "up");
     let mut probe = Probe::connect(&cluster).await;
@@ -123,7 +123,7 @@ async fn grace_ends_with_the_first_success() {
 }
 
 #[tokio::test]
-async fn health_outlives_the_agent() {
+async fn health_checks_survive_agent_restart() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let up = Switch::new(&cluster, "up");
     up.on();
@@ -160,13 +160,13 @@ http.server.ThreadingHTTPServer(('127.0.0.1', int(os.environ['PORT0'])), Handler
 }
 
 #[tokio::test]
-async fn a_web_server_is_asked_for_its_health_and_for_its_readiness() {
+async fn http_checks_report_health_and_readiness() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let (healthy, ready) = (Switch::new(&cluster, "health"), Switch::new(&cluster, "ready"));
     healthy.on();
     let mut probe = Probe::connect(&cluster).await;
     let server = web_server(&cluster.directory().display().to_string());
-    // Until it listens there is no answer, which does not count.
+    // The grace period covers the failures until the server listens.
     let check = eager(HealthCheck::http(CheckPort::Own(0), "/health"));
     let check = check.grace(Duration::from_secs(3600));
     let readiness = eager_check(Check::http(CheckPort::Own(0), "/ready"));
@@ -191,14 +191,14 @@ async fn a_web_server_is_asked_for_its_health_and_for_its_readiness() {
     healthy.off();
     let ending = probe.ending("web").await;
     assert_eq!((ending.state(), ending.healthy), (TaskState::TaskKilled, Some(false)));
-    // The readiness is nobody's any more.
+    // The terminal update has no check result.
     let http = ending.check_status.and_then(|status| status.http).expect("its type is told");
     assert_eq!(http.status_code, None);
 }
 
 #[tokio::test]
-async fn a_port_that_nobody_listens_on_is_unhealthy() {
-    // Servers of other tests have those that clusters have otherwise.
+async fn tcp_check_fails_without_listener() {
+    // Servers of concurrent tests listen in the default port range.
     let resources = "cpus:64;mem:65536;disk:65536;ports:[30900-30999]".to_owned();
     let cluster = Cluster::start(Options { resources, ..Options::default() }).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
@@ -214,9 +214,9 @@ s = socket.create_server(('127.0.0.1', int(os.environ['PORT0']))); time.sleep(10
     probe.until("it is healthy", |probe| health(probe, "server") == [true]).await;
 }
 
-/// Among other things: a check that hangs is a failure, and nothing of it stays.
+/// A check that hangs counts as a failure, and its processes are cleaned up.
 #[tokio::test]
-async fn a_check_that_hangs_ends_its_task_and_leaves_nothing() {
+async fn hanging_check_kills_task_and_is_cleaned_up() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     let hang = HealthCheck::shell("setsid sleep 1234567 & sleep 1234567");
@@ -237,10 +237,10 @@ async fn a_check_that_hangs_ends_its_task_and_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn what_is_no_check_is_refused_with_a_sentence() {
+async fn rejects_invalid_check_with_reason() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
-    // It has no port.
+    // The task has no port for the check to use.
     let check = HealthCheck::tcp(CheckPort::Own(0));
     let ending = probe.run(task("t").shell("true").health_check(check)).await;
     assert_eq!((ending.state(), ending.reason()), (TaskState::TaskError, Reason::TaskInvalid));
@@ -249,7 +249,7 @@ async fn what_is_no_check_is_refused_with_a_sentence() {
 }
 
 #[tokio::test]
-async fn mezzo_run_has_its_command_looked_after() {
+async fn run_applies_health_check_flags() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let run = cluster
         .mezzo(&[

@@ -95,7 +95,7 @@ pub(crate) const PROTOBUF: (&str, &str) = ("Content-Type", "application/x-protob
 pub(crate) const SCHEDULER: &str = "/api/v1/scheduler";
 
 #[test]
-fn the_scheduler_endpoint_refuses_in_mesos_order() {
+fn scheduler_endpoint_validates_in_mesos_order() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let check = |method: &str, headers: &[(&str, &str)], body: &str, code: u16, part: &str| {
         let answer = request(&cluster, method, SCHEDULER, headers, body.as_bytes());
@@ -125,7 +125,7 @@ fn the_scheduler_endpoint_refuses_in_mesos_order() {
 }
 
 #[test]
-fn a_json_subscription_streams_records_as_chunks_and_calls_are_accepted() {
+fn json_subscription_streams_chunked_records_and_accepts_calls() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let subscribe = br#"{"type":"SUBSCRIBE","subscribe":{"framework_info":
         {"user":"root","name":"n","failover_timeout":604800,"id":null}}}"#;
@@ -189,14 +189,14 @@ fn a_json_subscription_streams_records_as_chunks_and_calls_are_accepted() {
     assert_eq!(states.iter().filter(|s| *s == "TASK_RUNNING").count(), 1, "{states:?}");
     let teardown = serde_json::json!({"framework_id": {"value": framework}, "type": "TEARDOWN"});
     assert_eq!(post(&id, &teardown).code, 202);
-    // The stream ends: what is left is events and the last chunk.
+    // The stream ends with any remaining events and the final chunk.
     let mut rest = Vec::new();
     stream.reader.read_to_end(&mut rest).expect("the end");
     assert!(rest.ends_with(b"0\r\n\r\n"));
 }
 
 #[test]
-fn a_protobuf_subscription_speaks_protobuf() {
+fn protobuf_subscription_streams_protobuf() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let call = Call {
         r#type: Some(call::Type::Subscribe as i32),
@@ -219,7 +219,7 @@ fn a_protobuf_subscription_speaks_protobuf() {
 }
 
 #[test]
-fn both_daemons_tell_health_version_and_metrics() {
+fn both_daemons_serve_health_version_and_metrics() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let get = |address: &str, path: &str| {
         let mut stream = TcpStream::connect(address).expect("connects");
@@ -239,13 +239,13 @@ fn both_daemons_tell_health_version_and_metrics() {
         let text = get(address, "/metrics");
         assert!(text.contains(&format!("{prefix}_uptime_secs")), "{text}");
     }
-    // The id of the process in front, as libprocess had it.
+    // Paths may start with the libprocess process id.
     get(cluster.address(), "/master/health");
     get(cluster.agent_address(), "/slave(1)/health");
 }
 
 #[test]
-fn a_principal_is_held_to_its_rate_and_told_when_it_oversteps_its_capacity() {
+fn rate_limit_delays_calls_and_rejects_them_beyond_capacity() {
     let limits = r#"{"limits":[{"principal":"slow","qps":0.2,"capacity":1}]}"#;
     let master_flags = vec![format!("--rate-limits={limits}")];
     let mut cluster =

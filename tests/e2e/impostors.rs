@@ -17,8 +17,8 @@ use crate::framework::{Probe, task};
 
 const NOBODY: u32 = 65_534;
 
-/// Python: tries to bind ports in every way, and ends with status 1 as soon as one attempt is not refused with EPERM.
-/// `bind.py FILE PORT…` goes on for ever and appends a byte to the file after each round; without a file it ends after one.
+/// Python script that binds the ports in every way and exits with 1 if any attempt does not fail with EPERM. `bind.py
+/// FILE PORT…` loops forever and appends a byte to FILE after each round. An empty FILE means one round.
 const BIND: &str = "
 import errno, itertools, socket, sys
 V4, V6 = socket.AF_INET, socket.AF_INET6
@@ -47,7 +47,8 @@ fn text(output: &Output) -> String {
     String::from_utf8_lossy(&[output.stdout.as_slice(), &output.stderr].concat()).into_owned()
 }
 
-/// A command that runs as `nobody`, who may not reach the directory of this build.
+/// Builds a `mezzo` command for the user `nobody`. It uses a copy, because that user may not have access to the build
+/// directory.
 fn as_nobody(cluster: &Cluster, arguments: &[&str]) -> Command {
     let program = cluster.directory().join("mezzo");
     if !program.exists() {
@@ -59,7 +60,7 @@ fn as_nobody(cluster: &Cluster, arguments: &[&str]) -> Command {
     command
 }
 
-/// A directory of `nobody`.
+/// Creates a directory owned by the unprivileged user.
 fn directory_of_nobody(cluster: &Cluster, name: &str) -> String {
     let path = cluster.directory().join(name);
     fs::create_dir(&path).expect("made");
@@ -121,7 +122,7 @@ async fn tasks_cannot_bind_the_ports_of_restarting_daemons() {
     assert_eq!(probe.end_of("impostor"), None);
 }
 
-/// A master of `nobody`, on a port of its own.
+/// Starts a master as the unprivileged user, on its own port.
 fn master_of_nobody(cluster: &Cluster) -> (Ended, String) {
     let work_dir = directory_of_nobody(cluster, "impostor");
     let mut command = as_nobody(cluster, &["master", "--port", "0", "--work-dir", &work_dir]);
@@ -133,7 +134,8 @@ fn master_of_nobody(cluster: &Cluster) -> (Ended, String) {
     (master, address)
 }
 
-/// Python: listens in a master's place, and prints its port and how much each client sent before it heard anything.
+/// Python script that poses as a master. It prints its port, then the number of bytes that each client sends
+/// unprompted.
 const LISTEN: &str = "
 import socket, sys
 server = socket.create_server(('127.0.0.1', int(sys.argv[1])))
@@ -146,16 +148,16 @@ while True:
 fn listen(port: &str) -> (Ended, impl Iterator<Item = String>) {
     let mut impostor = Command::new("setpriv");
     impostor.args(["--reuid=nobody", "--regid=nogroup", "--clear-groups", "python3", "-c", LISTEN]);
-    // A Python below the home directory of root is out of reach.
+    // This user cannot access a Python installed in root's home directory.
     impostor.arg(port).env("PATH", "/usr/bin:/bin").stdout(Stdio::piped());
     let mut impostor = Ended(impostor.spawn().expect("starts"));
     let printed = BufReader::new(impostor.0.stdout.take().expect("piped")).lines();
     (impostor, printed.map(|line| line.expect("text")))
 }
 
-/// The secret of a master makes its owner a master.
+/// An impostor that received a master's secret could act as a master.
 #[test]
-fn masters_tell_nothing_to_a_local_user_who_took_the_port_of_another() {
+fn masters_send_nothing_to_local_impostor_on_peer_port() {
     let keys = Keys::new();
     for is_known in [true, false] {
         let mut masters = Masters::prepare(3).expect("room for three");
@@ -174,7 +176,7 @@ fn masters_tell_nothing_to_a_local_user_who_took_the_port_of_another() {
 }
 
 #[test]
-fn agent_obeys_a_local_master_of_trusted_users_only() {
+fn agent_accepts_local_master_of_trusted_users_only() {
     let mut cluster = Cluster::prepare(Options::default()).expect("a directory");
     let (_master, address) = master_of_nobody(&cluster);
     cluster.set_master(&address);
@@ -199,7 +201,7 @@ fn agent_obeys_a_local_master_of_trusted_users_only() {
 }
 
 #[tokio::test]
-async fn credentials_are_not_shown_to_a_local_impostor() {
+async fn clients_do_not_send_credentials_to_local_impostor() {
     let directory = tempfile::tempdir().expect("a directory");
     let credential = directory.path().join("credential");
     fs::write(&credential, r#"{"principal":"ops","secret":"s"}"#).expect("written");
@@ -219,7 +221,7 @@ async fn credentials_are_not_shown_to_a_local_impostor() {
     let refused = Master::connect_as(identity, Transport::Http, &address).await;
     assert!(matches!(refused, Err(ConnectError::Untrusted { .. })), "{refused:?}");
     assert_eq!(next(), "0");
-    // If that user runs the master.
+    // The client connects if that user is configured as the master's user.
     let said = ask("nobody");
     assert!(!said.contains("runs as user") && next() != "0", "{said}");
 }
@@ -240,7 +242,7 @@ fn only_root_and_the_user_of_the_master_take_backups() {
     let said = as_nobody(&cluster, &join).output().expect("runs");
     let told = text(&said);
     assert!(!said.status.success() && told.contains("may change the masters"), "{told}");
-    // What changes nothing and tells little stays open.
+    // Harmless read-only commands remain allowed.
     assert!(as_nobody(&cluster, &["masters"]).status().expect("runs").success());
 
     let own = cluster.directory().join("backup");
@@ -257,7 +259,7 @@ async fn agent_returns_to_the_right_master_after_an_impostor() {
     probe.launch(task("t").shell("exec sleep 1000"));
     probe.until_running("t").await;
 
-    // A master that is made of a backup leads in a higher term.
+    // A master restored from a backup leads with a higher term.
     let backup = cluster.directory().join("backup").display().to_string();
     let (right, aside) = (cluster.master_work_dir(), cluster.directory().join("right"));
     assert!(cluster.mezzo(&["log", "backup", &backup]).expect("runs").status.success());

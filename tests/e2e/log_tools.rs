@@ -1,4 +1,4 @@
-//! Masters whose majority, disk or log is lost, what is refused of them, and how each comes back.
+//! Recovery of masters after a lost majority, disk or log, and the unsafe operations that are refused.
 
 use std::fs;
 use std::path::Path;
@@ -12,20 +12,20 @@ use crate::disks::{damage_log, ends_well, tell, until_told};
 use crate::framework::{Probe, task};
 use crate::masters::{set_weight, weight};
 
-/// Exit code, and all that was said.
+/// Returns the exit code and the combined stdout and stderr.
 fn said(output: &Output) -> (Option<i32>, String) {
     let text = [output.stdout.as_slice(), &output.stderr].concat();
     (output.status.code(), String::from_utf8_lossy(&text).into_owned())
 }
 
-/// Runs a tool on the work directory of a master that does not run.
+/// Runs a tool on the work directory of a stopped master.
 fn tool(masters: &Masters, index: usize, line: &[&str]) -> (Option<i32>, String) {
     let work_dir = masters.work_dir(index).display().to_string();
     let line = [line, &["--work-dir", &work_dir]].concat();
     said(&masters.mezzo(&line).expect("runs"))
 }
 
-/// Waits until the leader has a master as a voter that has everything.
+/// Waits until the leader reports this master as a voter that has caught up.
 fn until_following(masters: &mut Masters, index: usize) {
     let follows = |masters: &Masters| {
         let output = masters.mezzo(&["masters", "--output", "json"]).ok()?;
@@ -42,12 +42,12 @@ fn until_logged(masters: &mut Masters, text: &str) {
 }
 
 #[test]
-fn one_of_three_goes_on_alone_and_the_others_join_it_anew() {
+fn recovers_from_minority_and_other_masters_rejoin() {
     let mut masters = Masters::found(3).expect("three masters");
     set_weight(&masters, 0, 2.5);
     let survivor = masters.leader().expect("a leader");
     let other = (survivor + 1) % 3;
-    // One that has not heard which group it is of could not be told apart.
+    // The master must have stored its group id, or it could not be recognised as a member of the old group.
     let knows_its_group = (0..10).any(|_| {
         until_following(&mut masters, other);
         masters.end(other, SIGKILL).expect("kills");
@@ -84,7 +84,7 @@ fn one_of_three_goes_on_alone_and_the_others_join_it_anew() {
     masters.start(survivor, &[]).expect("starts alone");
     assert_eq!(masters.leader().expect("it leads"), survivor);
     assert_eq!(weight(&masters, survivor), Some(2.5));
-    // One of the old group is of another one now.
+    // A master of the old group now belongs to a different cluster.
     masters.start_founder(other).expect("starts with what it has");
     until_logged(&mut masters, "another cluster's data");
     masters.end(other, SIGKILL).expect("kills");
@@ -97,7 +97,7 @@ fn one_of_three_goes_on_alone_and_the_others_join_it_anew() {
 }
 
 #[test]
-fn a_torn_log_heals_and_a_damaged_one_is_had_anew_from_the_others() {
+fn torn_log_is_truncated_and_corrupt_log_requires_rejoin() {
     let mut masters = Masters::found(3).expect("three masters");
     let leader = masters.leader().expect("a leader");
     let (ill, third) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -120,7 +120,7 @@ fn a_torn_log_heals_and_a_damaged_one_is_had_anew_from_the_others() {
     let refused = masters.complaint(ill, &[], &["--initial-cluster", &cluster]).expect("refused");
     assert!(refused.contains("the write-ahead log of store"), "{refused}");
     assert!(refused.contains("`mezzo master repair`"), "{refused}");
-    // What a repair could save is less than what the others have.
+    // A repair is refused, because the other masters have more data than it could save.
     for line in [&["log", "verify"][..], &["master", "repair", "--yes"]] {
         let (code, text) = tool(&masters, ill, line);
         assert!(code == Some(1) && text.contains("the other masters have all the data"), "{text}");
@@ -140,7 +140,7 @@ fn damage(work_dir: &Path, change: impl FnOnce(&mut Vec<u8>)) {
 }
 
 #[test]
-fn two_masters_are_not_let_speak_as_one() {
+fn rejects_duplicate_node_identity() {
     let mut masters = Masters::prepare(4).expect("room for four");
     let founders = (0..3).map(|index| masters.address(index).to_owned());
     let founders = Vec::from_iter(founders).join(",");
@@ -167,7 +167,7 @@ fn two_masters_are_not_let_speak_as_one() {
     masters.end(3, SIGKILL).expect("kills");
     until_following(&mut masters, twin);
 
-    // Who begins anew under its old number has forgotten its votes.
+    // A master that starts empty with its old node id has forgotten its votes.
     masters.end(twin, SIGKILL).expect("kills");
     masters.lose_disk(twin).expect("loses it");
     masters.start(twin, &founding).expect("starts with nothing");
@@ -175,10 +175,10 @@ fn two_masters_are_not_let_speak_as_one() {
     set_weight(&masters, leader, 2.5);
 }
 
-/// The backup is made while the master serves. Its cluster goes on from there: the agent knows its master's terms and its own
-/// id, and brings its task.
+/// The backup is taken from a running master. After the restore, the agent accepts the master's term and re-registers
+/// with its id and its task.
 #[tokio::test]
-async fn a_task_outlives_its_master_and_the_restore_of_another_from_a_backup() {
+async fn task_survives_master_restore_from_backup() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(until_told(&cluster)));

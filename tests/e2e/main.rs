@@ -1,14 +1,15 @@
-//! Mezzo from outside: real processes, a real kernel, real clients. Run as root.
+//! End-to-end tests with real processes, a real kernel and real clients. Run them as root.
 
 mod access;
 mod agent_memory;
 mod agent_tokens;
 mod allocation;
 mod cli;
+mod damaged_disks;
 mod dev;
 mod disks;
+mod endpoint_access;
 mod escapes;
-mod every_door;
 mod everyday;
 mod executors;
 mod failover;
@@ -18,7 +19,6 @@ mod gpus;
 mod guards;
 mod health;
 mod http;
-mod ill_disks;
 mod impostors;
 mod log_tools;
 mod masters;

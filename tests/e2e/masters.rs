@@ -1,4 +1,4 @@
-//! Several masters: who leads, what outlives whom, who joins and leaves, and what is refused.
+//! Clusters with several masters: elections, failover, membership changes and invalid configurations.
 
 use mezzo_tests::Masters;
 use nix::sys::signal::Signal;
@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::http::{JSON, request_to};
 
-/// A call of the operator API to whoever leads, found as clients of Mesos find it: code and body.
+/// Sends an operator call and follows redirects to the leader, as Mesos clients do. Returns status and body.
 fn call(masters: &Masters, asked: usize, call: &Value) -> (u16, String) {
     let body = call.to_string();
     let mut address = masters.address(asked).to_owned();
@@ -38,7 +38,7 @@ pub(crate) fn weight(masters: &Masters, asked: usize) -> Option<f64> {
 }
 
 #[test]
-fn three_masters_outlive_each_one_and_every_one_leads_to_the_leader() {
+fn three_masters_survive_leader_loss_and_redirect_to_leader() {
     let mut masters = Masters::found(3).expect("three masters");
     for round in 1..=3 {
         let leader = masters.leader().expect("a leader");
@@ -49,7 +49,7 @@ fn three_masters_outlive_each_one_and_every_one_leads_to_the_leader() {
         assert_eq!(weight(&masters, other), Some(f64::from(round) + 0.5));
         masters.start_founder(leader).expect("starts again");
     }
-    // One that was asked to end leaves just as little behind.
+    // A graceful shutdown loses nothing either.
     let leader = masters.leader().expect("a leader");
     masters.end(leader, Signal::SIGTERM).expect("ends");
     masters.leader().expect("the next one");
@@ -57,10 +57,10 @@ fn three_masters_outlive_each_one_and_every_one_leads_to_the_leader() {
 }
 
 #[test]
-fn five_masters_outlive_two_that_are_lost_at_once() {
+fn five_masters_survive_two_simultaneous_failures() {
     let mut masters = Masters::found(5).expect("five masters");
     let leader = masters.leader().expect("a leader");
-    // Nobody has time to notice one loss before the other.
+    // Kill both masters before either failure can be detected.
     masters.signal((leader + 1) % 5, Signal::SIGKILL).expect("kills");
     masters.end(leader, Signal::SIGKILL).expect("kills");
     let next = masters.leader().expect("three are a majority");
@@ -69,7 +69,7 @@ fn five_masters_outlive_two_that_are_lost_at_once() {
 }
 
 #[test]
-fn without_a_majority_nothing_is_promised_and_nothing_lost() {
+fn minority_rejects_calls_and_keeps_data() {
     let mut masters = Masters::found(3).expect("three masters");
     set_weight(&masters, 0, 2.5);
     let last = masters.address(2).to_owned();
@@ -78,7 +78,7 @@ fn without_a_majority_nothing_is_promised_and_nothing_lost() {
         request_to(&last, "POST", "/api/v1?stale", &[JSON], body.as_bytes())
     };
     let knows = || stale("GET_ROLES").body().contains(r#""name":"eng","weight":2.5"#);
-    // A follower hears a little later what was committed.
+    // A follower learns of a commit slightly later.
     masters.wait("the last one to hear of it", |_| knows().then_some(())).expect("hears");
     masters.end(0, Signal::SIGKILL).expect("kills");
     masters.end(1, Signal::SIGKILL).expect("kills");
@@ -92,7 +92,7 @@ fn without_a_majority_nothing_is_promised_and_nothing_lost() {
     assert_eq!((code, body.as_str()), (503, "No leader elected\n"));
     let health = request_to(masters.address(2), "GET", "/health", &[], b"");
     assert_eq!(health.code, 200);
-    // What it knows can be read by those who ask for no more than that.
+    // Clients that accept stale data can still read.
     assert_eq!(stale("GET_ROLES").header("mezzo-stale"), Some("true"));
     assert!(knows(), "{}", masters.logs());
     assert_eq!(stale("GET_MASTER").code, 400, "that is the leader's to say");
@@ -102,7 +102,7 @@ fn without_a_majority_nothing_is_promised_and_nothing_lost() {
 }
 
 #[test]
-fn masters_join_one_by_one_and_a_lost_one_is_replaced() {
+fn masters_join_and_replace_lost_member() {
     let mut masters = Masters::prepare(3).expect("room for three");
     masters.start(0, &[]).expect("starts alone");
     set_weight(&masters, 0, 2.5);
@@ -122,7 +122,7 @@ fn masters_join_one_by_one_and_a_lost_one_is_replaced() {
     masters.end(0, Signal::SIGKILL).expect("kills the founder");
     masters.leader().expect("the next one");
     assert_eq!(weight(&masters, 1), Some(2.5));
-    // Its disk is lost, and another one takes its address.
+    // The first master loses its disk, and a new master takes its address.
     masters.lose_disk(0).expect("loses it");
     let others = format!("{},{}", masters.address(1), masters.address(2));
     masters.start_joiner(0, &others).expect("joins");
@@ -134,7 +134,7 @@ fn masters_join_one_by_one_and_a_lost_one_is_replaced() {
             (votes && size == Some(3.0)).then_some(())
         })
         .expect("three again");
-    // It comes back by itself, by what its own disk says.
+    // The new master rejoins without flags, using the membership on its disk.
     masters.end(0, Signal::SIGKILL).expect("kills it");
     masters.start(0, &[]).expect("starts again");
     let survivor = if masters.leader().expect("a leader") == 1 { 2 } else { 1 };
@@ -144,7 +144,7 @@ fn masters_join_one_by_one_and_a_lost_one_is_replaced() {
 }
 
 #[test]
-fn a_leader_hands_over_and_one_that_leaves_ends_with_a_sentence() {
+fn leader_hands_over_and_removed_master_exits() {
     let mut masters = Masters::found(3).expect("three masters");
     set_weight(&masters, 0, 2.5);
     let order = |masters: &Masters, line: &[&str]| {
@@ -160,7 +160,7 @@ fn a_leader_hands_over_and_one_that_leaves_ends_with_a_sentence() {
             (0..3).find(|index| *index != first && leads(*index))
         })
         .expect("another one leads");
-    // It leads, so it has to hand over before the others can take it out.
+    // This master is leader, so it must transfer leadership before it can be removed.
     let gone = masters.address(next).to_owned();
     order(&masters, &["master", "leave", &gone]);
     masters
@@ -168,7 +168,7 @@ fn a_leader_hands_over_and_one_that_leaves_ends_with_a_sentence() {
             masters.logs().contains("this master was removed from the cluster").then_some(())
         })
         .expect("it is told");
-    // This signal ends nobody: it ends by itself.
+    // SIGCONT does not terminate a process; the master exits on its own.
     masters.end(next, Signal::SIGCONT).expect("ends");
     let leader = masters.leader().expect("one of the two");
     let output = masters.mezzo(&["masters", "--output", "json"]).expect("runs");
@@ -179,7 +179,7 @@ fn a_leader_hands_over_and_one_that_leaves_ends_with_a_sentence() {
 }
 
 #[test]
-fn what_does_not_belong_together_is_refused_with_a_sentence() {
+fn rejects_inconsistent_cluster_flags_with_reason() {
     let mut masters = Masters::prepare(3).expect("room for three");
     let cluster = masters.addresses();
     let strangers = masters
@@ -187,12 +187,12 @@ fn what_does_not_belong_together_is_refused_with_a_sentence() {
         .expect("refused");
     assert!(strangers.contains("does not name this master"), "{strangers}");
     assert!(strangers.contains("elsewhere.example"), "{strangers}");
-    // A cluster of one does not become one of three by being told so.
+    // `--initial-cluster` cannot grow an existing single-master cluster.
     masters.start(0, &[]).expect("starts alone");
     masters.end(0, Signal::SIGTERM).expect("ends");
     let grown = masters.complaint(0, &[], &["--initial-cluster", &cluster]).expect("refused");
     assert!(grown.contains("error") && grown.contains("founde"), "{grown}");
-    // One that was let in nowhere says who did not answer.
+    // The error for an invalid join address shows the expected format.
     let nobody = masters.complaint(1, &["join", "http://x"], &[]).expect("refused");
     assert!(nobody.contains("HOST:PORT"), "{nobody}");
 }

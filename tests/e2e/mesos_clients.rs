@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::http::{Answer, JSON, PROTOBUF, SCHEDULER, request, request_to};
 
-/// A framework that speaks as clients did before frameworks could have several roles.
+/// A legacy framework without the MULTI_ROLE capability.
 struct OldClient<'a> {
     cluster: &'a Cluster,
     stream: Answer,
@@ -87,7 +87,7 @@ fn read(address: &str, method: &str, path: &str) -> Value {
 }
 
 #[test]
-fn an_old_client_finds_what_mesos_would_show_it() {
+fn legacy_client_sees_same_responses_as_from_mesos() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let constraint =
         json!({"selector": {"attribute_name": "rack"}, "predicate": {"not_exists": {}}});
@@ -142,9 +142,9 @@ fn an_old_client_finds_what_mesos_would_show_it() {
     assert!(calls.is_ok_and(|calls| calls > 0.0), "it is shown as long as the framework");
 }
 
-/// Clients try calls that answer with a stream, and accept nothing else.
+/// Clients that try a streaming call accept only the streaming media type.
 #[test]
-fn unknown_calls_are_named_whatever_the_client_accepts() {
+fn unsupported_call_returns_501_regardless_of_accept_header() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let stream = ("Accept", "application/recordio");
     let attach = br#"{"type":"ATTACH_CONTAINER_OUTPUT",

@@ -1,4 +1,4 @@
-//! What operators order, over HTTP and from the command line, of processes that die in between.
+//! Operator calls over HTTP and from the CLI, with daemon crashes in between.
 
 use mezzo_sdk::v1::TaskState;
 use mezzo_sdk::v1::task_status::Reason;
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::framework::{Probe, task};
 use crate::http::{JSON, request};
 
-/// One call of the operator API in JSON: code and body.
+/// Sends an operator call as JSON. Returns status and body.
 fn call(cluster: &Cluster, call: &Value) -> (u16, String) {
     let answer = request(cluster, "POST", "/api/v1", &[JSON], call.to_string().as_bytes());
     (answer.code, answer.body())
@@ -24,7 +24,7 @@ fn ask(cluster: &Cluster, question: &str) -> Value {
     serde_json::from_str(&body).expect("JSON")
 }
 
-/// What `mezzo` prints as JSON.
+/// Runs `mezzo` and returns its JSON output.
 fn mezzo_json(cluster: &Cluster, arguments: &[&str]) -> Value {
     let output = cluster.mezzo(&[&["--output", "json"], arguments].concat()).expect("runs");
     assert!(output.status.success(), "{arguments:?}: {output:?}");
@@ -36,7 +36,7 @@ fn mezzo(cluster: &Cluster, arguments: &[&str]) {
     assert!(output.status.success(), "{arguments:?}: {output:?}");
 }
 
-/// What `mezzo` complains about.
+/// Runs a `mezzo` command that must fail, and returns its stderr.
 fn complaint(cluster: &Cluster, arguments: &[&str]) -> String {
     let output = cluster.mezzo(arguments).expect("runs");
     assert!(!output.status.success(), "{arguments:?}: {output:?}");
@@ -45,13 +45,13 @@ fn complaint(cluster: &Cluster, arguments: &[&str]) -> String {
 
 fn agent(cluster: &Cluster) -> (String, String) {
     let agents = mezzo_json(cluster, &["agents"]);
-    // A master that has just begun to lead may know of none yet.
+    // A new leader may not know any agents yet.
     let text = |key: &str| agents[0][key].as_str().unwrap_or_default().to_owned();
     (text("agent_id"), text("state"))
 }
 
 #[test]
-fn weights_and_quotas_are_kept_by_the_next_master() {
+fn weights_and_quotas_survive_master_restart() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let weights = json!({ "type": "UPDATE_WEIGHTS", "update_weights": {
         "weight_infos": [{ "role": "eng", "weight": 2.5 }, { "role": "ops", "weight": 3.0 }] } });
@@ -67,7 +67,7 @@ fn weights_and_quotas_are_kept_by_the_next_master() {
     let (code, message) = call(&cluster, &nested);
     assert_eq!((code, message.contains("nested")), (400, true), "{message}");
 
-    // Right after the answer.
+    // Kill the master right after the response.
     cluster.kill_master().expect("killed");
     cluster.start_master().expect("leads again");
     assert_eq!(
@@ -90,7 +90,7 @@ fn weights_and_quotas_are_kept_by_the_next_master() {
 }
 
 #[tokio::test]
-async fn a_drain_goes_on_although_the_master_died() {
+async fn drain_continues_after_master_restart() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("stubborn").shell("trap '' TERM; while :; do sleep 0.1; done"));
@@ -122,14 +122,14 @@ async fn a_drain_goes_on_although_the_master_died() {
     mezzo(&cluster, &["deactivate", &id]);
     assert_eq!(agent(&cluster).1, "deactivated");
     mezzo(&cluster, &["drain", &id, "--mark-gone"]);
-    // The ending of the last task is acknowledged meanwhile.
+    // Keep handling events, so that the last task's terminal update is acknowledged.
     probe.until_seen("the agent to be gone", || agent(&cluster).1 == "gone").await;
     let ended = cluster.agent_ended().expect("it is gone");
     assert!(!ended.success());
 }
 
 #[tokio::test]
-async fn a_machine_goes_down_for_maintenance_and_comes_up() {
+async fn maintenance_takes_machine_down_and_up() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("t").shell("sleep 1000"));
@@ -161,7 +161,7 @@ async fn a_machine_goes_down_for_maintenance_and_comes_up() {
     assert!(cluster.container_cgroups().is_empty(), "its tasks are ended");
     assert_eq!(mezzo_json(&cluster, &["maintenance", "status"])[0]["mode"], "down");
 
-    // It waits for its machine, and joins by itself.
+    // The agent retries until its machine is up, then joins on its own.
     cluster.start_agent_alone().expect("starts");
     cluster
         .wait("the agent to be refused", |cluster| {
@@ -177,7 +177,7 @@ async fn a_machine_goes_down_for_maintenance_and_comes_up() {
 }
 
 #[test]
-fn a_process_tells_its_flags_and_logs_more_for_a_while() {
+fn master_reports_flags_and_raises_log_level_temporarily() {
     let mut options = Options::default();
     options.master_flags.push("--offer-timeout=30secs".to_owned());
     let cluster = Cluster::start(options).expect("a cluster");
@@ -198,7 +198,7 @@ fn a_process_tells_its_flags_and_logs_more_for_a_while() {
     done(&cluster, &set(1, 3_600_000_000_000));
     assert_eq!(level(&cluster), 1);
     assert!(cluster.logs().contains("the verbosity of the log was set"), "{}", cluster.logs());
-    // The newer order counts, and ends by itself.
+    // The newer call overrides the older call, then expires.
     done(&cluster, &set(2, 1_000_000));
     let mut cluster = cluster;
     cluster

@@ -1,4 +1,4 @@
-//! Agents that fall silent, die, are rebooted and come back, seen by frameworks.
+//! Agents that hang, crash, reboot and return, as seen by frameworks.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use nix::sys::signal::Signal;
 
 use crate::framework::{Probe, task, until_both_run};
 
-/// A silent agent is given up after three seconds, one that is away after two.
+/// Marks a silent agent unreachable after three seconds, and a disconnected agent after two.
 fn impatient() -> Options {
     let flags = [
         "--agent-ping-timeout=1secs",
@@ -19,13 +19,13 @@ fn impatient() -> Options {
     Options { master_flags: flags.map(str::to_owned).to_vec(), ..Options::default() }
 }
 
-/// A task that writes its process id down and waits for `go`.
+/// A task that writes its PID to a file and waits for `go`.
 fn waits(file: &Path) -> String {
     let file = file.display();
     format!("echo $$ > {file}.pid; while [ ! -e {file}.go ]; do sleep 0.05; done; exit 5")
 }
 
-/// RUNNING tells that the command was executed, not how far it has come since.
+/// Waits for a task's PID file. TASK_RUNNING only means that the command has started.
 fn pid_of(cluster: &mut Cluster, file: &Path) -> String {
     let file = file.with_extension("pid");
     let read = |_: &Cluster| std::fs::read_to_string(&file).ok().filter(|pid| pid.ends_with('\n'));
@@ -37,7 +37,7 @@ fn let_go(file: &Path) {
 }
 
 #[tokio::test]
-async fn a_stopped_agent_is_unreachable_and_returns_with_its_tasks() {
+async fn paused_agent_becomes_unreachable_and_returns_with_tasks() {
     let mut cluster = Cluster::start(impatient()).expect("a cluster");
     let mut aware = Probe::connect(&cluster).await;
     let mut plain = Probe::connect_plain(&cluster).await;
@@ -47,7 +47,7 @@ async fn a_stopped_agent_is_unreachable_and_returns_with_its_tasks() {
     until_both_run((&mut aware, "aware"), (&mut plain, "plain")).await;
     let before = files.each_ref().map(|file| pid_of(&mut cluster, file));
 
-    // Its connection stays open: only the silence tells.
+    // The connection stays open, so only missed pings reveal the failure.
     cluster.signal_agent(Signal::SIGSTOP).expect("stopped");
     let status = aware.until_state("aware", TaskState::TaskUnreachable).await;
     assert_eq!(status.reason(), Reason::AgentRemoved);
@@ -76,7 +76,7 @@ async fn a_stopped_agent_is_unreachable_and_returns_with_its_tasks() {
 }
 
 #[tokio::test]
-async fn an_agent_that_died_comes_back_after_it_was_given_up() {
+async fn crashed_agent_returns_after_being_marked_unreachable() {
     let mut cluster = Cluster::start(impatient()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     let file = cluster.directory().join("waits");
@@ -85,7 +85,7 @@ async fn an_agent_that_died_comes_back_after_it_was_given_up() {
     let before = pid_of(&mut cluster, &file);
     cluster.kill_agent().expect("killed");
     probe.until_state("waits", TaskState::TaskUnreachable).await;
-    // The task ends while nobody knows of it.
+    // The task ends while its agent is down.
     let_go(&file);
     cluster.start_agent().expect("starts again");
     let status = probe.until_state("waits", TaskState::TaskFailed).await;
@@ -93,10 +93,9 @@ async fn an_agent_that_died_comes_back_after_it_was_given_up() {
     assert_eq!(pid_of(&mut cluster, &file), before, "it ran once");
 }
 
-/// Agent, launcher and tasks are killed together, and the kernel has another boot id: a reboot as far
-/// as the agent can tell.
+/// Simulates a reboot: kills agent, launcher and tasks together and changes the boot id.
 #[tokio::test]
-async fn after_a_reboot_endings_are_decided_from_the_ledger() {
+async fn reboot_reports_running_tasks_as_gone_or_lost() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut aware = Probe::connect(&cluster).await;
     let mut plain = Probe::connect_plain(&cluster).await;
@@ -124,18 +123,18 @@ async fn after_a_reboot_endings_are_decided_from_the_ledger() {
     let status = plain.until_state("plain", TaskState::TaskLost).await;
     assert_eq!(status.reason(), Reason::AgentRestarted);
     assert_eq!(agent(&cluster), before, "it is the same agent");
-    // The ending that was acknowledged before is not told in another way.
+    // The task that ended before the reboot must not get a different terminal state.
     let ends = aware.updates["over"].iter().filter(|s| s.state() == TaskState::TaskFailed).count();
     assert!(ends >= 1);
     assert!(!aware.has("over", TaskState::TaskGone), "{:#?}", aware.updates["over"]);
-    // Nobody else may hold the offer that the next task waits for.
+    // The other framework must not hold the offer that the next task needs.
     drop(plain);
     let status = aware.run(task("next").shell("true")).await;
     assert_eq!(status.state(), TaskState::TaskFinished);
 }
 
 #[tokio::test]
-async fn an_agent_may_grow_and_not_shrink() {
+async fn agent_resources_may_grow_but_not_shrink() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     let file = cluster.directory().join("waits");
@@ -169,7 +168,7 @@ async fn an_agent_may_grow_and_not_shrink() {
 }
 
 #[tokio::test]
-async fn an_agent_marked_gone_is_barred_with_a_sentence() {
+async fn agent_marked_gone_shuts_down_with_reason() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("t").shell("sleep 1000"));
@@ -192,7 +191,7 @@ async fn an_agent_marked_gone_is_barred_with_a_sentence() {
     let listed = cluster.mezzo(&["agents"]).expect("runs");
     let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
     assert!(listed.contains("gone"), "{listed}");
-    // The host is welcome, as another agent.
+    // The host can join again as a new agent.
     cluster.start_agent().expect("joins anew");
     let status = probe.run(task("next").shell("true")).await;
     assert_eq!(status.state(), TaskState::TaskFinished);

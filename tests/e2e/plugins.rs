@@ -1,4 +1,4 @@
-//! A program of the operator's that masters and agents ask.
+//! An external authorizer and secret resolver plugin for masters and agents.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -11,7 +11,7 @@ use mezzo_tests::{Cluster, Options, binary};
 use crate::framework::{Probe, task};
 
 #[tokio::test]
-async fn a_plugin_says_who_may_do_what_and_knows_secrets() {
+async fn plugin_authorizes_calls_and_resolves_secrets() {
     let directory = tempfile::tempdir().expect("a directory");
     let socket = directory.path().join("plugin");
     let program = binary("examples/plugin").expect("built with the workspace");

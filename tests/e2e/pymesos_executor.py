@@ -1,6 +1,7 @@
 """An executor on pymesos that does what its framework tells it.
 
-A task's data says how it goes: `finish` ends at once, `wait` when a message `finish TASK` or a kill comes.
+A task's data selects its behaviour: `finish` ends at once, `wait` ends on a kill or the message `finish TASK`, and
+`crash` exits the executor.
 """
 
 import os
@@ -76,7 +77,7 @@ class Puppet(Executor):
 
 
 def later(act, *arguments):
-    """The driver's own thread must go on: calls wait for its connection."""
+    """Runs `act` in a new thread. Calls wait for the driver's connection, so they must not block its thread."""
     threading.Thread(target=act, args=arguments, daemon=True).start()
 
 

@@ -13,7 +13,7 @@ use crate::sdk_examples::keeps_one_task_running;
 const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../sdk/python");
 const INSTALL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/python_sdk_install.sh");
 
-/// A virtual environment with the package, kept beside the build for the next time.
+/// A virtual environment with the package, cached in the target directory.
 static ENVIRONMENT: LazyLock<PathBuf> = LazyLock::new(|| {
     let own = std::env::current_exe().expect("the test's executable");
     let target = own.ancestors().nth(3).expect("the target directory");
@@ -30,12 +30,12 @@ static ENVIRONMENT: LazyLock<PathBuf> = LazyLock::new(|| {
     directory
 });
 
-/// What python prints, which has to end well.
+/// Runs Python, checks that it succeeds, and returns its output.
 fn python(arguments: &[&str]) -> String {
     python_as(&[], arguments)
 }
 
-/// The same with these variables.
+/// Runs [`python`] with additional environment variables.
 fn python_as(variables: &[(&str, String)], arguments: &[&str]) -> String {
     let variables = variables.iter().map(|(name, value)| (name, value));
     let output = output(command(arguments).envs(variables)).expect("python");
@@ -52,7 +52,7 @@ fn command(arguments: &[&str]) -> Command {
 }
 
 #[test]
-fn the_packages_own_tests_pass() {
+fn package_unit_tests_pass() {
     let out = python(&["-W", "error", "-m", "unittest", "discover", "tests"]);
     assert!(out.contains("\nOK"), "{out}");
     let ran = out.lines().find_map(|line| line.strip_prefix("Ran ")?.split(' ').next());
@@ -60,7 +60,7 @@ fn the_packages_own_tests_pass() {
 }
 
 #[test]
-fn what_is_installed_comes_from_the_tree_and_holds_every_message() {
+fn installed_package_exports_every_message() {
     let installed = python(&["-c", "import mezzo, mezzo.v1.task_pb2 as t; print(mezzo.__file__)"]);
     assert!(Path::new(installed.trim()).starts_with(&*ENVIRONMENT), "{installed}");
     let listed = python(&["-c", "from mezzo import v1; print('\\n'.join(v1.__all__))"]);
@@ -81,7 +81,7 @@ fn what_is_installed_comes_from_the_tree_and_holds_every_message() {
 }
 
 #[test]
-fn the_example_scheduler_runs_its_tasks() {
+fn example_scheduler_runs_tasks() {
     let _ = &*ENVIRONMENT;
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let out = python(&["examples/hello.py", cluster.address()]);
@@ -94,7 +94,7 @@ fn the_example_scheduler_runs_its_tasks() {
 }
 
 #[test]
-fn the_example_executor_runs_its_tasks() {
+fn example_executor_runs_tasks() {
     let _ = &*ENVIRONMENT;
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let out = python(&["examples/sleepers.py", cluster.address(), "0.1", "0.2"]);
@@ -106,7 +106,7 @@ fn the_example_executor_runs_its_tasks() {
 }
 
 #[test]
-fn the_example_service_runs_one_task_also_after_a_restart() {
+fn example_service_keeps_one_task_across_restart() {
     let _ = &*ENVIRONMENT;
     keeps_one_task_running(|master, file| {
         let file = file.to_str().expect("text");
@@ -115,7 +115,7 @@ fn the_example_service_runs_one_task_also_after_a_restart() {
 }
 
 #[test]
-fn frameworks_show_a_credential() {
+fn framework_authenticates_with_credential() {
     let _ = &*ENVIRONMENT;
     let keys = Keys::new();
     let cluster = keys.cluster();
@@ -134,7 +134,7 @@ fn frameworks_show_a_credential() {
 }
 
 #[test]
-fn frameworks_talk_to_encrypted_masters_and_to_no_impostor() {
+fn framework_uses_tls_and_rejects_impostor() {
     let _ = &*ENVIRONMENT;
     let certificates = Certificates::new();
     let as_ops = [("MEZZO_TLS_CA", "ca"), ("MEZZO_TLS_CERT", "ops"), ("MEZZO_TLS_KEY", "ops-key")];
@@ -159,7 +159,7 @@ fn frameworks_talk_to_encrypted_masters_and_to_no_impostor() {
     let mut hello = command(&["examples/hello.py", impostor.address(0)]);
     let mut hello = hello.envs(as_ops).stderr(Stdio::piped()).spawn().expect("starts");
     let mut said = String::new();
-    // It tries again until a master is there.
+    // The framework retries forever, so read its first error and kill it.
     BufReader::new(hello.stderr.take().expect("piped")).read_line(&mut said).expect("a complaint");
     hello.kill().expect("runs");
     end_of(&mut hello).expect("ends");

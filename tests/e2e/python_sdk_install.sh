@@ -1,6 +1,6 @@
 #!/bin/bash
-# Installs the package in sdk/python into a virtual environment. What it is built with is fetched once; the package
-# itself is built anew each time, as the tree has it.
+# Installs the package in sdk/python into a virtual environment. Dependencies are downloaded once; the package is
+# rebuilt from the source tree every time.
 set -euo pipefail
 source "$(dirname "$0")/../src/python_environment.sh"
 directory=$1
@@ -8,7 +8,7 @@ package=$2
 pip="$directory/bin/pip --quiet --disable-pip-version-check"
 make_environment "$directory" "$(sha256sum < "$package/pyproject.toml")"
 if [ "$is_new" ]; then
-  # As pip does where it may fetch anew for every build.
+  # Install the dependencies that pip would otherwise download for each isolated build.
   "$directory/bin/python" - "$package/pyproject.toml" > "$directory/requirements.txt" <<'PYTHON'
 import sys, tomllib
 project = tomllib.load(open(sys.argv[1], "rb"))

@@ -1,4 +1,4 @@
-//! Everything that readers see, asked of real processes: v1 calls, Mesos' first endpoints, and the stream of events.
+//! The read-only APIs of master and agent: v1 calls, Mesos' legacy endpoints and the event stream.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -13,7 +13,7 @@ use mezzo_tests::{Cluster, Options};
 use prost::Message;
 use serde_json::{Value, json};
 
-/// An answer; its body is still to be read.
+/// An HTTP response whose body has not been read yet.
 struct Answer {
     code: u16,
     headers: BTreeMap<String, String>,
@@ -100,7 +100,7 @@ fn call(address: &str, call: Value) -> Answer {
     ask(address, "POST", "/api/v1", &headers, call.to_string().as_bytes())
 }
 
-/// The same call in protobuf.
+/// A v1 call in protobuf.
 fn call_protobuf(address: &str, kind: call::Type) -> Response {
     let call = Call { r#type: Some(kind as i32), ..Call::default() };
     let kind = "application/x-protobuf";
@@ -139,7 +139,7 @@ fn await_state(cluster: &mut Cluster, name: &str, state: TaskState) {
 }
 
 #[test]
-fn every_read_of_the_master_is_answered_in_both_encodings() {
+fn master_answers_read_calls_in_json_and_protobuf() {
     let cluster = cluster();
     let address = cluster.address();
     for (kind, field) in [
@@ -155,7 +155,7 @@ fn every_read_of_the_master_is_answered_in_both_encodings() {
         let answer = call(address, json!({"type": name})).json();
         assert_eq!(answer["type"], name);
         assert!(answer[field].is_object(), "{name}: {answer}");
-        // What changes while a test looks is left out by looking at the parts that do not.
+        // Compare only the type, because the state may change between the two calls.
         let protobuf = call_protobuf(address, kind);
         assert_eq!(protobuf.r#type().as_str_name(), name);
     }
@@ -178,7 +178,7 @@ fn every_read_of_the_master_is_answered_in_both_encodings() {
 }
 
 #[test]
-fn the_first_endpoints_of_mesos_are_answered() {
+fn master_serves_legacy_endpoints() {
     let cluster = cluster();
     let address = cluster.address();
     for prefix in ["", "/master"] {
@@ -230,7 +230,7 @@ fn the_first_endpoints_of_mesos_are_answered() {
 }
 
 #[test]
-fn the_agent_answers_reads() {
+fn agent_answers_read_calls() {
     let cluster = cluster();
     let address = cluster.agent_address();
     for (name, field) in [
@@ -298,7 +298,7 @@ impl Mirror {
 }
 
 #[test]
-fn subscribers_see_what_happens_in_either_encoding_and_over_grpc() {
+fn subscribers_receive_events_in_json_protobuf_and_grpc() {
     let mut cluster = cluster();
     let address = cluster.address().to_owned();
     let streams = ["application/json", "application/x-protobuf"].map(|kind| {
@@ -358,7 +358,7 @@ fn subscribers_see_what_happens_in_either_encoding_and_over_grpc() {
 }
 
 #[test]
-fn one_subscriber_too_many_ends_the_oldest() {
+fn subscriber_limit_disconnects_oldest() {
     let options = Options {
         master_flags: vec!["--max-operator-event-stream-subscribers=1".to_owned()],
         ..Options::default()
@@ -374,6 +374,6 @@ fn one_subscriber_too_many_ends_the_oldest() {
     let mut first = subscribe();
     assert!(String::from_utf8_lossy(&first.chunk()).contains("HEARTBEAT"));
     let _second = subscribe();
-    // Nothing happens meanwhile but its end.
+    // There are no other events, so the next chunk ends the stream.
     assert!(first.chunk().is_empty(), "the first stream ended");
 }

@@ -1,7 +1,7 @@
-//! Masters are upgraded one by one while tasks run.
+//! A rolling upgrade of the masters while tasks run.
 //!
-//! The older release is played by this build, held at the first format. `MEZZO_PREVIOUS=/path/to/mezzo` has the program of a real
-//! one play it: right before a release.
+//! This build, limited to format 1, stands in for the older release. Before a release, set
+//! `MEZZO_PREVIOUS=/path/to/mezzo` to test against the real previous binary.
 
 use std::path::PathBuf;
 
@@ -30,7 +30,7 @@ impl Older {
     }
 }
 
-/// Each master's release and the newest format that it understands, and the format that they have.
+/// Returns each master's release, its newest supported format, and the cluster's current format.
 fn formats(masters: &Masters) -> Option<Vec<(Value, u64, u64)>> {
     let output = masters.mezzo(&["--output", "json", "masters"]).expect("runs");
     let rows: Vec<Value> = serde_json::from_slice(&output.stdout).ok()?;
@@ -41,7 +41,7 @@ fn formats(masters: &Masters) -> Option<Vec<(Value, u64, u64)>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn masters_are_replaced_one_by_one_by_newer_ones() {
+async fn rolling_upgrade_raises_format_and_keeps_tasks() {
     let older = Older::find();
     let mut masters = Masters::prepare(3).expect("room for three");
     let list = masters.addresses();
@@ -82,7 +82,7 @@ async fn masters_are_replaced_one_by_one_by_newer_ones() {
         })
         .expect("all understand it");
 
-    // An older one does not come back, neither with what it had nor with nothing.
+    // An older master cannot rejoin, with or without its data.
     let leader = masters.leader().expect("one leads");
     let old = (leader + 1) % 3;
     masters.end(old, Signal::SIGTERM).expect("ends");

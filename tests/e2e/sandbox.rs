@@ -1,4 +1,4 @@
-//! Sandboxes: output rotated under running tasks, files read by tools and people, old directories gone.
+//! Sandboxes: log rotation, file access over HTTP and the CLI, and garbage collection.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -16,10 +16,10 @@ fn options(agent_flags: &[&str]) -> Options {
     Options { agent_flags, ..Options::default() }
 }
 
-/// Whatever is old enough goes at once.
+/// Agent flags that remove the sandboxes of ended tasks immediately.
 const GREEDY: [&str; 4] = ["--gc-delay", "1ms", "--disk-watch-interval", "100ms"];
 
-/// Sandboxes of a task, of all agent ids.
+/// Returns the sandboxes of a task under all agent ids.
 pub(crate) fn sandboxes(cluster: &Cluster, task: &str) -> Vec<PathBuf> {
     let below = |path: PathBuf| {
         std::fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path())
@@ -61,10 +61,10 @@ fn metric(cluster: &Cluster, name: &str) -> f64 {
     metrics[name].as_f64().unwrap_or_else(|| panic!("no {name}"))
 }
 
-/// Real tasks write numbered lines while their output is rotated; those who look at the files, those who follow and those who read
-/// later see every line once, in order.
+/// A task writes numbered lines while its output is rotated. The files, `mezzo logs -f` and a later `mezzo logs` must
+/// each have every line once, in order.
 #[tokio::test]
-async fn no_line_is_lost_or_doubled_by_rotation() {
+async fn rotation_does_not_lose_or_duplicate_lines() {
     let flags = ["--task-log-max-size", "256KB", "--task-log-files", "100"];
     let mut cluster = Cluster::start(options(&flags)).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
@@ -85,7 +85,7 @@ async fn no_line_is_lost_or_doubled_by_rotation() {
     let expected: Vec<u8> =
         (1..=1_200_000).flat_map(|number| format!("line {number}\n").into_bytes()).collect();
     let sandbox = sandboxes(&cluster, "writer").pop().expect("a sandbox");
-    // On a slow disk the last pieces are still made, and move while they are read.
+    // On a slow disk, rotation may still be creating and renaming files while they are read.
     let complete = |_: &Cluster| {
         let piece = |number| std::fs::read(sandbox.join(format!("stdout.{number}")));
         let mut kept = Vec::from_iter((1..).map_while(|number| piece(number).ok()));
@@ -107,12 +107,12 @@ async fn no_line_is_lost_or_doubled_by_rotation() {
 }
 
 #[tokio::test]
-async fn output_is_bounded_and_a_follower_survives_the_agent() {
+async fn output_is_bounded_and_follower_survives_agent_restart() {
     let flags = ["--task-log-max-size", "64KB", "--task-log-files", "2"];
     let mut cluster = Cluster::start(options(&flags)).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     let go = cluster.directory().join("go");
-    // No more is written than the follower has read: what is cut off was seen by then.
+    // The task waits for the follower after each write, so rotation only deletes output that was read.
     let script = format!(
         "for i in 1 2 3 4 5; do while [ ! -e {go}.$i ]; do sleep 0.02; done; \
          head -c 60000 /dev/zero | tr '\\0' a; done; \
@@ -147,7 +147,7 @@ async fn output_is_bounded_and_a_follower_survives_the_agent() {
 }
 
 #[tokio::test]
-async fn sandboxes_of_ended_tasks_go_and_those_of_running_ones_stay() {
+async fn gc_removes_only_sandboxes_of_ended_tasks() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("stays").shell("echo here; sleep 1000"));
@@ -156,13 +156,13 @@ async fn sandboxes_of_ended_tasks_go_and_those_of_running_ones_stay() {
         probe.run(task(name).shell("mkdir -p deep/er; ln -s / root; echo out")).await;
         assert_eq!(sandboxes(&cluster, name).len(), 1, "a week is not over");
     }
-    // The container is destroyed, and the sandbox filed, after its ending was told.
+    // The sandbox is only scheduled for removal after the terminal update was sent.
     let filed =
         |cluster: &Cluster| (metric(cluster, "gc/path_removals_pending") >= 2.0).then_some(());
     cluster.wait("both sandboxes to be filed for removal", filed).expect("filed");
     let allowed = metric(&cluster, "slave/executor_directory_max_allowed_age_secs");
     assert!(allowed > 0.0 && allowed < 0.9 * 604_800.0 + 1.0, "{allowed}");
-    // A later agent finds them by itself, and knows what still runs.
+    // A restarted agent rediscovers the sandboxes and knows which are still in use.
     cluster.kill_agent().expect("killed");
     cluster.set_agent_flags(&GREEDY);
     cluster.start_agent().expect("starts again");
@@ -171,7 +171,7 @@ async fn sandboxes_of_ended_tasks_go_and_those_of_running_ones_stay() {
             .wait("the sandbox to go", |cluster| sandboxes(cluster, name).is_empty().then_some(()))
             .expect("removed");
     }
-    // An offer of before the restart may be the first that is used: then there is no run.
+    // Retry: a launch on an offer from before the restart never runs.
     let mut state = TaskState::TaskLost;
     for attempt in 0..10 {
         let name = format!("three-{attempt}");
@@ -196,7 +196,7 @@ async fn sandboxes_of_ended_tasks_go_and_those_of_running_ones_stay() {
 }
 
 #[tokio::test]
-async fn files_of_an_earlier_agent_id_are_read_until_they_go() {
+async fn files_of_earlier_agent_id_are_readable_until_gc() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     probe.run(task("old").shell("echo from before")).await;
@@ -219,7 +219,7 @@ async fn files_of_an_earlier_agent_id_are_read_until_they_go() {
 }
 
 #[tokio::test]
-async fn files_are_browsed_read_and_downloaded_as_mesos_tools_do() {
+async fn files_endpoints_behave_like_mesos() {
     let cluster = Cluster::start(options(&["--jsonp"])).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     let script = "seq 1 30000; mkdir sub; echo inner > 'sub/a b'; mkfifo pipe; ln -s /etc/passwd passwd; \
@@ -290,7 +290,7 @@ async fn files_are_browsed_read_and_downloaded_as_mesos_tools_do() {
         ),
         (format!("/files/read?path={runs}/latest/none&offset=0"), 404, "no such file or directory"),
         ("/files/browse?path=/etc".to_owned(), 404, "no such file or directory"),
-        (format!("/files/browse?path={}", cluster.agent_work_dir().display()), 404, "nothing"),
+        (format!("/files/browse?path={}", cluster.agent_work_dir().display()), 404, "no such file or directory"),
         ("/files/nonsense?path=/".to_owned(), 404, "no endpoint"),
     ] {
         let (got, body) = get(&cluster, &path);
@@ -323,7 +323,7 @@ fn probe_framework(sandbox: &Path) -> String {
 }
 
 #[tokio::test]
-async fn people_list_print_and_copy_files() {
+async fn cli_lists_prints_and_copies_files() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     probe.run(task("t").shell("echo out; mkdir sub; echo inner > sub/file; mkfifo pipe")).await;

@@ -1,4 +1,4 @@
-//! The examples of the SDK, as programs of their own against real processes.
+//! Runs the SDK's example programs against a real cluster.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -11,7 +11,7 @@ use mezzo_tests::{Cluster, Options, binary, end_of, output};
 
 use crate::framework::{Probe, task};
 
-/// What an example prints, which has to end well.
+/// Runs an example, checks that it succeeds, and returns its stdout.
 fn example(name: &str, arguments: &[&str]) -> String {
     let program = binary(&format!("examples/{name}"))
         .expect("built by `cargo build -p mezzo-sdk --examples`");
@@ -32,8 +32,8 @@ fn hello_runs_its_five_tasks() {
     }
 }
 
-/// Kills a framework and starts it again: it must find its task, and launch another one only when that has ended. `service` starts
-/// it with the master's address and the file in which it keeps what it knows.
+/// Kills and restarts a framework. It must find its running task, and launch a replacement only after that task ends.
+/// `service` builds the framework's command from the master's address and a state file.
 pub(crate) fn keeps_one_task_running(service: impl Fn(&str, &Path) -> Command) {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let file = cluster.directory().join("service");
@@ -41,7 +41,7 @@ pub(crate) fn keeps_one_task_running(service: impl Fn(&str, &Path) -> Command) {
         let mut command = service(cluster.address(), &file);
         command.env("USER", "root").stdout(Stdio::piped()).spawn().expect("starts")
     };
-    // Returns the first task that the service hears of, and its output: the service ends when that is closed.
+    // Returns the task of the service's first update, and its stdout. The service exits if stdout is closed.
     let hears_of = |service: &mut Child| {
         let mut output = BufReader::new(service.stdout.take().expect("piped"));
         let mut line = String::new();
@@ -76,7 +76,7 @@ pub(crate) fn keeps_one_task_running(service: impl Fn(&str, &Path) -> Command) {
 }
 
 #[test]
-fn the_service_runs_one_task_also_after_a_restart() {
+fn service_keeps_one_task_across_restart() {
     keeps_one_task_running(|master, file| {
         let program = binary("examples/service").expect("built with the tests");
         let mut service = Command::new(program);
@@ -85,9 +85,9 @@ fn the_service_runs_one_task_also_after_a_restart() {
     });
 }
 
-/// People copy it from there.
+/// Users copy the code from the documentation.
 #[test]
-fn the_documentation_shows_the_examples() {
+fn documentation_matches_examples() {
     let rust = include_str!("../../sdk/examples/service.rs");
     let (_, function) = rust.split_once("async fn keep_running").expect("is there");
     let (function, _) = function.split_once("\n}\n").expect("ends");
@@ -99,7 +99,7 @@ fn the_documentation_shows_the_examples() {
 }
 
 #[test]
-fn the_http_scheduler_reports_how_its_command_ends() {
+fn http_scheduler_reports_task_outcome() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let out = example("http_scheduler", &[cluster.address(), "exit 3"]);
     assert!(out.starts_with("subscribed as "), "{out}");
@@ -108,7 +108,7 @@ fn the_http_scheduler_reports_how_its_command_ends() {
 }
 
 #[test]
-fn the_operators_tool_tells_what_there_is() {
+fn operator_example_lists_master_and_agents() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let out = example("operator", &[cluster.address()]);
     assert!(out.starts_with("a master with the API of Mesos 1.11.0\nagent "), "{out}");
@@ -116,7 +116,7 @@ fn the_operators_tool_tells_what_there_is() {
 }
 
 #[tokio::test]
-async fn over_every_transport_the_answers_are_the_same() {
+async fn all_transports_return_same_responses() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("sleeper").shell("sleep 1000"));
@@ -135,7 +135,7 @@ async fn over_every_transport_the_answers_are_the_same() {
         answers.push((tasks, executors, refused.to_string()));
     }
     assert_eq!(answers[0], answers[1]);
-    // In JSON also what was left out is told, where it has a default.
+    // JSON also includes unset fields that have a default.
     let (tasks, executors, refused) = &answers[0];
     let tasks = json::from_slice(&json::to_vec(tasks)).expect("as written");
     let executors = json::from_slice(&json::to_vec(executors)).expect("as written");
@@ -143,7 +143,7 @@ async fn over_every_transport_the_answers_are_the_same() {
     probe.calls.teardown().await.expect("torn down");
 }
 
-/// An executor of the SDK, over either transport: started by the agent, given tasks, told to end.
+/// Runs the SDK's example executor over `transport` and checks that its tasks finish.
 pub(crate) fn sleepers(cluster: &Cluster, transport: &str) {
     let program =
         binary("examples/executor").expect("built by `cargo build -p mezzo-sdk --examples`");
@@ -162,11 +162,11 @@ pub(crate) fn sleepers(cluster: &Cluster, transport: &str) {
 }
 
 #[test]
-fn the_executor_runs_its_tasks_over_grpc() {
+fn executor_runs_tasks_over_grpc() {
     sleepers(&Cluster::start(Options::default()).expect("a cluster"), "grpc");
 }
 
 #[test]
-fn the_executor_runs_its_tasks_over_http() {
+fn executor_runs_tasks_over_http() {
     sleepers(&Cluster::start(Options::default()).expect("a cluster"), "http");
 }

@@ -1,4 +1,4 @@
-//! Secrets reach the task, and nothing that masters and agents say or write.
+//! Secrets must reach the task, but no response, log or file of masters and agents.
 
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
@@ -15,7 +15,7 @@ use crate::http::{JSON, request_to};
 
 const SENT: &str = "correct-horse-battery";
 const KEPT: &str = "staple-of-the-operator";
-/// As JSON has bytes.
+/// `SENT` in base64, as JSON encodes bytes.
 const SENT_IN_JSON: &str = "Y29ycmVjdC1ob3JzZS1iYXR0ZXJ5";
 
 fn has_secret(bytes: &[u8]) -> bool {
@@ -23,7 +23,7 @@ fn has_secret(bytes: &[u8]) -> bool {
     [SENT, KEPT, SENT_IN_JSON].iter().any(|secret| text.contains(secret))
 }
 
-/// All files below a directory that hold one of the secrets. What ends meanwhile is passed over.
+/// Collects all files below `directory` that contain a secret. Files deleted during the scan are skipped.
 fn with_secrets(directory: &Path, found: &mut Vec<String>) {
     for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
         let path = entry.path();
@@ -37,14 +37,14 @@ fn with_secrets(directory: &Path, found: &mut Vec<String>) {
 }
 
 #[tokio::test]
-async fn secrets_are_for_the_task_alone() {
+async fn secrets_are_visible_only_to_task() {
     let kept = tempfile::tempdir().expect("a directory");
     std::fs::set_permissions(kept.path(), PermissionsExt::from_mode(0o700)).expect("closed");
     std::fs::create_dir_all(kept.path().join("all/db")).expect("a directory");
     std::fs::write(kept.path().join("all/db/password"), KEPT).expect("written");
     let options = Options {
         agent_flags: vec![format!("--secrets={}", kept.path().display())],
-        // Leaks are likeliest in lines that are seldom read. Of libraries, too: what they carry is in none of theirs.
+        // Leaks are most likely in rarely read log lines, so enable all of them, also for libraries.
         environment: vec![("RUST_LOG".to_owned(), "trace".to_owned())],
         ..Options::default()
     };
@@ -69,7 +69,7 @@ async fn secrets_are_for_the_task_alone() {
     let is_ready = || std::fs::read_to_string(&ready).is_ok_and(|pid| pid.ends_with('\n'));
     probe.until_seen("the task to have its secrets", is_ready).await;
 
-    // Those who read are told that there are secrets, and no more.
+    // The APIs show that secrets exist, but not their values.
     let mut said = String::new();
     for (address, paths) in [
         (cluster.address(), &["/state", "/tasks", "/frameworks"][..]),
@@ -86,14 +86,14 @@ async fn secrets_are_for_the_task_alone() {
     assert!(said.contains("creds/sent"), "the volume is shown: {said}");
     assert!(!has_secret(said.as_bytes()), "{said}");
 
-    // Other users of the machine do not find them among the processes.
+    // Other local users cannot read the secrets from `/proc`.
     let asked = Command::new("sh")
         .args(["-c", "cat /proc/[0-9]*/environ 2>/dev/null"])
         .uid(65_534)
         .output();
     assert!(!has_secret(&asked.expect("runs").stdout));
 
-    // What masters and agents write, also when they die and begin anew.
+    // Check the files of master and agent, also after a crash and restart.
     cluster.kill_agent().expect("killed");
     cluster.start_agent().expect("starts");
     cluster.kill_master().expect("killed");
@@ -113,7 +113,7 @@ async fn secrets_are_for_the_task_alone() {
 }
 
 #[tokio::test]
-async fn a_secret_that_is_not_there_is_named() {
+async fn missing_secret_fails_task_with_its_name() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     let lacking = task("lacks").shell("true").secret("A", Secret::named("db/password"));

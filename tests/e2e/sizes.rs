@@ -14,7 +14,7 @@ fn subscribe(name: &str, failover_timeout: u32) -> String {
 }
 
 #[test]
-fn a_request_larger_than_a_log_entry_does_not_end_the_master() {
+fn oversized_request_does_not_crash_master() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let leader = cluster.master_pid();
 
@@ -43,9 +43,9 @@ fn a_request_larger_than_a_log_entry_does_not_end_the_master() {
 }
 
 #[test]
-fn frameworks_that_never_return_can_be_listed_however_large_they_are() {
+fn lists_disconnected_frameworks_of_maximum_size() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
-    // As large as they may be; each is shown with its name, in several encodings.
+    // Use the maximum size. Each framework's name is listed, in several encodings.
     let name = "n".repeat(65_000);
     for _ in 0..1_010 {
         let body = subscribe(&name, 31_536_000);

@@ -1,4 +1,4 @@
-//! Disks that are slow, or take nothing at all for a while: nothing is lost, nobody is given up.
+//! Slow and temporarily stuck disks. Nothing may be lost, and neither daemon may time out the other.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use mezzo_tests::{Cluster, Disk, Options, Speed, Throttle};
 use crate::disks::{SMALL, ends_well, tell, until_told};
 use crate::framework::{Probe, task};
 
-/// An agent that answers none of so many pings in a row is given up, and a master that sends none, too.
+/// Master and agent consider each other lost after `PINGS` missed pings at this interval.
 const PING: Duration = Duration::from_secs(1);
 const PINGS: u32 = 6;
 
@@ -20,14 +20,14 @@ fn prepare() -> Cluster {
     Cluster::prepare(Options { master_flags, ..Options::default() }).expect("a cluster")
 }
 
-/// How long the sync has been under way, as the daemon's health says, in seconds.
+/// Parses the duration of the pending sync from a `/health` response, in seconds.
 fn stuck_for(health: &str) -> Option<f64> {
     let (_, rest) = health.split_once("is slow: a sync has been under way for ")?;
     rest.split(' ').next()?.parse().ok()
 }
 
-/// On a slow disk tasks run and end as ever. When the disk takes nothing any more, whatever depends on it waits,
-/// while both daemons go on answering, for longer than the silence that either would be given up after.
+/// Checks that tasks run normally on a slow disk. When the disk is stuck for longer than the ping timeout, work that
+/// needs it waits, while both daemons keep responding.
 async fn slow(mut cluster: Cluster, daemon: Daemon) {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(until_told(&cluster)));
@@ -50,7 +50,7 @@ async fn slow(mut cluster: Cluster, daemon: Daemon) {
         (health, cluster.master_metric("master/slaves_active"), cluster, address)
     });
     let looked = tokio::select! {
-        // Whatever the framework does meanwhile, it waits for the disk.
+        // Keep the framework running; its calls wait for the disk.
         () = probe.until("nothing", |_| false) => unreachable!(),
         looked = looking => looked,
     };
@@ -79,7 +79,7 @@ async fn slow(mut cluster: Cluster, daemon: Daemon) {
     assert!(logs.contains("the disk of the store is not slow any more"), "{logs}");
 }
 
-/// Whose disk it is.
+/// The daemon whose disk is throttled.
 struct Daemon {
     pid: i32,
     address: String,
@@ -87,7 +87,7 @@ struct Daemon {
 }
 
 #[tokio::test]
-async fn a_slow_disk_of_the_agent_delays_and_loses_nothing() {
+async fn slow_agent_disk_delays_but_loses_nothing() {
     let mut cluster = prepare();
     let disk = Disk::mount(&cluster.agent_work_dir(), SMALL).expect("a disk");
     cluster.start_master().expect("starts");
@@ -98,7 +98,7 @@ async fn a_slow_disk_of_the_agent_delays_and_loses_nothing() {
 }
 
 #[tokio::test]
-async fn a_slow_disk_of_the_master_delays_and_loses_nothing() {
+async fn slow_master_disk_delays_but_loses_nothing() {
     let mut cluster = prepare();
     let disk = Disk::mount(&cluster.master_work_dir(), SMALL).expect("a disk");
     cluster.start_master().expect("starts");

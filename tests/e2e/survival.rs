@@ -1,4 +1,4 @@
-//! Running tasks outlive the daemons, and no ending is missed.
+//! Running tasks survive daemon crashes, and no exit status is lost.
 
 use std::path::Path;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use mezzo_tests::{Cluster, Options};
 use crate::framework::{Probe, task};
 
 #[tokio::test]
-async fn a_task_outlives_its_agent_and_its_ending_is_exact() {
+async fn task_survives_agent_crash_with_exact_exit_code() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     let [go, end] = ["go", "end"].map(|name| cluster.directory().join(name));
@@ -20,7 +20,7 @@ async fn a_task_outlives_its_agent_and_its_ending_is_exact() {
     probe.until_running("ends").await;
     assert_eq!(cluster.inits().len(), 2);
     cluster.kill_agent().expect("killed");
-    // "ends" ends while nobody watches but its init and the launcher.
+    // The task "ends" exits while only its init and the launcher are running.
     std::fs::write(&end, "").expect("writes");
     let ended = cluster
         .wait("the unwatched task to end", |cluster| (cluster.inits().len() < 2).then_some(()));
@@ -34,9 +34,9 @@ async fn a_task_outlives_its_agent_and_its_ending_is_exact() {
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
 }
 
-/// Init and launcher die: nobody is left who could say how the container ended, but the kernel.
+/// Only the kernel knows how a container ended if both its init and the launcher die.
 #[tokio::test]
-async fn an_ending_that_nobody_wrote_down_is_the_kernels() {
+async fn unrecorded_exit_status_comes_from_kernel() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("struck").shell("sleep 1000"));
@@ -51,7 +51,7 @@ async fn an_ending_that_nobody_wrote_down_is_the_kernels() {
 }
 
 #[tokio::test]
-async fn a_task_outlives_its_master() {
+async fn task_survives_master_crash() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     let go = cluster.directory().join("go");
@@ -63,7 +63,7 @@ async fn a_task_outlives_its_master() {
     std::fs::write(&go, "").expect("writes");
     let status = probe.ending("waits").await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
-    // The cluster is whole again: the agent is offered.
+    // The cluster has recovered: the agent is offered again.
     let status = probe.run(task("next").shell("true")).await;
     assert_eq!(status.state(), TaskState::TaskFinished);
 }
@@ -88,9 +88,9 @@ async fn sigterm_leaves_tasks_running_and_sigusr1_ends_them() {
     assert!(cluster.container_cgroups().is_empty(), "{:?}", cluster.container_cgroups());
 }
 
-/// The agent prepares its control groups beside registering.
+/// The agent sets up its cgroups concurrently with its registration.
 #[test]
-fn an_agent_that_leaves_as_soon_as_it_has_joined_leaves_no_control_group() {
+fn agent_leaving_right_after_join_removes_cgroups() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     for _ in 0..5 {
         cluster.end_agent(nix::sys::signal::Signal::SIGUSR1).expect("ends");
@@ -100,11 +100,11 @@ fn an_agent_that_leaves_as_soon_as_it_has_joined_leaves_no_control_group() {
     }
 }
 
-/// A task that fills the machine's memory with messages in sockets once had the kernel end the agent and the master.
+/// Regression test: a task that filled memory with socket buffers made the OOM killer kill agent and master.
 #[test]
 fn tasks_are_killed_before_daemons_when_memory_runs_out() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
-    // Without CAP_SYS_RESOURCE nobody can have it, root neither.
+    // Find the achievable score: without CAP_SYS_RESOURCE, even root cannot lower it.
     let mut shell = std::process::Command::new("sh");
     shell.args(["-c", "echo -900 > /proc/self/oom_score_adj; cat /proc/self/oom_score_adj"]);
     let spared = shell.output().expect("runs").stdout;

@@ -1,4 +1,4 @@
-//! Tasks: endings exact, isolation real, limits held, nothing left behind.
+//! Tasks: exit statuses, isolation, resource limits and cleanup.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -10,10 +10,10 @@ use mezzo_tests::{Cluster, Options};
 
 use crate::framework::{Probe, task};
 
-/// 200 tasks at once: each ends exactly once, as it should, in cgroups, namespaces and a sandbox of
-/// its own, and nothing of it stays but the sandbox.
+/// Runs 200 tasks at once. Each must finish exactly once, have its own cgroups, namespaces and sandbox, and leave only
+/// its sandbox behind.
 #[tokio::test]
-async fn two_hundred_tasks_end_exactly_once_each_in_a_world_of_its_own() {
+async fn two_hundred_isolated_tasks_each_finish_once() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     const WORLD: &str = "for n in pid mnt ipc uts; do readlink /proc/self/ns/$n; done; \
@@ -24,7 +24,7 @@ async fn two_hundred_tasks_end_exactly_once_each_in_a_world_of_its_own() {
     probe
         .until("200 endings", |probe| (0..200).all(|n| probe.end_of(&format!("t.{n}")).is_some()))
         .await;
-    // What came twice would come now, before the answer to one more call.
+    // Any duplicate update would arrive before the updates of this extra task.
     probe.run(task("after").shell("true")).await;
     let mut worlds = BTreeSet::new();
     for n in 0..200 {
@@ -44,7 +44,7 @@ async fn two_hundred_tasks_end_exactly_once_each_in_a_world_of_its_own() {
         let lines: Vec<_> = output.lines().map(str::to_owned).collect();
         assert!(lines.len() >= 6, "{id}: {output:?}");
         assert!(lines[5].contains("/runs/"), "works in its sandbox: {output}");
-        // A pid namespace's number is used again once it is gone; cgroup and sandbox never are.
+        // PID namespace numbers are reused, but cgroup and sandbox names are not.
         worlds.insert((lines[4].clone(), lines[5].clone()));
         let host = std::fs::read_link("/proc/self/ns/pid").expect("own namespace");
         assert_ne!(lines[0], host.to_string_lossy(), "not the host's pid namespace");
@@ -90,7 +90,7 @@ async fn exit_codes_and_signals_are_exact() {
 }
 
 #[tokio::test]
-async fn the_environment_is_mesos_and_the_sandbox_is_the_users() {
+async fn environment_matches_mesos_and_user_owns_sandbox() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     let file = cluster.directory().join("payload");
@@ -113,7 +113,7 @@ async fn the_environment_is_mesos_and_the_sandbox_is_the_users() {
 }
 
 #[tokio::test]
-async fn a_killed_task_gets_sigterm_and_ends_at_once() {
+async fn killed_task_gets_sigterm_and_ends_promptly() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("default").kill_grace(Duration::from_secs(60)).shell("sleep 1000"));
@@ -130,7 +130,7 @@ async fn a_killed_task_gets_sigterm_and_ends_at_once() {
     for id in ["default", "handles", "ignores"] {
         probe.until_running(id).await;
     }
-    // A trap holds from when the shell has come to it.
+    // Wait until each shell has installed its trap.
     for id in ["handles", "ignores"] {
         let up = || cluster.mezzo(&["logs", id]).is_ok_and(|output| output.stdout == b"up\n");
         let end = Instant::now() + Duration::from_secs(30);
@@ -155,7 +155,7 @@ async fn a_killed_task_gets_sigterm_and_ends_at_once() {
 }
 
 #[tokio::test]
-async fn a_task_that_takes_too_long_is_ended() {
+async fn time_limit_fails_task() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     probe.limit("late", Duration::from_millis(200));
@@ -166,10 +166,10 @@ async fn a_task_that_takes_too_long_is_ended() {
 }
 
 #[tokio::test]
-async fn a_memory_hog_is_killed_and_reported_with_the_numbers() {
+async fn memory_limit_kills_task_and_is_reported() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
-    // tail keeps all that it may have to print.
+    // `tail` buffers all bytes that it may have to print.
     const HOG: &str = "head -c 1000000000 /dev/zero | tail -c 900000000 >/dev/null";
     let status = probe.run(task("hog").mem(40.0).shell(HOG)).await;
     assert_eq!(status.state(), TaskState::TaskFailed, "{status:?}");
@@ -180,13 +180,12 @@ async fn a_memory_hog_is_killed_and_reported_with_the_numbers() {
     assert_eq!(status.termination.and_then(|t| t.oom), Some(true));
 }
 
-/// The quota of the cgroup is the task's share, hard: so much CPU time takes its time, however idle or
-/// busy the machine.
+/// The cgroup quota is a hard limit: a given CPU time takes a minimum wall time, however idle the machine is.
 #[tokio::test]
-async fn a_cpu_burner_is_held_to_its_share() {
+async fn cpu_limit_throttles_task() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
-    // Burns half a second of CPU time (50 ticks, proc(5)), whatever its start took, and says when it began and ended.
+    // Burns half a second of CPU time after startup (50 ticks, proc(5)) and prints its start and end times.
     const BURN: &str = "used() { read a b c d e f g h i j k l m user system rest < /proc/self/stat; \
         ticks=$((user + system)); }; read began _ < /proc/uptime; used; before=$ticks; \
         while used; [ $((ticks - before)) -lt 50 ]; do :; done; \

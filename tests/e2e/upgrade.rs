@@ -1,4 +1,4 @@
-//! Another build in the place of the one that runs, while tasks run.
+//! Upgrades the daemons to another build while tasks run.
 
 use std::path::{Path, PathBuf};
 
@@ -8,7 +8,7 @@ use nix::sys::signal::Signal;
 
 use crate::framework::{Probe, task};
 
-/// Copies of the programs: other files, as an upgrade brings them.
+/// Copies the binaries to new files, as an upgrade would.
 fn new_build(directory: &Path) -> PathBuf {
     let build = directory.join("new-build");
     std::fs::create_dir(&build).expect("makes a directory");
@@ -19,7 +19,7 @@ fn new_build(directory: &Path) -> PathBuf {
 }
 
 #[tokio::test]
-async fn tasks_run_on_while_agent_and_master_are_upgraded() {
+async fn tasks_survive_agent_and_master_upgrade() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     let go = cluster.directory().join("go");

@@ -1,4 +1,4 @@
-//! What tasks use, by every way in which it can be asked.
+//! Resource usage of tasks, as reported by the CLI, the HTTP endpoints and the metrics.
 
 use mezzo_sdk::v1::TaskState;
 use mezzo_tests::{Cluster, Options};
@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use crate::framework::{Probe, task};
 
-/// Sends itself 1000 datagrams of 500 bytes and a megabyte by TCP, one piece after the other, binds a port that it does not have, and
-/// stays.
+/// Task that sends itself 1000 datagrams of 500 bytes and 1 MiB over TCP, one piece at a time. It then tries to bind a
+/// port that it was not allocated, and sleeps.
 const TRAFFIC: &str = r#"exec perl -MSocket -e '
     socket(my $datagrams, PF_INET, SOCK_DGRAM, 0) or die $!;
     bind($datagrams, sockaddr_in(0, INADDR_LOOPBACK)) or die $!;
@@ -30,7 +30,7 @@ const TRAFFIC: &str = r#"exec perl -MSocket -e '
     sleep 1000;
 '"#;
 
-/// The members of the only object of a list.
+/// Parses a JSON array and returns its only element.
 fn only(json: &[u8]) -> serde_json::Value {
     let list: Vec<serde_json::Value> = serde_json::from_slice(json).expect("a list");
     let [only] = list.try_into().expect("of one");
@@ -38,10 +38,10 @@ fn only(json: &[u8]) -> serde_json::Value {
 }
 
 #[tokio::test]
-async fn what_a_task_uses_is_told_alike_everywhere() {
+async fn all_interfaces_report_same_usage() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
-    // Holds 20 MB, and burns what it may.
+    // Holds 20 MB and uses as much CPU as it is allowed.
     let script = "head -c 20000000 /dev/zero | tail -c 20000000 | (sleep 1000; cat) & \
                   while :; do :; done";
     probe.launch(task("hungry").cpus(0.3).mem(128.0).shell(script));
@@ -93,15 +93,15 @@ async fn what_a_task_uses_is_told_alike_everywhere() {
     assert!(message.contains("the master knows no task \"nobody\""), "{message}");
 }
 
-/// The value of a line of `/metrics` that begins so.
+/// Returns the value of the first `/metrics` line that starts with `begin`.
 fn metric(metrics: &str, begin: &str) -> Option<f64> {
     let line = metrics.lines().find(|line| line.starts_with(begin))?;
     line.rsplit(' ').next()?.parse().ok()
 }
 
 #[tokio::test]
-async fn what_the_kernel_counts_is_told_to_the_byte() {
-    // Which port is free is the kernel's to say: other tests run beside this one.
+async fn ebpf_counters_are_exact() {
+    // Let the kernel choose free ports, because other tests run concurrently.
     let flags = ["--ports-policy=enforce", "--ports-allow-ephemeral"].map(str::to_owned);
     let options = Options { agent_flags: flags.to_vec(), ..Options::default() };
     let mut cluster = Cluster::start(options).expect("a cluster");
@@ -124,7 +124,7 @@ async fn what_the_kernel_counts_is_told_to_the_byte() {
         assert_eq!(figures[format!("net_ipv4_udp_{direction}_packets")], 1000, "{figures}");
         assert_eq!(figures[format!("net_ipv4_udp_{direction}_bytes")], 528_000, "{figures}");
         let tcp = figures[format!("net_ipv4_tcp_{direction}_bytes")].as_u64();
-        // Both ends are the task's: data one way, and headers both ways.
+        // The task owns both ends, so it counts the data once and the headers of both directions.
         assert!(tcp > Some(1 << 20) && tcp < Some(2 << 20), "{figures}");
     }
     let off = figures["features_off"].to_string();
@@ -154,7 +154,7 @@ async fn what_the_kernel_counts_is_told_to_the_byte() {
     };
     for (direction, told) in [("in", "net_rx_bytes"), ("out", "net_tx_bytes")] {
         let (told, before) = (statistics[told].as_u64().unwrap_or_default(), sum(direction));
-        // The last acknowledgement of TCP may have come between.
+        // The last TCP acknowledgement may have arrived between the two readings.
         assert!((before..before + 1000).contains(&told), "{direction}: {before}, {entry}");
     }
 
@@ -173,7 +173,7 @@ async fn what_the_kernel_counts_is_told_to_the_byte() {
     assert_eq!(metric(&metrics, r#"mezzo_ebpf_feature{feature="network"}"#), Some(1.0));
     assert_eq!(metric(&metrics, "mezzo_ebpf_entries "), Some(1.0));
 
-    // What it used stays in the sums when it is gone.
+    // The totals still include the task after it has ended.
     let kill = cluster.mezzo(&["kill", "talker"]).expect("runs");
     assert!(kill.status.success(), "{}", String::from_utf8_lossy(&kill.stderr));
     probe.until_state("talker", TaskState::TaskKilled).await;
@@ -188,7 +188,7 @@ async fn what_the_kernel_counts_is_told_to_the_byte() {
 }
 
 #[tokio::test]
-async fn what_is_not_counted_is_absent_and_said_to_be() {
+async fn disabled_counters_are_absent_and_explained() {
     let flags = ["--ebpf=off", "--isolation=pids,namespaces"].map(str::to_owned);
     let options = Options { agent_flags: flags.to_vec(), ..Options::default() };
     let cluster = Cluster::start(options).expect("a cluster");

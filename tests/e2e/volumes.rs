@@ -1,5 +1,5 @@
-//! Reservations and persistent volumes over HTTP, as a stateful framework uses them: the data outlives
-//! tasks, daemons and boots, and goes when it is told to.
+//! Reservations and persistent volumes over HTTP, as a stateful framework uses them. The data survives tasks and daemon
+//! restarts, and is deleted on DESTROY.
 
 use std::path::PathBuf;
 
@@ -8,12 +8,12 @@ use serde_json::{Value, json};
 
 use crate::http::{Answer, JSON, SCHEDULER, request};
 
-/// A framework of role `db` on a subscription.
+/// A subscribed framework with the role `db`.
 struct Client {
     framework: Option<String>,
     id: String,
     stream: Answer,
-    /// Events that were read while another was waited for.
+    /// Events that arrived while the client waited for a different event.
     events: Vec<Value>,
 }
 
@@ -50,8 +50,7 @@ impl Client {
         assert_eq!(code, 202, "{kind}: {}", answer.body());
     }
 
-    /// The next event of this type for which `wanted` holds; task updates are acknowledged on the way
-    /// by who looks for them.
+    /// Returns the next event of type `kind` that matches `wanted`. The caller must acknowledge task updates.
     fn until(&mut self, kind: &str, wanted: impl Fn(&Value) -> bool) -> Value {
         let fits = |event: &Value| event["type"] == kind && wanted(event);
         if let Some(at) = self.events.iter().position(fits) {
@@ -66,7 +65,7 @@ impl Client {
         }
     }
 
-    /// An offer that has a resource like this.
+    /// Returns the next offer with a resource that matches `wanted`.
     fn offer(&mut self, wanted: impl Fn(&Value) -> bool) -> Value {
         let has = |offer: &Value| {
             offer["resources"].as_array().is_some_and(|all| all.iter().any(&wanted))
@@ -159,7 +158,7 @@ fn data(cluster: &Cluster) -> PathBuf {
 }
 
 #[test]
-fn a_volume_outlives_tasks_and_daemons_and_goes_when_it_is_destroyed() {
+fn volume_survives_tasks_and_restarts_until_destroyed() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut client = Client::subscribe(&cluster, None);
     let offer = client.offer(|resource| resource["name"] == "disk");
@@ -177,7 +176,7 @@ fn a_volume_outlives_tasks_and_daemons_and_goes_when_it_is_destroyed() {
     let file = data(&cluster).join("file");
     assert_eq!(std::fs::read(&file).expect("the data"), b"precious\n");
 
-    // Both daemons die; the framework comes back to a new master and an agent that was started again.
+    // Kill and restart both daemons, then resubscribe.
     cluster.kill_master().expect("kills");
     cluster.kill_agent().expect("kills");
     cluster.start_master().expect("starts");
@@ -190,7 +189,7 @@ fn a_volume_outlives_tasks_and_daemons_and_goes_when_it_is_destroyed() {
     let ended = client.end_of(&cluster, "reader");
     assert_eq!(ended["state"], "TASK_FINISHED", "{ended}");
 
-    // What is known of operations, and of one that never was.
+    // Reconcile an operation that was already acknowledged.
     let asked =
         json!({"operations": [{"operation_id": {"value": "r"}, "agent_id": offer["agent_id"]}]});
     client.call(&cluster, "RECONCILE_OPERATIONS", "reconcile_operations", asked);
@@ -215,7 +214,7 @@ fn a_volume_outlives_tasks_and_daemons_and_goes_when_it_is_destroyed() {
 }
 
 #[test]
-fn operators_reserve_and_make_volumes() {
+fn operator_reserves_resources_and_creates_volumes() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let operator = |cluster: &Cluster, call: Value| {
         let answer = request(cluster, "POST", "/api/v1", &[JSON], call.to_string().as_bytes());
@@ -241,7 +240,7 @@ fn operators_reserve_and_make_volumes() {
     // A framework of the role is offered both.
     let mut client = Client::subscribe(&cluster, None);
     client.offer(is_volume);
-    // The master offers the volume when it knows of it, the agent may be about to make it.
+    // The master may offer the volume before the agent has created its directory.
     cluster
         .wait("the volume's directory", |cluster| data(cluster).is_dir().then_some(()))
         .expect("made");
@@ -258,7 +257,7 @@ fn operators_reserve_and_make_volumes() {
 }
 
 #[test]
-fn an_agent_keeps_its_reservations_when_it_is_configured_anew() {
+fn agent_keeps_reservations_after_reconfiguration() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut client = Client::subscribe(&cluster, None);
     let offer = client.offer(|resource| resource["name"] == "disk");

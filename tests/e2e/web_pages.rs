@@ -13,9 +13,9 @@ use serde_json::{Value, json};
 
 use crate::http::{Answer, JSON, SCHEDULER, request, request_to};
 
-/// The page. It reports as JSON what each attempt came to.
+/// The attack page. It reports the result of each attempt as JSON.
 const PAGE: &str = include_str!("web_pages.html");
-/// How long a browser may take on a busy machine, in seconds.
+/// Timeout for the browser on a busy machine, in seconds.
 const BROWSER_S: u64 = 120;
 
 /// The head of an HTTP request, with its body.
@@ -40,7 +40,7 @@ impl Received {
         Ok(String::from_utf8_lossy(&body).into_owned())
     }
 
-    /// Answers so that pages of every site may read it.
+    /// Sends a response that any origin may read.
     fn answer(&mut self, kind: &str, body: &str) -> std::io::Result<()> {
         let length = body.len();
         write!(
@@ -51,22 +51,22 @@ impl Received {
     }
 }
 
-/// Answers each connection in a thread of its own until the test's process ends.
+/// Starts a server with one thread per connection. It runs until the test process exits.
 fn listen(answer: impl Fn(Received) -> std::io::Result<()> + Clone + Send + 'static) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address");
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             let answer = answer.clone();
-            // A browser closes connections whenever it likes.
+            // Ignore errors: a browser may close a connection at any time.
             std::thread::spawn(move || Received::read(stream).and_then(answer));
         }
     });
     address
 }
 
-/// The attacker's site. After the page was loaded its name leads to `target`: to the browser the page and the daemon are
-/// then one site, as with a name whose DNS record has changed.
+/// Starts the attacker's site, which serves the page and proxies all other requests to `target`. The browser sees page
+/// and daemon as one origin, as after DNS rebinding.
 fn rebinding_site(page: String, target: String) -> SocketAddr {
     listen(move |mut received| {
         if received.head.starts_with("GET /page ") {
@@ -92,7 +92,7 @@ impl Browser {
         let child = Command::new("chromium")
             .args(["--headless", "--disable-gpu", "--disable-quic", "--no-first-run"])
             .args(["--disable-background-networking", "--disable-component-update"])
-            // Tests run as root, for whom Chromium has no sandbox.
+            // Tests run as root, and Chromium's sandbox does not support root.
             .args(["--disable-sync", "--no-sandbox"])
             .arg("--host-resolver-rules=MAP evil.example 127.0.0.1")
             .arg(format!("--user-data-dir={}", profile.display()))
@@ -108,18 +108,18 @@ impl Browser {
 impl Drop for Browser {
     fn drop(&mut self) {
         let group = Pid::from_raw(i32::try_from(self.0.id()).expect("a process id"));
-        // It may have ended by itself.
+        // The browser may have exited already.
         let _ = killpg(group, Signal::SIGKILL);
         let _ = self.0.wait();
     }
 }
 
-/// Opens the page at `http://HOST:PORT/page`, and returns the browser with what the page reports.
+/// Opens `http://HOST:PORT/page` and returns the browser and the page's report.
 fn visit(cluster: &Cluster, host: &str, victim: &str) -> (Browser, Value) {
     let (tell, reports) = mpsc::channel();
     let own = listen(move |mut received| {
         if received.head.starts_with("POST ") {
-            // The test has ended if nobody listens.
+            // The receiver is gone if the test has ended.
             let _ = tell.send(received.body()?);
         }
         received.answer("text/plain", "readable")
@@ -139,7 +139,7 @@ fn visit(cluster: &Cluster, host: &str, victim: &str) -> (Browser, Value) {
     (browser, serde_json::from_str(&report).expect("JSON"))
 }
 
-/// A framework that the page tries to tear down: its stream and its id. It leaves all offers to others.
+/// Subscribes the framework that the page tries to tear down, with offers suppressed. Returns its stream and its id.
 fn victim(cluster: &Cluster) -> (Answer, String) {
     let subscribe = json!({ "type": "SUBSCRIBE", "subscribe": {
         "framework_info": { "user": "root", "name": "victim", "roles": ["*"],
@@ -178,7 +178,7 @@ fn web_pages_of_other_sites_cannot_control_a_cluster() {
     assert!(!cluster.directory().join("evil.example").exists(), "a task was launched");
     drop(browser);
 
-    // Under a name of the master the same page can do what it tries, so the name was what failed.
+    // Control case: the same page succeeds under an allowed host name, so the host check is what stopped it.
     drop(stream);
     let (browser, report) = visit(&cluster, "localhost", "none");
     assert_eq!(
@@ -195,7 +195,7 @@ fn web_pages_of_other_sites_cannot_control_a_cluster() {
 }
 
 #[test]
-fn master_and_agent_refuse_names_that_are_not_theirs() {
+fn daemons_reject_unknown_host_header() {
     let options = Options {
         master_flags: vec!["--hostname=m1.example".to_owned(), "--jsonp".to_owned()],
         agent_flags: vec!["--allowed-hosts=a1.example,a2.example".to_owned()],
@@ -219,7 +219,7 @@ fn master_and_agent_refuse_names_that_are_not_theirs() {
             let is_refused = line.contains(" 403 ");
             assert_eq!(is_refused, code == 403, "{host} {path}: {line}");
         }
-        // Helpers of the tests send `Host` already.
+        // `request_to` already sends `Host`, so this request has a duplicate header.
         assert_eq!(request_to(address, "GET", "/health", &[("Host", host)], b"").code, 400);
     }
     let script = cluster.get(master, "/version?jsonp=show").expect("read");

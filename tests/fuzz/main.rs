@@ -1,37 +1,37 @@
-//! Every body that `cargo fuzz` runs, for some seconds each: the valid inputs, then the same inputs
-//! damaged, first with a seed that never changes and then with one that is new each time.
+//! Runs each `cargo fuzz` target for a few seconds: first on the seed corpus, then on mutations from a fixed seed, then
+//! on mutations from a fresh seed.
 //!
-//! `MEZZO_FUZZ_SEED=… cargo test -p mezzo-tests --test fuzz` repeats a run; an input that fails is written to a file
-//! that `cargo fuzz run TARGET FILE` takes.
+//! `MEZZO_FUZZ_SEED=… cargo test -p mezzo-tests --test fuzz` repeats a run. A failing input is saved to a file for
+//! `cargo fuzz run TARGET FILE`.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::panic::catch_unwind;
 use std::time::{Duration, Instant};
 
-use mezzo_tests::fuzz::{Dice, TARGETS, Target, mutate};
+use mezzo_tests::fuzz::{Rng, TARGETS, Target, mutate};
 use peak_alloc::PeakAlloc;
 
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
 
-/// Inputs with the fixed seed, and time for those of the fresh one, per target.
+/// Number of inputs from the fixed seed, and time budget for the fresh seed, per target.
 const FIXED: usize = 2_000;
 const FRESH: Duration = Duration::from_secs(3);
 
-/// Memory that handling one input of up to 64 KiB may take. A message may take a thousand times the
-/// bytes that it came in, two bytes being an empty element of a list, and bodies hold up to four.
+/// Memory limit for one input of up to 64 KiB. A decoded message may be a thousand times its encoded size, because an
+/// empty list element takes two bytes. A target holds up to four messages.
 const MEMORY_PER_BYTE: usize = 16 * 1024;
 const MEMORY_ALWAYS: usize = 4 * 1024 * 1024;
 
-/// Peaks are of the whole process: one target at a time, in one test.
+/// Peak memory is measured per process, so a single test runs the targets in sequence.
 #[test]
-fn no_input_does_more_than_be_refused() {
+fn targets_do_not_panic_or_exceed_memory_limit() {
     let fresh = match std::env::var("MEZZO_FUZZ_SEED") {
         Ok(seed) => seed.parse().expect("MEZZO_FUZZ_SEED is a number"),
         Err(_) => RandomState::new().build_hasher().finish(),
     };
     println!("MEZZO_FUZZ_SEED={fresh}");
-    // One round says everything.
+    // Run all targets, so that one run reports all failures.
     let failed: Vec<String> =
         TARGETS.iter().filter_map(|target| smoke(target, fresh).err()).collect();
     assert!(failed.is_empty(), "{}", failed.join("\n"));
@@ -42,22 +42,22 @@ fn smoke(target: &Target, fresh: u64) -> Result<(), String> {
     for seed in &seeds {
         run(target, seed)?;
     }
-    let mut dice = Dice::new(1);
+    let mut rng = Rng::new(1);
     for _ in 0..FIXED {
-        run(target, &damaged(&seeds, &mut dice))?;
+        run(target, &damaged(&seeds, &mut rng))?;
     }
-    let (mut dice, end, mut count) = (Dice::new(fresh), Instant::now() + FRESH, 0);
+    let (mut rng, end, mut count) = (Rng::new(fresh), Instant::now() + FRESH, 0);
     while Instant::now() < end {
-        run(target, &damaged(&seeds, &mut dice))?;
+        run(target, &damaged(&seeds, &mut rng))?;
         count += 1;
     }
     println!("{}: {} valid, {FIXED} fixed, {count} fresh inputs", target.name, seeds.len());
     Ok(())
 }
 
-fn damaged(seeds: &[Vec<u8>], dice: &mut Dice) -> Vec<u8> {
-    let mut input = seeds[dice.below(seeds.len())].clone();
-    mutate(&mut input, seeds, dice);
+fn damaged(seeds: &[Vec<u8>], rng: &mut Rng) -> Vec<u8> {
+    let mut input = seeds[rng.below(seeds.len())].clone();
+    mutate(&mut input, seeds, rng);
     input
 }
 

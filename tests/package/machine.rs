@@ -1,4 +1,4 @@
-//! A machine inside this one, with systemd as its first process: see `machine.sh`.
+//! A container that boots systemd as PID 1. See `machine.sh`.
 
 use std::fs::File;
 use std::io::{Read, Seek};
@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use tempfile::TempDir;
 
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Runs until it is dropped.
 pub struct Machine {
-    /// Its first process, as this machine numbers it.
+    /// The host PID of the machine's init.
     init: i32,
     outer: Child,
     errors: File,
@@ -23,7 +23,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// Booted: systemd has started what it is to start.
+    /// Starts the machine and waits until systemd has finished booting.
     pub fn boot() -> Result<Self> {
         ensure!(
             nix::unistd::geteuid().is_root(),
@@ -59,7 +59,7 @@ impl Machine {
         children.into_iter().next()
     }
 
-    /// Runs a command in the machine, to its end.
+    /// Runs a command in the machine and waits for it to exit.
     pub fn run(&self, command: &[&str]) -> Result<Output> {
         let mut enter = Command::new("nsenter");
         enter.arg(format!("--target={}", self.init));
@@ -70,7 +70,7 @@ impl Machine {
         enter.output().with_context(|| format!("cannot run {command:?} in the machine"))
     }
 
-    /// As [`run`](Self::run), and it must succeed: what it wrote to its standard output.
+    /// Runs a command that must succeed, and returns its stdout.
     #[track_caller]
     pub fn succeed(&self, command: &[&str]) -> String {
         let output = self.run(command).expect("nsenter");
@@ -86,7 +86,7 @@ impl Machine {
         said
     }
 
-    /// Looks until `look` sees something.
+    /// Polls `look` until it returns a value. Fails on timeout or if the machine exits.
     pub fn wait<T>(&mut self, what: &str, look: impl Fn(&Self) -> Option<T>) -> Result<T> {
         let end = Instant::now() + PATIENCE;
         while Instant::now() < end {
@@ -99,7 +99,7 @@ impl Machine {
                 self.errors.read_to_string(&mut said).context("cannot read")?;
                 bail!("the machine ended with {status}: {said}");
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
         let journal = match self.init {
             0 => String::new(),
@@ -108,7 +108,7 @@ impl Machine {
         bail!("waited {} s for {what}: {journal}", PATIENCE.as_secs())
     }
 
-    /// Puts a file of this machine into that one.
+    /// Copies a file from the host into the machine.
     pub fn put(&self, source: &Path, place: &str) -> Result<()> {
         let target = PathBuf::from(format!("/proc/{}/root{place}", self.init));
         std::fs::copy(source, &target).with_context(|| format!("cannot copy {source:?}"))?;
@@ -133,7 +133,7 @@ impl Machine {
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        // Its first process goes with it, and with that one all the others.
+        // Killing `unshare` kills the machine's init, and so all its processes.
         let _ = self.outer.kill();
         let _ = self.outer.wait();
         let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
@@ -144,15 +144,15 @@ impl Drop for Machine {
         });
         let end = Instant::now() + PATIENCE;
         for group in groups {
-            // Busy until the last process is gone.
+            // A cgroup is busy until its last process has exited.
             while group.is_dir() && !remove(&group) && Instant::now() < end {
-                std::thread::sleep(LOOK);
+                std::thread::sleep(POLL_INTERVAL);
             }
         }
     }
 }
 
-/// Innermost first; whether it is gone.
+/// Removes a cgroup tree, children first. Returns true on success.
 fn remove(group: &Path) -> bool {
     let entries = std::fs::read_dir(group).into_iter().flatten().flatten();
     for entry in entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())) {

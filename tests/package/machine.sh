@@ -1,22 +1,21 @@
 #!/bin/sh
-# A machine inside this one: its own namespaces and control groups, this machine's files below a layer of its
-# own, and systemd as its first process. Nothing that happens in it reaches the outside; what it is made
-# of goes with its first process, but for the empty control groups.
+# Boots systemd as PID 1 of a container with its own namespaces and cgroups, on an overlay of the host's files.
+# Changes in the container do not reach the host. After PID 1 exits, only the empty cgroups remain.
 #
 #   machine.sh GROUP DIRECTORY
 #
-# GROUP: name of its control groups; DIRECTORY: an empty one, for its file systems.
+# GROUP: name of the container's cgroups; DIRECTORY: an empty directory for its file systems.
 set -eu
 group=$1 directory=$2
 
-# Outside: take along the list of hierarchies, enter a group in each.
+# On the host: save the list of cgroup hierarchies and enter a cgroup in each.
 if [ "${3-}" != inside ]; then
     awk '$3 == "cgroup" || $3 == "cgroup2" { print $3, $2, $4 }' /proc/self/mounts |
         sort -u -k 2,2 >"$directory/hierarchies"
     while read -r _ mountpoint _; do
         mkdir -p "$mountpoint/$group"
         for file in cpuset.cpus cpuset.mems; do
-            # v1 wants them set before a process enters.
+            # cgroup v1 requires these values before a process can enter.
             if [ -e "$mountpoint/$group/$file" ] && [ -e "$mountpoint/cpuset.memory_migrate" ]; then
                 cat "$mountpoint/$file" >"$mountpoint/$group/$file"
             fi
@@ -27,7 +26,7 @@ if [ "${3-}" != inside ]; then
         sh "$0" "$group" "$directory" inside
 fi
 
-# Inside: file systems.
+# In the new namespaces: mount the file systems.
 mount --make-rprivate /
 cp "$directory/hierarchies" /dev/shm/.hierarchies-"$group"
 mount -t tmpfs -o mode=755 tmpfs "$directory"
@@ -45,7 +44,7 @@ while read -r type mountpoint options; do
     if [ "$type" = cgroup2 ]; then
         mount -t cgroup2 cgroup2 "$root$mountpoint"
     else
-        # Of the options only the controllers and the name choose the hierarchy.
+        # Only the controllers and the name select the hierarchy, so drop the other options.
         chosen=$(echo "$options" | tr , '\n' | grep -vxE 'rw|relatime|nosuid|nodev|noexec' | paste -sd,)
         mount -t cgroup -o "$chosen" cgroup "$root$mountpoint"
     fi
@@ -67,7 +66,7 @@ for stream in 0:stdin 1:stdout 2:stderr; do
 done
 ip link set lo up
 
-# Only what a target needs: this machine's own services are nobody's business here.
+# Boot a minimal target without the host's services.
 rm -rf "$root/etc/systemd/system" "$root/etc/fstab"
 mkdir "$root/etc/systemd/system"
 cat >"$root/etc/systemd/system/bare.target" <<'UNIT'
@@ -76,7 +75,7 @@ Requires=basic.target
 After=basic.target
 AllowIsolate=yes
 UNIT
-# What a container has no use for, or no right to.
+# Mask the units that a container does not need or may not run.
 for unit in dev-hugepages.mount dev-mqueue.mount sys-kernel-debug.mount sys-kernel-tracing.mount \
     systemd-journal-flush.service systemd-modules-load.service systemd-pstore.service \
     systemd-remount-fs.service systemd-sysctl.service systemd-timesyncd.service \
@@ -84,7 +83,7 @@ for unit in dev-hugepages.mount dev-mqueue.mount sys-kernel-debug.mount sys-kern
     systemd-udevd-kernel.socket; do
     ln -s /dev/null "$root/etc/systemd/system/$unit"
 done
-# With an id of its own this is no first boot, on which systemd would enable what it likes.
+# Set a machine id. Otherwise systemd treats this as a first boot and enables its preset units.
 echo 6d657a7a6f2d7061636b6167652d7465 >"$root/etc/machine-id"
 
 cd "$root"

@@ -1,5 +1,5 @@
-//! The Debian package: built, installed, started, upgraded and removed, under a systemd of its own and with
-//! a task that must not notice.
+//! Builds, installs, starts, upgrades and removes the Debian package in a systemd container. A running task must
+//! survive every step.
 
 mod machine;
 
@@ -8,7 +8,7 @@ use std::process::Command;
 
 use crate::machine::{Machine, text};
 
-/// `cargo xtask dist` of what the tests are built with; the package's path.
+/// Builds the package with `cargo xtask dist` in the dev profile and returns its path.
 fn dist(revision: u32, output: &Path) -> PathBuf {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
@@ -22,7 +22,7 @@ fn dist(revision: u32, output: &Path) -> PathBuf {
     path
 }
 
-/// The same package with a launcher of another build in it.
+/// Repacks a package with a modified launcher binary.
 fn with_another_launcher(package: &Path, directory: &Path) -> PathBuf {
     let script = r#"set -e
         dpkg-deb --raw-extract "$1" "$2/tree"
@@ -44,7 +44,7 @@ fn is_active(machine: &Machine, unit: &str) -> bool {
     machine.run(&["systemctl", "is-active", "--quiet", unit]).expect("nsenter").status.success()
 }
 
-/// A process of the machine, so that another with its number is not taken for it.
+/// Identifies a process by PID and start time, to detect PID reuse.
 #[derive(Debug, PartialEq, Eq)]
 struct Process {
     pid: String,
@@ -57,14 +57,14 @@ fn process(machine: &Machine, pid: &str) -> Option<Process> {
     Some(Process { pid: pid.to_owned(), started })
 }
 
-/// The one process with this name and argument.
+/// Returns the only process whose command line matches `pattern`.
 fn find(machine: &Machine, pattern: &str) -> Process {
     let pids = machine.succeed(&["pgrep", "--full", "--exact", pattern]);
     let [pid] = pids.lines().collect::<Vec<_>>()[..] else { panic!("one {pattern}: {pids}") };
     process(machine, pid).expect("it lives")
 }
 
-/// The state of a task as `mezzo ps` has it.
+/// Returns the state of a task according to `mezzo ps`.
 fn state(machine: &Machine, task: &str) -> Option<String> {
     let output = machine.run(&["mezzo", "ps", "--all", "--output", "json"]).ok()?;
     let tasks: serde_json::Value = serde_json::from_slice(&output.stdout).ok()?;
@@ -83,7 +83,7 @@ const AGENT: &str = "mezzo-agent.service";
 const MASTER: &str = "mezzo-master.service";
 
 #[test]
-fn the_package_is_installed_started_upgraded_and_removed_and_a_task_does_not_notice() {
+fn task_survives_package_restart_upgrade_and_removal() {
     let directory = tempfile::tempdir().expect("directory");
     let at = |name: &str| {
         let path = directory.path().join(name);
@@ -101,7 +101,7 @@ fn the_package_is_installed_started_upgraded_and_removed_and_a_task_does_not_not
     machine.put(&first, "/root/first.deb").expect("copy");
     machine.put(&second, "/root/second.deb").expect("copy");
 
-    // Installed: nothing runs that nobody asked for.
+    // Install: no service starts automatically.
     machine.succeed(&["dpkg", "--install", "/root/first.deb"]);
     machine.succeed(&["dpkg", "--verify", "mezzo"]);
     for unit in [AGENT, MASTER] {
@@ -111,7 +111,7 @@ fn the_package_is_installed_started_upgraded_and_removed_and_a_task_does_not_not
         assert_eq!(property(&machine, unit, "UnitFileState"), "disabled");
     }
 
-    // Started: `start` returns when they serve.
+    // Start: `systemctl` returns once the daemons are ready.
     let defaults = "MEZZO_MASTER_OPTIONS=\"--root-submissions\"\n";
     machine.write("/etc/default/mezzo-master", defaults).expect("defaults");
     let defaults = "MEZZO_AGENT_OPTIONS=\"--resources cpus:2;mem:512;disk:512\"\n";
@@ -122,10 +122,10 @@ fn the_package_is_installed_started_upgraded_and_removed_and_a_task_does_not_not
     let master = property(&machine, MASTER, "MainPID");
     assert_eq!(machine.succeed(&["stat", "--format=%U", &format!("/proc/{master}")]), "mezzo");
 
-    // Used.
+    // Run tasks.
     let hello = machine.succeed(&["mezzo", "run", "--mem", "32", "--", "echo", "hello"]);
     assert_eq!(hello, "hello");
-    // The agent obeys a master of this user, so no task may be this user.
+    // The agent trusts a master that runs as this user, so tasks must not run as this user.
     let run = ["mezzo", "run", "--mem", "32", "--user", "mezzo", "--", "id"];
     assert!(!machine.run(&run).expect("nsenter").status.success());
     let sleeper = ["mezzo", "run", "--mem", "32", "--detach", "--name", "sleeper", "--"];
@@ -134,14 +134,14 @@ fn the_package_is_installed_started_upgraded_and_removed_and_a_task_does_not_not
     let task = find(&machine, "sleep 1000001");
     let launcher = machine.succeed(&["pgrep", "--exact", "mezzo-launcher"]);
     let launcher = process(&machine, &launcher).expect("the launcher");
-    // Read inside: from the outside its control groups have other names.
+    // Read inside the machine, because the host sees different cgroup paths.
     let read = |place: String| machine.succeed(&["cat", &place]);
     for process in [&task, &launcher] {
         let groups = read(format!("/proc/{}/cgroup", process.pid));
         let unified = groups.lines().find(|line| line.starts_with("0::")).expect("v2");
         assert!(unified.starts_with("0::/mezzo/"), "outside of the unit: {unified}");
     }
-    // -900, where this machine lets systemd have it; the task has nothing of it.
+    // The score is -900 if the host allows systemd to set it. The task must not inherit it.
     let agent = read(format!("/proc/{}/oom_score_adj", property(&machine, AGENT, "MainPID")));
     assert_eq!(read(format!("/proc/{}/oom_score_adj", launcher.pid)), agent);
     assert_eq!(read(format!("/proc/{}/oom_score_adj", task.pid)), "0");
@@ -151,7 +151,7 @@ fn the_package_is_installed_started_upgraded_and_removed_and_a_task_does_not_not
         wait_for_state(machine, "sleeper", "RUNNING");
     };
 
-    // Restarted, killed, and replaced because it hangs.
+    // Restart the agent, kill it, and let the watchdog replace it when it hangs.
     machine.succeed(&["systemctl", "restart", AGENT, MASTER]);
     unharmed(&mut machine, "after a restart");
     let replaced = |machine: &mut Machine, why: &str| {
@@ -184,7 +184,7 @@ fn the_package_is_installed_started_upgraded_and_removed_and_a_task_does_not_not
     machine.succeed(&["rm", "-r", &format!("/run/systemd/system/{AGENT}.d")]);
     machine.succeed(&["systemctl", "daemon-reload"]);
 
-    // Upgraded: the daemons by a restart, the launcher in place.
+    // Upgrade: the daemons restart, and the launcher is replaced in place.
     let before = property(&machine, AGENT, "MainPID");
     machine.succeed(&["dpkg", "--install", "/root/second.deb"]);
     assert_ne!(property(&machine, AGENT, "MainPID"), before);
@@ -195,14 +195,14 @@ fn the_package_is_installed_started_upgraded_and_removed_and_a_task_does_not_not
     let kept = machine.read("/etc/default/mezzo-agent").expect("defaults");
     assert!(text(&kept).contains("cpus:2"), "settings are kept");
 
-    // Stopped: tasks go on, and are found again.
+    // Stop: tasks keep running and are recovered.
     machine.succeed(&["systemctl", "stop", AGENT]);
     assert_eq!(property(&machine, AGENT, "ActiveState"), "inactive");
     assert_eq!(process(&machine, &task.pid).as_ref(), Some(&task), "the task, without an agent");
     machine.succeed(&["systemctl", "start", AGENT]);
     unharmed(&mut machine, "after a stop");
 
-    // Removed, and installed again.
+    // Remove and reinstall.
     machine.succeed(&["dpkg", "--remove", "mezzo"]);
     assert!(!is_active(&machine, AGENT) && !is_active(&machine, MASTER));
     assert_eq!(process(&machine, &task.pid).as_ref(), Some(&task), "the task, without a package");
@@ -210,7 +210,7 @@ fn the_package_is_installed_started_upgraded_and_removed_and_a_task_does_not_not
     machine.succeed(&["systemctl", "start", MASTER, AGENT]);
     unharmed(&mut machine, "after a removal");
 
-    // Left: the agent ends its tasks, and does not come back.
+    // Leave the cluster: the agent kills its tasks and is not restarted.
     machine.succeed(&["systemctl", "kill", "--kill-who=main", "--signal=USR1", AGENT]);
     machine
         .wait("the agent to leave", |machine| {

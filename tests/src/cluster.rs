@@ -1,4 +1,4 @@
-//! A master and an agent as processes, as an operator starts them, and their removal.
+//! Starts a master and an agent as real processes, and cleans up after them.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -16,27 +16,27 @@ use crate::leftovers::Leftovers;
 use crate::patience::{end_of, first_line, output, patience};
 use crate::strike::Daemon;
 
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const PATIENCE_S: u64 = 60;
 
-/// Lays its first argument over the kernel's boot id, then becomes the program of the others.
+/// Shell script that bind-mounts `$1` over the kernel's boot id, then executes the remaining arguments.
 const BOOT_ID_OVER: &str = r#"mount --bind "$1" /proc/sys/kernel/random/boot_id; shift; exec "$@""#;
 
-/// How a cluster is started.
+/// Options for starting a cluster.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// What the agent offers.
+    /// The agent's `--resources`.
     pub resources: String,
-    /// Whether tasks may run as root.
+    /// Allows tasks to run as root.
     pub root_submissions: bool,
-    /// More flags of the master.
+    /// Additional flags for the master.
     pub master_flags: Vec<String>,
-    /// More flags of the agent.
+    /// Additional flags for the agent.
     pub agent_flags: Vec<String>,
-    /// A file that the agent sees as the kernel's boot id: it is started in a mount namespace of its own
-    /// where this file lies over `/proc/sys/kernel/random/boot_id`.
+    /// A file that the agent sees as the kernel's boot id. The agent runs in its own mount namespace, where this file
+    /// is mounted over `/proc/sys/kernel/random/boot_id`.
     pub boot_id: Option<PathBuf>,
-    /// Variables that both daemons find.
+    /// Environment variables for both daemons.
     pub environment: Vec<(String, String)>,
 }
 
@@ -54,8 +54,8 @@ impl Default for Options {
     }
 }
 
-/// One master and one agent on loopback, with everything they own under one directory. Dropping it
-/// ends and removes all of it.
+/// One master and one agent on loopback, with all their files under one directory. Dropping the cluster kills its
+/// processes and removes its files.
 pub struct Cluster {
     directory: TempDir,
     options: Options,
@@ -65,13 +65,13 @@ pub struct Cluster {
     address: String,
     agent_address: String,
     program: Option<PathBuf>,
-    /// From the start of the latest master and agent to their word that they serve.
+    /// Time from the most recent start of the master, and of the agent, to its `ready` line.
     master_start: Duration,
     agent_start: Duration,
 }
 
 impl Cluster {
-    /// Started: the master leads, the agent is registered.
+    /// Starts a cluster and waits until the master is leader and the agent is registered.
     pub fn start(options: Options) -> Result<Self> {
         let mut cluster = Self::prepare(options)?;
         cluster.start_master()?;
@@ -79,7 +79,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// With a directory of its own, and nothing started.
+    /// Creates the cluster's directory without starting any daemon.
     pub fn prepare(options: Options) -> Result<Self> {
         ensure!(
             nix::unistd::geteuid().is_root(),
@@ -107,7 +107,7 @@ impl Cluster {
         })
     }
 
-    /// How the daemons are started from now on.
+    /// Returns the options, which apply the next time that a daemon starts.
     pub fn options(&mut self) -> &mut Options {
         &mut self.options
     }
@@ -122,33 +122,33 @@ impl Cluster {
         &self.agent_address
     }
 
-    /// The master's process.
+    /// Returns the master's PID.
     pub fn master_pid(&self) -> Option<i32> {
         self.master.as_ref().and_then(|child| i32::try_from(child.id()).ok())
     }
 
-    /// The agent's process.
+    /// Returns the agent's PID.
     pub fn agent_pid(&self) -> Option<i32> {
         self.agent.as_ref().and_then(|child| i32::try_from(child.id()).ok())
     }
 
-    /// How long the latest master took from its start until it led and served.
+    /// Returns the time from the master's most recent start until it served as leader.
     pub fn master_start(&self) -> Duration {
         self.master_start
     }
 
-    /// How long the latest agent took from its start until it had taken up what was there and
-    /// served; its registration came after.
+    /// Returns the time from the agent's most recent start until it had recovered and served requests. Registration is
+    /// not included.
     pub fn agent_start(&self) -> Duration {
         self.agent_start
     }
 
-    /// Name of the agent's root in every hierarchy of control groups.
+    /// Name of the agent's root cgroup in every hierarchy.
     pub fn cgroup(&self) -> &str {
         &self.leftovers.cgroup
     }
 
-    /// Where tests may keep files.
+    /// Returns a directory for the test's own files.
     pub fn directory(&self) -> &Path {
         self.directory.path()
     }
@@ -163,17 +163,17 @@ impl Cluster {
         self.directory.path().join("master")
     }
 
-    /// The body of a GET on the master or the agent.
+    /// Sends a GET request to the master or the agent and returns the response body.
     pub fn get(&self, address: &str, path: &str) -> Result<String> {
         http_get(address, path)
     }
 
-    /// The daemons that are started from now on are this program, as after an upgrade.
+    /// Uses `program` for all daemons started from now on, to simulate an upgrade.
     pub fn upgrade_to(&mut self, program: PathBuf) {
         self.program = Some(program);
     }
 
-    /// Starts the master; after a kill, on the port that it had.
+    /// Starts the master. A restarted master keeps its port.
     pub fn start_master(&mut self) -> Result<()> {
         let (command, log) = self.master_command()?;
         let (child, address, took) = self.until_ready("master", command, log)?;
@@ -195,17 +195,17 @@ impl Cluster {
         self.daemon("master", &flags)
     }
 
-    /// Agent and commands look for masters there; for a cluster whose own master is not started.
+    /// Points the agent and CLI commands at `masters`. Use this if the cluster's own master is not started.
     pub fn set_master(&mut self, masters: &str) {
         masters.clone_into(&mut self.address);
     }
 
-    /// The next agent gets these flags.
+    /// Sets the additional flags for the agent's next start.
     pub fn set_agent_flags(&mut self, flags: &[&str]) {
         self.options.agent_flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
     }
 
-    /// Starts the agent and waits until the master has it.
+    /// Starts the agent and waits until it is registered.
     pub fn start_agent(&mut self) -> Result<()> {
         self.start_agent_alone()?;
         self.wait("the agent to register", |cluster| {
@@ -214,7 +214,7 @@ impl Cluster {
         })
     }
 
-    /// Starts the agent; whether the master takes it is another matter.
+    /// Starts the agent without waiting for it to register.
     pub fn start_agent_alone(&mut self) -> Result<()> {
         let (command, log) = self.agent_command()?;
         let (child, address, took) = self.until_ready("agent", command, log)?;
@@ -249,12 +249,12 @@ impl Cluster {
         self.daemon("agent", &flags)
     }
 
-    /// `kill -9` of the master.
+    /// Kills the master with SIGKILL.
     pub fn kill_master(&mut self) -> Result<()> {
         end(&mut self.master, Signal::SIGKILL).context("the master")
     }
 
-    /// `kill -9` of the agent. Its tasks run on.
+    /// Kills the agent with SIGKILL. Its tasks keep running.
     pub fn kill_agent(&mut self) -> Result<()> {
         end(&mut self.agent, Signal::SIGKILL).context("the agent")
     }
@@ -265,7 +265,7 @@ impl Cluster {
         Ok(kill(Pid::from_raw(i32::try_from(agent.id())?), signal)?)
     }
 
-    /// Waits until the agent has ended by itself.
+    /// Waits for the agent to exit on its own.
     pub fn agent_ended(&mut self) -> Result<std::process::ExitStatus> {
         let mut agent = self.agent.take().context("there is no agent")?;
         let end = Instant::now() + patience(PATIENCE_S);
@@ -273,7 +273,7 @@ impl Cluster {
             if let Some(status) = agent.try_wait().context("cannot wait for the agent")? {
                 return Ok(status);
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
         self.agent = Some(agent);
         bail!("waited {} s for the agent to end: {}", patience(PATIENCE_S).as_secs(), self.logs())
@@ -291,15 +291,15 @@ impl Cluster {
                 return Ok(());
             }
             for pid in left {
-                // It may have ended with another one.
+                // The process may have died with a process killed earlier.
                 let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
         bail!("processes of the agent cannot be ended: {:?}", self.leftovers.processes())
     }
 
-    /// What the metrics endpoint of the master says of `name`.
+    /// Returns the value of the master's metric `name`.
     pub fn master_metric(&self, name: &str) -> Result<f64> {
         let snapshot = http_get(&self.address, "/metrics/snapshot")?;
         let key = format!("\"{name}\":");
@@ -308,17 +308,17 @@ impl Cluster {
         number.trim().parse().with_context(|| format!("{name} is {number}"))
     }
 
-    /// Sends a signal to the master and waits for its end.
+    /// Sends a signal to the master and waits for it to exit.
     pub fn end_master(&mut self, signal: Signal) -> Result<()> {
         end(&mut self.master, signal).context("the master")
     }
 
-    /// Sends a signal to the agent and waits for its end.
+    /// Sends a signal to the agent and waits for it to exit.
     pub fn end_agent(&mut self, signal: Signal) -> Result<()> {
         end(&mut self.agent, signal).context("the agent")
     }
 
-    /// Runs `mezzo` with these arguments against this cluster, to its end.
+    /// Runs `mezzo` with these arguments against this cluster and waits for it to exit.
     pub fn mezzo(&self, arguments: &[&str]) -> Result<Output> {
         let mut command = Command::new(binary("mezzo")?);
         command.env("MEZZO_MASTER", &self.address).args(arguments);
@@ -332,7 +332,7 @@ impl Cluster {
         command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().context("cannot run mezzo")
     }
 
-    /// Looks until `look` sees something.
+    /// Polls `look` until it returns a value. Fails on timeout or if a daemon exits.
     pub fn wait<T>(&mut self, what: &str, look: impl Fn(&Cluster) -> Option<T>) -> Result<T> {
         let end = Instant::now() + patience(PATIENCE_S);
         while Instant::now() < end {
@@ -346,27 +346,27 @@ impl Cluster {
             if let Some(status) = ended {
                 bail!("a daemon ended with {status}: {}", self.logs());
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
         bail!("waited {} s for {what}: {}", patience(PATIENCE_S).as_secs(), self.logs())
     }
 
-    /// Control groups that the agent made for itself, one in each hierarchy.
+    /// Returns the agent's root cgroup in each hierarchy.
     pub fn cgroups(&self) -> Vec<PathBuf> {
         self.leftovers.roots()
     }
 
-    /// Control groups of containers that are there now.
+    /// Returns the cgroups of the current containers.
     pub fn container_cgroups(&self) -> Vec<PathBuf> {
         self.leftovers.containers()
     }
 
-    /// How many containers the kernel has in its accounts for the agent.
+    /// Returns the number of containers in the agent's eBPF counter map.
     pub fn accounted(&self) -> usize {
         self.leftovers.accounted()
     }
 
-    /// Processes of this cluster that are there now: tasks and launcher, but for the daemons.
+    /// Returns the PIDs of this cluster's tasks and launcher, without master and agent.
     pub fn other_processes(&self) -> Vec<i32> {
         let daemons = [&self.master, &self.agent];
         let daemons: Vec<i32> = daemons
@@ -377,7 +377,7 @@ impl Cluster {
         self.leftovers.processes().into_iter().filter(|pid| !daemons.contains(pid)).collect()
     }
 
-    /// The ends of the logs.
+    /// Returns the last lines of both daemons' logs.
     pub fn logs(&self) -> String {
         let mut text = String::new();
         for daemon in ["master", "agent"] {
@@ -390,7 +390,7 @@ impl Cluster {
         text
     }
 
-    /// How many lines of a daemon's log hold this text.
+    /// Counts the lines of a daemon's log that contain `text`.
     pub fn logged(&self, daemon: Daemon, text: &str) -> usize {
         let daemon = match daemon {
             Daemon::Master => "master",
@@ -408,7 +408,7 @@ impl Cluster {
         self.directory.path().join(name).display().to_string()
     }
 
-    /// Starts a daemon and reads the address that it prints when it is ready; how long that took.
+    /// Starts a daemon and waits for its `ready` line. Returns the process, its address and its startup time.
     fn until_ready(
         &self,
         daemon: &str,
@@ -455,7 +455,7 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         for daemon in [&mut self.agent, &mut self.master].into_iter().flatten() {
-            // It may have ended already.
+            // The daemon may have exited already.
             let _ = daemon.kill();
             let _ = daemon.wait();
         }
@@ -479,14 +479,14 @@ fn port_of(address: &str) -> Result<String> {
     Ok(port.to_owned())
 }
 
-/// A binary of this build: it lies beside the directory of the test executables.
+/// Finds a binary of this build in the directories above the test executable.
 pub fn binary(name: &str) -> Result<PathBuf> {
     let own = std::env::current_exe().context("cannot tell where this executable is")?;
     let found = own.ancestors().skip(1).map(|dir| dir.join(name)).find(|path| path.is_file());
     found.with_context(|| format!("{name} is not built: run `cargo build` first"))
 }
 
-/// The body of a GET.
+/// Sends a GET request and returns the response body.
 pub fn http_get(address: &str, path: &str) -> Result<String> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(patience(PATIENCE_S)))?;

@@ -1,4 +1,4 @@
-//! A small disk of its own for a directory: an image of ext4, or of btrfs with a quota, on a loop device.
+//! A small dedicated file system for tests: ext4, or btrfs with a quota, on a loop device.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -8,14 +8,14 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 
-/// A file system on a loop device. Dropping it unmounts it, and the loop device goes with the last user.
+/// A file system on a loop device, unmounted on drop. The kernel frees the loop device once it is unused.
 pub struct Disk {
     image: TempDir,
     mounted: PathBuf,
 }
 
 impl Disk {
-    /// Makes a file system of `mib` MiB and mounts it on `directory`, which is made.
+    /// Creates `directory` and mounts a new ext4 file system of `mib` MiB on it.
     pub fn mount(directory: &Path, mib: u64) -> Result<Self> {
         fs::create_dir_all(directory).context("cannot make the mount point")?;
         let image = tempfile::Builder::new().prefix("mezzo-disk-").tempdir()?;
@@ -29,7 +29,7 @@ impl Disk {
         Ok(disk)
     }
 
-    /// Makes a btrfs of `mib` MiB with a quota of `quota_mib` MiB and mounts it on `directory`, which is made.
+    /// Creates `directory` and mounts a new btrfs file system of `mib` MiB on it, with a quota of `quota_mib` MiB.
     pub fn with_quota(directory: &Path, mib: u64, quota_mib: u64) -> Result<Self> {
         fs::create_dir_all(directory).context("cannot make the mount point")?;
         let image = tempfile::Builder::new().prefix("mezzo-disk-").tempdir()?;
@@ -43,7 +43,7 @@ impl Disk {
         Ok(disk)
     }
 
-    /// Where it is mounted.
+    /// Returns the mount point.
     pub fn path(&self) -> &Path {
         &self.mounted
     }
@@ -52,33 +52,33 @@ impl Disk {
         self.image.path().join("image")
     }
 
-    /// Mounts it, again.
+    /// Mounts the image, for example after [`Disk::vanish`].
     pub fn remount(&self) -> Result<()> {
         let (image, mounted) = (self.image(), self.mounted.display().to_string());
         run("mount", &["-o", "loop", &image.display().to_string(), &mounted])
     }
 
-    /// As when the disk is pulled: paths lead elsewhere, open files live on.
+    /// Simulates an unplugged disk with a lazy unmount: paths no longer lead to the disk, but open files stay valid.
     pub fn vanish(&self) -> Result<()> {
         run("umount", &["-l", &self.mounted.display().to_string()])
     }
 
-    /// What the kernel does after an error of the disk.
+    /// Aborts the file system, as the kernel does after a disk error.
     pub fn abort(&self) -> Result<()> {
         run("mount", &["-o", "remount,abort", &self.mounted.display().to_string()])
     }
 
-    /// Takes all space that is left.
+    /// Fills all free space.
     pub fn fill(&self) -> Result<()> {
         let mut file = File::create(self.filler()).context("cannot fill the disk")?;
         for size in [1 << 20, 1 << 12, 1] {
             while file.write_all(&vec![7; size]).is_ok() {}
         }
-        // Blocks are taken when they are written out.
+        // Blocks are only allocated at writeback.
         file.sync_all().context("cannot fill the disk")
     }
 
-    /// Gives back what [`Disk::fill`] took.
+    /// Frees the space that [`Disk::fill`] used.
     pub fn free(&self) -> Result<()> {
         fs::remove_file(self.filler()).context("cannot free the disk")
     }
@@ -90,7 +90,7 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // It may be gone already.
+        // The disk may be unmounted already.
         let _ = Command::new("umount").arg("-l").arg(&self.mounted).output();
     }
 }

@@ -1,8 +1,7 @@
-//! What is fuzzed: one body for each way in which bytes of others come in.
+//! Fuzz targets, one for each kind of external input.
 //!
-//! A body panics when a property does not hold; that bytes are refused is not of interest. The same
-//! bodies are run by `cargo fuzz` (`fuzz/`, for hours) and by the test `fuzz` (for a minute, with every
-//! test run), which also bounds the memory that an input may take.
+//! A target panics if a property is violated; rejecting the input is fine. `cargo fuzz` runs the targets for hours
+//! (`fuzz/`). The test `fuzz` runs them for a minute in every test run and also limits the memory used per input.
 
 mod agent;
 mod framing;
@@ -15,20 +14,20 @@ mod plausible;
 mod seeds;
 mod text;
 
-pub use mutate::{Dice, mutate};
+pub use mutate::{Rng, mutate};
 
-/// One way in.
+/// A fuzz target.
 #[derive(Debug, Clone, Copy)]
 pub struct Target {
-    /// As in `cargo fuzz run NAME`.
+    /// The name for `cargo fuzz run NAME`.
     pub name: &'static str,
     /// Panics when a property does not hold.
     pub body: fn(&[u8]),
-    /// Inputs that are valid, to begin with.
+    /// Returns the seed corpus of valid inputs.
     pub seeds: fn() -> Vec<Vec<u8>>,
 }
 
-/// All of them.
+/// All fuzz targets.
 pub const TARGETS: &[Target] = &[
     Target { name: "recordio", body: framing::recordio, seeds: seeds::records },
     Target { name: "json", body: messages::json, seeds: seeds::json },
@@ -50,16 +49,16 @@ pub const TARGETS: &[Target] = &[
     Target { name: "launcher_packets", body: launcher::packets, seeds: seeds::launcher_packets },
 ];
 
-/// The target of this name.
+/// Runs the target `name` on one input.
 ///
 /// # Panics
-/// There is none: a mistake in `fuzz/`.
+/// Panics if the target does not exist, which is a mistake in `fuzz/`.
 pub fn run(name: &str, data: &[u8]) {
     let target = TARGETS.iter().find(|target| target.name == name);
     (target.expect("a target of this name").body)(data);
 }
 
-/// Takes an input apart that stands for several things: each a kind, a length of two bytes, and bytes.
+/// Splits an input into pieces. Each piece has a kind byte, a two-byte length and a payload.
 fn pieces(mut data: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
     std::iter::from_fn(move || {
         let [kind, low, high, rest @ ..] = data else { return None };

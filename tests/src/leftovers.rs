@@ -1,5 +1,5 @@
-//! What a cluster leaves on the machine while it runs: processes, control groups and pinned eBPF programs. All are
-//! found by names that only this cluster has, so that nothing else is ever touched.
+//! Finds and removes a cluster's processes, cgroups and pinned eBPF programs. They are matched by names unique to the
+//! cluster, so nothing else on the machine is touched.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -10,10 +10,10 @@ use nix::unistd::Pid;
 
 use crate::patience::patience;
 
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const PATIENCE_S: u64 = 20;
 
-/// The marks of one cluster: its directory in command lines, its root among control groups.
+/// The names that identify one cluster: its directory, which appears in command lines, and its root cgroup.
 #[derive(Debug, Clone)]
 pub(crate) struct Leftovers {
     pub(crate) directory: PathBuf,
@@ -21,11 +21,11 @@ pub(crate) struct Leftovers {
 }
 
 impl Leftovers {
-    /// Processes that carry a mark, tasks and launcher among them.
+    /// Returns the PIDs of the cluster's processes, including tasks and launcher.
     pub(crate) fn processes(&self) -> Vec<i32> {
         let own = i32::try_from(std::process::id()).unwrap_or(0);
         let directory = self.directory.as_os_str().as_encoded_bytes();
-        // Shows the master's command line, for it has its memory, and goes when that does.
+        // `mezzo-memory` shares the master's memory, and so its command line. It exits when the master does.
         let is_keeper = |pid: &i32| {
             let name = std::fs::read_to_string(format!("/proc/{pid}/comm"));
             name.is_ok_and(|name| name.trim_end() == "mezzo-memory")
@@ -41,7 +41,7 @@ impl Leftovers {
         pids.filter(|pid| *pid != own && !is_keeper(pid)).filter(ours).collect()
     }
 
-    /// The cluster's root in every hierarchy that has it.
+    /// Returns the cluster's root cgroup in every hierarchy where it exists.
     pub(crate) fn roots(&self) -> Vec<PathBuf> {
         let base = Path::new("/sys/fs/cgroup");
         let below = std::fs::read_dir(base).into_iter().flatten().flatten();
@@ -50,7 +50,7 @@ impl Leftovers {
         groups.filter(|group| group.is_dir()).collect()
     }
 
-    /// Groups of containers: what is below the roots, but for the launcher's own.
+    /// Returns the container cgroups: all children of the roots except the launcher's cgroup.
     pub(crate) fn containers(&self) -> Vec<PathBuf> {
         let below = |root: PathBuf| std::fs::read_dir(root).into_iter().flatten().flatten();
         self.roots()
@@ -61,7 +61,7 @@ impl Leftovers {
             .collect()
     }
 
-    /// Ends and removes everything that carries a mark.
+    /// Kills the cluster's processes and removes its cgroups and pins.
     pub(crate) fn remove(&self) {
         let end = Instant::now() + patience(PATIENCE_S);
         loop {
@@ -70,10 +70,10 @@ impl Leftovers {
                 break;
             }
             for pid in left {
-                // It may have ended since.
+                // The process may have exited in the meantime.
                 let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
         for root in self.roots() {
             remove_group(&root);
@@ -93,13 +93,13 @@ impl Leftovers {
         layouts.filter_map(count).sum()
     }
 
-    /// Where its agent's eBPF programs and maps are pinned.
+    /// Returns the directory in which the agent pins its eBPF programs and maps.
     pub(crate) fn pins(&self) -> PathBuf {
         Path::new("/sys/fs/bpf/mezzo").join(self.cgroup.replace('_', "__").replace('.', "_d"))
     }
 }
 
-/// One directory per layout, with files only. Without its pin a program is detached.
+/// Removes the pins, which detaches the programs. `pins` has one flat directory per layout.
 fn remove_pins(pins: &Path) {
     let list = |directory: &Path| std::fs::read_dir(directory).into_iter().flatten().flatten();
     for layout in list(pins) {
@@ -111,7 +111,7 @@ fn remove_pins(pins: &Path) {
     let _ = std::fs::remove_dir(pins);
 }
 
-/// Innermost first. A group whose last process was just killed is busy for a moment.
+/// Removes a cgroup tree, children first. Retries because a cgroup stays busy briefly after its last process is killed.
 fn remove_group(group: &Path) {
     let entries = std::fs::read_dir(group).into_iter().flatten().flatten();
     for entry in entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())) {
@@ -119,6 +119,6 @@ fn remove_group(group: &Path) {
     }
     let end = Instant::now() + Duration::from_secs(2);
     while std::fs::remove_dir(group).is_err() && group.is_dir() && Instant::now() < end {
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }

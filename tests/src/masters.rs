@@ -1,4 +1,4 @@
-//! Several masters on loopback, as an operator starts them: [`Masters`].
+//! Runs several master processes on loopback: [`Masters`].
 
 use std::fs::File;
 use std::net::TcpListener;
@@ -14,25 +14,25 @@ use tempfile::TempDir;
 use crate::cluster::{binary, http_get};
 use crate::patience::{end_of, first_line, output, patience};
 
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const PATIENCE_S: u64 = 60;
 
-/// Masters by number, each with an address and a directory that it keeps. Dropping them ends and removes all.
+/// Masters by index, each with a fixed address and directory. On drop, they are killed and their files removed.
 pub struct Masters {
     directory: TempDir,
     addresses: Vec<String>,
     running: Vec<Option<Child>>,
-    /// Where one is another program than that of this build.
+    /// The binary of each master, if it is not the binary of this build.
     programs: Vec<Option<PathBuf>>,
     environment: Vec<(String, String)>,
     flags: Vec<String>,
 }
 
 impl Masters {
-    /// Room for so many; none is started.
+    /// Chooses addresses and directories for `count` masters without starting them.
     pub fn prepare(count: usize) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("mezzo-masters-").tempdir();
-        // All at once, so that they differ.
+        // Bind all ports at the same time, so that they differ.
         let taken: Vec<TcpListener> =
             (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<std::io::Result<_>>()?;
         let addresses = taken
@@ -51,25 +51,25 @@ impl Masters {
         })
     }
 
-    /// So many that have founded a cluster, of which one leads.
+    /// Bootstraps a cluster of `count` masters and waits for a leader.
     pub fn found(count: usize) -> Result<Self> {
         let mut masters = Self::prepare(count)?;
         masters.start_founders()?;
         Ok(masters)
     }
 
-    /// Starts all, which found a cluster, and waits until one leads.
+    /// Starts all masters as the initial cluster and waits for a leader.
     pub fn start_founders(&mut self) -> Result<()> {
         (0..self.addresses.len()).try_for_each(|index| self.start_founder(index))?;
         self.leader().map(drop)
     }
 
-    /// All have this variable from their next start on.
+    /// Sets an environment variable for all masters, from their next start.
     pub fn set_variable(&mut self, name: &str, value: &str) {
         self.environment.push((name.to_owned(), value.to_owned()));
     }
 
-    /// All have these flags from their next start on.
+    /// Sets additional flags for all masters, from their next start.
     pub fn set_flags(&mut self, flags: &[&str]) {
         self.flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
     }
@@ -78,7 +78,7 @@ impl Masters {
         &self.addresses[index]
     }
 
-    /// All of them, as `--master` and `--initial-cluster` take them.
+    /// Returns all addresses in the format of `--master` and `--initial-cluster`.
     pub fn addresses(&self) -> String {
         self.addresses.join(",")
     }
@@ -91,35 +91,35 @@ impl Masters {
         self.running[index].as_ref().and_then(|child| i32::try_from(child.id()).ok())
     }
 
-    /// One is this program from its next start on; `None` is that of this build.
+    /// Sets a master's binary, from its next start. The default is the binary of this build.
     pub fn set_program(&mut self, index: usize, program: Option<PathBuf>) {
         self.programs[index] = program;
     }
 
-    /// Starts one of the founders, or starts it again.
+    /// Starts or restarts a member of the initial cluster.
     pub fn start_founder(&mut self, index: usize) -> Result<()> {
         let cluster = self.addresses();
         self.start(index, &["--initial-cluster", &cluster])
     }
 
-    /// Starts one that joins the masters at `others`, or comes back to them.
+    /// Starts a master that joins or rejoins the cluster at the given addresses.
     pub fn start_joiner(&mut self, index: usize, others: &str) -> Result<()> {
         let command = self.command(index, &["join", others], &[])?;
         self.until_ready(index, command)
     }
 
-    /// Starts one with these flags and waits until it serves.
+    /// Starts a master with these flags and waits until it is ready.
     pub fn start(&mut self, index: usize, flags: &[&str]) -> Result<()> {
         let command = self.command(index, &[], flags)?;
         self.until_ready(index, command)
     }
 
-    /// Starts one that is not to come up; what it complained about.
+    /// Runs a master that is expected to fail at startup, and returns its stderr.
     pub fn complaint(&mut self, index: usize, first: &[&str], flags: &[&str]) -> Result<String> {
         let mut command = self.command(index, first, flags)?;
         let Output { status, stderr, .. } = output(&mut command)?;
         let stderr = String::from_utf8_lossy(&stderr).into_owned();
-        if status.success() { bail!("it came up: {stderr}") } else { Ok(stderr) }
+        if status.success() { bail!("the master did not fail: {stderr}") } else { Ok(stderr) }
     }
 
     pub fn signal(&self, index: usize, signal: Signal) -> Result<()> {
@@ -127,7 +127,7 @@ impl Masters {
         Ok(kill(Pid::from_raw(pid), signal)?)
     }
 
-    /// Sends a signal that ends one, and waits for its end.
+    /// Sends a signal to a master and waits for it to exit.
     pub fn end(&mut self, index: usize, signal: Signal) -> Result<()> {
         self.signal(index, signal)?;
         if let Some(mut child) = self.running[index].take() {
@@ -136,12 +136,12 @@ impl Masters {
         Ok(())
     }
 
-    /// Forgets what one had: its disk is lost.
+    /// Deletes a master's work directory to simulate a lost disk.
     pub fn lose_disk(&mut self, index: usize) -> Result<()> {
         Ok(std::fs::remove_dir_all(self.work_dir(index))?)
     }
 
-    /// Waits until one says that it leads, and nobody else says so; which.
+    /// Waits until exactly one master reports that it is leader, and returns its index.
     pub fn leader(&mut self) -> Result<usize> {
         self.wait("one leader", |masters| {
             let leads = |index: &usize| masters.metric(*index, "master/elected") == Some(1.0);
@@ -153,7 +153,7 @@ impl Masters {
         })
     }
 
-    /// What one says of a metric, if it answers.
+    /// Returns a metric of one master, if that master responds.
     pub fn metric(&self, index: usize, name: &str) -> Option<f64> {
         self.running[index].as_ref()?;
         let snapshot = http_get(self.address(index), "/metrics/snapshot").ok()?;
@@ -161,26 +161,26 @@ impl Masters {
         rest.split([',', '}']).next()?.trim().parse().ok()
     }
 
-    /// Runs `mezzo` with these arguments against all masters, to its end.
+    /// Runs `mezzo` with these arguments against all masters and waits for it to exit.
     pub fn mezzo(&self, arguments: &[&str]) -> Result<Output> {
         let mut command = Command::new(binary("mezzo")?);
         command.env("MEZZO_MASTER", self.addresses()).args(arguments);
         output(&mut command)
     }
 
-    /// Looks until `look` sees something.
+    /// Polls `look` until it returns a value or the timeout expires.
     pub fn wait<T>(&mut self, what: &str, look: impl Fn(&Masters) -> Option<T>) -> Result<T> {
         let end = Instant::now() + patience(PATIENCE_S);
         while Instant::now() < end {
             if let Some(seen) = look(self) {
                 return Ok(seen);
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
         bail!("waited {} s for {what}: {}", patience(PATIENCE_S).as_secs(), self.logs())
     }
 
-    /// The ends of the logs.
+    /// Returns the last lines of each master's log.
     pub fn logs(&self) -> String {
         let mut text = String::new();
         for index in 0..self.addresses.len() {
@@ -225,7 +225,7 @@ impl Masters {
 impl Drop for Masters {
     fn drop(&mut self) {
         for child in self.running.iter_mut().flatten() {
-            // It may have ended already.
+            // The master may have exited already.
             let _ = child.kill();
             let _ = child.wait();
         }

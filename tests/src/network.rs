@@ -1,5 +1,5 @@
-//! Several hosts of one machine at one switch: [`Network`]. Each way from one to another can be cut by itself, as where a
-//! cable, a route or a firewall is broken: packets vanish, and nobody is told.
+//! Simulated hosts on one bridge: [`Network`]. Each direction between two hosts can be cut separately. Packets are then
+//! dropped silently, as with a broken cable, route or firewall.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -11,26 +11,26 @@ use anyhow::{Context, Result, bail};
 
 use crate::wire::{Host, ip};
 
-/// Hosts have the addresses from .1 on, on a network that nobody else is on.
+/// Prefix of the isolated subnet. Host addresses start at .1.
 const NETWORK: [u8; 3] = [10, 78, 0];
-/// Where each host's cuts are.
+/// The nftables table for each host's drop rules.
 const TABLE: &str =
     "table ip cuts { chain input { type filter hook input priority 0; policy accept; }; }";
 
-/// Hosts by number, from 0. They go with the last process in them.
+/// Hosts, numbered from 0. A host's namespace is removed once its last process exits.
 #[derive(Debug)]
 pub struct Network {
     hosts: Vec<Host>,
-    /// Whom each of them does not hear.
+    /// For each host, the hosts whose packets it drops.
     unheard: Mutex<Vec<BTreeSet<usize>>>,
     _switch: Host,
 }
 
 impl Network {
-    /// So many hosts that reach each other.
+    /// Creates `count` connected hosts.
     ///
     /// # Errors
-    /// Without root, or where the system has no `ip` or `nft`.
+    /// Fails without root, or if `ip` or `nft` is not installed.
     pub fn new(count: usize) -> Result<Network> {
         let switch = Host::new()?;
         switch.run(|| {
@@ -40,7 +40,7 @@ impl Network {
         let hosts = (0..count).map(|_| Host::new()).collect::<Result<Vec<_>>>()?;
         for (number, host) in hosts.iter().enumerate() {
             host.run(|| {
-                // The kernel finds a namespace by a thread in it.
+                // The kernel identifies a namespace by the id of a thread in it.
                 let thread = nix::unistd::gettid();
                 switch.run(|| {
                     ip(&format!("link add port{number} type veth peer name wire netns {thread}"))?;
@@ -55,7 +55,7 @@ impl Network {
         Ok(Network { hosts, unheard, _switch: switch })
     }
 
-    /// Where others reach a host.
+    /// Returns the IP address of a host.
     pub fn address(number: usize) -> Ipv4Addr {
         let [a, b, c] = NETWORK;
         Ipv4Addr::new(a, b, c, u8::try_from(number + 1).expect("few hosts"))
@@ -65,7 +65,7 @@ impl Network {
         &self.hosts[number]
     }
 
-    /// From now on nothing goes these ways, each from one host to another, and everything goes all others.
+    /// Drops all packets in the given `(from, to)` directions and restores all other directions.
     pub fn cut(&self, ways: &[(usize, usize)]) -> Result<()> {
         let mut unheard = self.unheard.lock().unwrap_or_else(PoisonError::into_inner);
         for (number, host) in self.hosts.iter().enumerate() {
@@ -85,7 +85,7 @@ impl Network {
     }
 }
 
-/// All of it or nothing.
+/// Applies nftables rules atomically.
 fn nft(rules: &str) -> Result<()> {
     let mut command = Command::new("nft");
     command.args(["-f", "-"]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_way_is_cut_by_itself() {
+    fn cuts_each_direction_separately() {
         let network = Network::new(3).expect("root, ip and nft");
         let sockets = [0, 1, 2].map(|number| {
             let bind = || UdpSocket::bind((Network::address(number), 1000)).expect("binds");
@@ -130,7 +130,7 @@ mod tests {
         hears(0, b"the way back");
         send(0, 2, b"a third");
         hears(2, b"a third");
-        // What was lost stays lost; what comes now arrives first.
+        // Dropped packets are not delivered later, so the new packet arrives first.
         network.cut(&[(2, 1)]).expect("mends one");
         send(2, 1, b"lost");
         send(0, 1, b"mended");

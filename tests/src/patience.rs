@@ -1,4 +1,4 @@
-//! How long tests wait for what must come, and for processes that may hang.
+//! Timeouts for tests, and helpers to wait for processes that may hang.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
@@ -9,25 +9,25 @@ use anyhow::{Context, Result, bail};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-/// How long a process may take that a test waits for. Nothing in the tests takes a fifth of it.
+/// Timeout for a child process. No process in the tests needs even a fifth of it.
 const PROCESS_S: u64 = 300;
-/// And how long its output, once it was killed: others may still hold the other end.
+/// Timeout for the output of a killed process. Its children may keep the pipe open.
 const REMAINS_S: u64 = 10;
 
-/// So many seconds; `MEZZO_TEST_TIME_SCALE` times as many on a machine that is slow, such as a translated one.
+/// Returns a timeout of `seconds`, multiplied by `MEZZO_TEST_TIME_SCALE` on slow machines such as emulators.
 ///
 /// # Panics
-/// When the variable is not a whole number.
+/// Panics if the variable is not an integer.
 pub fn patience(seconds: u64) -> Duration {
     let scale = std::env::var("MEZZO_TEST_TIME_SCALE").ok();
     let scale = scale.map_or(1, |scale| scale.parse().expect("MEZZO_TEST_TIME_SCALE is a number"));
     Duration::from_secs(seconds) * scale
 }
 
-/// As [`Command::output`], without any input, and not for ever.
+/// Runs [`Command::output`] with empty stdin and a timeout.
 ///
 /// # Errors
-/// When it cannot be started, or had to be killed after five minutes; then with what it had said.
+/// Fails if the command cannot start, or is killed after five minutes. A timeout error includes the output.
 pub fn output(command: &mut Command) -> Result<Output> {
     let spawned =
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
@@ -35,19 +35,19 @@ pub fn output(command: &mut Command) -> Result<Output> {
     output_of(child).with_context(|| format!("{command:?}"))
 }
 
-/// As [`Child::wait_with_output`], but not for ever.
+/// Runs [`Child::wait_with_output`] with a timeout.
 ///
 /// # Errors
-/// As [`output`].
+/// See [`output`].
 pub fn output_of(child: Child) -> Result<Output> {
     let pid = pid(&child)?;
     in_time(pid, move || child.wait_with_output())
 }
 
-/// As [`Child::wait`], but not for ever.
+/// Runs [`Child::wait`] with a timeout.
 ///
 /// # Errors
-/// When it had to be killed after five minutes.
+/// Kills the process and fails after five minutes.
 pub fn end_of(child: &mut Child) -> Result<ExitStatus> {
     let pid = pid(child)?;
     std::thread::scope(|scope| {
@@ -57,16 +57,19 @@ pub fn end_of(child: &mut Child) -> Result<ExitStatus> {
             Ok(status) => Ok(status?),
             Err(_) => {
                 kill(pid, Signal::SIGKILL)?;
-                bail!("it did not end within {} s and was killed", patience(PROCESS_S).as_secs())
+                bail!(
+                    "the process did not exit within {} s and was killed",
+                    patience(PROCESS_S).as_secs()
+                )
             }
         }
     })
 }
 
-/// The line with which a daemon says that it is ready; empty if it ended before.
+/// Reads a daemon's `ready` line. Returns an empty string if the daemon exits first.
 ///
 /// # Errors
-/// When it said nothing for five minutes and was killed.
+/// Kills the daemon and fails if it prints nothing for five minutes.
 pub fn first_line(child: &mut Child) -> Result<String> {
     let stdout = child.stdout.take().context("its output is not piped")?;
     in_time(pid(child)?, move || {
@@ -79,7 +82,7 @@ fn pid(child: &Child) -> Result<Pid> {
     Ok(Pid::from_raw(i32::try_from(child.id())?))
 }
 
-/// What `read` reads of a process, which is killed where that takes too long.
+/// Returns the result of `read`, or kills the process `pid` on timeout.
 fn in_time<T: std::fmt::Debug + Send + 'static>(
     pid: Pid,
     read: impl FnOnce() -> std::io::Result<T> + Send + 'static,
@@ -92,5 +95,5 @@ fn in_time<T: std::fmt::Debug + Send + 'static>(
     }
     kill(pid, Signal::SIGKILL)?;
     let remains = told.recv_timeout(patience(REMAINS_S));
-    bail!("it was killed after {} s, and had said {remains:?}", patience(PROCESS_S).as_secs())
+    bail!("the process was killed after {} s; output: {remains:?}", patience(PROCESS_S).as_secs())
 }

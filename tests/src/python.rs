@@ -1,4 +1,4 @@
-//! Clients in Python that the tests did not write: [`python`].
+//! Installs third-party Python clients for tests: [`python`].
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,11 +7,11 @@ use anyhow::{Context, Result, ensure};
 
 use crate::patience::output;
 
-/// The interpreter of a virtual environment of this name, kept beside the build for the next time. `install`, a script, fills
-/// the directory that it is given, once.
+/// Returns the interpreter of the virtual environment `name`, which is cached in the target directory. The script
+/// `install` receives the environment's directory and populates it on first use.
 ///
 /// # Errors
-/// The script fails; with what it said.
+/// Fails with the script's output if the script fails.
 pub fn python(name: &str, install: &Path) -> Result<PathBuf> {
     let own = std::env::current_exe().context("cannot tell where this test is")?;
     let target = own.ancestors().nth(3).context("this test is in no target directory")?;

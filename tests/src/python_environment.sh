@@ -1,7 +1,8 @@
 # Sourced by the scripts that install Python packages for tests.
 
-# Makes the virtual environment $1 for the packages that $2 describes, and sets `is_new`, unless it is there already. Others
-# wait until the script has ended. An environment contains its own path, so a copy of it in another directory is made anew.
+# Creates the virtual environment $1 for the packages that $2 describes and sets `is_new`, unless it already exists.
+# Concurrent callers wait until the script exits. An environment contains its own path, so a copy in another directory
+# is recreated.
 make_environment() {
   local directory=$1 wanted
   wanted="$2 for $(python3 -c 'import sys; print(sys.version)') in $directory"

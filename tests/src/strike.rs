@@ -1,5 +1,5 @@
-//! `kill -9`, and what comes after: daemons that are started without being waited for, since they
-//! may be meant to die on the way up.
+//! Kills and restarts the processes of a cluster. A restart does not wait for the daemon to be ready, because a fault
+//! point may kill it during startup.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
@@ -11,21 +11,21 @@ use nix::unistd::Pid;
 
 use crate::cluster::Cluster;
 
-/// Which of the two processes that an operator starts.
+/// One of the two daemons that an operator starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Daemon {
     Master,
     Agent,
 }
 
-/// The first process of a container.
+/// The init process of a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Init {
     pub pid: i32,
     pub task: String,
 }
 
-/// What program each daemon is, if it runs.
+/// The executable of each running daemon.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Programs {
     pub master: Option<PathBuf>,
@@ -33,7 +33,7 @@ pub struct Programs {
 }
 
 impl Cluster {
-    /// Starts a daemon that ran before, on its old port, and does not wait for it.
+    /// Restarts a daemon on its previous port without waiting for it.
     pub fn revive(&mut self, daemon: Daemon, environment: &[(&str, &str)]) -> Result<()> {
         let (mut command, log) = match daemon {
             Daemon::Master => self.master_command()?,
@@ -48,7 +48,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// How the daemon ended, if it did; also when it is not there at all.
+    /// Returns the daemon's exit status if it has exited, or a default status if it is not started.
     pub fn ended(&mut self, daemon: Daemon) -> Result<Option<ExitStatus>> {
         let child = match daemon {
             Daemon::Master => &mut self.master,
@@ -62,7 +62,7 @@ impl Cluster {
         Ok(ended)
     }
 
-    /// What program each daemon is.
+    /// Returns the executable of each running daemon.
     pub fn programs(&self) -> Programs {
         let program = |child: &Option<std::process::Child>| {
             std::fs::read_link(format!("/proc/{}/exe", child.as_ref()?.id())).ok()
@@ -70,32 +70,32 @@ impl Cluster {
         Programs { master: program(&self.master), agent: program(&self.agent) }
     }
 
-    /// The launcher, if one runs.
+    /// Returns the launcher's PID, if it is running.
     pub fn launcher(&self) -> Option<i32> {
         self.maker("mezzo-launcher")
     }
 
-    /// One of the two that containers come from, the launcher and its zygote.
+    /// Finds the launcher or its zygote by process name.
     fn maker(&self, called: &str) -> Option<i32> {
         let groups = self.leftovers.roots().into_iter().map(|root| root.join("launcher"));
-        // A child on its way into a container still bears its maker's name. It is younger, and process 1 of its namespace.
+        // A newly forked container still has its parent's name, but it is younger and in its own PID namespace.
         let named = groups
             .flat_map(|group| processes(&group))
             .filter(|pid| name(*pid).as_deref() == Some(called) && !is_contained(*pid));
         named.min_by_key(|pid| (started(*pid), *pid))
     }
 
-    /// `kill -9` of the launcher; whether there was one.
+    /// Kills the launcher with SIGKILL. Returns false if it was not running.
     pub fn kill_launcher(&self) -> Result<bool> {
         self.launcher().map_or(Ok(false), kill_process)
     }
 
-    /// `kill -9` of the process that containers come from; whether there was one.
+    /// Kills the zygote, which forks the containers, with SIGKILL. Returns false if it was not running.
     pub fn kill_zygote(&self) -> Result<bool> {
         self.maker("mezzo-zygote").map_or(Ok(false), kill_process)
     }
 
-    /// The first processes of all containers.
+    /// Returns the init processes of all containers.
     pub fn inits(&self) -> Vec<Init> {
         let mut inits = Vec::new();
         for pid in self.leftovers.containers().iter().flat_map(|group| processes(group)) {
@@ -111,13 +111,13 @@ impl Cluster {
         inits
     }
 
-    /// `kill -9` of a container's first process; `false` if it had ended.
+    /// Kills a container's init with SIGKILL. Returns false if it had already exited.
     pub fn kill_init(&self, init: &Init) -> Result<bool> {
         kill_process(init.pid)
     }
 
-    /// What is left after all tasks have ended and been forgotten, beside the daemons and the launcher:
-    /// processes, control groups, mounts below the cluster's directory, exit files, entries in the kernel's accounts.
+    /// Lists leaked processes, cgroups, mounts below the cluster's directory, exit files and eBPF map entries. Call
+    /// this after all tasks have ended and been cleaned up. The daemons and the launcher do not count.
     pub fn strays(&self) -> Vec<String> {
         let daemons = [&self.master, &self.agent].into_iter().flatten();
         let mut known: Vec<i32> =
@@ -125,7 +125,7 @@ impl Cluster {
         known
             .extend(["mezzo-launcher", "mezzo-zygote"].into_iter().filter_map(|it| self.maker(it)));
         let processes = self.leftovers.processes().into_iter().filter(|pid| {
-            // A zombie waits for process 1 of the machine, not for us.
+            // Ignore zombies: reaping them is up to the machine's PID 1.
             !known.contains(pid) && state(*pid).is_some_and(|state| state != 'Z')
         });
         let mut strays: Vec<String> = processes
@@ -147,7 +147,7 @@ impl Cluster {
         strays
     }
 
-    /// Directories of runs that the agent keeps.
+    /// Returns the sandbox directory of each run that the agent still keeps.
     pub fn sandboxes(&self) -> Vec<PathBuf> {
         let mut found = Vec::new();
         collect_runs(&self.agent_work_dir(), &mut found);
@@ -165,7 +165,7 @@ fn collect_runs(directory: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
-/// `false` if it had ended.
+/// Sends SIGKILL. Returns false if the process had already exited.
 fn kill_process(pid: i32) -> Result<bool> {
     match kill(Pid::from_raw(pid), Signal::SIGKILL) {
         Ok(()) => Ok(true),
@@ -184,7 +184,7 @@ fn name(pid: i32) -> Option<String> {
     Some(name.trim_end().to_owned())
 }
 
-/// Whether it is in a pid namespace below ours.
+/// Returns true if the process is in a nested PID namespace.
 fn is_contained(pid: i32) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let pids = status.lines().find_map(|line| line.strip_prefix("NSpid:"));
@@ -202,7 +202,7 @@ fn state(pid: i32) -> Option<char> {
     fields(pid)?.first()?.chars().next()
 }
 
-/// In clock ticks after the boot.
+/// Returns the start time of a process, in clock ticks since boot.
 fn started(pid: i32) -> u64 {
     let ticks = fields(pid).and_then(|fields| fields.get(19)?.parse().ok());
     ticks.unwrap_or(u64::MAX)

@@ -1,4 +1,4 @@
-//! A disk that is slow for some processes: the block layer's throttle, by a control group of their own.
+//! Slows down a disk for selected processes with cgroup I/O throttling.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -11,19 +11,19 @@ use crate::disk::Disk;
 const UNIFIED: &str = "/sys/fs/cgroup";
 const LEGACY: &str = "/sys/fs/cgroup/blkio";
 
-/// How fast a disk is for the processes in the group.
+/// The write speed of a disk for the processes in the cgroup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Speed {
-    /// One write in a second: a sync takes about one.
+    /// One write per second: a sync takes about a second.
     Slow,
-    /// One byte in a second: a sync takes an hour.
+    /// One byte per second: a sync takes an hour.
     Stuck,
-    /// As fast as it is.
+    /// No limit.
     Full,
 }
 
-/// A control group whose processes write slowly to one disk. Dropping it makes them fast and removes it, so drop it
-/// before whoever waits for those processes.
+/// A cgroup that throttles writes to one disk. Dropping it lifts the limit and removes the cgroup, so drop it before
+/// waiting for its processes.
 #[derive(Debug)]
 pub struct Throttle {
     group: PathBuf,
@@ -33,11 +33,10 @@ pub struct Throttle {
 }
 
 impl Throttle {
-    /// Puts the process `pid` into a group of its own, with `disk` as fast as it is. Its children that run stay where
-    /// they are.
+    /// Moves the process `pid` into a new cgroup, initially without a limit. Its existing children are not moved.
     ///
     /// # Errors
-    /// There is no controller for block devices, neither the one of cgroup v1 nor that of v2.
+    /// Fails if neither the `blkio` controller (cgroup v1) nor the `io` controller (v2) is available.
     pub fn put(pid: i32, disk: &Disk) -> Result<Self> {
         let unified = Path::new(UNIFIED).join("cgroup.controllers").exists();
         let root = Path::new(if unified { UNIFIED } else { LEGACY });
@@ -63,10 +62,10 @@ impl Throttle {
         Ok(throttle)
     }
 
-    /// Makes the disk this fast from now on, also for what waits for it already.
+    /// Sets the speed, which also applies to writes that are already queued.
     pub fn set(&self, speed: Speed) -> Result<()> {
         let device = &self.device;
-        // Writes and bytes in a second; none is no limit.
+        // Optional limits on writes and on bytes per second.
         let (writes, bytes) = match speed {
             Speed::Slow => (Some(1), None),
             Speed::Stuck => (None, Some(1)),
@@ -93,7 +92,7 @@ impl Throttle {
 
 impl Drop for Throttle {
     fn drop(&mut self) {
-        // What goes wrong here shows as a group that is left; there is nobody to tell.
+        // `drop` cannot return errors. A failure shows up as a leftover cgroup.
         let _ = self.set(Speed::Full);
         let processes = fs::read_to_string(self.group.join("cgroup.procs")).unwrap_or_default();
         let above = self.group.with_file_name("cgroup.procs");

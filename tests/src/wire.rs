@@ -1,5 +1,4 @@
-//! Two hosts of one machine and the wire between them: network namespaces and a veth pair. Where the wire is
-//! cut, packets vanish, and nobody is told.
+//! Two simulated hosts: network namespaces connected by a veth pair. A cut wire drops packets silently.
 
 use std::fs::File;
 use std::process::Command;
@@ -7,11 +6,11 @@ use std::process::Command;
 use anyhow::{Context, Result, bail, ensure};
 use nix::sched::{CloneFlags, setns, unshare};
 
-/// Addresses of the two ends, on a network that nobody else is on.
+/// Addresses of the two ends, on an isolated subnet.
 pub const NEAR: &str = "10.77.0.1";
 pub const FAR: &str = "10.77.0.2";
 
-/// A network namespace. It goes with the last process in it.
+/// A network namespace. It is removed once it is dropped and its last process has exited.
 #[derive(Debug)]
 pub struct Host {
     namespace: File,
@@ -25,12 +24,12 @@ impl Host {
             ip("link set lo up")?;
             Ok(File::open("/proc/thread-self/ns/net")?)
         };
-        // In a thread of its own: the caller stays where it is.
+        // Use a separate thread, so that the caller stays in its namespace.
         let made = std::thread::spawn(make).join();
         Ok(Host { namespace: made.ok().context("the thread panicked")?? })
     }
 
-    /// Runs `act` on this host. What it connects, listens at or starts belongs there for ever.
+    /// Runs `act` in this namespace. Sockets and processes that it creates stay in the namespace.
     pub fn run<T: Send>(&self, act: impl FnOnce() -> T + Send) -> T {
         let enter = || {
             setns(&self.namespace, CloneFlags::CLONE_NEWNET).expect("the namespace is there");
@@ -52,11 +51,11 @@ pub struct Wire {
 
 impl Wire {
     /// # Errors
-    /// Without root, or where the system has no `ip`.
+    /// Fails without root, or if `ip` is not installed.
     pub fn new() -> Result<Wire> {
         let wire = Wire { near: Host::new()?, far: Host::new()? };
         wire.far.run(|| {
-            // The kernel finds a namespace by a thread in it.
+            // The kernel identifies a namespace by the id of a thread in it.
             let thread = nix::unistd::gettid();
             wire.near.run(|| {
                 ip(&format!("link add wire type veth peer name wire netns {thread}"))?;
@@ -69,12 +68,12 @@ impl Wire {
         Ok(wire)
     }
 
-    /// Nothing arrives any more, in either direction.
+    /// Drops all packets in both directions.
     pub fn cut(&self) -> Result<()> {
         self.far.run(|| ip("link set wire down"))
     }
 
-    /// The wire is as before; what was sent meanwhile is lost.
+    /// Restores the link. Packets sent in the meantime are lost.
     pub fn mend(&self) -> Result<()> {
         self.far.run(|| ip("link set wire up"))
     }

@@ -16,9 +16,9 @@ use tempfile::TempDir;
 
 use crate::patience;
 
-/// What the package brings.
+/// The server JAR of the Debian package.
 const JAR: &str = "/usr/share/java/zookeeper.jar";
-/// Writes what it has to say to standard error; also of the package.
+/// A logging backend that writes to stderr, installed with the package.
 const LOGGER: &str = "/usr/share/java/slf4j-simple.jar";
 
 const CLIENT_PORT: u16 = 2181;
@@ -28,22 +28,22 @@ const ELECTION_PORT: u16 = 3888;
 /// The unit of ZooKeeper's own timeouts.
 const TICK_MS: u32 = 250;
 
-/// How often a server is asked whether it serves. It tells nobody of its own accord.
-const ASKED_EVERY: Duration = Duration::from_millis(20);
+/// Interval between readiness checks. ZooKeeper has no readiness notification.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Ensembles of this process, each with addresses of its own: ports that were free a moment ago need no luck then.
+/// Number of ensembles started by this process. Each gets its own IP addresses, which avoids races for free ports.
 static STARTED: AtomicU8 = AtomicU8::new(0);
 
-/// Servers of this process that may run at once: each takes a hundred megabytes, and a second of two processors to start.
-static ROOM: Room = Room { free: Mutex::new(4), changed: Condvar::new() };
+/// Limits the servers that this process runs at once. Each needs 100 MB, and two CPUs for a second to start.
+static SERVER_SLOTS: Semaphore = Semaphore { free: Mutex::new(4), changed: Condvar::new() };
 
 #[derive(Debug)]
-struct Room {
+struct Semaphore {
     free: Mutex<usize>,
     changed: Condvar,
 }
 
-impl Room {
+impl Semaphore {
     fn take(&self, servers: usize) {
         let free = self.free.lock().unwrap_or_else(PoisonError::into_inner);
         let waited = self.changed.wait_while(free, |free| *free < servers);
@@ -71,10 +71,10 @@ struct Server {
 }
 
 impl Ensemble {
-    /// Starts so many servers, four at most, and waits until they serve.
+    /// Starts up to four servers and waits until they are ready.
     ///
     /// # Errors
-    /// ZooKeeper is not installed, or a server does not come up; with what it said.
+    /// Fails if ZooKeeper is not installed, or with the server's log if a server does not start.
     pub fn start(servers: u8) -> Result<Self> {
         ensure!(
             Path::new(JAR).exists(),
@@ -89,7 +89,7 @@ impl Ensemble {
             configure(&directory, server, &ips)?;
             configured.push(Server { ip: *ip, directory, running: None });
         }
-        ROOM.take(configured.len());
+        SERVER_SLOTS.take(configured.len());
         let mut ensemble = Ensemble { servers: configured, _directory: directory };
         for server in 0..ensemble.servers.len() {
             ensemble.launch(server)?;
@@ -98,21 +98,21 @@ impl Ensemble {
         Ok(ensemble)
     }
 
-    /// Where clients connect, with commas in between.
+    /// Returns the comma-separated client addresses.
     pub fn servers(&self) -> String {
         let address = |server: &Server| format!("{}:{CLIENT_PORT}", server.ip);
         Vec::from_iter(self.servers.iter().map(address)).join(",")
     }
 
-    /// Where clients of one server connect.
+    /// Returns the client address of one server.
     pub fn server(&self, server: usize) -> SocketAddr {
         SocketAddr::new(self.servers[server].ip, CLIENT_PORT)
     }
 
-    /// The servers, the one that leads the ensemble first.
+    /// Returns the server indices, with the leader first.
     ///
     /// # Errors
-    /// None leads.
+    /// Fails unless there is exactly one leader.
     pub fn leader_first(&self) -> Result<Vec<usize>> {
         let leads =
             |server: &usize| matches!(self.mode(*server).as_deref(), Some("leader" | "standalone"));
@@ -122,10 +122,10 @@ impl Ensemble {
         Ok(leaders)
     }
 
-    /// Kills a server; what it had on its disk stays.
+    /// Kills a server and keeps its data.
     ///
     /// # Errors
-    /// It does not run.
+    /// Fails if the server is not running.
     pub fn kill(&mut self, server: usize) -> Result<()> {
         let mut child = self.servers[server].running.take().context("the server does not run")?;
         child.kill()?;
@@ -133,10 +133,10 @@ impl Ensemble {
         Ok(())
     }
 
-    /// Starts a server again. It serves when a majority does.
+    /// Starts or restarts a server. It serves clients once there is a quorum.
     ///
     /// # Errors
-    /// Its process cannot be started.
+    /// Fails if the process cannot be started.
     pub fn launch(&mut self, server: usize) -> Result<()> {
         let server = &mut self.servers[server];
         let log = File::options().create(true).append(true).open(server.directory.join("log"))?;
@@ -157,20 +157,20 @@ impl Ensemble {
         Ok(())
     }
 
-    /// Stops a server's processor time, or gives it back: a machine that hangs.
+    /// Sends a signal to a server, such as SIGSTOP or SIGCONT to simulate a hung machine.
     ///
     /// # Errors
-    /// It does not run.
+    /// Fails if the server is not running.
     pub fn signal(&self, server: usize, signal: Signal) -> Result<()> {
         let child = self.servers[server].running.as_ref().context("the server does not run")?;
         kill(Pid::from_raw(i32::try_from(child.id())?), signal)?;
         Ok(())
     }
 
-    /// Waits until every server that runs takes clients.
+    /// Waits until every running server accepts clients.
     ///
     /// # Errors
-    /// One does not within a minute; with the end of what it said.
+    /// Fails with the last lines of its log if a server is not ready within a minute.
     pub fn wait_until_it_serves(&self) -> Result<()> {
         let deadline = Instant::now() + patience(60);
         for number in (0..self.servers.len()).filter(|n| self.servers[*n].running.is_some()) {
@@ -182,13 +182,13 @@ impl Ensemble {
                     let end = (end..=log.len()).find(|at| log.is_char_boundary(*at)).unwrap_or(0);
                     bail!("ZooKeeper server {number} does not serve: …{}", &log[end..]);
                 }
-                std::thread::sleep(ASKED_EVERY);
+                std::thread::sleep(POLL_INTERVAL);
             }
         }
         Ok(())
     }
 
-    /// What a server says that it is; None while it does not serve.
+    /// Returns a server's mode, such as `leader`, if it is serving.
     fn mode(&self, server: usize) -> Option<String> {
         let timeout = Duration::from_secs(1);
         let mut stream = TcpStream::connect_timeout(&self.server(server), timeout).ok()?;
@@ -203,19 +203,19 @@ impl Ensemble {
 impl Drop for Ensemble {
     fn drop(&mut self) {
         for child in self.servers.iter_mut().filter_map(|server| server.running.as_mut()) {
-            // A test that fails must not leave any behind; one that has ended is fine.
+            // A failing test must not leak servers. The server may have exited already.
             let _ = child.kill();
             let _ = child.wait();
         }
-        ROOM.give_back(self.servers.len());
+        SERVER_SLOTS.give_back(self.servers.len());
     }
 }
 
-/// Of the whole of 127.0.0.0/8, which is this machine: two numbers from the process, one from the ensemble.
+/// Returns an address in 127.0.0.0/8: two octets come from the PID, and the last from ensemble and server.
 fn address(ensemble: u8, server: u8) -> IpAddr {
     let process = std::process::id();
     let [_, _, high, low] = process.to_be_bytes();
-    // 127.0 is where everybody else is.
+    // Avoid 127.0.x.x, which other programs use.
     let high = 100 + high % 100;
     IpAddr::V4(Ipv4Addr::new(127, high, low, ensemble.wrapping_mul(8).wrapping_add(server)))
 }
@@ -236,7 +236,7 @@ fn configure(directory: &Path, server: u8, ips: &[IpAddr]) -> Result<()> {
         "maxSessionTimeout=60000".to_owned(),
         "maxClientCnxns=0".to_owned(),
         "4lw.commands.whitelist=srvr".to_owned(),
-        // The tests' disks forget all with the test.
+        // Test data need not be durable.
         "forceSync=no".to_owned(),
     ];
     if ips.len() > 1 {

@@ -1,4 +1,4 @@
-//! What masters announce on a single server.
+//! Master announcements on a single ZooKeeper server.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ const LONG: Duration = Duration::from_secs(30);
 const SHORT: Duration = Duration::from_secs(1);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_raft_leader_is_first_and_a_new_one_comes_before_all() {
+async fn raft_leader_is_always_listed_first() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper");
     let url = format!("zk://{}/some/where/mezzo", ensemble.servers());
     let detector = Detector::parse(&url).expect("a url");
@@ -21,13 +21,13 @@ async fn the_raft_leader_is_first_and_a_new_one_comes_before_all() {
     until(boards[0].status(), "the first", is_order(&[1])).await;
     boards[1].follow();
     until(boards[0].status(), "the second", is_order(&[1, 2])).await;
-    // The leader announces itself last, and is first all the same.
+    // The leader announces itself last, but is still listed first.
     boards[2].lead();
     for board in &boards {
         until(board.status(), "3 leads", leads(3, 3)).await;
     }
     finds(&detector, 3).await;
-    // The lead goes to another one, which does not wait for the former leader to hear of it.
+    // A new leader does not wait for the former leader to step down.
     boards[1].lead();
     until(boards[0].status(), "2 leads", |status| leads(2, 3)(status) || leads(2, 2)(status)).await;
     boards[2].follow();
@@ -45,7 +45,7 @@ async fn the_raft_leader_is_first_and_a_new_one_comes_before_all() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_whose_machine_hangs_loses_its_node_to_the_next() {
+async fn hung_leader_loses_its_node() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper");
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let valve = Valve::before(ensemble.server(0)).await;
@@ -54,19 +54,19 @@ async fn a_leader_whose_machine_hangs_loses_its_node_to_the_next() {
     hanging.lead();
     other.follow();
     until(other.status(), "both are there", is_order(&[1, 2])).await;
-    // Its session ends only when ZooKeeper has not heard of it for the session's time.
+    // The session expires only after the session timeout.
     valve.set(Flow::Stopped);
     until(other.status(), "its node is gone", is_order(&[2])).await;
     let lost = until(hanging.status(), "it knows", |status| status.order.is_none()).await;
     assert!(lost.problem.is_some());
-    // Nobody else led meanwhile: it is first again, before the one that was there all the time.
+    // No other master became leader, so this master is listed first again.
     valve.set(Flow::Open);
     until(other.status(), "it is first again", leads(1, 2)).await;
     until(hanging.status(), "and knows", |status| status.problem.is_none()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_leader_does_not_wait_for_the_session_of_a_dead_one() {
+async fn new_leader_does_not_wait_for_old_session_to_expire() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper");
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let valve = Valve::before(ensemble.server(0)).await;
@@ -87,7 +87,7 @@ async fn a_new_leader_does_not_wait_for_the_session_of_a_dead_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_master_that_starts_again_removes_the_node_of_its_former_life() {
+async fn restarted_master_removes_its_stale_node() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper");
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let valve = Valve::before(ensemble.server(0)).await;
@@ -104,7 +104,7 @@ async fn a_master_that_starts_again_removes_the_node_of_its_former_life() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_password_is_refused_with_a_sentence() {
+async fn rejects_wrong_password_with_reason() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper");
     let servers = ensemble.servers();
     let right = format!("zk://mezzo:s3cr@t@{servers}/guarded/mezzo");
@@ -125,7 +125,7 @@ async fn a_wrong_password_is_refused_with_a_sentence() {
     let problem = refused.problem.expect("a problem");
     assert!(problem.contains("requires a password"), "{problem}");
 
-    // Whoever has it may, and everybody may read.
+    // Writing requires the password; reading does not.
     let second = announce(&right, 4, LONG);
     second.follow();
     until(owner.status(), "those with the password", is_order(&[1, 4])).await;
@@ -134,7 +134,7 @@ async fn a_wrong_password_is_refused_with_a_sentence() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_comes_before_the_masters_hears_of_the_first() {
+async fn early_client_is_notified_of_first_master() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper");
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let detector = Detector::parse(&url).expect("a url");

@@ -1,4 +1,4 @@
-//! Whose turn it is to ask for votes.
+//! The order in which masters campaign with `--election zookeeper`.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ async fn gets_its_turn(contender: &mut Contender, who: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_first_campaigns_and_gives_up_its_place_when_it_is_refused() {
+async fn first_master_campaigns_and_yields_after_losing() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper");
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let mut behind = compete(&url, 1);
@@ -45,7 +45,7 @@ async fn the_first_campaigns_and_gives_up_its_place_when_it_is_refused() {
     behind.raft(RaftView::Following);
     third.raft(RaftView::Following);
 
-    // The leader ends: its node goes at once, and the next one's turn has come.
+    // The leader shuts down. Its node is removed immediately, and the next master may campaign.
     second.close().await;
     until(behind.status(), "2 has ended", is_order(&[3, 1])).await;
     let mut third = third;

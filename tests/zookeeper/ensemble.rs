@@ -1,4 +1,4 @@
-//! An ensemble that loses servers, and comes back.
+//! An ensemble that loses servers and recovers.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ async fn announced(url: &str, session_timeout: Duration) -> (NoticeBoard, Notice
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_that_starts_again_changes_nothing() {
+async fn announcements_survive_server_restart() {
     let mut ensemble = Ensemble::start(1).expect("ZooKeeper");
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let (leader, follower, detector) = announced(&url, Duration::from_secs(60)).await;
@@ -40,7 +40,7 @@ async fn a_server_that_starts_again_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_servers_lose_their_leader_then_their_majority() {
+async fn announcements_survive_loss_of_ensemble_leader_and_quorum() {
     let mut ensemble = Ensemble::start(3).expect("ZooKeeper");
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let (leader, follower, detector) = announced(&url, Duration::from_secs(20)).await;
@@ -54,7 +54,7 @@ async fn three_servers_lose_their_leader_then_their_majority() {
         })
         .await;
     }
-    // The lead moves while a server is missing.
+    // Leadership changes while a server is down.
     follower.lead();
     leader.follow();
     until(leader.status(), "2 leads", leads(2, 2)).await;
@@ -81,11 +81,11 @@ async fn three_servers_lose_their_leader_then_their_majority() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sessions_that_all_ended_come_back_with_the_leader_first() {
+async fn leader_is_first_again_after_all_sessions_expire() {
     let mut ensemble = Ensemble::start(1).expect("ZooKeeper");
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let (leader, follower, detector) = announced(&url, Duration::from_secs(2)).await;
-    // Clients end their sessions by their own clocks, in which the server takes no part.
+    // The clients expire their sessions locally while the server is paused.
     ensemble.signal(0, Signal::SIGSTOP).expect("it runs");
     for board in [&leader, &follower] {
         until(board.status(), "its session is over", |status| {
@@ -94,7 +94,7 @@ async fn sessions_that_all_ended_come_back_with_the_leader_first() {
         .await;
     }
     assert_eq!(detector.candidates().await.expect("the last answer")[0], address(1));
-    // And its clients do not find it as they left it.
+    // Restart the server too, so that the clients reconnect to a new process.
     ensemble.signal(0, Signal::SIGCONT).expect("it runs");
     ensemble.kill(0).expect("it runs");
     ensemble.launch(0).expect("it starts");

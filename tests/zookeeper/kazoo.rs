@@ -13,7 +13,7 @@ fn file(name: &str) -> PathBuf {
     [env!("CARGO_MANIFEST_DIR"), "zookeeper", name].iter().collect()
 }
 
-/// What it finds: the leader's address, and its node's content.
+/// Returns the leader's address and node content, as kazoo finds them.
 fn leader(servers: &str, path: &str) -> (String, String) {
     let python = python("kazoo-2.11.0", &file("install.sh")).expect("kazoo");
     let output = Command::new(python).arg(file("leader.py")).args([servers, path]).output();
@@ -26,7 +26,7 @@ fn leader(servers: &str, path: &str) -> (String, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_of_mesos_finds_the_leader_and_the_next() {
+async fn mesos_client_finds_current_and_next_leader() {
     let ensemble = Ensemble::start(3).expect("ZooKeeper");
     let servers = ensemble.servers();
     let url = format!("zk://mezzo:pw@{servers}/mesos");
@@ -38,7 +38,7 @@ async fn a_client_of_mesos_finds_the_leader_and_the_next() {
     until(first.status(), "2 leads", leads(2, 2)).await;
     let (address, node) = leader(&servers, "/mesos");
     assert_eq!(address, "10.0.0.2:5050");
-    // Every field that a client of Mesos reads, and the number that the address is.
+    // All fields that a Mesos client reads, including the IP address as an integer.
     let expected = r#"{"address": {"hostname": "m2", "ip": "10.0.0.2", "port": 5050}, "hostname": "m2", "id": "master-2", "ip": 33554442, "pid": "master@10.0.0.2:5050", "port": 5050, "version": "1.11.0"}"#;
     assert_eq!(node, expected);
 

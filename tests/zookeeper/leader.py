@@ -1,4 +1,4 @@
-"""Prints who leads, found as pymesos finds it, and the content of the leader's node with its keys in order."""
+"""Finds the leader as pymesos does. Prints its address, and the content of its node with sorted keys."""
 
 import json
 import re

@@ -1,12 +1,12 @@
-//! Masters and clients on real ZooKeeper ensembles, of one server and of three. See `mezzo_tests::zookeeper`.
+//! Masters and clients on real ZooKeeper ensembles of one or three servers. See `mezzo_tests::zookeeper`.
 //!
-//! | module | what it shows |
+//! | Module | Covers |
 //! |---|---|
-//! | `board` | what masters announce: order, a new leader, lost sessions and connections, passwords |
-//! | `ensemble` | an ensemble that loses its leader, its majority, everything, and comes back |
-//! | `contest` | `--election zookeeper`: whose turn it is to ask for votes |
-//! | `masters` | real masters there: pymesos through a failover, and who leads next under `--election zookeeper` |
-//! | `kazoo` | a client from PyPI that finds the leader as pymesos does |
+//! | `board` | Master announcements: order, leader changes, lost sessions and connections, passwords |
+//! | `ensemble` | An ensemble that loses its leader, its quorum or all servers, and recovers |
+//! | `contest` | The order in which masters campaign with `--election zookeeper` |
+//! | `masters` | Real masters: pymesos during a failover, and the next leader with `--election zookeeper` |
+//! | `kazoo` | A client from PyPI that finds the leader as pymesos does |
 
 mod board;
 mod contest;
@@ -24,7 +24,7 @@ use mezzo_replicated_log_election::{
 use mezzo_tests::patience;
 use tokio::sync::watch;
 
-/// A master at an address where nobody needs to listen.
+/// Returns the info of a fake master. No process needs to listen at its address.
 fn master(number: u8) -> v1::MasterInfo {
     let ip = format!("10.0.0.{number}");
     v1::MasterInfo {
@@ -56,7 +56,7 @@ fn announce(url: &str, number: u8, session_timeout: Duration) -> NoticeBoard {
     NoticeBoard::start(url, &master(number), settings(session_timeout))
 }
 
-/// Waits until the board looks so to a master.
+/// Waits until a master's announcement status matches `looks`.
 async fn until(
     mut status: watch::Receiver<BoardStatus>,
     what: &str,
@@ -70,7 +70,7 @@ async fn until(
     found.unwrap_or_else(|| panic!("{what}: {:?}", *status.borrow()))
 }
 
-/// The masters' numbers in order.
+/// Returns the masters' addresses in order.
 fn order(status: &BoardStatus) -> Option<Vec<Address>> {
     let places = status.order.as_ref()?;
     places.iter().map(|place| place.address.clone()).collect()
@@ -80,7 +80,7 @@ fn is_order(numbers: &'static [u8]) -> impl Fn(&BoardStatus) -> bool {
     move |status| order(status) == Some(numbers.iter().map(|number| address(*number)).collect())
 }
 
-/// The first of the order, whatever the others' is.
+/// Matches if master `number` is the first of `of` masters, with the rest in any order.
 fn leads(number: u8, of: usize) -> impl Fn(&BoardStatus) -> bool {
     move |status| {
         order(status).is_some_and(|order| order.len() == of && order[0] == address(number))

@@ -1,4 +1,4 @@
-//! Masters, an agent and clients that know of each other only what is in ZooKeeper.
+//! Masters, an agent and clients that discover each other through ZooKeeper.
 
 use std::io::{BufRead, BufReader, Read};
 use std::path::PathBuf;
@@ -13,10 +13,10 @@ use nix::sys::signal::Signal;
 
 use crate::{master, settings};
 
-/// Three that are shown at `url`.
+/// Starts three masters that announce themselves at `url`.
 fn masters(url: &str, flags: &[&str]) -> Masters {
     let mut masters = Masters::prepare(3).expect("room for three");
-    // Its client's warnings, which are not logged by default, tell when a session is over.
+    // Enable the ZooKeeper client's warnings, which report session expiry.
     masters.set_variable("RUST_LOG", "info,zookeeper_client=warn");
     let list = masters.addresses();
     let common = ["--initial-cluster", &list, "--zk", url, "--root-submissions"];
@@ -28,7 +28,7 @@ fn masters(url: &str, flags: &[&str]) -> Masters {
     masters
 }
 
-/// The masters' order in ZooKeeper, once all three are in it and this one is the first.
+/// Waits until ZooKeeper lists all three masters with `first` in front, and returns their order.
 async fn order_behind(first: &str, url: &str) -> Vec<Address> {
     let detector = Detector::parse(url).expect("a url");
     let deadline = tokio::time::Instant::now() + patience(30);
@@ -39,14 +39,14 @@ async fn order_behind(first: &str, url: &str) -> Vec<Address> {
         }
         let known = order.first().cloned();
         let news = tokio::time::timeout_at(deadline, detector.leader_other_than(known.as_ref()));
-        // Of those behind the first there is no news; they are there soon.
+        // The detector only reports leader changes, so poll for the followers.
         let soon = tokio::time::timeout(patience(1) / 10, news).await;
         assert!(!matches!(soon, Ok(Err(_))), "{first} is not first of three: {order:?}");
         assert!(tokio::time::Instant::now() < deadline, "not three in order: {order:?}");
     }
 }
 
-/// Waits until each of the three has logged this.
+/// Waits until all three masters have logged `text`.
 fn until_all_say(masters: &mut Masters, text: &str) {
     let said = |masters: &Masters| (masters.logs().matches(text).count() >= 3).then_some(());
     masters.wait(&format!("all to say '{text}'"), said).expect("they say it");
@@ -57,7 +57,7 @@ fn conformance(name: &str) -> PathBuf {
 }
 
 #[test]
-fn a_framework_of_pymesos_goes_on_with_the_next_leader() {
+fn pymesos_framework_follows_failover() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper");
     let url = format!("zk://{}/mesos", ensemble.servers());
     let mut masters = masters(&url, &[]);
@@ -90,7 +90,7 @@ fn a_framework_of_pymesos_goes_on_with_the_next_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_its_election_the_next_in_zookeeper_leads_next() {
+async fn zookeeper_election_picks_next_listed_master() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper");
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let flags = ["--election", "zookeeper", "--zk-session-timeout", "2secs"];
@@ -109,7 +109,7 @@ async fn with_its_election_the_next_in_zookeeper_leads_next() {
 
 /// An attacker who may write to ZooKeeper names another leader, at an address where no process listens.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_stays_with_its_leader_whatever_zookeeper_says() {
+async fn agent_ignores_false_leader_in_zookeeper() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper");
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let mut masters = Masters::prepare(1).expect("room for one");
@@ -153,7 +153,7 @@ async fn a_leader_outlives_zookeeper(flags: &[&str]) {
     let before = lead(&mut masters);
     order_behind(masters.address(before.0), &url).await;
     ensemble.kill(0).expect("it runs");
-    // What ZooKeeper's client says when it gives a session up, and at no other time.
+    // The ZooKeeper client logs this only when it abandons a session.
     until_all_say(&mut masters, "fail to connect to cluster");
     let set = masters.mezzo(&["weights", "set", "eng=2.5"]).expect("runs");
     assert!(set.status.success(), "{}{}", String::from_utf8_lossy(&set.stderr), masters.logs());
@@ -161,17 +161,17 @@ async fn a_leader_outlives_zookeeper(flags: &[&str]) {
 
     ensemble.launch(0).expect("it starts");
     ensemble.wait_until_it_serves().expect("it serves");
-    // The nodes of the lost sessions are still there for a while, and look like new ones.
+    // The nodes of the expired sessions remain for a while and look like new nodes.
     until_all_say(&mut masters, "the master is announced again");
     order_behind(masters.address(before.0), &url).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_goes_on_without_zookeeper() {
+async fn leader_survives_zookeeper_outage() {
     a_leader_outlives_zookeeper(&[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_its_election_a_leader_goes_on_without_zookeeper_too() {
+async fn leader_survives_zookeeper_outage_with_zookeeper_election() {
     a_leader_outlives_zookeeper(&["--election", "zookeeper"]).await;
 }

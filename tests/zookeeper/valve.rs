@@ -1,4 +1,4 @@
-//! A connection to a server that can be stopped without either side's hearing of it, and be cut.
+//! A TCP proxy that can pause traffic without either side noticing.
 
 use std::net::SocketAddr;
 
@@ -10,11 +10,11 @@ use tokio::sync::watch;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Flow {
     Open,
-    /// Nothing passes; connections stay.
+    /// No data is forwarded, but connections stay open.
     Stopped,
 }
 
-/// Listens on loopback and passes on to one address.
+/// Listens on loopback and forwards to one address.
 pub struct Valve {
     pub address: SocketAddr,
     flow: watch::Sender<Flow>,
@@ -29,7 +29,7 @@ impl Valve {
             while let Ok((client, _)) = listener.accept().await {
                 let mut seen = seen.clone();
                 tokio::spawn(async move {
-                    // A new connection goes no further either.
+                    // New connections are held too.
                     if seen.wait_for(|flow| *flow == Flow::Open).await.is_err() {
                         return;
                     }

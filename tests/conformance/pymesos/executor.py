@@ -2,14 +2,14 @@
 
     executor.py AGENT
 
-A task runs until it is killed or a message says what becomes of it: `finish TASK` ends it, `exit` ends the executor
+A task runs until it is killed or a message arrives: `finish TASK` ends it, `exit` ends the executor
 with all its tasks. Any other message is sent back.
 """
 
 import os
 import sys
 
-# The driver reads the address here; what listens at ours writes down what is said.
+# The driver reads the agent's address from this variable. Point it at the recording proxy.
 os.environ["MESOS_AGENT_ENDPOINT"] = sys.argv[1]
 
 from addict import Dict  # noqa: E402

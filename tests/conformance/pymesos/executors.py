@@ -57,7 +57,7 @@ launch("two")
 tell(agent_id, b"finish two")
 steps.until("two", "TASK_FINISHED")
 
-# That the end of a task was acknowledged may reach the executor after what it is told next, but never after a launch.
+# The acknowledgement of a terminal update may reach the executor after the next event, but never after a launch.
 driver.reviveOffers()
 launch("three")
 driver.killTask(dict(value="one"))
@@ -66,8 +66,8 @@ steps.until("one", "TASK_KILLED")
 driver.reviveOffers()
 launch("four")
 tell(agent_id, b"exit")
-# The end of the executor is told before those of its tasks. All of it is awaited before the first acknowledgement,
-# which would otherwise stand now before and now after the next event.
+# The executor's exit is reported before the updates of its tasks. Wait for all events before acknowledging, so that the
+# order in the transcript is stable.
 status = steps.expect("executor lost")
 if status != 7 << 8:
     sys.exit("the executor ended with %s" % status)

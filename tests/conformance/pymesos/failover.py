@@ -12,7 +12,7 @@ driver = steps.driver
 
 
 def expect(what):
-    """As steps.expect; but what a new leader tells once more of the task that stays is no news."""
+    """Like steps.expect, but skips the updates that a new leader repeats for the task "stays"."""
     while True:
         kind, value = steps.scheduler.heard.get(timeout=60)
         if kind == what:

@@ -1,6 +1,6 @@
 #!/bin/bash
-# Installs pymesos 0.3.15 into a virtual environment, once. Its dependency http-parser ships C that
-# was generated for older Pythons than 3.11: it is generated anew, from the unchanged sources.
+# Installs pymesos 0.3.15 into a virtual environment, once. Its dependency http-parser ships C code generated for Python
+# before 3.11, so that code is regenerated from the unchanged sources.
 set -euo pipefail
 source "$(dirname "$0")/../../src/python_environment.sh"
 directory=$1

@@ -1,4 +1,4 @@
-"""What operators ask of master and agent, by way of the operator drivers of pymesos.
+"""Operator calls to master and agent, through the operator drivers of pymesos.
 
     operators.py MASTER AGENT
 """

@@ -1,5 +1,5 @@
-"""Running a scheduler of pymesos one step after the other, so that its transcript is the same in every run: each step
-waits for what it leads to.
+"""Runs a pymesos scheduler step by step, so that its transcript is the same in every run: each step
+waits for its result.
 """
 
 import queue
@@ -13,7 +13,7 @@ LONG = {"refuse_seconds": 3600.0}
 
 
 class Recorder(Scheduler):
-    """Hands everything to the one who runs the steps."""
+    """Queues all callbacks for the thread that runs the steps."""
 
     def __init__(self):
         self.heard = queue.Queue()
@@ -53,7 +53,7 @@ class Recorder(Scheduler):
 
 
 class Steps:
-    """A driver, and what it heard. The master is shown the principal and its secret, if they are given."""
+    """A driver and the events that it received. Authenticates if a principal and a secret are given."""
 
     def __init__(self, master, principal=None, secret=None, **framework):
         self.scheduler = Recorder()
@@ -80,7 +80,7 @@ class Steps:
 
     def offer(self):
         (offer,) = self.expect("offers")
-        # What comes back meanwhile is not offered until it is asked for.
+        # Suppress offers of freed resources until the script revives them.
         self.driver.suppressOffers()
         return offer
 

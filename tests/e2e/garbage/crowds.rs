@@ -1,4 +1,4 @@
-//! Very many connections that want nothing.
+//! Large numbers of idle connections.
 
 use std::net::TcpStream;
 
@@ -13,7 +13,7 @@ const CROWD: usize = 10_000;
 const MEMORY_PER_CONNECTION: u64 = 16 * 1024;
 
 #[tokio::test]
-async fn ten_thousand_idle_connections_to_each_port_change_nothing() {
+async fn daemons_serve_despite_ten_thousand_idle_connections() {
     let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).expect("limits");
     assert!(
         hard as usize >= CROWD + 1000,
@@ -35,7 +35,7 @@ async fn ten_thousand_idle_connections_to_each_port_change_nothing() {
         let crowd = connecting.await.expect("all connected");
         check_service(&mut probe, &format!("{name}-crowded"), 5).await;
         baseline.check_memory(CROWD as u64 * MEMORY_PER_CONNECTION);
-        // They are closed for being silent; nobody needs to go by himself.
+        // The daemon closes idle connections itself, without help from the client.
         baseline.await_files(8);
         drop(crowd);
         check_service(&mut probe, &format!("{name}-alone"), 3).await;

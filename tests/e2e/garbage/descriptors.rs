@@ -1,4 +1,4 @@
-//! Daemons that have no descriptor left.
+//! Daemons that have run out of file descriptors.
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -23,15 +23,15 @@ const PAUSED: &str = "cannot accept connections for now";
 const UNENDING: &[u8] =
     b"POST /api/v1 HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 1000\r\n\r\n{";
 
-/// A daemon that may not open anything: so many connections are let in and no more.
+/// A daemon whose file descriptors are exhausted.
 struct Starved {
     pid: i32,
-    /// Requests that do not end; each has a descriptor.
+    /// Incomplete requests, each of which holds a descriptor.
     busy: Vec<TcpStream>,
 }
 
 impl Starved {
-    /// Takes all descriptors but those that the daemon has.
+    /// Lowers the daemon's limit and uses up its remaining descriptors.
     fn starve(pid: i32, address: &str) -> Starved {
         leave_files(pid, 2);
         let busy = (0..6).map(|_| {
@@ -42,7 +42,7 @@ impl Starved {
         Starved { pid, busy: busy.collect() }
     }
 
-    /// Gives it all back.
+    /// Closes the connections and restores the limit.
     fn feed(self) {
         drop(self.busy);
         let (soft, _) = getrlimit(Resource::RLIMIT_NOFILE).expect("limits");
@@ -67,7 +67,7 @@ fn limit_files(pid: i32, limit: &str) {
     assert!(command.status().expect("prlimit runs").success());
 }
 
-/// Waits until all threads of a process wait: in one that spins there is always one that runs.
+/// Waits until all threads of a process sleep, which proves that it does not spin.
 fn await_rest(pid: i32) {
     let end = Instant::now() + PATIENCE;
     let rests = || {
@@ -92,7 +92,7 @@ fn health(address: &str) -> TcpStream {
 }
 
 #[tokio::test]
-async fn without_descriptors_what_runs_goes_on_and_the_rest_waits() {
+async fn descriptor_exhaustion_delays_new_clients_and_spares_running_tasks() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     check_service(&mut probe, "before", 1).await;
@@ -102,7 +102,7 @@ async fn without_descriptors_what_runs_goes_on_and_the_rest_waits() {
     let mut waiting = health(cluster.address());
     let paused = |cluster: &Cluster| (cluster.logged(Daemon::Master, PAUSED) > 0).then_some(());
     cluster.wait("the master to pause", paused).expect("it does");
-    // Who is connected is served, and the master sleeps.
+    // The master serves existing connections and does not spin.
     check_service(&mut probe, "master-starved", 5).await;
     await_rest(pid);
     assert_eq!(cluster.logged(Daemon::Master, PAUSED), 1);
@@ -119,7 +119,7 @@ async fn without_descriptors_what_runs_goes_on_and_the_rest_waits() {
     let mut waiting = health(cluster.agent_address());
     let paused = |cluster: &Cluster| (cluster.logged(Daemon::Agent, PAUSED) > 0).then_some(());
     cluster.wait("the agent to pause", paused).expect("it does");
-    // A new task is refused in words, one that runs ends as it would.
+    // A new task fails with a clear message, and a running task ends normally.
     let status = probe.run(task("new").shell("true")).await;
     assert_eq!(status.state(), TaskState::TaskFailed);
     assert!(status.message().contains("Too many open files"), "{}", status.message());
@@ -131,7 +131,7 @@ async fn without_descriptors_what_runs_goes_on_and_the_rest_waits() {
     starved.feed();
     assert!(read_to_end(&mut waiting).starts_with(b"HTTP/1.1 200"));
     check_service(&mut probe, "agent-fed", 3).await;
-    // What was left undone meanwhile is done.
+    // The postponed cleanup completes.
     let end = Instant::now() + Duration::from_secs(60);
     while !cluster.strays().is_empty() {
         assert!(Instant::now() < end, "left behind: {:#?}", cluster.strays());
@@ -139,9 +139,9 @@ async fn without_descriptors_what_runs_goes_on_and_the_rest_waits() {
     }
 }
 
-/// Streams of strangers would take connections and memory for as long as they like.
+/// Otherwise unauthenticated clients could hold connections and memory indefinitely.
 #[tokio::test]
-async fn strangers_get_no_streams() {
+async fn rejects_unauthenticated_streams() {
     let keys = Keys::new();
     let cluster = keys.cluster();
     let endpoint = format!("http://{}", cluster.address());

@@ -1,4 +1,4 @@
-//! gRPC is as strict as HTTP, and as careful with what it does not know.
+//! The gRPC API validates calls as strictly as the HTTP API, and also preserves unknown fields.
 
 use bytes::Bytes;
 use mezzo_proto::grpc::CheckedCodec;
@@ -67,7 +67,7 @@ fn field(number: u32, payload: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_grpc_call_is_checked_and_kept_whole() {
+async fn grpc_validates_calls_and_preserves_unknown_fields() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     // SUBSCRIBE of a framework with a user and no name.
     let nameless = [vec![0x10, 1], field(3, &field(1, &field(1, b"root")))].concat();
@@ -95,14 +95,14 @@ async fn a_grpc_call_is_checked_and_kept_whole() {
     }
     let (framework_id, offer) = (framework_id.expect("SUBSCRIBED"), offer.expect("an offer"));
 
-    // KILL of a task without a name: an answer, and the stream goes on.
+    // A KILL without a task id gets an error, and the stream stays open.
     let kill = [field(1, &framework_id.encode_to_vec()), vec![0x10, 5], field(6, b"")].concat();
     calls.send(Raw { seq: 2, call: kill }).await.expect("sent");
     let result = result(&mut answers, 2).await;
     assert_eq!(result.code, 400);
     assert!(result.message.contains("Missing required fields: kill.task_id"), "{}", result.message);
 
-    // What this release does not know of a task reaches the agent.
+    // Unknown fields of a task reach the agent.
     let task = v1::TaskInfo {
         name: "t".to_owned(),
         task_id: v1::TaskId { value: "t".to_owned() },
@@ -146,9 +146,9 @@ async fn result(
     }
 }
 
-/// Streams to the internal service of agents, and messages that announce more than may come.
+/// Also covers the internal agent service and oversized messages.
 #[tokio::test]
-async fn garbage_on_grpc_streams_ends_them_alone() {
+async fn garbage_on_grpc_stream_closes_only_that_stream() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     check_service(&mut probe, "before", 1).await;
@@ -168,7 +168,7 @@ async fn garbage_on_grpc_streams_ends_them_alone() {
         let codec = CheckedCodec::<Raw, ConnectResponse>::default();
         let raw = tokio_stream::once(Raw { seq: 1, call });
         let answer = grpc.streaming(Request::new(raw), path.parse().expect("a path"), codec).await;
-        // Refused at once, or closed after the first look.
+        // The stream is rejected immediately or closed after its first message.
         if let Ok(answer) = answer {
             let mut messages = answer.into_inner();
             while let Ok(Some(_)) = messages.message().await {}

@@ -1,5 +1,4 @@
-//! What processes of the agent's own machine can get at: the launcher's socket, and the files that `mezzo-init`
-//! has open.
+//! Garbage from local processes, sent to the launcher's socket and to the open files of `mezzo-init`.
 
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::Path;
@@ -7,7 +6,7 @@ use std::time::Instant;
 
 use mezzo_agent_sys::send_packet;
 use mezzo_sdk::v1::TaskState;
-use mezzo_tests::fuzz::Dice;
+use mezzo_tests::fuzz::Rng;
 use mezzo_tests::{Cluster, Options};
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, UnixAddr, connect, socket};
 
@@ -22,7 +21,7 @@ fn connection(path: &Path) -> OwnedFd {
 }
 
 #[tokio::test]
-async fn noise_at_the_launcher_hurts_neither_tasks_nor_an_agent_that_returns() {
+async fn garbage_on_launcher_socket_does_not_affect_tasks_or_agent_restart() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     let go = cluster.directory().join("go");
@@ -35,13 +34,13 @@ async fn noise_at_the_launcher_hurts_neither_tasks_nor_an_agent_that_returns() {
 
     let path = cluster.directory().join("run/launcher.sock");
     let crowd: Vec<OwnedFd> = (0..64).map(|_| connection(&path)).collect();
-    let mut dice = Dice::new(u64::from(std::process::id()));
+    let mut rng = Rng::new(u64::from(std::process::id()));
     for _ in 0..300 {
-        let length = dice.below(40_000);
-        let mut packet = dice.bytes(length + 1);
-        packet[0] = u8::try_from(dice.below(3)).expect("small");
+        let length = rng.below(40_000);
+        let mut packet = rng.bytes(length + 1);
+        packet[0] = u8::try_from(rng.below(3)).expect("small");
         let peer = connection(&path);
-        // The launcher may have had enough of it before.
+        // The launcher may have closed the connection already.
         let _ = send_packet(peer.as_fd(), &packet, &[null().as_fd()], true);
     }
     check_service(&mut probe, "noise", 3).await;
@@ -49,10 +48,10 @@ async fn noise_at_the_launcher_hurts_neither_tasks_nor_an_agent_that_returns() {
     cluster.start_agent().expect("it gets through to the launcher");
     assert_eq!(cluster.launcher(), Some(launcher), "it is the same one");
 
-    // Root inside a container can open what its process 1 has open, its exit file among it.
+    // Root in a container can open the files of its PID 1, including the exit file.
     let script = "for f in /proc/1/fd/*; do head -c 100000 /dev/urandom > $f; done; exit 7";
     let mut status = probe.run(task("liar-0").shell(script)).await;
-    // An offer of before the agent's return is of no use to it.
+    // Retry, because offers from before the agent's restart are stale.
     for again in 1..5 {
         if status.state() != TaskState::TaskDropped {
             break;

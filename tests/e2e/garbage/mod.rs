@@ -1,4 +1,4 @@
-//! Peers that send garbage, too much, too little or nothing: an error for them, and nothing else.
+//! Peers that send garbage, too much, too little or nothing. They must get an error without affecting other clients.
 
 mod crowds;
 mod descriptors;
@@ -18,10 +18,10 @@ use mezzo_tests::{Cluster, Daemon};
 
 use crate::framework::Probe;
 
-/// How long a peer waits for a daemon to end a connection: beyond every limit in `docs/limits.md`.
+/// Timeout for a daemon to close a connection. It exceeds every limit in `docs/limits.md`.
 const PATIENCE: Duration = Duration::from_secs(90);
 
-/// What a daemon uses.
+/// The resource usage of a daemon.
 #[derive(Debug, Clone, Copy)]
 struct Usage {
     /// Resident memory, in bytes.
@@ -37,14 +37,14 @@ fn usage(pid: i32) -> Usage {
     Usage { memory: kilobytes * 1024, files }
 }
 
-/// What both daemons use when nobody bothers them.
+/// The resource usage of both daemons when idle.
 struct Baseline {
     daemons: Vec<(&'static str, i32, Usage)>,
 }
 
 impl Baseline {
     fn of(cluster: &Cluster) -> Baseline {
-        // The agent opens its accounts while it serves.
+        // The agent sets up eBPF accounting in the background, so wait for that.
         let end = Instant::now() + PATIENCE;
         while cluster.logged(Daemon::Agent, "eBPF accounting is ready") == 0 {
             assert!(Instant::now() < end, "no accounts: {}", cluster.logs());
@@ -55,7 +55,7 @@ impl Baseline {
         Baseline { daemons: running.map(|(name, pid)| (name, pid, usage(pid))).collect() }
     }
 
-    /// Memory has grown by no more than so many bytes.
+    /// Checks that each daemon's memory has grown by at most `allowed` bytes.
     fn check_memory(&self, allowed: u64) {
         for (name, pid, before) in &self.daemons {
             let grown = usage(*pid).memory.saturating_sub(before.memory);
@@ -64,7 +64,7 @@ impl Baseline {
         }
     }
 
-    /// The daemons' open files become as few as before, but for `spare`.
+    /// Waits until each daemon has at most `spare` more open files than at the baseline.
     fn await_files(&self, spare: usize) {
         let end = Instant::now() + PATIENCE;
         for (name, pid, before) in &self.daemons {
@@ -81,7 +81,7 @@ impl Baseline {
     }
 }
 
-/// The daemons that are there are those that were there, and tasks run.
+/// Checks that the cluster still runs tasks.
 async fn check_service(probe: &mut Probe, round: &str, tasks: usize) {
     let ids: Vec<String> = (0..tasks).map(|number| format!("{round}-{number}")).collect();
     for id in &ids {
@@ -99,10 +99,10 @@ fn connect(address: &str) -> TcpStream {
     stream
 }
 
-/// Sends bytes, ends its half if asked to, and returns what comes until the end.
+/// Sends `bytes`, shuts down the write side if `end` is set, and reads until the connection closes.
 fn exchange(address: &str, bytes: &[u8], end: bool) -> Vec<u8> {
     let mut stream = connect(address);
-    // The daemon may have had enough before all is sent.
+    // The daemon may close the connection before all bytes are sent.
     let _ = stream.write_all(bytes);
     if end {
         let _ = stream.shutdown(std::net::Shutdown::Write);
@@ -110,7 +110,7 @@ fn exchange(address: &str, bytes: &[u8], end: bool) -> Vec<u8> {
     read_to_end(&mut stream)
 }
 
-/// Everything until the daemon closes, whichever way it does.
+/// Reads until the daemon closes or resets the connection.
 fn read_to_end(stream: &mut TcpStream) -> Vec<u8> {
     let mut answer = Vec::new();
     let mut buffer = [0; 16 * 1024];

@@ -1,16 +1,16 @@
-//! What is no request, what is two, and what never was HTTP.
+//! Malformed requests, request smuggling and random bytes.
 
-use mezzo_tests::fuzz::Dice;
+use mezzo_tests::fuzz::Rng;
 use mezzo_tests::{Cluster, Options};
 
 use super::{Baseline, check_service, exchange};
 use crate::framework::Probe;
 
-/// What an HTTP/2 connection begins with, and empty settings.
+/// The HTTP/2 connection preface and an empty SETTINGS frame.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 const POST: &str = "POST /api/v1 HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Type: application/json\r\n";
 
-/// Memory that a daemon may keep of all the noise: its allocator does not give everything back.
+/// Allowed memory growth of a daemon. Its allocator does not return all freed memory.
 const KEPT: u64 = 96 * 1024 * 1024;
 
 fn status(answer: &[u8]) -> Option<u16> {
@@ -24,7 +24,7 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
 }
 
-/// Requests that are wrong in a way that proxies and servers have disagreed about, and the answer.
+/// Returns malformed requests that proxies and servers have interpreted differently, with the expected status.
 fn wrong() -> Vec<(String, Option<u16>)> {
     let body = "{\"type\":\"GET_HEALTH\"}";
     let with = |headers: &str, body: &str| format!("{POST}{headers}\r\n\r\n{body}");
@@ -57,7 +57,7 @@ fn wrong() -> Vec<(String, Option<u16>)> {
     ]
 }
 
-/// Where both headers are there, the length is not believed: there must be one request, not two.
+/// Checks that a request with both `Content-Length` and `Transfer-Encoding` is not treated as two requests.
 fn check_smuggling(address: &str) {
     let inner = "GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n";
     let text = format!(
@@ -69,7 +69,7 @@ fn check_smuggling(address: &str) {
     assert!(answers <= 1, "two answers: {}", String::from_utf8_lossy(&answer));
 }
 
-/// Pings are answered, but not for as long as somebody likes to send them.
+/// Checks that the daemon stops answering a flood of pings.
 fn check_flood(address: &str) {
     let ping = frame(6, 0, 0, &[7; 8]);
     let answer = exchange(address, &[PREFACE, &ping.repeat(50_000)].concat(), true);
@@ -77,21 +77,21 @@ fn check_flood(address: &str) {
     assert!(answers < 5000, "{answers} pings were answered");
 }
 
-/// HTTP/2 that breaks its rules, or floods within them.
-fn http2(dice: &mut Dice) -> Vec<Vec<u8>> {
+/// Returns HTTP/2 protocol violations and floods of valid frames.
+fn http2(rng: &mut Rng) -> Vec<Vec<u8>> {
     let mut all = vec![
         PREFACE[..10].to_vec(),
-        [PREFACE, &dice.bytes(5000)].concat(),
-        // A frame as long as can be said, a window of nothing, settings of an odd size.
+        [PREFACE, &rng.bytes(5000)].concat(),
+        // A frame of maximum length, a zero window increment, and SETTINGS of an invalid size.
         [PREFACE, &[0xff, 0xff, 0xff, 0, 0, 0, 0, 0, 1]].concat(),
         [PREFACE, &frame(8, 0, 0, &[0; 4])].concat(),
         [PREFACE, &frame(4, 0, 0, &[1, 2, 3])].concat(),
-        // Data, a reset and a continuation on streams that are not there.
+        // DATA, RST_STREAM and CONTINUATION on streams that do not exist.
         [PREFACE, &frame(0, 1, 1, b"hello")].concat(),
         [PREFACE, &frame(3, 0, 7, &[0; 4])].concat(),
         [PREFACE, &frame(9, 4, 1, &[0x82])].concat(),
-        // Headers that are no HPACK, and ones that never end.
-        [PREFACE, &frame(1, 5, 1, &dice.bytes(100))].concat(),
+        // Invalid HPACK, and a header block that never ends.
+        [PREFACE, &frame(1, 5, 1, &rng.bytes(100))].concat(),
         [PREFACE, &frame(1, 0, 1, &[0x82]), &frame(9, 0, 1, &[0x86; 16_000]).repeat(200)].concat(),
         // Floods: pings, settings, streams that are opened and reset.
         [PREFACE, &frame(6, 0, 0, &[7; 8]).repeat(50_000)].concat(),
@@ -108,7 +108,7 @@ fn http2(dice: &mut Dice) -> Vec<Vec<u8>> {
 }
 
 #[tokio::test]
-async fn noise_on_every_port_is_an_error_for_its_sender_alone() {
+async fn malformed_requests_affect_only_their_sender() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     check_service(&mut probe, "before", 3).await;
@@ -119,7 +119,7 @@ async fn noise_on_every_port_is_an_error_for_its_sender_alone() {
     let noise = addresses.map(|address| {
         tokio::task::spawn_blocking(move || {
             for (request, expected) in wrong() {
-                // Where an answer is expected, the daemon closes.
+                // If a response is expected, the daemon must close the connection itself.
                 let answer = exchange(&address, request.as_bytes(), expected.is_none());
                 if let Some(expected) = expected {
                     let shown = &request[..request.len().min(200)];
@@ -129,13 +129,13 @@ async fn noise_on_every_port_is_an_error_for_its_sender_alone() {
             check_smuggling(&address);
             check_flood(&address);
             for seed in [1, 2, 3, fresh] {
-                let mut dice = Dice::new(seed);
-                for bytes in http2(&mut dice) {
+                let mut rng = Rng::new(seed);
+                for bytes in http2(&mut rng) {
                     exchange(&address, &bytes, true);
                 }
                 for _ in 0..40 {
-                    let length = dice.below(20_000);
-                    exchange(&address, &dice.bytes(length), true);
+                    let length = rng.below(20_000);
+                    exchange(&address, &rng.bytes(length), true);
                 }
             }
         })

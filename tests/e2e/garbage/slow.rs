@@ -1,4 +1,4 @@
-//! Peers that take their time.
+//! Peers that send or read slowly.
 
 use std::io::{ErrorKind, Read, Write};
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use crate::framework::Probe;
 const HEAD: &str =
     "POST /api/v1/scheduler HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n";
 
-/// Sends a byte now and then until the daemon has had enough; returns what it said.
+/// Sends one byte at a time until the daemon closes the connection. Returns the response.
 fn drip(address: &str, text: &str) -> String {
     let mut stream = connect(address);
     let end = Instant::now() + PATIENCE;
@@ -34,10 +34,10 @@ fn drip(address: &str, text: &str) -> String {
 }
 
 #[tokio::test]
-async fn slow_heads_and_bodies_and_silence_run_out_of_time() {
+async fn slow_and_silent_clients_time_out() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
-    // The first task waits until the agent has all that it keeps open.
+    // After the first task, the agent has opened all files that it keeps open.
     check_service(&mut probe, "before", 1).await;
     let baseline = Baseline::of(&cluster);
     let mut peers = Vec::new();
@@ -54,7 +54,7 @@ async fn slow_heads_and_bodies_and_silence_run_out_of_time() {
         }));
         let preface = address.clone();
         peers.push(tokio::task::spawn_blocking(move || {
-            // HTTP/2 that begins and then neither answers pings nor asks for anything.
+            // Send the HTTP/2 preface, then neither answer pings nor send requests.
             let mut stream = connect(&preface);
             stream
                 .write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0")
@@ -78,9 +78,9 @@ async fn slow_heads_and_bodies_and_silence_run_out_of_time() {
     baseline.await_files(0);
 }
 
-/// A framework that subscribes and does not read, while there is much to tell it.
+/// A framework subscribes, causes many events and does not read them.
 #[tokio::test]
-async fn a_slow_reader_of_events_is_disconnected_with_a_reason() {
+async fn disconnects_slow_event_reader_with_reason() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");
     let mut probe = Probe::connect(&cluster).await;
     check_service(&mut probe, "before", 1).await;
@@ -96,7 +96,7 @@ async fn a_slow_reader_of_events_is_disconnected_with_a_reason() {
             subscribe.len()
         )
         .expect("sends");
-        // As far as the framework's id, which calls need.
+        // Read only up to the framework id, which the calls need.
         let mut said = String::new();
         let mut buffer = [0; 1];
         while !said.contains("\"framework_id\":{\"value\":\"") || !said.ends_with("\"}") {
@@ -111,7 +111,7 @@ async fn a_slow_reader_of_events_is_disconnected_with_a_reason() {
         let lowercase = said.to_lowercase();
         let at = lowercase.find("mesos-stream-id: ").expect("a stream id") + 17;
         let name = said[at..].split('\r').next().expect("a value").to_owned();
-        // Each task that nobody knows is an event.
+        // Each unknown task causes one event.
         let tasks: Vec<String> = (0..4000)
             .map(|n| format!(r#"{{"task_id":{{"value":"{n}-{}"}}}}"#, "x".repeat(100)))
             .collect();
@@ -129,7 +129,7 @@ async fn a_slow_reader_of_events_is_disconnected_with_a_reason() {
             )
             .expect("sends");
             let answer = String::from_utf8_lossy(&read_to_end(&mut caller)).into_owned();
-            // Its stream is gone, and with it, at once, the framework, which has no time to come back.
+            // The master has closed the stream and removed the framework, which has no failover timeout.
             if answer.starts_with("HTTP/1.1 403") || answer.starts_with("HTTP/1.1 400") {
                 refused = true;
                 break;
@@ -147,6 +147,6 @@ async fn a_slow_reader_of_events_is_disconnected_with_a_reason() {
     slow.await.expect("as expected");
     check_service(&mut probe, "after", 3).await;
     baseline.await_files(0);
-    // The queue, what it was made of, and what the allocator keeps of both.
+    // Allow for the event queue, the calls that filled it, and memory that the allocator retains.
     baseline.check_memory(160 * 1024 * 1024);
 }

@@ -1,4 +1,4 @@
-//! Peers whose packets vanish: a wire is cut, and nobody says goodbye.
+//! Peers that disappear without closing their connections, because the network drops all packets.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -12,15 +12,15 @@ use mezzo_tests::{Cluster, Daemon, FAR, Host, NEAR, Options, Wire};
 use super::{Baseline, PATIENCE, check_service, connect};
 use crate::framework::{Probe, task};
 
-/// Both daemons give peers up after two seconds.
+/// Sets the peer timeout of both daemons to two seconds.
 fn options(agent: &str) -> Options {
     let flags =
         |ip: &str| vec![format!("--ip={ip}"), "--insecure".into(), "--peer-timeout=2secs".into()];
     Options { master_flags: flags(NEAR), agent_flags: flags(agent), ..Options::default() }
 }
 
-/// Runs a test on a host, with a runtime that belongs there. Its connections go on while the test waits for
-/// the other host.
+/// Runs a test on `host` with its own runtime. A worker thread serves its connections while the test waits for the
+/// other host.
 fn on(host: &Host, test: impl AsyncFnOnce() + Send) {
     host.run(|| {
         let runtime =
@@ -29,11 +29,11 @@ fn on(host: &Host, test: impl AsyncFnOnce() + Send) {
     });
 }
 
-/// Reads until the text is there; everything that came.
+/// Reads until `text` appears and returns everything read.
 fn read_until(stream: &mut TcpStream, text: &str) -> String {
     let mut said = String::new();
     let mut buffer = [0; 4096];
-    // Heartbeats alone do not count.
+    // Use a deadline, because heartbeats prevent a read timeout.
     let end = Instant::now() + PATIENCE;
     while !said.contains(text) {
         assert!(Instant::now() < end, "no {text} in {said}");
@@ -44,7 +44,7 @@ fn read_until(stream: &mut TcpStream, text: &str) -> String {
     said
 }
 
-/// A framework by hand that holds what it is offered; its stream and its id.
+/// Subscribes a raw HTTP framework that holds its offers. Returns its stream and its id.
 fn subscribe(address: &str, id: Option<&str>) -> (TcpStream, String) {
     let known = id.map_or(String::new(), |id| format!(r#","id":{{"value":"{id}"}}"#));
     let envelope = id.map_or(String::new(), |id| format!(r#","framework_id":{{"value":"{id}"}}"#));
@@ -66,7 +66,7 @@ fn subscribe(address: &str, id: Option<&str>) -> (TcpStream, String) {
 }
 
 #[test]
-fn clients_that_vanish_are_given_up_and_may_come_back() {
+fn vanished_clients_time_out_and_can_reconnect() {
     let wire = Wire::new().expect("two hosts");
     on(&wire.near, async || {
         let cluster = Cluster::start(options(NEAR)).expect("a cluster");
@@ -77,7 +77,7 @@ fn clients_that_vanish_are_given_up_and_may_come_back() {
 
         let (master, agent) = (cluster.address(), cluster.agent_address());
         let (stream, id) = wire.far.run(|| subscribe(master, None));
-        // One in the middle of an answer, one between two requests.
+        // One connection is in the middle of a response; the other is idle between requests.
         let sandbox = cluster.sandboxes().into_iter().find(|run| run.join("large").exists());
         let path = sandbox.expect("the task's sandbox").join("large");
         let download = format!(
@@ -94,7 +94,7 @@ fn clients_that_vanish_are_given_up_and_may_come_back() {
             [reader, idler]
         });
         wire.cut().expect("cut");
-        // The offers of the one who vanished are what this task waits for.
+        // These tasks need the offers that the vanished framework holds.
         let mut probe = Probe::connect(&cluster).await;
         check_service(&mut probe, "cut", 2).await;
         baseline.await_files(0);
@@ -114,7 +114,7 @@ fn read_pid(cluster: &mut Cluster, file: &Path) -> String {
 }
 
 #[test]
-fn master_and_agent_notice_that_the_other_has_vanished() {
+fn master_and_agent_detect_vanished_peer() {
     let wire = Wire::new().expect("two hosts");
     on(&wire.near, async || {
         let mut options = options(FAR);
@@ -138,7 +138,7 @@ fn master_and_agent_notice_that_the_other_has_vanished() {
         wire.cut().expect("cut");
         let status = probe.until_state("waits", TaskState::TaskUnreachable).await;
         assert_eq!(status.reason(), Reason::AgentRemoved);
-        // The agent has noticed by itself: its link is gone, and a new one cannot be made.
+        // The agent detects the failure on its own: its link is closed and it cannot reconnect.
         let noticed = |cluster: &Cluster| {
             (cluster.logged(Daemon::Agent, "could not find the leading master yet") > 0)
                 .then_some(())

@@ -1,4 +1,4 @@
-//! The cluster under the load, and what is done to it.
+//! Runs a cluster under load and kills its processes.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -13,26 +13,26 @@ use tempfile::TempDir;
 
 use crate::schedule::{Step, Strike, Target, Trap};
 
-const LOOK: Duration = Duration::from_millis(5);
-/// For the cluster to end tasks again after a strike, and for all of them to end at the end.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Timeout for a task to end after a kill, and for all tasks to end when the test stops.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// For a daemon to come by the point where it is to die; then it is killed where it is.
+/// Timeout for a daemon to reach its fault point. After that, it is killed from outside.
 const TRAP_PATIENCE: Duration = Duration::from_millis(1500);
 
-/// A cluster, a framework, and the books about both.
+/// A cluster, its load and the kill counts.
 pub struct Arena {
-    /// For what is not the cluster's.
+    /// Directory for files that do not belong to the cluster.
     directory: TempDir,
     load: Load,
     cluster: Cluster,
-    /// Chooses among what is there, which no seed can foresee.
+    /// Picks among the running containers, which the schedule cannot know in advance.
     random: Random,
     pub kills: u32,
-    /// Of these, at a point.
+    /// Number of kills that happened at a fault point.
     pub trapped: u32,
     traps: u32,
-    /// The agent may end by itself once: the launcher that it needs to start was made to die.
-    pardoned: bool,
+    /// Allows the agent to exit once, because a fault point may kill the launcher during the agent's startup.
+    agent_may_exit: bool,
 }
 
 impl mezzo_tests_load::Arena for Arena {
@@ -51,7 +51,7 @@ impl mezzo_tests_load::Arena for Arena {
             kills: 0,
             trapped: 0,
             traps: 0,
-            pardoned: false,
+            agent_may_exit: false,
         };
         arena.load.start()?;
         arena.until_tasks_end()?;
@@ -71,18 +71,18 @@ impl mezzo_tests_load::Arena for Arena {
 }
 
 impl Arena {
-    /// Does what the step says, and looks at what came of it.
+    /// Executes one step of the schedule and checks the result.
     pub fn take(&mut self, step: &Step) -> Result<()> {
         match &step.strike {
             Strike::Moment { targets, after_ms } => {
-                // The moment is what the schedule varies; nothing is awaited here.
+                // The schedule varies the time of the kill; this sleep does not wait for a condition.
                 std::thread::sleep(Duration::from_millis(*after_ms));
                 for target in targets {
                     self.kill(*target)?;
                 }
                 self.revive(&[])?;
             }
-            Strike::Point { trap } => self.spring(*trap)?,
+            Strike::Point { trap } => self.trigger(*trap)?,
         }
         if step.recovers {
             self.until_tasks_end()?;
@@ -121,7 +121,7 @@ impl Arena {
         Ok(running)
     }
 
-    /// Starts again what is not there. The launcher is the agent's to start.
+    /// Restarts the daemons and the framework if they are not running. The agent restarts the launcher.
     fn revive(&mut self, environment: &[(&str, &str)]) -> Result<()> {
         for daemon in [Daemon::Master, Daemon::Agent] {
             if self.cluster.ended(daemon)?.is_some() {
@@ -134,28 +134,28 @@ impl Arena {
         Ok(())
     }
 
-    /// Has a daemon die at a point.
-    fn spring(&mut self, trap: Trap) -> Result<()> {
+    /// Restarts a daemon with an armed fault point and waits for the point to fire.
+    fn trigger(&mut self, trap: Trap) -> Result<()> {
         let target = trap.target;
         let daemon = match target {
             Target::Master => Daemon::Master,
             _ => Daemon::Agent,
         };
-        self.pardoned = target == Target::Launcher;
+        self.agent_may_exit = target == Target::Launcher;
         if target == Target::Launcher {
             self.kill(Target::Launcher)?;
         }
         self.kill(if daemon == Daemon::Master { Target::Master } else { Target::Agent })?;
         self.traps += 1;
-        // The one who dies takes the file away, so that it dies once.
+        // The process deletes this file as it dies, so the fault point fires only once.
         let token = self.load.path(&format!("trap.{}", self.traps));
-        File::create(&token).context("cannot set a trap")?;
+        File::create(&token).context("cannot create the fault point's token file")?;
         let points = format!("{}=kill@{}", trap.point, trap.hit);
         let token_path = token.display().to_string();
         self.revive(&[("MEZZO_FAULT_POINTS", &points), ("MEZZO_FAULT_POINTS_ONCE", &token_path)])?;
         let end = Instant::now() + TRAP_PATIENCE;
         while token.exists() && Instant::now() < end && self.cluster.ended(daemon)?.is_none() {
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
         if std::fs::remove_file(&token).is_err() {
             self.kills += 1;
@@ -164,13 +164,13 @@ impl Arena {
             self.kill(target)?;
         }
         if target != Target::Launcher {
-            // It may have stumbled a moment ago without having ended yet.
+            // The daemon may have hit the fault point without having exited yet.
             self.kill_daemon(daemon)?;
         }
         self.revive(&[])
     }
 
-    /// Until more tasks have ended than now.
+    /// Waits until at least one more task has ended.
     fn until_tasks_end(&mut self) -> Result<()> {
         self.load.read()?;
         let before = self.load.ended();
@@ -186,21 +186,24 @@ impl Arena {
             }
             for daemon in [Daemon::Master, Daemon::Agent] {
                 let Some(status) = self.cluster.ended(daemon)? else { continue };
-                if daemon == Daemon::Agent && std::mem::take(&mut self.pardoned) {
+                if daemon == Daemon::Agent && std::mem::take(&mut self.agent_may_exit) {
                     self.cluster.revive(daemon, &[])?;
                 } else {
-                    bail!("the {daemon:?} ended by itself with {status}");
+                    bail!("the {daemon:?} exited unexpectedly with {status}");
                 }
             }
             if Instant::now() > end {
                 let open = self.load.open();
-                bail!("waited {} s for {what}; open or wrong:\n  {open}", PATIENCE.as_secs());
+                bail!(
+                    "waited {} s for {what}; unfinished tasks and violations:\n  {open}",
+                    PATIENCE.as_secs()
+                );
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    /// Ends the load and sees that everything is accounted for and nothing is left.
+    /// Stops the load and checks that all tasks are accounted for and nothing has leaked.
     pub fn close(&mut self) -> Result<Tally> {
         self.load.stop()?;
         self.wait("all tasks to end", Load::is_settled)?;
@@ -214,7 +217,7 @@ impl Arena {
             if Instant::now() > end {
                 bail!("left behind:\n  {}", strays.join("\n  "));
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
         let tally = self.load.tally();
         let sandboxes = self.cluster.sandboxes().len();
@@ -226,7 +229,7 @@ impl Arena {
         Ok(tally)
     }
 
-    /// Points that no daemon has passed.
+    /// Returns the fault points that no daemon has reached.
     pub fn never_passed(&self) -> Vec<&'static str> {
         let seen = std::fs::read_to_string(self.directory.path().join("seen")).unwrap_or_default();
         let seen: BTreeSet<&str> = seen.lines().collect();

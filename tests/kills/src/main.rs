@@ -1,10 +1,10 @@
-//! `kill -9` of every process of a cluster, alone and together, at random moments and at every named
-//! step, under a load of launches; and the books that must balance all the same.
+//! Kills the processes of a cluster under load and checks that no task or update is lost. Processes get `kill -9` alone
+//! and together, at random times and at every fault point.
 //!
-//! - `schedule`: what is killed when, a function of the seed.
-//! - `arena`: the cluster, and the strikes carried out.
+//! - `schedule`: generates the kills from a seed.
+//! - `arena`: runs the cluster and executes the kills.
 //!
-//! The load and the books are `mezzo-tests-load`'s, whose process dies and goes on like the others.
+//! The load and its checks come from `mezzo-tests-load`. Its framework process is killed and restarted too.
 
 mod arena;
 mod schedule;
@@ -15,26 +15,28 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use mezzo_fault_points::POINTS;
-use mezzo_tests_load::Ordeal;
+use mezzo_tests_load::Harness;
 
 use crate::arena::Arena;
 use crate::schedule::Schedule;
 
 #[derive(Parser)]
-#[command(about = "Kills the processes of a cluster and sees that nothing is lost (root)")]
+#[command(
+    about = "Kills the processes of a cluster and checks that nothing is lost (requires root)"
+)]
 struct Arguments {
     #[command(flatten)]
-    ordeal: Ordeal,
+    harness: Harness,
 
-    /// So many processes are killed
+    /// Number of processes to kill
     #[arg(long, default_value_t = 1000)]
     kills: u32,
 }
 
 fn main() -> ExitCode {
-    let Arguments { ordeal, kills } = Arguments::parse();
-    let verbose = ordeal.verbose;
-    ordeal.run(&format!("cargo xtask kills --kills {kills}"), |arena, seed| {
+    let Arguments { harness, kills } = Arguments::parse();
+    let verbose = harness.verbose;
+    harness.run(&format!("cargo xtask kills --kills {kills}"), |arena, seed| {
         strike(arena, seed, kills, verbose)
     })
 }
@@ -42,7 +44,7 @@ fn main() -> ExitCode {
 fn strike(arena: &mut Arena, seed: u64, kills: u32, verbose: bool) -> Result<()> {
     let begin = Instant::now();
     let mut shown = 0;
-    // Passed once in a cluster's life.
+    // This point is only reached when a cluster is bootstrapped.
     let again = |name: &&str| *name != "master.start.founded";
     let points: Vec<_> = POINTS.iter().map(|point| point.name).filter(again).collect();
     for (number, step) in Schedule::new(seed, &points).enumerate() {
@@ -52,7 +54,7 @@ fn strike(arena: &mut Arena, seed: u64, kills: u32, verbose: bool) -> Result<()>
         if verbose {
             println!("{number}: {step:?}");
         }
-        arena.take(&step).with_context(|| format!("at strike {number}, {step:?}"))?;
+        arena.take(&step).with_context(|| format!("at step {number}, {step:?}"))?;
         if arena.kills / 100 > shown {
             shown = arena.kills / 100;
             println!("{} kills in {:.0} s", arena.kills, begin.elapsed().as_secs_f64());
@@ -68,7 +70,7 @@ fn strike(arena: &mut Arena, seed: u64, kills: u32, verbose: bool) -> Result<()>
         println!("  {count:>6}  {ending}");
     }
     let never = arena.never_passed();
-    ensure!(never.is_empty(), "fault points that nothing passes: {}", never.join(", "));
+    ensure!(never.is_empty(), "fault points that were never reached: {}", never.join(", "));
     println!("every fault point was passed");
     println!("no task lost or run twice, no update lost, reordered or contradicted, nothing left");
     Ok(())

@@ -1,4 +1,4 @@
-//! What is killed when: a function of the seed.
+//! Generates the schedule of kills from a seed.
 
 use mezzo_tests_load::Random;
 
@@ -8,9 +8,9 @@ pub enum Target {
     Master,
     Agent,
     Launcher,
-    /// The process that containers come from.
+    /// The process that forks the containers.
     Zygote,
-    /// The first process of some container.
+    /// The init of a random container.
     Init,
     Framework,
 }
@@ -24,32 +24,32 @@ const ALL: [Target; 6] = [
     Target::Framework,
 ];
 
-/// A process kills itself when it comes by here.
+/// A fault point at which a process kills itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Trap {
     pub target: Target,
     pub point: &'static str,
-    /// At which time.
+    /// Number of the pass on which the point fires, counted from 1.
     pub hit: u32,
 }
 
-/// One act of violence.
+/// One injected fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Strike {
-    /// All of these at once, so long after the one before.
+    /// Kills all `targets` at once, `after_ms` after the previous step.
     Moment { targets: Vec<Target>, after_ms: u64 },
-    /// A daemon is started again with a trap in its way.
+    /// Restarts a daemon with an armed fault point.
     Point { trap: Trap },
 }
 
-/// A strike, and whether the cluster is let alone afterwards until tasks end again.
+/// One step of the schedule. If `recovers` is set, the next step waits until tasks end again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
     pub strike: Strike,
     pub recovers: bool,
 }
 
-/// The daemons that pass a point.
+/// Returns the processes that can reach a fault point.
 fn passing(point: &str) -> &'static [Target] {
     match point.split('.').next() {
         Some("master" | "raft") => &[Target::Master],
@@ -64,7 +64,7 @@ fn passing(point: &str) -> &'static [Target] {
 pub struct Schedule {
     random: Random,
     points: Vec<&'static str>,
-    /// Points not yet used in this round of all.
+    /// Fault points not yet used in this round.
     left: Vec<&'static str>,
 }
 
@@ -80,7 +80,7 @@ impl Iterator for Schedule {
 
     fn next(&mut self) -> Option<Step> {
         let recovers = self.random.percent(70);
-        // Half of all strikes are at points, each of which has its turn.
+        // Half of the steps use a fault point. Each round uses every point once.
         if !self.points.is_empty() && self.random.percent(50) {
             if self.left.is_empty() {
                 self.left.clone_from(&self.points);
@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_is_a_schedule_and_every_point_has_its_turn() {
+    fn schedule_is_deterministic_and_covers_all_fault_points() {
         let points = ["master.a", "agent.b", "launcher.c"];
         let steps: Vec<Step> = Schedule::new(3, &points).take(100).collect();
         assert_eq!(steps, Schedule::new(3, &points).take(100).collect::<Vec<_>>());

@@ -1,26 +1,26 @@
-//! What clients did and saw: [`History`].
+//! A history of client operations: [`History`].
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use crate::zone::{Zone, conflict};
 
-/// What was asked of a register.
+/// A read or write of a register.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Call<V> {
-    /// A value that nobody else writes to this register, ever.
+    /// Writes a value, which must be unique for this register.
     Write(V),
-    /// The value that was answered.
+    /// A read that returned this value.
     Read(V),
 }
 
-/// One call of one client. Moments are of one clock, in any unit.
+/// One call of one client. All times come from the same clock, in any unit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Operation<V> {
     pub client: u64,
     pub call: Call<V>,
     pub invoked: u64,
-    /// `None`: nobody knows whether it happened, or ever will. Reads without an answer say nothing: leave them out.
+    /// Time of the response, or `None` if the outcome is unknown. Omit unanswered reads from the history.
     pub returned: Option<u64>,
 }
 
@@ -30,7 +30,7 @@ impl<V> Operation<V> {
     }
 }
 
-/// Why no order of events explains what was seen. Each shows the operations that contradict each other.
+/// The reason why a history is not linearizable, with the conflicting operations.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
     #[error("register {key}: {read} saw what nobody wrote")]
@@ -47,7 +47,7 @@ pub enum Violation {
     WrittenTwice { key: String, write: String, again: String },
 }
 
-/// What clients did to registers that all began with the same value.
+/// The operations on a set of registers that have the same initial value.
 #[derive(Debug, Clone)]
 pub struct History<K, V> {
     initial: V,
@@ -59,7 +59,7 @@ impl<K: Ord + Debug, V: Ord + Clone + Debug> History<K, V> {
         Self { initial, registers: BTreeMap::new() }
     }
 
-    /// Takes the operations in any order.
+    /// Adds an operation. Operations may be added in any order.
     pub fn push(&mut self, key: K, operation: Operation<V>) {
         self.registers.entry(key).or_default().push(operation);
     }
@@ -73,7 +73,7 @@ impl<K: Ord + Debug, V: Ord + Clone + Debug> History<K, V> {
     }
 
     /// # Errors
-    /// The first contradiction found.
+    /// Returns the first violation found.
     pub fn check(&self) -> Result<(), Violation> {
         self.registers.iter().try_for_each(|(key, operations)| self.check_one(key, operations))
     }
@@ -147,19 +147,19 @@ mod tests {
     }
 
     #[test]
-    fn good_histories_pass() {
+    fn accepts_linearizable_histories() {
         check(&[], "");
         check(&[(Read(0), 1, Some(2)), (Write(1), 3, Some(4)), (Read(1), 5, Some(6))], "");
         // While a write is under way both values may be seen, the old one first.
         check(&[(Write(1), 1, Some(9)), (Read(0), 2, Some(3)), (Read(1), 4, Some(5))], "");
-        // Nobody heard of its end: it may have happened, at any time, or not.
+        // An unanswered write may take effect at any time, or never.
         check(&[(Write(1), 1, None), (Read(0), 5, Some(6)), (Read(1), 8, Some(9))], "");
         check(&[(Write(1), 1, None), (Read(0), 5, Some(6)), (Read(0), 8, Some(9))], "");
     }
 
     #[test]
-    fn bad_histories_are_found() {
-        // A lost write; a stale read after it is the same.
+    fn rejects_non_linearizable_histories() {
+        // A lost write, which looks the same as a stale read.
         check(&[(Write(1), 1, Some(2)), (Read(0), 3, Some(4))], "there again after another");
         check(&[(Read(7), 1, Some(2))], "nobody wrote");
         check(&[(Read(1), 1, Some(2)), (Write(1), 3, Some(4))], "before");
@@ -171,9 +171,9 @@ mod tests {
         check(&[(Write(1), 1, Some(2)), (Write(1), 3, Some(4))], "new value");
     }
 
-    /// Whether some order explains it, by trying all of them.
+    /// Checks linearizability by trying all orders.
     fn has_an_order(value: u8, left: &[(Call<u8>, u64, Option<u64>)]) -> bool {
-        // Writes of unknown outcome may be left for ever.
+        // Writes with an unknown outcome need never take effect.
         if left.iter().all(|(_, _, returned)| returned.is_none()) {
             return true;
         }
@@ -194,7 +194,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(20_000))]
 
         #[test]
-        fn says_what_a_search_through_all_orders_says(
+        fn agrees_with_exhaustive_search(
             drawn in proptest::collection::vec((0_u8..5, 1_u64..12, 0_u64..6, 0_u8..6), 1..7)
         ) {
             let mut written = 0;

@@ -1,8 +1,8 @@
-//! Whether what clients saw of registers fits one order of events: linearizability, checked after the fact.
+//! A linearizability checker for recorded histories of registers.
 //!
-//! A [`History`] gathers [`Operation`]s, each with the moments at which it was begun and answered. Every value is
-//! written once, so each read tells which write it saw; then no search is needed, and a history of any length is checked
-//! in the time that sorting takes (Gibbons and Korach, *Testing Shared Memories*, 1997): see `zone`.
+//! A [`History`] collects [`Operation`]s with their invocation and response times. Every value is written only once, so
+//! each read identifies the write that it saw. The check therefore needs no search and takes O(n log n) time (Gibbons
+//! and Korach, *Testing Shared Memories*, 1997). See `zone`.
 
 mod history;
 mod zone;

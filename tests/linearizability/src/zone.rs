@@ -1,13 +1,13 @@
-//! When a value must have been there, as far as its write and its reads tell.
+//! The zone of a value: the interval in which the register held it, derived from its write and its reads.
 //!
-//! If one of them ended before another began, the register held the value from that end to that beginning: nothing else fits
-//! in between. Otherwise all of them overlap, and may have happened together at any one moment of what they have in common.
-//! A history has an order exactly if no two values are held at the same time and no moment lies within the time of another
-//! value altogether.
+//! If one of these operations ended before another began, the register held the value for the whole time in between (a
+//! forward zone). Otherwise all operations overlap and may have happened at any one instant of their intersection (a
+//! backward zone). A history is linearizable exactly if no two forward zones overlap and no backward zone lies entirely
+//! within a forward zone.
 
 use crate::history::Operation;
 
-/// See the module.
+/// The zone of one value.
 #[derive(Debug)]
 pub(crate) struct Zone<'a, V> {
     pub write: &'a Operation<V>,
@@ -22,7 +22,7 @@ impl<'a, V> Zone<'a, V> {
         Self { write, first_to_end: write, last_to_begin: write, end: returned, begin: invoked }
     }
 
-    /// Takes in a read of the value.
+    /// Adds a read of the value.
     pub fn add(&mut self, read: &'a Operation<V>, invoked: u64, returned: u64) {
         if returned < self.end {
             (self.end, self.first_to_end) = (returned, read);
@@ -36,20 +36,21 @@ impl<'a, V> Zone<'a, V> {
         [self.first_to_end, self.last_to_begin, other.write]
     }
 
-    /// From the first end to the last beginning the value was there.
+    /// Returns true for a forward zone: the register held the value from `end` to `begin`.
     fn is_held(&self) -> bool {
         self.end < self.begin
     }
 }
 
-/// A value that was held, seen by the first two, and the write of another one that must have been there meanwhile.
+/// Finds a conflict. Returns the two operations that bound a forward zone, and the write of another value that the
+/// register must have held in between.
 pub(crate) fn conflict<V>(zones: Vec<Zone<'_, V>>) -> Option<[&Operation<V>; 3]> {
     let (mut held, moments): (Vec<_>, Vec<_>) = zones.into_iter().partition(Zone::is_held);
     held.sort_unstable_by_key(|zone| zone.end);
     if let Some(pair) = held.windows(2).find(|pair| pair[1].end < pair[0].begin) {
         return Some(pair[0].against(&pair[1]));
     }
-    // Those that are held follow each other, so only the last one that began before can contain the moment.
+    // Forward zones are sorted and disjoint, so only the last that starts before a backward zone can contain it.
     moments.iter().find_map(|moment| {
         let before = held.partition_point(|zone| zone.end < moment.begin);
         let zone = &held[before.checked_sub(1)?];

@@ -1,5 +1,5 @@
-//! The framework: a process of its own that launches tasks without end, dies at any moment, and goes
-//! on from its journal.
+//! The load framework: a separate process that launches tasks continuously. It can be killed at any time and resumes
+//! from its journal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -15,44 +15,45 @@ use mezzo_sdk::{
 use crate::journal::{Entry, Journal, Update};
 use crate::task::{self, Kind, STAYING};
 
-/// Tasks under way at a time: enough that every step of a launch is taken at every moment.
-const UNDER_WAY: usize = 16;
-/// Between two questions for tasks of which nothing is heard.
-const REMIND: Duration = Duration::from_millis(500);
+/// Number of concurrent tasks: enough to have a task in every launch stage at all times.
+const CONCURRENT_TASKS: usize = 16;
+/// Interval between reconciliations of unfinished tasks.
+const RECONCILE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Arguments of the framework process.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// Where masters are, HOST:PORT,…
+    /// Master addresses, as HOST:PORT,…
     #[arg(long)]
     master: String,
-    /// Where journal and witness are
+    /// Directory for the journal and the witness file
     #[arg(long)]
     directory: PathBuf,
-    /// Of the load
+    /// Seed for the generated tasks
     #[arg(long)]
     seed: u64,
 }
 
-/// What is known of a task that has not ended.
+/// The state of an unfinished task.
 #[derive(Debug, Clone, Default)]
 struct Open {
     agent: String,
     runs: bool,
 }
 
-struct Life {
+struct LoadScheduler {
     arguments: Arguments,
     journal: Journal,
     calls: Calls,
     offers: Vec<v1::Offer>,
     open: BTreeMap<String, Open>,
-    /// Numbers from here on were never used.
+    /// The next unused task number.
     next: u64,
     connected: bool,
 }
 
-/// Launches until the file `stop` appears beside the journal, then ends all that stays and settles.
+/// Launches tasks until the file `stop` appears next to the journal. Then kills the long-running tasks and waits for
+/// all tasks to end.
 pub fn run(arguments: Arguments) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.context("cannot start the runtime")?.block_on(launch(arguments))
@@ -76,11 +77,19 @@ async fn launch(arguments: Arguments) -> Result<()> {
     let (calls, events) = scheduler.start().await.context("cannot subscribe")?;
     let framework = calls.framework_id().value.clone();
     journal.write(&Entry::Subscribed { framework })?;
-    let life = Life { arguments, journal, calls, offers: Vec::new(), open, next, connected: false };
+    let life = LoadScheduler {
+        arguments,
+        journal,
+        calls,
+        offers: Vec::new(),
+        open,
+        next,
+        connected: false,
+    };
     life.go_on(events).await
 }
 
-/// Tasks that have not ended as far as the journal tells, and the next free number.
+/// Replays the journal. Returns the unfinished tasks and the next unused task number.
 fn recall(entries: &[Entry]) -> (BTreeMap<String, Open>, u64) {
     let mut open = BTreeMap::<String, Open>::new();
     let mut next = 0;
@@ -103,8 +112,8 @@ fn recall(entries: &[Entry]) -> (BTreeMap<String, Open>, u64) {
     (open, next)
 }
 
-/// Whether nothing more is to come: an ending that was reported, or the master's word that there is
-/// no such task. An ending told by reconciliation only is still to be reported.
+/// Returns true if no further update is expected: the task's end was reported, or the master does not know the task. A
+/// terminal state learned only by reconciliation is still followed by the real update.
 pub fn settles(update: &Update) -> bool {
     let state = v1::TaskState::from_str_name(&update.state);
     let terminal = state.is_some_and(is_terminal) || update.state == "TASK_UNKNOWN";
@@ -112,9 +121,9 @@ pub fn settles(update: &Update) -> bool {
     terminal && (update.uuid.is_some() || !retold)
 }
 
-impl Life {
+impl LoadScheduler {
     async fn go_on(mut self, mut events: Events) -> Result<()> {
-        let mut remind = tokio::time::interval(REMIND);
+        let mut remind = tokio::time::interval(RECONCILE_INTERVAL);
         loop {
             let stopping = self.arguments.directory.join("stop").exists();
             if stopping && self.open.is_empty() {
@@ -172,14 +181,14 @@ impl Life {
         task::number(id).map(|number| Kind::of(self.arguments.seed, number))
     }
 
-    /// Fills up what is under way.
+    /// Launches tasks until the concurrency limit is reached.
     async fn place(&mut self) -> Result<()> {
-        while self.connected && self.open.len() < UNDER_WAY {
+        while self.connected && self.open.len() < CONCURRENT_TASKS {
             let Some(offer) = self.offers.pop() else { return Ok(()) };
             let mut room = OfferCapacity::of(&offer);
             let mut infos = Vec::new();
             let begin = self.next;
-            while self.open.len() + infos.len() < UNDER_WAY {
+            while self.open.len() + infos.len() < CONCURRENT_TASKS {
                 let id = task::id(self.next);
                 let kind = Kind::of(self.arguments.seed, self.next);
                 let task = kind.task(&id, &self.arguments.directory.join("witness"));
@@ -208,14 +217,14 @@ impl Life {
                         self.journal.write(&Entry::Refused { task, message })?;
                     }
                 }
-                // Whether they were launched is found out by asking.
+                // Reconciliation will show whether the tasks were launched.
                 Err(error) => tolerate(Err(error))?,
             }
         }
         Ok(())
     }
 
-    /// Asks what became of every task that has not ended, and kills again what is to be killed.
+    /// Reconciles all unfinished tasks and retries pending kills.
     async fn remind(&mut self, stopping: bool) -> Result<()> {
         if !self.connected {
             return Ok(());
@@ -250,8 +259,8 @@ impl Life {
     }
 }
 
-/// A connection that is gone comes back. A call that is refused is a mistake of this program or of
-/// the master, unless it is about something that ended meanwhile.
+/// Ignores disconnections, and rejected calls about tasks that may have ended in the meantime. Any other error is a bug
+/// in this program or in the master.
 fn tolerate(answer: Result<(), CallError>) -> Result<()> {
     match answer {
         Ok(()) | Err(CallError::Disconnected { .. }) => Ok(()),

@@ -1,5 +1,5 @@
-//! What the framework knows, on disk before it acts: one JSON object a line, appended in one write,
-//! so that `kill -9` leaves whole lines only.
+//! The framework's write-ahead journal. Each entry is one line of JSON, appended in a single write so that `kill -9`
+//! leaves only complete lines.
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom, Write};
@@ -9,33 +9,33 @@ use anyhow::{Context, Result};
 use mezzo_sdk::v1::TaskStatus;
 use serde::{Deserialize, Serialize};
 
-/// One line.
+/// One line of the journal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Entry {
-    /// The subscription was answered with this id.
+    /// The framework subscribed and received this id.
     Subscribed { framework: String },
-    /// The next call accepts an offer with this task.
+    /// The framework is about to launch this task.
     Launching { task: String, agent: String },
-    /// The master's answer to that.
+    /// The master accepted the launch.
     Accepted { task: String },
-    /// The master refused, so the task never was.
+    /// The master rejected the launch, so the task never existed.
     Refused { task: String, message: String },
-    /// The next call asks for the end of the task.
+    /// The framework is about to kill this task.
     Killing { task: String },
-    /// A status came. It is acknowledged, if it wants to be, after this line.
+    /// A status update arrived. Any acknowledgement is sent after this entry is written.
     Update(Update),
-    /// Every task is settled, and the framework goes.
+    /// All tasks have ended and the framework exits.
     Settled,
 }
 
-/// What matters of a status.
+/// The relevant fields of a task status.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Update {
     pub task: String,
-    /// As in `TaskState`.
+    /// The name of a `TaskState`.
     pub state: String,
-    /// Hexadecimal; none when nobody waits for an acknowledgement.
+    /// The UUID in hexadecimal, if the update needs an acknowledgement.
     pub uuid: Option<String>,
     pub reason: Option<String>,
     pub exit_code: Option<i32>,
@@ -59,14 +59,14 @@ impl Update {
     }
 }
 
-/// The writing end.
+/// The journal writer.
 #[derive(Debug)]
 pub struct Journal {
     file: File,
 }
 
 impl Journal {
-    /// Opens it, and returns what an earlier life wrote.
+    /// Opens the journal and returns the entries of earlier runs.
     pub fn open(path: &Path) -> Result<(Self, Vec<Entry>)> {
         let mut reader = Reader::new(path);
         let entries = reader.read()?;
@@ -81,7 +81,7 @@ impl Journal {
     }
 }
 
-/// The reading end: what was added since the last look.
+/// The journal reader. Each read returns the entries added since the previous read.
 #[derive(Debug)]
 pub struct Reader {
     path: std::path::PathBuf,
@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_are_read_as_they_come() {
+    fn reader_returns_only_new_complete_entries() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("journal");
         let mut reader = Reader::new(&path);

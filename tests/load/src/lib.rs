@@ -1,21 +1,21 @@
-//! A load of launches for a cluster that is struck, and the books that must balance all the same.
+//! A workload of task launches for fault-injection tests, with checks that no task or update is lost.
 //!
-//! - `framework`: the load, a process that dies and goes on like the others; `journal`: what it knows;
-//!   `task`: tasks whose ending follows from their id.
-//! - `verdict`: what must hold.
-//! - `load`: the framework's process and the books about it, for whoever strikes.
-//! - `ordeal`: what those who strike have in common.
-//! - `random`: choices that follow from a seed.
+//! - `framework`: the process that launches tasks, which may itself be killed; `journal`: its persistent state.
+//! - `task`: tasks whose outcome follows from their id. Each task records its start in a *witness file*.
+//! - `verdict`: checks the journal against the witness file.
+//! - `load`: controls the framework process and runs the checks.
+//! - `harness`: command line and failure reporting for the fault-injection programs.
+//! - `random`: a seeded random number generator.
 
 mod framework;
+mod harness;
 mod journal;
 mod load;
-mod ordeal;
 mod random;
 mod task;
 mod verdict;
 
+pub use harness::{Arena, Harness};
 pub use load::Load;
-pub use ordeal::{Arena, Ordeal};
 pub use random::Random;
 pub use verdict::Tally;

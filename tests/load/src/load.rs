@@ -1,4 +1,4 @@
-//! The framework's process, and the books about what it was told: [`Load`].
+//! Controls the framework process and checks the updates that it received: [`Load`].
 
 use std::fs::File;
 use std::path::PathBuf;
@@ -9,12 +9,12 @@ use anyhow::{Context, Result, ensure};
 use crate::journal::Reader;
 use crate::verdict::{Evidence, Tally, Verdict};
 
-/// Open tasks and breaches that are shown: the first ones tell most.
+/// Maximum number of unfinished tasks and violations to show. The first are the most useful.
 const SHOWN: usize = 20;
 
 /// A load on a cluster. Dropping it kills the framework.
 pub struct Load {
-    /// What the framework and its tasks write.
+    /// Directory for the files of the framework and its tasks.
     directory: PathBuf,
     masters: String,
     seed: u64,
@@ -25,7 +25,7 @@ pub struct Load {
 }
 
 impl Load {
-    /// With a directory of its own, which is made, and nothing started.
+    /// Creates `directory` without starting the framework.
     pub fn prepare(directory: PathBuf, masters: &str, seed: u64) -> Result<Self> {
         std::fs::create_dir(&directory).context("cannot make the load's directory")?;
         Ok(Load {
@@ -39,18 +39,18 @@ impl Load {
         })
     }
 
-    /// Where the framework keeps its files; others may be put there.
+    /// Returns the path of `name` in the framework's directory. Callers may store their own files there.
     pub fn path(&self, name: &str) -> PathBuf {
         self.directory.join(name)
     }
 
-    /// What the framework, its tasks and the books are made of, by the names of the files.
+    /// Returns path and name of the framework's log, the journal and the witness file.
     pub fn files(&self) -> [(PathBuf, String); 3] {
         ["framework.log", "journal", "witness"].map(|name| (self.path(name), name.to_owned()))
     }
 
-    /// Starts the framework, or starts it again. The program that calls this is its program, too: [`Ordeal`](crate::Ordeal)
-    /// sees to that.
+    /// Starts or restarts the framework. This runs the current executable with a subcommand that
+    /// [`Harness`](crate::Harness) handles.
     pub fn start(&mut self) -> Result<()> {
         let log = File::options().create(true).append(true).open(self.path("framework.log"));
         let log = log.context("cannot log")?;
@@ -63,12 +63,12 @@ impl Load {
         Ok(())
     }
 
-    /// Whether there is a framework that was started and not killed.
+    /// Returns true if the framework was started and has not been killed since.
     pub fn is_started(&self) -> bool {
         self.process.is_some()
     }
 
-    /// `kill -9`; whether there was anybody.
+    /// Kills the framework with SIGKILL. Returns false if it was not started.
     pub fn kill(&mut self) -> Result<bool> {
         let Some(mut process) = self.process.take() else { return Ok(false) };
         process.kill().context("cannot kill the framework")?;
@@ -76,16 +76,16 @@ impl Load {
         Ok(true)
     }
 
-    /// A container's first process is about to be killed from outside. To be told before the deed, lest its consequence
-    /// be judged without it.
+    /// Records that the test will kill the init of this task's container. Call this before the kill, or the task's
+    /// failure may count as a violation.
     pub fn strikes(&mut self, task: &str) {
         self.evidence.struck.insert(task.to_owned());
     }
 
-    /// Takes in what the framework has written since.
+    /// Reads new journal entries.
     ///
     /// # Errors
-    /// It has ended by itself with an error.
+    /// Fails if the framework has exited with an error.
     pub fn read(&mut self) -> Result<()> {
         for entry in self.reader.read()? {
             self.verdict.take(entry);
@@ -93,22 +93,23 @@ impl Load {
         if let Some(process) = &mut self.process
             && let Some(status) = process.try_wait().context("cannot wait for the framework")?
         {
-            ensure!(status.success(), "the framework ended by itself with {status}");
+            ensure!(status.success(), "the framework exited unexpectedly with {status}");
         }
         Ok(())
     }
 
-    /// Tasks that have ended.
+    /// Returns the number of tasks that have ended.
     pub fn ended(&self) -> usize {
         self.verdict.ended()
     }
 
-    /// Tasks that have run to their end.
+    /// Returns the number of tasks that finished successfully.
     pub fn finished(&self) -> usize {
         self.verdict.finished()
     }
 
-    /// Nothing new is launched, and what stays is killed. The load is over when it [is settled](Self::is_settled).
+    /// Tells the framework to stop launching and to kill the long-running tasks. The load is over when it [is
+    /// settled](Self::is_settled).
     pub fn stop(&self) -> Result<()> {
         File::create(self.path("stop")).context("cannot stop the load").map(drop)
     }
@@ -117,26 +118,26 @@ impl Load {
         self.verdict.settled()
     }
 
-    /// Compares what the framework was told with what the tasks wrote themselves.
+    /// Checks the updates that the framework received against the witness file.
     ///
     /// # Errors
-    /// A promise was broken. With `over`, also one that only holds at the end.
+    /// Fails if a guarantee was violated. If `over` is set, all tasks must also have ended.
     pub fn judge(&mut self, over: bool) -> Result<()> {
         let before = self.witness();
         self.read()?;
         let after = self.witness();
         self.evidence.read_witness(&before, &after);
         let breaches = self.verdict.breaches(&self.evidence, over);
-        ensure!(breaches.is_empty(), "promises were broken:\n  {}", breaches.join("\n  "));
+        ensure!(breaches.is_empty(), "guarantees were violated:\n  {}", breaches.join("\n  "));
         Ok(())
     }
 
-    /// What the tasks wrote; nothing at first.
+    /// Returns the content of the witness file, which is empty until a task starts.
     fn witness(&self) -> String {
         std::fs::read_to_string(self.path("witness")).unwrap_or_default()
     }
 
-    /// What is open or wrong, for somebody who has waited too long.
+    /// Lists unfinished tasks and violations, for a timeout message.
     pub fn open(&self) -> String {
         let mut breaches = self.verdict.breaches(&self.evidence, true);
         breaches.truncate(SHOWN);
@@ -147,7 +148,7 @@ impl Load {
         self.verdict.tally(&self.evidence)
     }
 
-    /// The end of the framework's log.
+    /// Returns the last lines of the framework's log.
     pub fn logs(&self) -> String {
         let text = std::fs::read_to_string(self.path("framework.log")).unwrap_or_default();
         let lines = Vec::from_iter(text.lines());
@@ -158,7 +159,7 @@ impl Load {
 
 impl Drop for Load {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The framework may have exited already.
         let _ = self.kill();
     }
 }

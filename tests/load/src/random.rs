@@ -1,8 +1,8 @@
-//! Choices that follow from a seed.
+//! Seeded random numbers.
 
 use mezzo_types::IdSource;
 
-/// A source of choices. The same seed makes the same ones on every machine.
+/// A random number generator. The same seed gives the same sequence on every machine.
 #[derive(Debug, Clone)]
 pub struct Random(IdSource);
 
@@ -11,24 +11,23 @@ impl Random {
         Random(IdSource::new([seed, stream]))
     }
 
-    /// A number in `from..to`, which must not be empty. The bias of the remainder is far below what any
-    /// schedule could show.
+    /// Returns a number in `from..to`, which must not be empty. The modulo bias is negligible here.
     pub fn between(&mut self, from: u64, to: u64) -> u64 {
         from + self.0.next_u64() % (to - from)
     }
 
-    /// True in so many of 100 cases.
+    /// Returns true with a probability of `chance` percent.
     pub fn percent(&mut self, chance: u64) -> bool {
         self.between(0, 100) < chance
     }
 
-    /// One of them; none of none.
+    /// Returns a random element, unless the slice is empty.
     pub fn choose<'a, T>(&mut self, from: &'a [T]) -> Option<&'a T> {
         let count = u64::try_from(from.len()).ok().filter(|count| *count > 0)?;
         from.get(usize::try_from(self.between(0, count)).ok()?)
     }
 
-    /// Any order of them (Fisher and Yates).
+    /// Shuffles the slice (Fisher-Yates).
     pub fn shuffle<T>(&mut self, all: &mut [T]) {
         for last in (1..all.len()).rev() {
             let other = self.between(0, last as u64 + 1) as usize;
@@ -37,7 +36,7 @@ impl Random {
     }
 }
 
-/// A seed that only this run draws from; 32 bits are easy to type again.
+/// Returns a new seed for this run. It has only 32 bits, so that it is easy to retype.
 pub fn fresh_seed() -> u64 {
     let now =
         std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
@@ -50,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shuffle_keeps_all_and_a_seed_repeats() {
+    fn shuffle_is_a_deterministic_permutation() {
         let shuffled = |seed| {
             let mut all: Vec<u32> = (0..20).collect();
             Random::new(seed, 0).shuffle(&mut all);

@@ -1,4 +1,4 @@
-//! The load: tasks whose ending follows from their id.
+//! The tasks of the load. The seed and a task's id determine its outcome.
 
 use std::path::Path;
 use std::time::Duration;
@@ -7,28 +7,28 @@ use mezzo_sdk::Task;
 
 use crate::random::Random;
 
-/// How a task is made to end.
+/// The way in which a task is meant to end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// After so long, with this code.
+    /// Exits with `code` after `after_ms`.
     Exits { after_ms: u32, code: i32 },
-    /// By a signal of its own.
+    /// Sends itself a signal.
     Signals { signal: i32 },
-    /// Takes more memory than it was given.
+    /// Exceeds its memory limit.
     Hogs,
-    /// Never by itself: the framework kills it once it runs.
+    /// Runs until the framework kills it, which happens as soon as it is running.
     IsKilled,
-    /// There is no such program.
+    /// Fails to start because its program does not exist.
     Missing,
-    /// Runs from the beginning to the end of the load, and is killed then.
+    /// Runs for the whole test and is killed at the end.
     Stays,
 }
 
-/// Tasks that stay, the first ones.
+/// Number of long-running tasks. They are launched first.
 pub const STAYING: u64 = 3;
 
 impl Kind {
-    /// Of the task with this number, for a load of this seed.
+    /// Returns the kind of task `number` in the load generated from `seed`.
     pub fn of(seed: u64, number: u64) -> Kind {
         if number < STAYING {
             return Kind::Stays;
@@ -50,7 +50,7 @@ impl Kind {
         }
     }
 
-    /// The task to launch. Its first act is a line in `witness` with its id.
+    /// Builds the task. Its command first appends the task id to the file `witness`.
     pub fn task(self, id: &str, witness: &Path) -> Task {
         let task = Task::command(id, id).cpus(0.05).mem(32.0);
         let begin = format!("echo \"$MESOS_TASK_ID\" >> {}", witness.display());
@@ -61,11 +61,11 @@ impl Kind {
                 task.shell(format!("{begin}; sleep {seconds}; exit {code}"))
             }
             Kind::Signals { signal } => {
-                // Something to fetch on the way: a file that is surely there.
+                // Exercise the fetcher too, with a file that always exists.
                 let file = witness.with_file_name("framework.log");
                 task.uri(file.display().to_string()).shell(format!("{begin}; kill -{signal} $$"))
             }
-            // tail keeps all that it may have to print.
+            // `tail` buffers all bytes that it may have to print.
             Kind::Hogs => task.shell(format!(
                 "{begin}; head -c 1000000000 /dev/zero | tail -c 900000000 > /dev/null"
             )),
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_load_is_the_same_again_and_has_all_kinds() {
+    fn task_kinds_are_deterministic_and_varied() {
         let kinds: Vec<Kind> = (0..500).map(|number| Kind::of(7, number)).collect();
         assert_eq!(kinds, (0..500).map(|number| Kind::of(7, number)).collect::<Vec<_>>());
         assert_ne!(kinds, (0..500).map(|number| Kind::of(8, number)).collect::<Vec<_>>());

@@ -1,5 +1,4 @@
-//! What must hold of everything that the framework was told, held against what the tasks wrote
-//! themselves.
+//! Checks the updates that the framework received against the witness file that the tasks wrote.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,21 +6,22 @@ use crate::framework::settles;
 use crate::journal::{Entry, Update};
 use crate::task::{self, Kind};
 
-/// What happened beside the journal.
+/// Observations from outside the journal.
 #[derive(Debug, Default)]
 pub struct Evidence {
-    /// How often each task's first act was seen.
+    /// Number of times that each task started, according to the witness file.
     pub begun: BTreeMap<String, u32>,
-    /// Tasks whose first act was seen before the journal was read.
+    /// Tasks that had started before the journal was read.
     seen_before: BTreeSet<String>,
-    /// Tasks whose first process was killed from outside.
+    /// Tasks whose init the test killed.
     pub struck: BTreeSet<String>,
 }
 
 impl Evidence {
-    /// Takes the witness file, a task's id a line, as it was before the journal was read, and after. The journal tells of
-    /// each launch before the task begins, and of its end after: so all that the first one names must have been launched,
-    /// and all that has ended must be in the second.
+    /// Loads two snapshots of the witness file (one task id per line), taken before and after reading the journal.
+    ///
+    /// The journal records a launch before the task starts, and its end afterwards. So every task in `before` must have
+    /// been launched, and every task that ran and ended must be in `after`.
     pub fn read_witness(&mut self, before: &str, after: &str) {
         self.seen_before = before.lines().map(str::to_owned).collect();
         self.begun.clear();
@@ -40,7 +40,7 @@ struct History {
     updates: Vec<Update>,
 }
 
-/// All histories, read as they grow.
+/// The histories of all tasks, built incrementally from the journal.
 #[derive(Debug)]
 pub struct Verdict {
     seed: u64,
@@ -50,13 +50,13 @@ pub struct Verdict {
     settled: bool,
 }
 
-/// What the load came to.
+/// Task counts of a run.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct Tally {
     pub launched: usize,
     pub ended: usize,
     pub begun: usize,
-    /// Endings by state and reason.
+    /// Number of ended tasks by state and reason.
     pub endings: BTreeMap<String, usize>,
 }
 
@@ -89,12 +89,12 @@ impl Verdict {
         self.settled
     }
 
-    /// Tasks that have ended.
+    /// Returns the number of tasks that have ended.
     pub fn ended(&self) -> usize {
         self.tasks.values().filter(|history| history.ending().is_some()).count()
     }
 
-    /// Tasks that have run to a good end, as their agents told.
+    /// Returns the number of tasks that their agents reported as TASK_FINISHED.
     pub fn finished(&self) -> usize {
         self.finished
     }
@@ -110,7 +110,7 @@ impl Verdict {
         tally
     }
 
-    /// Every breach, each with the task's history. With `over`, also what only holds at the end.
+    /// Returns all violations, each with the task's history. If `over` is set, unfinished tasks count as lost.
     pub fn breaches(&self, evidence: &Evidence, over: bool) -> Vec<String> {
         let mut breaches = Vec::new();
         if self.frameworks.len() > 1 {
@@ -147,14 +147,14 @@ impl History {
         self.updates.iter().find(|update| settles(update))
     }
 
-    /// Updates lost, reordered or contradicted.
+    /// Finds a lost, reordered or contradictory update.
     fn order_breach(&self) -> Option<String> {
         let mut last: Option<&Update> = None;
         let mut seen = BTreeSet::new();
         let mut told: Option<&Update> = None;
         for update in &self.updates {
             let rank = rank(&update.state);
-            // A late answer about a task that has ended and was forgotten: nobody knows it any more.
+            // Skip a late reconciliation answer about a task that has ended and been forgotten.
             let unknown = matches!(update.state.as_str(), "TASK_GONE" | "TASK_UNKNOWN");
             if unknown
                 && update.uuid.is_none()
@@ -162,8 +162,8 @@ impl History {
             {
                 continue;
             }
-            // An answer of the master may run ahead of updates that are still on their way, but its own
-            // verdict, a second answer and another ending may not differ.
+            // A reconciliation answer may overtake updates in flight. But the state must not change after a final
+            // answer, in a second answer, or in another terminal update.
             if let Some(told) = told
                 && told.state != update.state
                 && (settles(told) || is_end(update) || update.uuid.is_none())
@@ -201,7 +201,7 @@ impl History {
         None
     }
 
-    /// Whether the ending fits what the task was made to do.
+    /// Returns a violation if the terminal update does not match the task's kind.
     fn ending_breach(
         &self,
         kind: Kind,
@@ -211,8 +211,8 @@ impl History {
     ) -> Option<String> {
         let reason = ending.reason.as_deref();
         let never_ran = match ending.state.as_str() {
-            // The agent never got it: the word of a new master, who heard nobody else, or told a
-            // framework that was not there.
+            // The agent never received the task. Either a new leader reports this, or the framework was disconnected
+            // when it was first reported.
             "TASK_GONE" if self.updates.iter().all(|update| update.uuid.is_none()) => true,
             "TASK_UNKNOWN" if !self.accepted => true,
             "TASK_UNKNOWN" | "TASK_GONE" | "TASK_LOST" | "TASK_UNREACHABLE" => {
@@ -227,7 +227,7 @@ impl History {
         }
         let failed = ending.state == "TASK_FAILED";
         let by_signal = |signal| failed && ending.signal == Some(signal);
-        // The launcher or the container's first process died before the command was known to run.
+        // The launcher or the container's init died before the command was known to run.
         let interrupted = failed && reason == Some("REASON_CONTAINER_LAUNCH_FAILED");
         let cut_short =
             struck && (by_signal(9) || interrupted || reason == Some("REASON_EXECUTOR_TERMINATED"));
@@ -235,12 +235,12 @@ impl History {
             Kind::Exits { code: 0, .. } => ending.state == "TASK_FINISHED",
             Kind::Exits { code, .. } => failed && ending.exit_code == Some(code),
             Kind::Signals { signal } => by_signal(signal),
-            // The kernel may take the container's first process, too, while no agent is there to hear why.
+            // The OOM killer may also kill the container's init while no agent is running to record the reason.
             Kind::Hogs => {
                 let killed = ["REASON_CONTAINER_LIMITATION_MEMORY", "REASON_EXECUTOR_TERMINATED"];
                 failed && reason.is_some_and(|reason| killed.contains(&reason))
             }
-            // As shells say it, when nobody was there to hear why.
+            // If the launch error was not received, only exit code 127 ("command not found") remains.
             Kind::Missing => interrupted || (failed && ending.exit_code == Some(127)),
             Kind::IsKilled | Kind::Stays => ending.state == "TASK_KILLED" && self.killing,
         };
@@ -259,7 +259,7 @@ fn is_end(update: &Update) -> bool {
 
 const ENDED: u8 = 4;
 
-/// States only ever grow in this.
+/// Returns the position of a state in the task lifecycle. A task's rank never decreases.
 fn rank(state: &str) -> u8 {
     match state {
         "TASK_STAGING" => 0,
@@ -314,14 +314,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_right_passes() {
+    fn accepts_valid_histories() {
         let dropped = update("TASK_DROPPED", "");
         check(&[dropped, update("TASK_GONE", "")], 0, "");
         let [starting, running, finished] =
             [("TASK_STARTING", "1"), ("TASK_RUNNING", "2"), ("TASK_FINISHED", "3")]
                 .map(|(state, uuid)| update(state, uuid));
         check(&[starting.clone(), running.clone(), finished.clone()], 1, "");
-        // Repeated, skipped, and told by the master meanwhile.
+        // Duplicate updates, skipped states and interleaved reconciliation answers.
         check(&[starting.clone(), starting.clone(), finished.clone(), finished.clone()], 1, "");
         check(&[starting.clone(), update("TASK_RUNNING", ""), running, finished], 1, "");
         check(&[starting.clone(), update("TASK_DROPPED", "2")], 0, "");
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn each_breach_is_found() {
+    fn detects_each_violation() {
         let starting = update("TASK_STARTING", "1");
         let running = update("TASK_RUNNING", "2");
         let finished = update("TASK_FINISHED", "3");
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn who_runs_while_the_books_are_read_is_no_breach() {
+    fn accepts_task_that_starts_while_journal_is_read() {
         let mut verdict = Verdict::new(SEED);
         let (early, late) = (finishing(), "t9999999".to_owned());
         verdict.take(Entry::Launching { task: early.clone(), agent: "a".into() });

@@ -1,4 +1,4 @@
-//! The cluster under the load, and what befalls its masters.
+//! Runs a cluster under load and injects outages into its masters.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
@@ -14,40 +14,40 @@ use tempfile::TempDir;
 
 use crate::cut::Cut;
 use crate::masters::{MASTERS, Masters};
-use crate::registers::{Registers, Sum};
+use crate::registers::{OperationCounts, Registers};
 use crate::registries::Registry;
 use crate::schedule::{Outage, Step};
 
 const AGENTS: usize = 2;
-/// The host of the framework and of the registry's clients, after those of masters and agents.
+/// Index of the host for the framework and the registry clients. It follows the hosts of masters and agents.
 const CLIENTS: usize = MASTERS + AGENTS;
 const HOSTS: usize = CLIENTS + 1;
 
-const LOOK: Duration = Duration::from_millis(10);
-/// For the cluster to be well again after an outage, and for all tasks to end at the end.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Timeout for the cluster to recover from an outage, and for all tasks to end when the test stops.
 const PATIENCE_S: u64 = 120;
-/// A link that flaps is there and gone so often.
+/// Number of times that a flapping link goes down and up.
 const FLAPS: u64 = 5;
-/// Masters that were killed on their way to the same state are started again to go on.
+/// Number of attempts to compare the registries. Between attempts, the masters restart to catch up.
 const COMPARISONS: usize = 5;
 
-/// How long it took, by kind of outage.
+/// Measured durations by kind of outage.
 pub type Durations = BTreeMap<Outage, Vec<Duration>>;
 
-/// Masters, agents, load, and the books about all of it.
+/// Masters, agents, load and measurements.
 pub struct Arena {
-    // What uses the others goes first.
+    // Drop order matters: each field is declared before the fields that it depends on.
     registers: Registers,
     load: Load,
     agents: Vec<Cluster>,
     masters: Masters,
     network: Arc<Network>,
     _directory: TempDir,
-    /// The latest that the masters agreed on.
+    /// The latest term that all masters agreed on.
     term: u64,
-    /// From the beginning of an outage to the answer to a write that was begun after it.
+    /// Time from the start of an outage until a write issued after that start succeeded.
     pub served: Durations,
-    /// From the end of an outage until all was as before, and tasks ended.
+    /// Time from the end of an outage until the cluster was healthy and tasks finished again.
     pub mended: Durations,
 }
 
@@ -55,7 +55,7 @@ impl mezzo_tests_load::Arena for Arena {
     fn open(seed: u64) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("mezzo-outages-").tempdir();
         let directory = directory.context("cannot make a directory")?;
-        // Tasks must reach their witness below it.
+        // Tasks must be able to reach the witness file in this directory.
         std::fs::set_permissions(directory.path(), PermissionsExt::from_mode(0o755))?;
         let network = Arc::new(Network::new(HOSTS)?);
         let masters = Masters::start(Arc::clone(&network), directory.path())?;
@@ -84,7 +84,7 @@ impl mezzo_tests_load::Arena for Arena {
             served: Durations::new(),
             mended: Durations::new(),
         };
-        arena.until_well()?;
+        arena.until_healthy()?;
         Ok(arena)
     }
 
@@ -104,10 +104,10 @@ impl mezzo_tests_load::Arena for Arena {
 }
 
 impl Arena {
-    /// Has the outage come and go, and sees that the cluster serves meanwhile, if it can, and afterwards.
+    /// Starts and ends one outage. Checks that the cluster serves afterwards, and during the outage if it should.
     pub fn take(&mut self, step: &Step) -> Result<()> {
         let Step { outage, after_ms, lasts_ms, follower } = *step;
-        // The moment is what the schedule varies; nothing is awaited here, nor where an outage lasts.
+        // The schedule varies the start and length of an outage; these sleeps do not wait for a condition.
         std::thread::sleep(Duration::from_millis(after_ms));
         let leader = self.until_led()?;
         let follower = (leader + follower) % MASTERS;
@@ -121,7 +121,7 @@ impl Arena {
         let (end, moment) = (Instant::now(), self.registers.now());
         self.end(outage, leader, follower).context("the outage cannot end")?;
         self.wait("the masters to serve again", |arena| arena.registers.served_since(moment))?;
-        self.until_well()?;
+        self.until_healthy()?;
         self.mended.entry(outage).or_default().push(end.elapsed());
         self.load.judge(false)
     }
@@ -173,7 +173,7 @@ impl Arena {
         }
     }
 
-    /// Until all masters are there and follow one leader; which. Terms only grow.
+    /// Waits until all masters follow one leader and returns its index. Checks that the term never decreases.
     fn until_led(&mut self) -> Result<usize> {
         let mut led = None;
         self.wait("all masters to follow one leader", |arena| {
@@ -186,8 +186,8 @@ impl Arena {
         Ok(leader)
     }
 
-    /// Until one master leads all others, has all agents, and tasks run to their end.
-    fn until_well(&mut self) -> Result<()> {
+    /// Waits until there is one leader, all agents are connected to it, and a task finishes.
+    fn until_healthy(&mut self) -> Result<()> {
         self.wait("the leader to have all agents", |arena| {
             let led = arena.masters.leader();
             led.is_some_and(|(_, standing)| standing.agents == AGENTS as u64)
@@ -206,11 +206,11 @@ impl Arena {
             }
             self.registers.check()?;
             if let Some((number, status)) = self.masters.ended()? {
-                bail!("master {number} ended by itself with {status}");
+                bail!("master {number} exited unexpectedly with {status}");
             }
             for agent in &mut self.agents {
                 if let Some(status) = agent.ended(Daemon::Agent)? {
-                    bail!("an agent ended by itself with {status}");
+                    bail!("an agent exited unexpectedly with {status}");
                 }
             }
             if Instant::now() > end {
@@ -219,12 +219,12 @@ impl Arena {
                 let waited = patience(PATIENCE_S).as_secs();
                 bail!("waited {waited} s for {what}; masters: {standings:?}; tasks:\n  {open}");
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    /// Ends load and clients, and sees that everything is accounted for, and the same at all masters.
-    pub fn close(&mut self) -> Result<(Tally, Sum)> {
+    /// Stops load and clients. Checks that all tasks are accounted for and all masters have the same registry.
+    pub fn close(&mut self) -> Result<(Tally, OperationCounts)> {
         self.load.stop()?;
         self.wait("all tasks to end", |arena| arena.load.is_settled())?;
         self.load.judge(true)?;
@@ -236,17 +236,18 @@ impl Arena {
             if strays.is_empty() {
                 break;
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
         ensure!(strays.is_empty(), "left behind:\n  {}", strays.join("\n  "));
         one_leader_a_term(&self.masters.terms())?;
-        // Their connections would be news for the registry.
+        // Stop the agents, because their reconnections would change the registry.
         self.agents.clear();
         self.same_registries()?;
         Ok((self.load.tally(), sum))
     }
 
-    /// Followers hear of what was committed last a little later. What is behind catches up; what differs stays.
+    /// Compares the masters' registries. Followers learn of the last commit slightly later, so this retries: a lag
+    /// disappears, while a real difference remains.
     fn same_registries(&mut self) -> Result<()> {
         let mut difference = None;
         for _ in 0..COMPARISONS {
@@ -264,7 +265,7 @@ impl Arena {
     }
 }
 
-/// Takes the terms that each master has led in, in the order in which it says so.
+/// Checks that no term had two leaders. `terms` lists the terms that each master led, in the order of its log.
 fn one_leader_a_term(terms: &[Vec<u64>]) -> Result<()> {
     let mut leaders = BTreeMap::new();
     for (number, terms) in terms.iter().enumerate() {
@@ -275,7 +276,7 @@ fn one_leader_a_term(terms: &[Vec<u64>]) -> Result<()> {
             }
         }
     }
-    ensure!(!leaders.is_empty(), "no master's log tells that it led");
+    ensure!(!leaders.is_empty(), "no master logged that it became leader");
     Ok(())
 }
 
@@ -284,7 +285,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_leaders_in_a_term_are_found() {
+    fn detects_two_leaders_in_one_term() {
         one_leader_a_term(&[vec![2, 5], vec![], vec![3, 4]]).expect("fits");
         one_leader_a_term(&[vec![2, 5], vec![5]]).expect_err("two");
         one_leader_a_term(&[vec![2, 2]]).expect_err("twice");

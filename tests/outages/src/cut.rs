@@ -1,30 +1,30 @@
-//! Links that are cut: who does not reach whom.
+//! Network partitions.
 
 use crate::masters::MASTERS;
 
-/// A shape of a partition.
+/// A kind of partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cut {
-    /// Agents and frameworks still reach it, and the other masters.
+    /// Separates the leader from the other masters. Agents and frameworks still reach all masters.
     LeaderFromMasters,
     LeaderFromAll,
-    /// It is heard and hears nobody.
+    /// Drops all packets to the leader.
     LeaderDeaf,
-    /// It hears everybody and is not heard.
+    /// Drops all packets from the leader.
     LeaderMute,
-    /// The masters are well, but their clients do not reach the one that leads.
+    /// Separates the leader from agents and clients. The masters still reach each other.
     LeaderFromClients,
     FollowerFromAll,
-    /// The leader and one follower; the third one hears both.
+    /// Separates the leader from one follower. The third master reaches both.
     LeaderFromFollower,
-    /// Each master from each other: nobody has a majority.
+    /// Separates all masters from each other, so there is no majority.
     MastersApart,
-    /// The leader from all others, again and again, for shorter than it takes to be given up, and longer.
+    /// Isolates the leader repeatedly, for periods both shorter and longer than the election timeout.
     LeaderFlapping,
 }
 
 impl Cut {
-    /// The ways that are cut, each from one host to another. Masters are the first of so many `hosts`.
+    /// Returns the `(from, to)` directions to cut. `hosts` is the number of hosts; the masters come first.
     pub fn ways(self, leader: usize, follower: usize, hosts: usize) -> Vec<(usize, usize)> {
         let is_cut = |from: usize, to: usize| {
             let between = |one: usize| from == one || to == one;
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cuts_are_what_they_are_called() {
+    fn partitions_cut_expected_directions() {
         let ways = |cut: Cut| cut.ways(1, 2, 5);
         assert_eq!(ways(Cut::LeaderFromMasters), [(0, 1), (1, 0), (1, 2), (2, 1)]);
         assert_eq!(ways(Cut::LeaderFromFollower), [(1, 2), (2, 1)]);

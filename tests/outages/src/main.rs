@@ -1,13 +1,13 @@
-//! Three masters on hosts of their own, killed, stopped, cut off and starved of disk, while frameworks launch and clients
-//! write the registry; and what must hold all the same.
+//! Injects outages into three masters and checks that nothing is lost. The masters are killed, paused, partitioned and
+//! given slow or full disks, while a framework launches tasks and clients write to the registry.
 //!
-//! - `schedule`: which outage comes when, a function of the seed; `cut`: who does not reach whom.
-//! - `arena`: the cluster, and the outages carried out.
-//! - `masters`: the masters, each on a host and a disk of its own.
-//! - `registers`: clients of the registry, and what they saw; `request`: how they ask.
-//! - `registries`: what the masters' stores hold at the end.
+//! - `schedule`: generates the outages from a seed; `cut`: the network partitions.
+//! - `arena`: runs the cluster and executes the outages.
+//! - `masters`: the masters, each with its own host and disk.
+//! - `registers`: registry clients that record a history; `request`: their HTTP client.
+//! - `registries`: compares the masters' stores at the end.
 //!
-//! Hosts are network namespaces (`mezzo_tests::Network`); the load and its books are `mezzo-tests-load`'s.
+//! Hosts are network namespaces (`mezzo_tests::Network`). The load and its checks come from `mezzo-tests-load`.
 
 mod arena;
 mod cut;
@@ -22,26 +22,28 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use clap::Parser;
-use mezzo_tests_load::Ordeal;
+use mezzo_tests_load::Harness;
 
 use crate::arena::{Arena, Durations};
 use crate::schedule::{Schedule, round};
 
 #[derive(Parser)]
-#[command(about = "Has outages befall three masters and sees that nothing is lost (root)")]
+#[command(
+    about = "Injects outages into three masters and checks that nothing is lost (requires root)"
+)]
 struct Arguments {
     #[command(flatten)]
-    ordeal: Ordeal,
+    harness: Harness,
 
-    /// So many outages; each round of 44 has all kinds
+    /// Number of outages; each round of 44 covers all kinds
     #[arg(long, default_value_t = round())]
     count: usize,
 }
 
 fn main() -> ExitCode {
-    let Arguments { ordeal, count } = Arguments::parse();
-    let verbose = ordeal.verbose;
-    ordeal.run(&format!("cargo xtask outages --count {count}"), |arena, seed| {
+    let Arguments { harness, count } = Arguments::parse();
+    let verbose = harness.verbose;
+    harness.run(&format!("cargo xtask outages --count {count}"), |arena, seed| {
         strike(arena, seed, count, verbose)
     })
 }
@@ -59,12 +61,12 @@ fn strike(arena: &mut Arena, seed: u64, count: usize, verbose: bool) -> Result<(
     }
     let took = begin.elapsed().as_secs_f64();
     let (tally, sum) = arena.close()?;
-    println!("{count} outages in {took:.0} s; served again after, in s (median, longest):");
+    println!("{count} outages in {took:.0} s; seconds until a write succeeded (median, longest):");
     show(&arena.served);
-    println!("all as before, and tasks ending, after the outage's end:");
+    println!("seconds from the end of the outage to full recovery (median, longest):");
     show(&arena.mended);
     println!(
-        "registry: {} writes ({} of unknown fate) and {} reads in one order",
+        "registry: {} writes ({} with unknown outcome) and {} reads are linearizable",
         sum.writes, sum.unknown, sum.reads
     );
     println!("{} tasks launched, {} ended once:", tally.launched, tally.ended);

@@ -15,15 +15,15 @@ use serde_json::Value;
 
 use crate::request::request;
 
-/// Masters have the first hosts of the network.
+/// Number of masters. They use the first hosts of the network.
 pub const MASTERS: usize = 3;
 const PORT: u16 = 5050;
-/// In MiB: what a log and a registry of this size need, several times.
+/// Disk size in MiB: several times what the log and the registry need in this test.
 const DISK: u64 = 128;
-/// A master asks itself; one that does not answer by then is busy.
+/// Timeout for a request from the master's own host. A master that takes longer is busy.
 const LIMIT: Duration = Duration::from_secs(2);
 
-/// Dropping them ends and removes all.
+/// The master processes. On drop, they are killed and their disks removed.
 pub struct Masters {
     members: Vec<Member>,
     network: Arc<Network>,
@@ -32,22 +32,22 @@ pub struct Masters {
 
 struct Member {
     process: Option<Child>,
-    /// Makes its disk slow. Goes before the process is waited for.
+    /// Throttles the disk. Must be dropped before waiting for the process.
     throttle: Option<Throttle>,
     disk: Disk,
 }
 
-/// What a master says of itself.
+/// The status of a master, according to its metrics.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Standing {
+pub struct MasterStatus {
     pub leads: bool,
     pub term: u64,
-    /// Agents that are connected to it.
+    /// Number of connected agents.
     pub agents: u64,
 }
 
 impl Masters {
-    /// Starts all, who found a cluster.
+    /// Starts all masters, which bootstrap a new cluster.
     pub fn start(network: Arc<Network>, directory: &Path) -> Result<Self> {
         let member = |number: usize| {
             let disk = Disk::mount(&directory.join(format!("master-{number}")), DISK)?;
@@ -63,18 +63,18 @@ impl Masters {
         (Network::address(number), PORT).into()
     }
 
-    /// As `--master` and `--initial-cluster` take them.
+    /// Returns all addresses in the format of `--master` and `--initial-cluster`.
     pub fn addresses() -> String {
         let addresses = (0..MASTERS).map(|number| Self::address(number).to_string());
         addresses.collect::<Vec<_>>().join(",")
     }
 
-    /// The directory of its store.
+    /// Returns the directory of a master's store.
     pub fn store(&self, number: usize) -> PathBuf {
         self.members[number].disk.path().join("store")
     }
 
-    /// Starts one and does not wait for it.
+    /// Starts a master without waiting for it.
     pub fn revive(&mut self, number: usize) -> Result<()> {
         let log = File::options().create(true).append(true).open(self.log(number));
         let member = &mut self.members[number];
@@ -97,7 +97,7 @@ impl Masters {
             .with_context(|| format!("cannot send {signal} to master {number}"))
     }
 
-    /// `kill -9`.
+    /// Kills a master with SIGKILL.
     pub fn kill(&mut self, number: usize) -> Result<()> {
         self.signal(number, Signal::SIGKILL)?;
         if let Some(mut process) = self.members[number].process.take() {
@@ -106,7 +106,7 @@ impl Masters {
         Ok(())
     }
 
-    /// Makes the disk of one as slow as that.
+    /// Throttles a master's disk.
     pub fn slow_down(&mut self, number: usize, speed: Speed) -> Result<()> {
         let member = &mut self.members[number];
         let process = member.process.as_ref().context("the master does not run")?;
@@ -124,7 +124,7 @@ impl Masters {
         &self.members[number].disk
     }
 
-    /// One that has ended by itself, and how.
+    /// Returns index and exit status of a master that has exited on its own, if any.
     pub fn ended(&mut self) -> Result<Option<(usize, ExitStatus)>> {
         for (number, member) in self.members.iter_mut().enumerate() {
             let Some(process) = &mut member.process else { continue };
@@ -135,23 +135,23 @@ impl Masters {
         Ok(None)
     }
 
-    /// What one says of itself, asked on its own host, whoever else reaches it.
-    pub fn standing(&self, number: usize) -> Option<Standing> {
+    /// Queries a master's status from its own host, so that partitions do not matter.
+    pub fn standing(&self, number: usize) -> Option<MasterStatus> {
         let address = Self::address(number);
         let ask = || request(address, "/metrics/snapshot", None, LIMIT);
         let answer = self.network.host(number).run(ask).ok()?;
         let metrics: Value = serde_json::from_str(&answer.body).ok()?;
         let metric = |name: &str| metrics.get(name).and_then(Value::as_f64);
-        Some(Standing {
+        Some(MasterStatus {
             leads: metric("master/elected")? == 1.0,
             term: metric("registrar/log/term")? as u64,
-            // Only a leader has any.
+            // Only the leader has agents.
             agents: metric("master/slaves_active").unwrap_or_default() as u64,
         })
     }
 
-    /// The leader, if all masters are there, and of one mind.
-    pub fn leader(&self) -> Option<(usize, Standing)> {
+    /// Returns the leader, if there is exactly one and all masters respond with the same term.
+    pub fn leader(&self) -> Option<(usize, MasterStatus)> {
         let standings = (0..MASTERS).map(|number| self.standing(number));
         let standings = standings.collect::<Option<Vec<_>>>()?;
         let mut leaders = standings.iter().enumerate().filter(|(_, standing)| standing.leads);
@@ -161,7 +161,7 @@ impl Masters {
         agree.then_some((leader, *standing))
     }
 
-    /// The terms that each has led in, by its log.
+    /// Returns the terms that each master led, according to its log file.
     pub fn terms(&self) -> Vec<Vec<u64>> {
         let terms = |number| {
             let log = std::fs::read_to_string(self.log(number)).unwrap_or_default();
@@ -175,7 +175,7 @@ impl Masters {
         (0..MASTERS).map(terms).collect()
     }
 
-    /// The ends of the logs.
+    /// Returns the last lines of each master's log.
     pub fn logs(&self) -> String {
         let mut text = String::new();
         for number in 0..MASTERS {
@@ -198,7 +198,7 @@ impl Drop for Masters {
         for member in &mut self.members {
             member.throttle = None;
             if let Some(mut process) = member.process.take() {
-                // It may have ended already.
+                // The master may have exited already.
                 let _ = process.kill();
                 let _ = process.wait();
             }

@@ -1,5 +1,5 @@
-//! Clients that write and read the registry all the while, at whichever master answers, and remember what they saw:
-//! [`Registers`]. A register is the weight of a role of its own.
+//! Clients that continuously write and read the registry through any master and record a history: [`Registers`]. Each
+//! register is the weight of one role.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,33 +13,33 @@ use mezzo_tests_linearizability::{Call, History, Operation};
 use mezzo_tests_load::Random;
 use serde_json::{Value, json};
 
-use crate::request::{Answer, Silence, request};
+use crate::request::{Answer, RequestError, request};
 
-/// Few, so that clients meet.
+/// Number of registers. It is small, so that clients contend.
 const REGISTERS: u64 = 5;
 const CLIENTS: u64 = 4;
-/// A role that nobody gave a weight has this one.
+/// The default weight of a role.
 const INITIAL: u64 = 1;
 
-/// Masters that do not know a leader wait for one for a second before they say so.
+/// Request timeout. A master without a leader waits one second before it returns an error.
 const LIMIT: Duration = Duration::from_millis(1200);
-/// Between two calls of a client: enough are under way at any moment, and the machine has other work.
+/// Pause between the calls of a client. It keeps enough calls in flight without overloading the machine.
 const PAUSE: Duration = Duration::from_millis(15);
-/// Masters that name each other as the leader.
+/// Maximum number of redirects, in case masters name each other as leader.
 const MAX_HOPS: usize = 4;
 
-/// What the clients have in common.
+/// State shared by all clients.
 #[derive(Debug)]
 struct Shared {
     masters: Vec<SocketAddr>,
     begin: Instant,
     next_value: AtomicU64,
-    /// When the latest write was begun that was answered.
+    /// Start time of the latest successful write.
     served: AtomicU64,
     stops: AtomicBool,
 }
 
-/// Clients at work. Dropping them ends them.
+/// The running clients. They stop on drop.
 #[derive(Debug)]
 pub struct Registers {
     shared: Arc<Shared>,
@@ -49,12 +49,12 @@ pub struct Registers {
 /// An operation on a register.
 type Seen = (u64, Operation<u64>);
 
-/// What the clients did.
+/// Operation counts of all clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Sum {
+pub struct OperationCounts {
     pub writes: usize,
     pub reads: usize,
-    /// Writes of which nobody knows whether they happened.
+    /// Number of writes with an unknown outcome.
     pub unknown: usize,
 }
 
@@ -77,18 +77,18 @@ impl Registers {
         Registers { shared, clients }
     }
 
-    /// Now, as [`served_since`](Self::served_since) takes it.
+    /// Returns the current time for [`served_since`](Self::served_since).
     pub fn now(&self) -> u64 {
         self.shared.now()
     }
 
-    /// Whether a write that was begun after this moment was answered.
+    /// Returns true if a write that started after `moment` has succeeded.
     pub fn served_since(&self, moment: u64) -> bool {
         self.shared.served.load(Ordering::Relaxed) > moment
     }
 
     /// # Errors
-    /// A client has ended by itself: it was told what no master should tell.
+    /// Fails if a client has stopped because of an unexpected response.
     pub fn check(&mut self) -> Result<()> {
         match self.clients.iter().position(JoinHandle::is_finished) {
             None => Ok(()),
@@ -99,13 +99,13 @@ impl Registers {
         }
     }
 
-    /// Ends the clients and sees whether one order of events explains all that they saw.
+    /// Stops the clients and checks their history.
     ///
     /// # Errors
-    /// None does.
-    pub fn close(&mut self) -> Result<Sum> {
+    /// Fails if the history is not linearizable.
+    pub fn close(&mut self) -> Result<OperationCounts> {
         self.shared.stops.store(true, Ordering::Relaxed);
-        let mut sum = Sum { writes: 0, reads: 0, unknown: 0 };
+        let mut sum = OperationCounts { writes: 0, reads: 0, unknown: 0 };
         let mut history = History::new(INITIAL);
         for client in self.clients.drain(..) {
             for (register, operation) in join(client)? {
@@ -117,7 +117,7 @@ impl Registers {
                 history.push(register, operation);
             }
         }
-        history.check().context("what clients saw of the registry is not linearizable")?;
+        history.check().context("the history of the registry clients is not linearizable")?;
         Ok(sum)
     }
 }
@@ -126,7 +126,7 @@ impl Drop for Registers {
     fn drop(&mut self) {
         self.shared.stops.store(true, Ordering::Relaxed);
         for client in self.clients.drain(..) {
-            // What it saw is of no interest any more.
+            // The client's history is no longer needed.
             let _ = client.join();
         }
     }
@@ -142,10 +142,10 @@ impl Shared {
     }
 }
 
-/// What became of a call.
-enum Fate {
+/// The outcome of a call.
+enum Outcome {
     Done(String),
-    /// Nobody did it, and nobody will.
+    /// The call had no effect and never will.
     Nothing,
     Unknown,
 }
@@ -153,9 +153,9 @@ enum Fate {
 struct Client {
     shared: Arc<Shared>,
     random: Random,
-    /// Another one after each call of which nothing is known: that one is still under way.
+    /// The client id in the history. It changes after a write with an unknown outcome, which counts as still pending.
     id: u64,
-    /// The master that it asks.
+    /// Index of the master that the client calls.
     at: usize,
 }
 
@@ -180,14 +180,14 @@ impl Client {
         let weight = json!({ "role": role(register), "weight": value });
         let order =
             json!({ "type": "UPDATE_WEIGHTS", "update_weights": { "weight_infos": [weight] } });
-        let fate = self.ask(&order)?;
-        let returned = match fate {
-            Fate::Nothing => return Ok(()),
-            Fate::Done(_) => {
+        let outcome = self.ask(&order)?;
+        let returned = match outcome {
+            Outcome::Nothing => return Ok(()),
+            Outcome::Done(_) => {
                 self.shared.served.fetch_max(invoked, Ordering::Relaxed);
                 Some(self.shared.now())
             }
-            Fate::Unknown => None,
+            Outcome::Unknown => None,
         };
         let call = Call::Write(value);
         seen.push((register, Operation { client: self.id, call, invoked, returned }));
@@ -199,9 +199,12 @@ impl Client {
 
     /// Reads all registers at once.
     fn read(&mut self, invoked: u64, seen: &mut Vec<Seen>) -> Result<()> {
-        let Fate::Done(body) = self.ask(&json!({ "type": "GET_WEIGHTS" }))? else { return Ok(()) };
+        let Outcome::Done(body) = self.ask(&json!({ "type": "GET_WEIGHTS" }))? else {
+            return Ok(());
+        };
         let returned = Some(self.shared.now());
-        let weights = weights(&body).with_context(|| format!("these are no weights: {body}"))?;
+        let weights =
+            weights(&body).with_context(|| format!("invalid GET_WEIGHTS response: {body}"))?;
         for register in 0..REGISTERS {
             let value = weights.get(&role(register)).copied().unwrap_or(INITIAL);
             let call = Call::Read(value);
@@ -210,8 +213,8 @@ impl Client {
         Ok(())
     }
 
-    /// Asks a master, and whom it names.
-    fn ask(&mut self, order: &Value) -> Result<Fate> {
+    /// Sends a call to a master and follows redirects.
+    fn ask(&mut self, order: &Value) -> Result<Outcome> {
         let masters = &self.shared.masters;
         let mut master = masters[self.at];
         for _ in 0..MAX_HOPS {
@@ -220,31 +223,31 @@ impl Client {
                 Err(silence) => {
                     self.go_elsewhere();
                     return Ok(match silence {
-                        Silence::Unreached => Fate::Nothing,
-                        Silence::Unanswered => Fate::Unknown,
+                        RequestError::Unreached => Outcome::Nothing,
+                        RequestError::Unanswered => Outcome::Unknown,
                     });
                 }
             };
             match answer {
                 Answer { code: 200, body, .. } => {
-                    // Some go to followers all the while, and are sent on.
+                    // Switch masters occasionally, so that redirects from followers are tested too.
                     if self.random.percent(10) {
                         self.go_elsewhere();
                     }
-                    return Ok(Fate::Done(body));
+                    return Ok(Outcome::Done(body));
                 }
                 Answer { code: 307, leader: Some(leader), .. } => master = leader,
                 Answer { code: 503, body, .. } => {
                     self.go_elsewhere();
-                    // A leader that ends may have passed the order on before.
+                    // A leader that steps down may already have replicated the write.
                     let is_sure = body == "No leader elected\n";
-                    return Ok(if is_sure { Fate::Nothing } else { Fate::Unknown });
+                    return Ok(if is_sure { Outcome::Nothing } else { Outcome::Unknown });
                 }
                 answer => bail!("{master} answers {order} with {answer:?}"),
             }
         }
         self.go_elsewhere();
-        Ok(Fate::Nothing)
+        Ok(Outcome::Nothing)
     }
 
     fn go_elsewhere(&mut self) {
@@ -257,7 +260,7 @@ fn role(register: u64) -> String {
     format!("register-{register}")
 }
 
-/// The answer to GET_WEIGHTS.
+/// Parses the response to GET_WEIGHTS.
 fn weights(body: &str) -> Option<BTreeMap<String, u64>> {
     let answer: Value = serde_json::from_str(body).ok()?;
     let answer = answer.get("get_weights")?;

@@ -1,11 +1,11 @@
-//! What the masters' stores hold when nobody writes them any more: the same.
+//! Compares the stores of stopped masters, which must hold the same registry.
 
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use mezzo_store::{Layout, Store};
 
-/// The registry's families, and nothing of the log: see `registry_store` of the master.
+/// The registry's column families, without those of the log. See `registry_store` in the master.
 const FAMILIES: [&str; 8] = [
     "agents",
     "frameworks",
@@ -25,9 +25,9 @@ type Record = (&'static str, Box<[u8]>, Box<[u8]>);
 pub struct Registry(Vec<Record>);
 
 impl Registry {
-    /// Reads the store of a master that does not run.
+    /// Reads the store of a stopped master.
     pub fn read(store: &Path) -> Result<Self> {
-        // Records are compared, not understood: any format will do.
+        // Records are compared as bytes, so accept any format version.
         let store = Store::open(store, &Layout::new("master", u32::MAX, FAMILIES));
         let store = store.context("cannot open a master's store")?;
         let mut records = Vec::new();
@@ -42,7 +42,7 @@ impl Registry {
         Ok(Registry(records))
     }
 
-    /// The first record that only one of two has.
+    /// Returns the first record that only one of the two registries has.
     pub fn difference(&self, other: &Registry) -> Option<String> {
         let lacks = |one: &Registry, other: &Registry| {
             let (family, key, value) = one.0.iter().find(|record| !other.0.contains(record))?;
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_that_one_lacks_is_found() {
+    fn detects_missing_or_different_record() {
         let registry = |records: &[(&str, &str)]| {
             let bytes = |text: &str| text.as_bytes().into();
             Registry(records.iter().map(|(k, v)| ("weights", bytes(k), bytes(v))).collect())

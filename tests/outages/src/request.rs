@@ -1,59 +1,59 @@
-//! One request over HTTP within a time limit, and what is known of its fate.
+//! A minimal HTTP client with a timeout, which reports whether a failed request may have taken effect.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-/// What was answered.
+/// An HTTP response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer {
     pub code: u16,
-    /// `HOST:PORT` of the master that is to be asked instead.
+    /// The `HOST:PORT` that a redirect points to.
     pub leader: Option<SocketAddr>,
     pub body: String,
 }
 
-/// No answer.
+/// The reason why there is no response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Silence {
-    /// Nobody was reached, so nothing was done.
+pub enum RequestError {
+    /// The connection failed, so the request had no effect.
     Unreached,
-    /// Somebody may have done what was asked.
+    /// The request may have taken effect.
     Unanswered,
 }
 
-/// Posts `body`, or gets the path if there is none.
+/// Sends a POST request with `body`, or a GET request without a body.
 pub fn request(
     to: SocketAddr,
     path: &str,
     body: Option<&str>,
     limit: Duration,
-) -> Result<Answer, Silence> {
+) -> Result<Answer, RequestError> {
     let end = Instant::now() + limit;
-    let mut stream = TcpStream::connect_timeout(&to, limit).map_err(|_| Silence::Unreached)?;
+    let mut stream = TcpStream::connect_timeout(&to, limit).map_err(|_| RequestError::Unreached)?;
     let method = if body.is_some() { "POST" } else { "GET" };
     let body = body.unwrap_or_default();
     let request = format!(
         "{method} {path} HTTP/1.1\r\nHost: {to}\r\nConnection: close\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
         body.len()
     );
-    stream.write_all(request.as_bytes()).map_err(|_| Silence::Unanswered)?;
+    stream.write_all(request.as_bytes()).map_err(|_| RequestError::Unanswered)?;
     let mut answer = Vec::new();
     let mut buffer = vec![0; 64 << 10];
     loop {
         let left = end.saturating_duration_since(Instant::now());
         if left.is_zero() || stream.set_read_timeout(Some(left)).is_err() {
-            return Err(Silence::Unanswered);
+            return Err(RequestError::Unanswered);
         }
         match stream.read(&mut buffer) {
-            Ok(0) => return read(&answer).ok_or(Silence::Unanswered),
+            Ok(0) => return read(&answer).ok_or(RequestError::Unanswered),
             Ok(count) => answer.extend_from_slice(&buffer[..count]),
-            Err(_) => return Err(Silence::Unanswered),
+            Err(_) => return Err(RequestError::Unanswered),
         }
     }
 }
 
-/// `None` if it is cut short.
+/// Parses a response. Returns `None` if it is truncated.
 fn read(answer: &[u8]) -> Option<Answer> {
     let (head, body) = std::str::from_utf8(answer).ok()?.split_once("\r\n\r\n")?;
     let code = head.split(' ').nth(1)?.parse().ok()?;
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whole_answers_are_read_and_others_are_none() {
+    fn parses_complete_response_and_rejects_truncated() {
         let text = "HTTP/1.1 307 Temporary Redirect\r\nLocation: //10.0.0.1:5050/api/v1\r\ncontent-length: 2\r\n\r\nno";
         let answer = read(text.as_bytes()).expect("whole");
         assert_eq!((answer.code, answer.body.as_str()), (307, "no"));

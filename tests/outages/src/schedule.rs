@@ -1,30 +1,30 @@
-//! Which outage comes when: a function of the seed.
+//! Generates the schedule of outages from a seed.
 
 use mezzo_tests_load::Random;
 
 use crate::cut::Cut;
 
-/// Something that befalls the masters, and ends.
+/// A temporary failure of the masters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Outage {
     /// `kill -9` of the leader, which is started again.
     LeaderKilled,
-    /// `kill -9` of the leader and another one.
+    /// `kill -9` of the leader and one follower.
     MajorityKilled,
-    /// SIGSTOP and SIGCONT: it believes that no time has passed.
+    /// SIGSTOP and later SIGCONT. The leader resumes unaware that it was paused.
     LeaderStopped,
     FollowerStopped,
     Cut(Cut),
-    /// A disk that takes one write in a second: it keeps the lead, and all that goes into the log waits for this disk.
+    /// The leader's disk allows one write per second. It stays leader, and every log entry waits for this disk.
     LeaderSlow,
-    /// A disk that takes nothing at all.
+    /// The leader's disk completes no writes.
     LeaderStuck,
-    /// A disk without space: it keeps the lead, and refuses whatever is new.
+    /// The leader's disk is full. It stays leader and rejects new writes.
     LeaderFull,
     FollowerFull,
 }
 
-/// What one round consists of. Kills and stops are the most frequent, as in life; each other kind comes once.
+/// The outages of one round, with their counts. Kills and pauses are the most frequent, as in production.
 const ROUND: [(Outage, usize); 17] = [
     (Outage::LeaderKilled, 20),
     (Outage::MajorityKilled, 1),
@@ -46,8 +46,8 @@ const ROUND: [(Outage, usize); 17] = [
 ];
 
 impl Outage {
-    /// Whether two masters are left that reach each other and their clients, and one of them leads: then the cluster serves
-    /// all the while, not only slowly, and all that is asked.
+    /// Returns true if the cluster must serve all requests at normal speed during the outage. That requires two masters
+    /// that reach each other and their clients, with a healthy leader among them.
     pub fn is_survived(self) -> bool {
         !matches!(
             self,
@@ -59,15 +59,15 @@ impl Outage {
     }
 }
 
-/// An outage, and the choices that it leaves open.
+/// An outage and its random parameters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Step {
     pub outage: Outage,
-    /// So long after the cluster was well again.
+    /// Delay after the cluster has recovered from the previous outage.
     pub after_ms: u64,
-    /// It lasts this long at least. Where the cluster is to serve meanwhile, it lasts until it does.
+    /// Minimum duration. If the cluster must serve during the outage, the outage lasts until it does.
     pub lasts_ms: u64,
-    /// Which of the two followers is meant, where one is.
+    /// The affected follower, as an offset from the leader's index.
     pub follower: usize,
 }
 
@@ -96,7 +96,7 @@ impl Iterator for Schedule {
             self.random.shuffle(&mut self.left);
         }
         let outage = self.left.pop()?;
-        // Shorter and longer than it takes to notice that somebody is silent.
+        // Cover durations both shorter and longer than failure detection takes.
         let lasts_ms = match outage {
             Outage::LeaderKilled => self.random.between(0, 200),
             _ => self.random.between(200, 2500),
@@ -107,7 +107,7 @@ impl Iterator for Schedule {
     }
 }
 
-/// Outages of one round.
+/// Returns the number of outages in one round.
 pub const fn round() -> usize {
     let (mut count, mut kind) = (0, 0);
     while kind < ROUND.len() {
@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_is_a_schedule_and_every_round_has_all() {
+    fn schedule_is_deterministic_and_each_round_covers_all_outages() {
         let steps: Vec<Step> = Schedule::new(3).take(2 * round()).collect();
         assert_eq!(steps, Schedule::new(3).take(2 * round()).collect::<Vec<_>>());
         assert_ne!(steps, Schedule::new(4).take(2 * round()).collect::<Vec<_>>());

@@ -1,4 +1,4 @@
-//! An agent's process: the core, and what the real shell (`agent/src/event_loop.rs`) does around it.
+//! A simulated agent process: the real core, with a model of its shell (`agent/src/event_loop.rs`).
 
 use std::collections::BTreeMap;
 
@@ -19,16 +19,16 @@ use crate::host::{Behaviour, Command, Container, Host, limitation};
 use crate::network::{ConnId, End, Near};
 use crate::rng::Rng;
 use crate::store::Store;
-use crate::world::{EPOCH_NS, Happening, MS, World};
+use crate::world::{EPOCH_NS, MS, SimEvent, World};
 
-/// Unsynced records reach the disk this often (`crates/store`).
+/// Interval at which unsynced records are flushed to disk (`crates/store`).
 const FLUSH_NS: u64 = 200 * MS;
 
-/// What an effect comes to once its records are durable.
+/// An action to run once the records that it depends on are durable.
 #[derive(Debug)]
 enum Action {
     Effect(Box<Effect>),
-    /// The container's record is gone: so is its exit file.
+    /// Removes a container's exit file after its record was deleted.
     Forget(ContainerId),
 }
 
@@ -43,15 +43,15 @@ pub(crate) struct Agent {
     pub(crate) host: Host,
     pub(crate) rng: Rng,
     pub(crate) info: v1::AgentInfo,
-    /// The master cannot be reached until then.
+    /// The agent cannot reach the master before this time.
     pub(crate) cut_until: u64,
     /// The next write fails.
     pub(crate) disk_fails: bool,
-    /// There is no room on the disk for new promises.
+    /// The disk is too full to accept new work.
     pub(crate) full: bool,
-    /// Syncs take this long at most.
+    /// Maximum duration of a sync.
     pub(crate) sync_max_ns: u64,
-    /// The process starts again by itself: it is not down already on purpose.
+    /// A restart of the process is already scheduled.
     pub(crate) starting: bool,
 }
 
@@ -65,7 +65,7 @@ pub(crate) struct AgentProcess {
 }
 
 impl Agent {
-    /// From its next start on it has a processor more, and an attribute that says so.
+    /// Adds one CPU and a marker attribute, effective at the agent's next start.
     pub(crate) fn grow(&mut self) {
         let cpus = self.info.resources.iter_mut().find(|resource| resource.name == "cpus");
         let Some(scalar) = cpus.and_then(|resource| resource.scalar.as_mut()) else { return };
@@ -88,7 +88,7 @@ impl AgentProcess {
 }
 
 impl World {
-    /// The agent's process starts: records, what is found on the host, the plan.
+    /// Starts the agent process, which recovers from its records and the containers on the host.
     pub(crate) fn start_agent(&mut self, number: usize) {
         let agent = &mut self.agents[number];
         agent.starting = false;
@@ -130,7 +130,7 @@ impl World {
         self.settle_agent(number, process);
     }
 
-    /// Kills the process; containers go on.
+    /// Kills the agent process. Its containers keep running.
     pub(crate) fn kill_agent(&mut self, number: usize) {
         if self.agents[number].process.take().is_none() {
             return;
@@ -147,7 +147,7 @@ impl World {
             .filter(|(_, container)| container.command == Command::Asked)
             .map(|(id, _)| id.clone())
             .collect();
-        // What was under way at the launcher may be carried through, or not.
+        // A launch in progress at the launcher may or may not complete.
         for id in asked {
             if agent.rng.chance(50)
                 && let Some(container) = agent.host.containers.get_mut(&id)
@@ -157,10 +157,10 @@ impl World {
         }
     }
 
-    /// The machine loses its power: every process ends, and what was not flushed may be lost.
+    /// Simulates power loss: all processes end, and unflushed writes may be lost.
     pub(crate) fn lose_power(&mut self, number: usize) {
         self.note(format_args!("host {number} loses power"));
-        // Nobody closes anything: the other end finds out by itself.
+        // Connections are not closed, so the peer has to detect the failure.
         for conn in self.network.of_near(Near::Agent(number)) {
             self.break_silently(conn);
         }
@@ -175,13 +175,13 @@ impl World {
 
     pub(crate) fn start_agent_later(&mut self, number: usize, delay_ns: u64) {
         self.agents[number].starting = true;
-        self.queue.push(self.now_ns + delay_ns, Happening::StartAgent { agent: number });
+        self.queue.push(self.now_ns + delay_ns, SimEvent::StartAgent { agent: number });
     }
 
     fn dial_later(&mut self, number: usize) {
         let agent = &mut self.agents[number];
         let (starts, pause) = (agent.starts, agent.rng.skewed(25 * MS, 2_000 * MS));
-        self.queue.push(self.now_ns + pause, Happening::Dial { agent: number, starts });
+        self.queue.push(self.now_ns + pause, SimEvent::Dial { agent: number, starts });
     }
 
     pub(crate) fn dial(&mut self, number: usize, starts: u64) {
@@ -193,7 +193,7 @@ impl World {
         if process.link.is_some() {
             return;
         }
-        // An agent may well be told an old address of the master.
+        // An agent may be given the address of a former leader.
         let deposed = self.masters.keys().find(|master| Some(**master) != self.leader).copied();
         let master = match deposed {
             Some(deposed) if agent.rng.chance(30) => Some(deposed),
@@ -210,7 +210,7 @@ impl World {
         self.settle_agent(number, process);
     }
 
-    /// The agent's end of a link is over.
+    /// Tells the agent that a link has closed.
     pub(crate) fn link_down(&mut self, number: usize, conn: ConnId) {
         let Some(mut process) = self.agents[number].process.take() else { return };
         process.link.take_if(|link| *link == conn);
@@ -225,7 +225,7 @@ impl World {
             self.note(format_args!("agent {number} < {}", describe::to_agent(message)));
             if self.agents[number].process.as_ref().is_some_and(|p| p.link == Some(conn)) {
                 if matches!(message, ToAgent::Refused(_)) {
-                    // It may be barred, and then leaves.
+                    // The refusal may tell the agent to shut down.
                     self.watch.see(&Fact::Leaves { agent: number });
                 }
                 self.watch.see(&Fact::Obeys { agent: number, message });
@@ -252,7 +252,7 @@ impl World {
         self.settle_agent(number, process);
     }
 
-    /// A batch is on the disk.
+    /// Handles the completed sync of a batch.
     pub(crate) fn agent_synced(
         &mut self,
         number: usize,
@@ -274,7 +274,7 @@ impl World {
         }
     }
 
-    /// Writes down and carries out what the core ordered, as `Running::settle` does.
+    /// Persists and executes the core's effects, as `Running::settle` does.
     fn settle_agent(&mut self, number: usize, mut process: Box<AgentProcess>) {
         let mut batch = Vec::new();
         let mut sync = false;
@@ -319,7 +319,7 @@ impl World {
             if process.wake.is_none_or(|wake| at < wake) {
                 process.wake = Some(at);
                 let starts = self.agents[number].starts;
-                self.queue.push(at, Happening::WakeAgent { agent: number, starts });
+                self.queue.push(at, SimEvent::WakeAgent { agent: number, starts });
             }
         }
         self.agents[number].process = Some(process);
@@ -343,15 +343,15 @@ impl World {
         if sync {
             let at = self.now_ns + agent.rng.skewed(MS / 10, agent.sync_max_ns);
             let starts = agent.starts;
-            let done = Happening::Synced { agent: number, starts, batch, position };
+            let done = SimEvent::Synced { agent: number, starts, batch, position };
             self.queue.push(at, done);
         } else if idle {
-            let flush = Happening::Flush { agent: number, boot: agent.boots };
+            let flush = SimEvent::Flush { agent: number, boot: agent.boots };
             self.queue.push(self.now_ns + FLUSH_NS, flush);
         }
     }
 
-    /// The agent left the cluster; whoever looks after the machine starts it anew.
+    /// Restarts an agent that left the cluster, as a service manager would.
     fn agent_left(&mut self, number: usize) {
         self.note(format_args!("agent {number} left"));
         self.kill_agent(number);
@@ -387,7 +387,7 @@ impl World {
                 if process.link.take_if(|own| *own == link.0).is_some() {
                     self.close(link.0, End::Near);
                     let starts = self.agents[number].starts;
-                    let down = Happening::LinkOver { agent: number, starts, conn: link.0 };
+                    let down = SimEvent::LinkOver { agent: number, starts, conn: link.0 };
                     self.queue.push(self.now_ns + MS / 10, down);
                 }
             }
@@ -402,9 +402,9 @@ impl World {
                 self.watch.see(&Fact::Registered { agent: number, term });
             }
             Effect::View(_) => {}
-            // Its tasks have no checks.
+            // Simulated tasks have no checks.
             Effect::Check { .. } => {}
-            // Nobody here has an executor.
+            // Simulated frameworks use no executors.
             Effect::Update { .. }
             | Effect::ExecutorAnswer { .. }
             | Effect::ExecutorEvent { .. }
@@ -420,7 +420,7 @@ impl World {
             self.watch.see(&Fact::Reports { agent: number, message, written });
         }
         if let Some(at) = self.network.send(self.now_ns, conn, End::Master) {
-            self.queue.push(at, Happening::ToMaster { conn, message });
+            self.queue.push(at, SimEvent::ToMaster { conn, message });
         }
     }
 
@@ -446,8 +446,8 @@ impl World {
         agent.host.containers.insert(id.clone(), container);
         let (boot, starts) = (agent.boots, agent.starts);
         let what = match fails {
-            true => Happening::LaunchFails { agent: number, boot, starts, container: id },
-            false => Happening::CommandBegins { agent: number, boot, container: id },
+            true => SimEvent::LaunchFails { agent: number, boot, starts, container: id },
+            false => SimEvent::CommandBegins { agent: number, boot, container: id },
         };
         self.queue.push(self.now_ns + delay, what);
     }
@@ -463,7 +463,7 @@ impl World {
             Command::Asked => container.early_term = true,
             Command::Running if obeys => {
                 let (agent, boot, container) = (number, agent.boots, id.clone());
-                let ends = Happening::CommandEnds { agent, boot, container, status: 15 };
+                let ends = SimEvent::CommandEnds { agent, boot, container, status: 15 };
                 self.queue.push(self.now_ns + delay, ends);
             }
             _ => {}
@@ -478,7 +478,7 @@ impl World {
             self.watch.see(&Fact::Ends { agent: number, container: id, key, runs });
         }
         let (boot, starts) = (agent.boots, agent.starts);
-        let what = Happening::Destroys { agent: number, boot, starts, container: id.clone() };
+        let what = SimEvent::Destroys { agent: number, boot, starts, container: id.clone() };
         self.queue.push(self.now_ns + delay, what);
     }
 
@@ -513,12 +513,11 @@ impl World {
         self.write_to_volumes(number, &resources);
         if early {
             let ends =
-                Happening::CommandEnds { agent: number, boot, container: id.clone(), status: 15 };
+                SimEvent::CommandEnds { agent: number, boot, container: id.clone(), status: 15 };
             self.queue.push(self.now_ns + MS, ends);
         } else if let Some(ms) = behaviour.runs_ms {
             let status = behaviour.exit_code << 8;
-            let ends =
-                Happening::CommandEnds { agent: number, boot, container: id.clone(), status };
+            let ends = SimEvent::CommandEnds { agent: number, boot, container: id.clone(), status };
             self.queue.push(self.now_ns + ms * MS, ends);
         }
         self.note(format_args!("host {number}: {task} runs in {}", short(id)));
@@ -564,7 +563,7 @@ impl World {
         );
     }
 
-    /// A container takes more memory than it has.
+    /// Makes a container exceed its memory limit.
     pub(crate) fn limit(&mut self, number: usize, id: &ContainerId) {
         let Some(container) = self.agents[number].host.containers.get_mut(id) else { return };
         if !container.runs() || std::mem::replace(&mut container.limited, true) {
@@ -589,7 +588,7 @@ fn short(id: &ContainerId) -> &str {
     id.as_str().get(..6).unwrap_or_default()
 }
 
-/// What the effect waits for; as the real shell has it.
+/// Returns the position that must be durable before the effect runs, as in the real shell.
 fn wanted(effect: &Effect) -> Position {
     match effect {
         Effect::Send { after, .. }

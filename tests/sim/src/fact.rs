@@ -1,4 +1,4 @@
-//! What the invariants get to see: everything that matters, at the moment it happens.
+//! The events that the invariant checkers observe, reported as they happen.
 
 use mezzo_agent_container::ContainerSpec;
 use mezzo_agent_core::Change;
@@ -11,37 +11,37 @@ use mezzo_types::{ContainerId, FrameworkId, Resource, Resources};
 
 use crate::store::Records;
 
-/// (framework, task), as messages have them.
+/// Framework id and task id, as they appear in messages.
 pub type TaskKey = (String, String);
 
-/// Agents, frameworks and incarnations of masters are numbered by the world.
+/// An observed event. The world assigns the numbers of agents, frameworks and master incarnations.
 #[derive(Debug)]
 pub enum Fact<'a> {
-    /// An event is about to be handled; `waiting` are to come.
+    /// An event is about to be handled; `waiting` more events are queued.
     Step { now_ns: u64, waiting: usize },
-    /// A master took the lead, starting from what the log holds.
+    /// A master became leader and recovered from the log.
     Leads { master: usize, term: u64, registry: &'a Registry },
-    /// What a master tells its readers, as the core said it.
+    /// A master's core published a change to its read view.
     View { master: usize, change: &'a ViewChange },
-    /// A command is durable; `registry` has it.
+    /// A command is durable and has been applied to `registry`.
     Committed { command: &'a Command, registry: &'a Registry },
-    /// A master lets a message for an agent go; `registry` is what is durable by now.
+    /// A master sends a message to an agent. `registry` is the durable state at that time.
     Ordered { agent: usize, term: u64, message: &'a ToAgent, registry: &'a Registry },
-    /// A master lets an event for a framework go; one that was deposed and does not know it still does.
+    /// A master sends an event to a framework. A deposed leader does so too, until it notices.
     Told { framework: usize, deposed: bool, event: &'a Event, registry: &'a Registry },
-    /// Messages that wait for the log at a master.
+    /// Number of messages that a master holds back until the log commits.
     Waiting { count: usize },
-    /// An agent wrote this down.
+    /// An agent wrote a change to its store.
     Recorded { agent: usize, change: &'a Change },
-    /// An agent lets a message go; `written` survives it, `flushed` its host.
+    /// An agent sends a message. `written` holds the records that survive a crash of the process.
     Reports { agent: usize, message: &'a ToMaster, written: &'a Records },
-    /// An agent's core is handed a message.
+    /// An agent's core receives a message.
     Obeys { agent: usize, message: &'a ToAgent },
-    /// An agent takes a master of this term for its leader.
+    /// An agent accepts the master of this term as leader.
     Registered { agent: usize, term: u64 },
-    /// An agent has a container made.
+    /// An agent launches a container.
     Launches { agent: usize, spec: &'a ContainerSpec, written: &'a Records, flushed: &'a Records },
-    /// An agent signals or destroys a container; `runs`: a command runs in it.
+    /// An agent signals or destroys a container. `runs` is true if its command is running.
     Ends { agent: usize, container: &'a ContainerId, key: &'a TaskKey, runs: bool },
     /// An agent was told to leave, or left and starts over.
     Leaves { agent: usize },
@@ -49,9 +49,9 @@ pub enum Fact<'a> {
     Began { agent: usize, container: &'a ContainerId, key: &'a TaskKey, resources: &'a Resources },
     /// A command ended.
     Ended { agent: usize, container: &'a ContainerId, success: bool },
-    /// A container met a limit.
+    /// A container exceeded a limit.
     Limited { agent: usize, container: &'a ContainerId },
-    /// A task's time is limited, and over.
+    /// A task exceeded its time limit.
     TimeOver { agent: usize, container: &'a ContainerId },
     /// Every process of the host is gone.
     Rebooted { agent: usize },
@@ -59,10 +59,10 @@ pub enum Fact<'a> {
     Hears { framework: usize, honest: bool, id: Option<&'a FrameworkId>, event: &'a Event },
     /// A framework makes a call.
     Calls { framework: usize, id: Option<&'a FrameworkId>, call: &'a Call },
-    /// The directory of a volume goes with its data; `flushed` is what a loss of power leaves.
+    /// A volume's directory and data are removed. `flushed` holds the records that survive power loss.
     Removes { agent: usize, volume: &'a Resource, flushed: &'a Records },
-    /// A task writes to a volume: how often that was done by now, if the volume is there.
+    /// A task writes to a volume. `found` is the number of writes so far, if the volume exists.
     Writes { agent: usize, volume: &'a Resource, found: Option<u64> },
-    /// An operator wants a task ended.
+    /// An operator asks to kill a task.
     OperatorKills { key: TaskKey },
 }

@@ -1,5 +1,5 @@
-//! What goes wrong: drawn from a mixture that each seed makes for itself, so that some runs see much
-//! of a few faults and others a little of all.
+//! Fault injection. Each seed chooses its own mix, so some runs have many faults of a few kinds and other runs have a
+//! few of every kind.
 
 use mezzo_agent_container::Ending;
 use mezzo_agent_core::Input;
@@ -8,7 +8,7 @@ use mezzo_types::TaskId;
 use crate::fact::Fact;
 use crate::network::{End, Near};
 use crate::rng::Rng;
-use crate::world::{Happening, MS, World};
+use crate::world::{MS, SimEvent, World};
 
 /// Kinds of faults; the order is that of [`WEIGHTS`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,10 +21,10 @@ enum Kind {
     HostLosesPower,
     AgentLeaves,
     AgentDiskFails,
-    /// New promises are refused until there is room again.
+    /// The agent rejects new work until it has disk space again.
     AgentDiskFull,
     MasterDiskFull,
-    /// It comes back with more resources and attributes.
+    /// The agent restarts with more resources and attributes.
     AgentGrows,
     LinkBreaks,
     /// Only one direction of a link goes silent.
@@ -33,7 +33,7 @@ enum Kind {
     StreamBreaks,
     FrameworkCutOff,
     FrameworkDies,
-    /// A container takes more than it has.
+    /// A container exceeds its memory limit.
     Limit,
     /// The init of a container is killed from outside.
     InitKilled,
@@ -42,7 +42,7 @@ enum Kind {
     OperatorGivesUp,
 }
 
-/// How often each kind happens where a seed has it at all.
+/// Relative frequency of each kind, if the seed enables it.
 const WEIGHTS: [(Kind, u64); 21] = [
     (Kind::MasterDies, 6),
     (Kind::MasterDeposed, 4),
@@ -67,10 +67,10 @@ const WEIGHTS: [(Kind, u64); 21] = [
     (Kind::OperatorGivesUp, 1),
 ];
 
-/// Once the faults are over frameworks decline for so long; refusals must not last.
+/// Time for which frameworks decline offers after the faults end. Their filters must then expire.
 const DECLINES_NS: u64 = 20_000 * MS;
 
-/// See the module.
+/// The fault generator of one run.
 pub(crate) struct Faults {
     rng: Rng,
     weights: Vec<u64>,
@@ -87,7 +87,7 @@ impl Faults {
         Faults { rng, weights, left: steps, pause_max_ns }
     }
 
-    /// How long an end of a broken connection believes in it.
+    /// Returns a random delay after which a peer notices a broken connection.
     pub(crate) fn patience(&mut self) -> u64 {
         self.rng.skewed(MS, 20_000 * MS)
     }
@@ -102,7 +102,7 @@ impl World {
         let Some(left) = self.faults.left.checked_sub(1) else { return };
         self.faults.left = left;
         let pause = self.faults.rng.skewed(20 * MS, self.faults.pause_max_ns);
-        self.queue.push(self.now_ns + pause, Happening::Fault);
+        self.queue.push(self.now_ns + pause, SimEvent::Fault);
         let Some(kind) = self.faults.rng.weighted(&self.faults.weights) else { return };
         let kind = WEIGHTS[kind].0;
         self.note(format_args!("fault: {kind:?}"));
@@ -115,14 +115,14 @@ impl World {
             Kind::MasterDies => {
                 if let Some(leader) = self.leader {
                     self.kill_master(leader);
-                    self.queue.push(self.now_ns + short, Happening::StartMaster);
+                    self.queue.push(self.now_ns + short, SimEvent::StartMaster);
                 }
             }
             Kind::MasterDeposed => {
-                // One is enough: more would only repeat it.
+                // One deposed leader at a time is enough to cover this case.
                 if let Some(master) = self.leader.filter(|_| self.masters.len() == 1) {
                     self.start_master();
-                    self.queue.push(self.now_ns + short, Happening::Deposed { master });
+                    self.queue.push(self.now_ns + short, SimEvent::Deposed { master });
                 }
             }
             Kind::LogStalls => self.log.stalled_until = self.now_ns + short,
@@ -150,14 +150,14 @@ impl World {
             Kind::AgentDiskFull => {
                 self.agents[agent].full = true;
                 self.agent_input(agent, room(true));
-                self.queue.push(self.now_ns + long, Happening::AgentRoom { agent });
+                self.queue.push(self.now_ns + long, SimEvent::AgentRoom { agent });
             }
             Kind::MasterDiskFull => {
                 self.full = true;
                 if let Some(leader) = self.leader {
                     self.master_input(leader, master_room(true));
                 }
-                self.queue.push(self.now_ns + long, Happening::MasterRoom);
+                self.queue.push(self.now_ns + long, SimEvent::MasterRoom);
             }
             Kind::AgentGrows => {
                 if self.agents[agent].process.is_some() {
@@ -176,7 +176,7 @@ impl World {
                 for conn in self.network.of_near(near) {
                     self.network.cut(conn, to);
                     let patience = self.faults.patience();
-                    self.queue.push(self.now_ns + patience, Happening::Closed { conn, end: to });
+                    self.queue.push(self.now_ns + patience, SimEvent::Closed { conn, end: to });
                 }
             }
             Kind::AgentCutOff => {
@@ -215,7 +215,7 @@ impl World {
         }
     }
 
-    /// There is room again, or not yet.
+    /// Tells the agent that it has disk space again.
     pub(crate) fn agent_has_room(&mut self, agent: usize) {
         self.agents[agent].full = false;
         self.agent_input(agent, room(false));
@@ -241,23 +241,23 @@ impl World {
         }
     }
 
-    /// Faults are over: everybody is up and can be reached.
+    /// Ends the faults: restarts all processes and makes them reachable.
     pub(crate) fn heal(&mut self) {
         self.note(format_args!("the faults are over"));
         self.settling = true;
         self.declines_until = self.now_ns + DECLINES_NS;
-        // The last of what operators do: agents that are linked must hear of it, too.
+        // Sometimes tear down a framework at the end, to check that connected agents learn of it.
         if self.faults.rng.chance(30) {
             let framework = self.faults.rng.below(self.frameworks.len() as u64) as usize;
             let at = self.now_ns + DECLINES_NS / 2;
-            self.queue.push(at, Happening::TearDown { framework });
+            self.queue.push(at, SimEvent::TearDown { framework });
             self.frameworks[framework].doomed = true;
         }
         self.log.stalled_until = 0;
         self.master_has_room();
         (0..self.agents.len()).for_each(|agent| self.agent_has_room(agent));
         if self.leader.is_none() {
-            self.queue.push(self.now_ns + MS, Happening::StartMaster);
+            self.queue.push(self.now_ns + MS, SimEvent::StartMaster);
         }
         for agent in &mut self.agents {
             agent.cut_until = 0;

@@ -1,7 +1,7 @@
-//! Frameworks of several tempers: what they know, and what they make of events.
+//! Simulated frameworks: their state and their handling of events.
 //!
-//! All but the lying ones keep Mesos' rules: they acknowledge every update, reconcile after each
-//! subscription and again from time to time, in the end also implicitly, and give no task id twice.
+//! All frameworks except the lying kind follow Mesos' rules. They acknowledge every update and never reuse a task id.
+//! They reconcile after each subscription, periodically, and implicitly at the end of the run.
 
 mod acts;
 mod lies;
@@ -20,29 +20,29 @@ use crate::describe;
 use crate::fact::Fact;
 use crate::network::{ConnId, End, Near};
 use crate::rng::Rng;
-use crate::world::{Happening, MS, World};
+use crate::world::{MS, SimEvent, World};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Temper {
-    /// Takes everything at once, and declines nothing.
+pub(crate) enum Profile {
+    /// Accepts every offer immediately.
     Greedy,
-    /// Sits on offers and on updates.
+    /// Holds offers and delays acknowledgements.
     Slow,
-    /// Dies and comes back under its id.
+    /// Crashes and resubscribes with the same id.
     Crashing,
-    /// Says what is not so.
+    /// Sends invalid calls.
     Lying,
 }
 
-/// What a framework does of its own accord.
+/// A scheduled action of a framework.
 #[derive(Clone, Debug)]
 pub(crate) enum Act {
     Subscribe,
-    /// Whatever its temper suggests, if no other round began meanwhile.
+    /// Takes a random action, unless a newer round has started.
     Live {
         round: u64,
     },
-    /// Takes an offer.
+    /// Accepts an offer.
     Take,
     Acknowledge {
         agent: String,
@@ -61,16 +61,16 @@ pub(crate) enum Act {
 pub(crate) struct Known {
     pub(crate) agent: String,
     pub(crate) state: TaskState,
-    /// It hears no more of it.
+    /// The framework expects no further updates.
     pub(crate) over: bool,
-    /// A status was heard, or it was launched on an earlier subscription: it may be asked about.
+    /// The task may be reconciled: it has had an update, or was launched on an earlier subscription.
     pub(crate) confirmed: bool,
     pub(crate) endless: bool,
     pub(crate) killed: bool,
 }
 
 pub(crate) struct Framework {
-    pub(crate) temper: Temper,
+    pub(crate) profile: Profile,
     pub(crate) aware: bool,
     pub(crate) role: &'static str,
     pub(crate) failover_s: f64,
@@ -78,45 +78,45 @@ pub(crate) struct Framework {
     pub(crate) id: Option<FrameworkId>,
     pub(crate) stream: Option<ConnId>,
     pub(crate) subscribed: bool,
-    /// Counts processes: what an earlier one was about to do is not done.
+    /// The process incarnation. Actions scheduled by an earlier incarnation are dropped.
     pub(crate) life: u64,
-    /// It will not come back.
+    /// The framework will not subscribe again.
     pub(crate) gone: bool,
-    /// It is to be torn down, and leaves its tasks to that.
+    /// A teardown is scheduled, so the framework does not kill its tasks itself.
     pub(crate) doomed: bool,
     pub(crate) suppressed: bool,
     pub(crate) tasks: BTreeMap<String, Known>,
     pub(crate) offers: BTreeMap<String, v1::Offer>,
     pub(crate) next_task: u64,
     pub(crate) next_operation: u64,
-    /// Operations whose ending it has not heard of.
+    /// Operations without a terminal status yet.
     pub(crate) asked: BTreeSet<String>,
-    /// The master cannot be reached until then.
+    /// The framework cannot reach the master before this time.
     pub(crate) cut_until: u64,
-    /// Its calls share one connection, so that they arrive in order.
+    /// All calls share one connection and arrive in order.
     ordered: bool,
     last_call: u64,
     latency_ns: u64,
-    /// Uuids heard of, for lies.
+    /// UUIDs of received updates, for use in invalid acknowledgements.
     heard: Vec<bytes::Bytes>,
-    /// Counts rounds of its life.
+    /// Number of the current `Act::Live` round.
     round: u64,
 }
 
-/// How many tasks a framework launches in a run.
+/// Maximum number of tasks that a framework launches in a run.
 const TASKS_MAX: u64 = 40;
 
 impl Framework {
     pub(crate) fn new(
         mut rng: Rng,
-        temper: Temper,
+        profile: Profile,
         aware: bool,
         role: &'static str,
         failover_s: f64,
     ) -> Self {
         let (ordered, latency_ns) = (rng.chance(50), rng.skewed(MS / 10, 100 * MS));
         Framework {
-            temper,
+            profile,
             aware,
             role,
             failover_s,
@@ -143,7 +143,7 @@ impl Framework {
     }
 
     pub(crate) fn honest(&self) -> bool {
-        self.temper != Temper::Lying
+        self.profile != Profile::Lying
     }
 
     fn info(&self) -> v1::FrameworkInfo {
@@ -155,7 +155,7 @@ impl Framework {
         ];
         v1::FrameworkInfo {
             user: "nobody".to_owned(),
-            name: format!("{:?}", self.temper),
+            name: format!("{:?}", self.profile),
             id: self.id.as_ref().map(Into::into),
             roles: vec![self.role.to_owned()],
             failover_timeout: Some(self.failover_s),
@@ -168,7 +168,7 @@ impl Framework {
         }
     }
 
-    /// It forgets who it was: a new framework to the cluster.
+    /// Clears id and state, so that the next subscription creates a new framework.
     fn start_over(&mut self) {
         self.id = None;
         self.tasks.clear();
@@ -180,8 +180,8 @@ impl Framework {
 impl World {
     pub(crate) fn act_later(&mut self, number: usize, delay_ns: u64, act: Act) {
         let life = self.frameworks[number].life;
-        let happening = Happening::Framework { framework: number, life, act };
-        self.queue.push(self.now_ns + delay_ns, happening);
+        let sim_event = SimEvent::Framework { framework: number, life, act };
+        self.queue.push(self.now_ns + delay_ns, sim_event);
     }
 
     pub(crate) fn live_later(&mut self, number: usize, delay_ns: u64) {
@@ -190,8 +190,7 @@ impl World {
         self.act_later(number, delay_ns, Act::Live { round });
     }
 
-    /// The process dies; another takes its place, `away_ns` later, and knows what was written down:
-    /// the id and the tasks.
+    /// Crashes a framework and restarts it after `away_ns`. Its id and its tasks persist.
     pub(crate) fn crash_framework(&mut self, number: usize, away_ns: u64) {
         self.note(format_args!("framework {number} dies"));
         for conn in self.network.of_near(Near::Framework(number)) {
@@ -229,11 +228,11 @@ impl World {
         framework.subscribed = false;
         framework.suppressed = false;
         if let Some(at) = self.network.send(self.now_ns, conn, End::Master) {
-            self.queue.push(at, Happening::Subscribe { conn, call: Box::new(call) });
+            self.queue.push(at, SimEvent::Subscribe { conn, call: Box::new(call) });
         }
     }
 
-    /// The framework's end of its stream is over.
+    /// Tells the framework that its stream has closed.
     pub(crate) fn stream_down(&mut self, number: usize, conn: ConnId) {
         let framework = &mut self.frameworks[number];
         if framework.stream != Some(conn) {
@@ -267,7 +266,7 @@ impl World {
                 let framework = &mut self.frameworks[number];
                 let offers = event.offers.unwrap_or_default().offers;
                 framework.offers.extend(offers.into_iter().map(|o| (o.id.value.clone(), o)));
-                if framework.temper == Temper::Greedy && !self.settling {
+                if framework.profile == Profile::Greedy && !self.settling {
                     self.act_later(number, MS, Act::Take);
                 }
             }
@@ -296,7 +295,7 @@ impl World {
         framework.subscribed = true;
         for task in framework.tasks.values_mut() {
             task.confirmed = true;
-            // What was called on the subscription before may have been refused.
+            // A KILL on the previous subscription may have been rejected.
             task.killed = false;
         }
         self.reconcile(number);
@@ -309,7 +308,7 @@ impl World {
         let state = status.state();
         let id = status.task_id.value.clone();
         if let Some(task) = framework.tasks.get_mut(&id) {
-            // Of a second task of the same id; the first one lives on.
+            // The error refers to a duplicate with the same id; the original task is unaffected.
             let refused = state == TaskState::TaskError || status.reason() == Reason::InvalidOffers;
             if refused && task.confirmed {
                 return;
@@ -319,21 +318,21 @@ impl World {
             if let Some(agent) = &status.agent_id {
                 task.agent.clone_from(&agent.value);
             }
-            // A framework that cannot tell losses apart may hear of a lost task again.
+            // A framework that is not partition-aware may get further updates for a lost task.
             task.over = is_terminal(state) || state == TaskState::TaskUnknown;
         }
         let Some(uuid) = status.uuid else { return };
         if framework.heard.len() < 64 {
             framework.heard.push(uuid.clone());
         }
-        let slow = match framework.temper {
+        let slow = match framework.profile {
             _ if settling => MS,
-            Temper::Greedy => MS,
-            Temper::Crashing => framework.rng.skewed(MS, 500 * MS),
-            Temper::Slow => framework.rng.skewed(10 * MS, 8_000 * MS),
-            // Not every lie is told at once.
-            Temper::Lying if framework.rng.chance(60) => return,
-            Temper::Lying => framework.rng.skewed(MS, 3_000 * MS),
+            Profile::Greedy => MS,
+            Profile::Crashing => framework.rng.skewed(MS, 500 * MS),
+            Profile::Slow => framework.rng.skewed(10 * MS, 8_000 * MS),
+            // A lying framework often omits the acknowledgement.
+            Profile::Lying if framework.rng.chance(60) => return,
+            Profile::Lying => framework.rng.skewed(MS, 3_000 * MS),
         };
         let agent = status.agent_id.map(|id| id.value).unwrap_or_default();
         self.act_later(number, slow, Act::Acknowledge { agent, task: id, uuid });
@@ -355,9 +354,9 @@ impl World {
             framework.asked.remove(&operation);
         }
         let Some(uuid) = status.uuid else { return };
-        let slow = match framework.temper {
+        let slow = match framework.profile {
             _ if settling => MS,
-            Temper::Lying if framework.rng.chance(60) => return,
+            Profile::Lying if framework.rng.chance(60) => return,
             _ => framework.rng.skewed(MS, 3_000 * MS),
         };
         let agent = status.agent_id.map(|id| id.value).unwrap_or_default();
@@ -375,7 +374,7 @@ impl World {
         let framework = &mut self.frameworks[number];
         framework.unsubscribe();
         framework.start_over();
-        // It has nothing to come back for once the faults are over.
+        // After the faults have ended, a removed framework does not return.
         framework.gone = self.settling || framework.rng.chance(30);
         self.act_later(number, 500 * MS, Act::Subscribe);
     }

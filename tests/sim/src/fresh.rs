@@ -1,14 +1,14 @@
-//! Seeds that no run had before: [`fresh_seeds`].
+//! Seeds that differ in every test run: [`fresh_seeds`].
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// No more of them in one go.
+/// Maximum number of fresh seeds per call.
 const MOST: u64 = 500;
 
-/// Seeds drawn from the clock, for so long; the first one is printed.
+/// Yields seeds derived from the clock until `time` has passed. Prints the first seed.
 pub fn fresh_seeds(time: Duration) -> impl Iterator<Item = u64> {
     let nanos = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
-    // Short enough to be typed again, and apart from the fixed ones.
+    // Short enough to retype, and disjoint from the fixed seeds.
     let first = 1_000_000 + (nanos / 1_000_000 % 1_000_000_000) as u64;
     println!("fresh seeds from {first} on");
     let begin = Instant::now();

@@ -1,5 +1,4 @@
-//! The machine below an agent: containers whose commands go on while the agent is dead, and whose
-//! endings are written down.
+//! A simulated host. Its containers keep running while the agent is down, and their exit status is recorded.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +6,10 @@ use mezzo_agent_container::{Ending, Observed};
 use mezzo_proto::v1;
 use mezzo_types::{ContainerId, Resources};
 
-/// What a task's command does. Travels in `command.value`, so that the host needs no second channel.
+/// The behaviour of a task's command. It is encoded in `command.value`, so the host needs no side channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Behaviour {
-    /// Runs for so long; `None`: until it is killed.
+    /// Run time. If unset, the command runs until it is killed.
     pub runs_ms: Option<u64>,
     pub exit_code: i32,
     /// Ends on SIGTERM.
@@ -24,7 +23,7 @@ impl Behaviour {
         v1::CommandInfo { value: Some(value), ..v1::CommandInfo::default() }
     }
 
-    /// A command that says something else ends at once, with success.
+    /// Parses a task's command. An unrecognised command exits successfully at once.
     pub fn of(task: &v1::TaskInfo) -> Self {
         let value = task.command.as_ref().map(|command| command.value()).unwrap_or_default();
         let mut words = value.split(' ');
@@ -40,9 +39,9 @@ impl Behaviour {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Command {
-    /// The launcher was asked.
+    /// The launch request was sent to the launcher.
     Asked,
-    /// It never started and never will.
+    /// The command never started and never will.
     Void,
     Running,
     Ended(Ending),
@@ -55,10 +54,10 @@ pub(crate) struct Container {
     pub(crate) behaviour: Behaviour,
     pub(crate) command: Command,
     pub(crate) pid: i32,
-    /// A signal that came before the command was there to get it.
+    /// SIGTERM arrived before the command had started.
     pub(crate) early_term: bool,
     pub(crate) limited: bool,
-    /// Its processes and its groups are gone; its exit file is not.
+    /// The processes and cgroups are gone, but the exit file remains.
     pub(crate) destroyed: bool,
 }
 
@@ -68,17 +67,17 @@ impl Container {
     }
 }
 
-/// See the module.
+/// The containers and volumes of one machine.
 #[derive(Debug, Default)]
 pub(crate) struct Host {
     pub(crate) containers: BTreeMap<ContainerId, Container>,
-    /// Directories of volumes, by role and persistence id, with how often a task wrote to each.
+    /// Number of writes to each volume directory, by role and persistence id.
     pub(crate) volumes: BTreeMap<(String, String), u64>,
     next_pid: i32,
 }
 
 impl Host {
-    /// Nothing runs any more and nothing of it is left; volumes are on the disk.
+    /// Removes all containers. Volumes stay on disk.
     pub(crate) fn clear(&mut self) {
         self.containers.clear();
     }
@@ -94,7 +93,7 @@ impl Host {
         Some(container.pid)
     }
 
-    /// Ends a running command. Whether it ran.
+    /// Ends a command. Returns false if it was not running.
     pub(crate) fn end(&mut self, id: &ContainerId, ending: Ending) -> bool {
         match self.containers.get_mut(id) {
             Some(container) if container.runs() => {
@@ -109,8 +108,7 @@ impl Host {
         u64::try_from(pid).unwrap_or(0) * 10
     }
 
-    /// What a starting agent finds. A command that is on its way has started to nobody's knowledge:
-    /// it will not.
+    /// Returns the containers as a recovering agent finds them. Launches still in progress are cancelled.
     pub(crate) fn observe(&mut self) -> BTreeMap<ContainerId, Observed> {
         let mut observed = BTreeMap::new();
         for (id, container) in &mut self.containers {
@@ -133,7 +131,7 @@ impl Host {
     }
 }
 
-/// What the kernel would tell of a container that took too much memory.
+/// Returns the limitation reported for a container that exceeded its memory limit.
 pub(crate) fn limitation() -> mezzo_agent_container::Limitation {
     mezzo_agent_container::Limitation {
         reason: v1::task_status::Reason::ContainerLimitationMemory,
@@ -147,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_behaviour_travels_in_its_command() {
+    fn behaviour_round_trips_through_command() {
         for runs_ms in [None, Some(70)] {
             let behaviour = Behaviour { runs_ms, exit_code: 3, obeys: false };
             let task = v1::TaskInfo { command: Some(behaviour.to_command()), ..Default::default() };

@@ -1,24 +1,26 @@
-//! Simulation. Tier two, groups of masters with the replicated log itself, is in [`masters`]. The rest is tier one: the real cores of master, allocator and agent with their status updates, in a
-//! world made of models, where time is virtual and everything random grows from one seed.
+//! Deterministic simulation: time is virtual, and all randomness comes from one seed.
 //!
-//! | module | what lives there |
+//! Tier 1 runs the real master, allocator and agent cores against models of disks, hosts and the network. Tier 2, in
+//! [`masters`], runs groups of masters with the real replicated log.
+//!
+//! | Module | Content |
 //! |---|---|
-//! | `run` | one run: faults, then none; [`run()`], [`Outcome`] |
-//! | `world` | who is in it, and the handling of one happening after the other |
-//! | `setting` | what a seed makes of machines and frameworks |
-//! | `master`, `agent` | the processes around the cores, with the real shells' outboxes |
-//! | `log`, `store` | disks as models: what a crash leaves, what a loss of power leaves |
-//! | `host` | containers that outlive their agent |
-//! | `volumes` | directories of persistent volumes, which outlive everything on a host |
-//! | `network` | connections with delays, breaks and half-broken ones |
-//! | `framework` | frameworks: greedy, slow, crashing, lying |
-//! | `faults` | what goes wrong |
-//! | `fresh` | seeds that no run had before |
-//! | `fact` | what the invariants get to see |
-//! | `invariants` | one file for each invariant of the design |
-//! | `trace` | the story of a run |
+//! | `run` | One run, with faults and then convergence: [`run()`], [`Outcome`] |
+//! | `world` | The simulated cluster and its event loop |
+//! | `setting` | The initial agents and frameworks of a seed |
+//! | `master`, `agent` | The processes around the cores, with the real shells' outboxes |
+//! | `log`, `store` | Storage models for crashes and power loss |
+//! | `host` | Containers, which outlive their agent |
+//! | `volumes` | Directories of persistent volumes |
+//! | `network` | Connections that delay messages and break in one or both directions |
+//! | `framework` | Greedy, slow, crashing and lying frameworks |
+//! | `faults` | Fault injection |
+//! | `fresh` | Seeds that differ in every test run |
+//! | `fact` | The events that the invariant checkers observe |
+//! | `invariants` | One checker for each invariant of the design |
+//! | `trace` | The event trace of a run |
 //!
-//! `docs/simulation.md` tells how to run and replay it, and how to add to it.
+//! `docs/simulation.md` explains how to run, replay and extend the simulation.
 
 mod agent;
 #[path = "../../../agent/src/event_loop/outbox.rs"]
@@ -37,7 +39,7 @@ mod network;
 #[path = "../../../master/src/leader/outbox.rs"]
 mod outbox;
 mod queue;
-/// Modules of the master: simulated masters open their stores themselves.
+/// The master's own registry modules, which simulated masters use to open their stores.
 #[allow(dead_code, reason = "only a part is used here")]
 #[path = "../../../master/src/registry"]
 mod registry {

@@ -1,6 +1,5 @@
-//! The master's log as a model of one member: an entry is durable some time after it was appended, in
-//! order. When its master dies, any number of the oldest entries that were not reported may have
-//! reached the disk all the same; the others are lost.
+//! A single-node model of the master's log. Entries become durable in order, some time after they are appended. When
+//! the master dies, a random prefix of the unconfirmed entries survives and the rest is lost.
 
 use std::collections::VecDeque;
 
@@ -9,19 +8,19 @@ use mezzo_proto::storage::v1::{Command, Counters, PutFormat};
 
 use crate::rng::Rng;
 
-/// See the module.
+/// The simulated log.
 #[derive(Debug)]
 pub(crate) struct Log {
-    /// Everything durable, applied.
+    /// The result of applying all durable entries.
     pub(crate) registry: Registry,
-    /// Who may append: the incarnation of the master that was elected last.
+    /// The most recently elected master incarnation. Only this master may append.
     leader: Option<usize>,
     pub(crate) term: u64,
     tail: VecDeque<Vec<Command>>,
-    /// When the last entry is durable.
+    /// Time at which the last entry becomes durable.
     last: u64,
     rng: Rng,
-    /// Until when the disk does not answer.
+    /// Time until which the disk is stalled.
     pub(crate) stalled_until: u64,
     latency_max_ns: u64,
 }
@@ -30,7 +29,7 @@ impl Log {
     pub(crate) fn new(mut rng: Rng) -> Self {
         let counters = Counters { cluster_id: "c".to_owned(), ..Counters::default() };
         let latency_max_ns = rng.skewed(100_000, 100_000_000);
-        // Agents return with lists in the first format, and with digests from the second on.
+        // Agents re-register with task lists in format 1, and with digests from format 2.
         let format = PutFormat { format: if rng.chance(50) { 1 } else { 2 } };
         Log {
             registry: Registry { counters, format, ..Registry::default() },
@@ -44,7 +43,7 @@ impl Log {
         }
     }
 
-    /// A master takes the lead; what the one before had under way is settled.
+    /// Makes `master` the leader. Returns the previous leader's pending commands that survive.
     pub(crate) fn lead(&mut self, master: usize) -> Vec<Command> {
         let kept = self.rng.below(self.tail.len() as u64 + 1);
         let committed = (0..kept).flat_map(|_| self.tail.pop_front().unwrap_or_default()).collect();
@@ -54,7 +53,7 @@ impl Log {
         committed
     }
 
-    /// Takes an entry; returns when it is durable, or `None` if this master does not lead any more.
+    /// Appends an entry. Returns the time at which it is durable, or `None` if `master` is no longer leader.
     pub(crate) fn append(&mut self, now: u64, master: usize, entry: Vec<Command>) -> Option<u64> {
         if self.leader != Some(master) {
             return None;
@@ -65,7 +64,7 @@ impl Log {
         Some(self.last)
     }
 
-    /// The oldest entry is durable, unless another master leads by now.
+    /// Removes and returns the oldest pending entry, if `master` is still leader.
     pub(crate) fn durable(&mut self, master: usize) -> Option<Vec<Command>> {
         if self.leader != Some(master) {
             return None;
@@ -83,11 +82,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_leader_appends_and_a_prefix_survives_it() {
+    fn only_leader_appends_and_prefix_survives_failover() {
         let mut log = Log::new(Rng::new(3, 3));
         assert_eq!(log.lead(0), []);
         let entry = |n: u32| vec![Command::default(); n as usize];
-        // Durable in order, maybe together.
+        // Entries become durable in order, possibly at the same time.
         assert!(log.append(0, 0, entry(1)) <= log.append(0, 0, entry(2)));
         assert_eq!(log.durable(0).map(|entry| entry.len()), Some(1));
         assert!([0, 2].contains(&log.lead(1).len()));

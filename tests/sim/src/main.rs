@@ -8,8 +8,8 @@ use mezzo_tests_sim::{Outcome, STEPS, Tier};
 
 const USAGE: &str = "usage: mezzo-sim [--tier 1|2] [--seed N] [--count N] [--steps N] [--trace]";
 
-/// What was asked for.
-struct Order {
+/// The command-line arguments.
+struct Arguments {
     tier: Tier,
     first: u64,
     count: u64,
@@ -18,9 +18,9 @@ struct Order {
 }
 
 fn main() -> ExitCode {
-    match order(std::env::args().skip(1)) {
-        Ok(order) if order.trace => tell(&order),
-        Ok(order) => sweep(&order),
+    match arguments(std::env::args().skip(1)) {
+        Ok(arguments) if arguments.trace => print_trace(&arguments),
+        Ok(arguments) => sweep(&arguments),
         Err(message) => {
             eprintln!("error: {message}; {USAGE}");
             ExitCode::FAILURE
@@ -28,8 +28,9 @@ fn main() -> ExitCode {
     }
 }
 
-fn order(mut words: impl Iterator<Item = String>) -> Result<Order, String> {
-    let mut order = Order { tier: Tier::Cores, first: 0, count: 1, steps: STEPS, trace: false };
+fn arguments(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
+    let mut arguments =
+        Arguments { tier: Tier::Cores, first: 0, count: 1, steps: STEPS, trace: false };
     while let Some(word) = words.next() {
         let mut number = || {
             let value = words.next().ok_or_else(|| format!("{word} needs a number"))?;
@@ -37,25 +38,25 @@ fn order(mut words: impl Iterator<Item = String>) -> Result<Order, String> {
         };
         match word.as_str() {
             "--tier" => {
-                order.tier = match number()? {
+                arguments.tier = match number()? {
                     1 => Tier::Cores,
                     2 => Tier::Masters,
                     other => return Err(format!("there is no tier {other}")),
                 }
             }
-            "--seed" => order.first = number()?,
-            "--count" => order.count = number()?,
-            "--steps" => order.steps = number()?,
-            "--trace" => order.trace = true,
+            "--seed" => arguments.first = number()?,
+            "--count" => arguments.count = number()?,
+            "--steps" => arguments.steps = number()?,
+            "--trace" => arguments.trace = true,
             _ => return Err(format!("{word} is unknown")),
         }
     }
-    Ok(order)
+    Ok(arguments)
 }
 
-/// One seed with its whole story.
-fn tell(order: &Order) -> ExitCode {
-    let outcome = order.tier.run(order.first, order.steps, true);
+/// Runs one seed and prints its full trace.
+fn print_trace(arguments: &Arguments) -> ExitCode {
+    let outcome = arguments.tier.run(arguments.first, arguments.steps, true);
     print!("{}", outcome.trace.all().unwrap_or_default());
     conclude(&outcome)
 }
@@ -81,14 +82,14 @@ fn conclude(outcome: &Outcome) -> ExitCode {
     }
 }
 
-/// Many seeds, on all processors; stops at the first that fails.
-fn sweep(order: &Order) -> ExitCode {
-    if order.count == 1 {
-        return conclude(&order.tier.run(order.first, order.steps, false));
+/// Runs many seeds on all CPUs and stops at the first failure.
+fn sweep(arguments: &Arguments) -> ExitCode {
+    if arguments.count == 1 {
+        return conclude(&arguments.tier.run(arguments.first, arguments.steps, false));
     }
     let begin = Instant::now();
-    let next = AtomicU64::new(order.first);
-    let end = order.first.saturating_add(order.count);
+    let next = AtomicU64::new(arguments.first);
+    let end = arguments.first.saturating_add(arguments.count);
     let (work, lines) = (AtomicU64::new(0), AtomicU64::new(0));
     let workers = std::thread::available_parallelism().map_or(1, usize::from);
     let failed: Vec<Outcome> = std::thread::scope(|scope| {
@@ -98,7 +99,7 @@ fn sweep(order: &Order) -> ExitCode {
                 if seed >= end {
                     return None;
                 }
-                let outcome = order.tier.run(seed, order.steps, false);
+                let outcome = arguments.tier.run(seed, arguments.steps, false);
                 work.fetch_add(outcome.work, Ordering::Relaxed);
                 lines.fetch_add(outcome.trace.lines(), Ordering::Relaxed);
                 if outcome.failure.is_some() {
@@ -116,10 +117,10 @@ fn sweep(order: &Order) -> ExitCode {
     let seconds = begin.elapsed().as_secs_f64();
     println!(
         "{} seeds green in {seconds:.1} s ({:.1} seeds/s); {} {}, {} lines",
-        order.count,
-        order.count as f64 / seconds,
+        arguments.count,
+        arguments.count as f64 / seconds,
         work.into_inner(),
-        order.tier.work(),
+        arguments.tier.work(),
         lines.into_inner()
     );
     ExitCode::SUCCESS

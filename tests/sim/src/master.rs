@@ -1,4 +1,4 @@
-//! A master's process: the core, and what the real shell (`master/src/leader.rs`) does around it.
+//! A simulated master process: the real core, with a model of its shell (`master/src/leader.rs`).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -16,9 +16,9 @@ use crate::faults::master_room;
 use crate::network::{ConnId, End, Near};
 use crate::outbox::{Destination, Outbox};
 use crate::rng::Rng;
-use crate::world::{EPOCH_NS, Happening, World};
+use crate::world::{EPOCH_NS, SimEvent, World};
 
-/// Something that left the core.
+/// An outgoing message of the core.
 #[derive(Debug)]
 pub(crate) enum Outgoing {
     Event(Box<Event>),
@@ -28,13 +28,13 @@ pub(crate) enum Outgoing {
     Answer,
 }
 
-/// See the module.
+/// One incarnation of a master.
 pub(crate) struct MasterProcess {
     pub(crate) core: Master,
     pub(crate) term: u64,
     pub(crate) number: usize,
     outbox: Outbox<Outgoing>,
-    /// How many messages wait in the outbox.
+    /// Number of messages in the outbox.
     waiting: usize,
     in_flight: VecDeque<Position>,
     persisted: Position,
@@ -52,7 +52,7 @@ impl MasterProcess {
     }
 }
 
-/// Timeouts short enough that a run of minutes meets them.
+/// Returns a configuration with random timeouts, short enough to expire in a run of a few minutes.
 pub(crate) fn config(rng: &mut Rng) -> Config {
     let info = v1::MasterInfo { id: "c".to_owned(), ..v1::MasterInfo::default() };
     let mut config = Config::new(info);
@@ -68,7 +68,7 @@ pub(crate) fn config(rng: &mut Rng) -> Config {
 }
 
 impl World {
-    /// A master starts from the log, or takes over from one that has not noticed yet.
+    /// Starts a new leader from the log. The previous leader may still be running, unaware that it was deposed.
     pub(crate) fn start_master(&mut self) {
         let number = self.masters_started;
         self.masters_started += 1;
@@ -103,7 +103,7 @@ impl World {
         }
     }
 
-    /// The process is gone; what it had sent is on its way.
+    /// Kills a master. Messages that it has already sent still arrive.
     pub(crate) fn kill_master(&mut self, number: usize) {
         if self.masters.remove(&number).is_none() {
             return;
@@ -130,7 +130,7 @@ impl World {
         self.settle_master(process);
     }
 
-    /// A call of a framework or an operator.
+    /// Passes a call of a framework or an operator to a master.
     pub(crate) fn master_request(&mut self, number: usize, make: impl FnOnce(RequestId) -> Input) {
         let Some(process) = self.masters.get_mut(&number) else { return };
         process.next_request += 1;
@@ -149,7 +149,7 @@ impl World {
         self.settle_master(process);
     }
 
-    /// The oldest entry of this master is durable.
+    /// Commits the oldest pending entry of this master.
     pub(crate) fn entry_durable(&mut self, number: usize) {
         let Some(entry) = self.log.durable(number) else { return };
         for command in &entry {
@@ -165,7 +165,7 @@ impl World {
         self.settle_master(process);
     }
 
-    /// Carries out all effects of a round, as `Leader::settle` does.
+    /// Executes all effects of a round, as `Leader::settle` does.
     fn settle_master(&mut self, mut process: MasterProcess) {
         let mut entry = Vec::new();
         while let Some(effect) = process.core.poll_effect() {
@@ -198,7 +198,7 @@ impl World {
                     self.watch.see(&Fact::View { master, change: &change });
                 }
                 Effect::Audit(_) => {}
-                // The limit is 100% here: no share of missing agents is too large.
+                // The agent removal limit is 100% here, so the master must never halt.
                 Effect::Halt(reason) => panic!("the master halts: {reason}"),
             }
         }
@@ -206,9 +206,9 @@ impl World {
             match self.log.append(self.now_ns, process.number, entry) {
                 Some(at) => {
                     process.in_flight.push_back(process.persisted);
-                    self.queue.push(at, Happening::Durable { master: process.number });
+                    self.queue.push(at, SimEvent::Durable { master: process.number });
                 }
-                // It is not the leader any more, and learns it when its entries do not come back.
+                // This master was deposed, so its entries never commit.
                 None => process.in_flight.push_back(process.persisted),
             }
         }
@@ -220,7 +220,7 @@ impl World {
             let at = self.now_ns.max(process.started_ns.saturating_add(due));
             if process.wake.is_none_or(|wake| at < wake) {
                 process.wake = Some(at);
-                self.queue.push(at, Happening::WakeMaster { master: process.number });
+                self.queue.push(at, SimEvent::WakeMaster { master: process.number });
             }
         }
         self.masters.insert(process.number, process);
@@ -273,7 +273,7 @@ impl World {
         let (registry, deposed) = (&self.log.registry, term != self.log.term);
         self.watch.see(&Fact::Told { framework, deposed, event: &event, registry });
         if let Some(at) = self.network.send(self.now_ns, conn, End::Near) {
-            self.queue.push(at, Happening::Event { conn, event });
+            self.queue.push(at, SimEvent::Event { conn, event });
         }
     }
 
@@ -284,7 +284,7 @@ impl World {
             self.watch.see(&Fact::Ordered { agent, term, message, registry });
         }
         if let Some(at) = self.network.send(self.now_ns, conn, End::Near) {
-            self.queue.push(at, Happening::ToAgent { conn, message });
+            self.queue.push(at, SimEvent::ToAgent { conn, message });
         }
     }
 }

@@ -1,14 +1,14 @@
-//! Connections: each carries messages in order, with a delay of its own, until an end closes it or it
-//! breaks. A broken one swallows what is on the way; either end learns of it late.
+//! Simulated connections. Each delivers messages in order, with its own latency, until it is closed or breaks. A broken
+//! connection drops messages in flight, and both ends notice only after a delay.
 
 use std::collections::BTreeMap;
 
 use crate::rng::Rng;
 
-/// Numbers connections; never used twice in a run. Both cores know theirs by this number.
+/// A connection id, unique within a run. Both cores use it as their link or stream id.
 pub(crate) type ConnId = u64;
 
-/// The end of a connection. The near one dialled: an agent, or a framework.
+/// One end of a connection. The near end is the agent or framework that connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
     Near,
@@ -24,7 +24,7 @@ impl End {
     }
 }
 
-/// Who dialled.
+/// The client of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Near {
     Agent(usize),
@@ -34,15 +34,15 @@ pub(crate) enum Near {
 #[derive(Debug)]
 pub(crate) struct Conn {
     pub(crate) near: Near,
-    /// Which incarnation of a master is at the other end.
+    /// The master incarnation at the other end.
     pub(crate) master: usize,
-    /// Whether the end still holds it: the near one's, the master's.
+    /// True for each end that is still open: near end, then master.
     open: [bool; 2],
-    /// Nothing passes any more, towards the near end and towards the master.
+    /// True for each direction that drops messages: to the near end, then to the master.
     cut: [bool; 2],
-    /// When the last message arrives, by direction.
+    /// Arrival time of the last message in each direction.
     last: [u64; 2],
-    /// The least delay.
+    /// The minimum delay.
     latency_ns: u64,
 }
 
@@ -52,7 +52,7 @@ pub(crate) struct Network {
     conns: BTreeMap<ConnId, Conn>,
     next: ConnId,
     rng: Rng,
-    /// Upper bound of the least delay of a connection, nanoseconds.
+    /// Upper bound for the minimum delay of a connection.
     latency_max_ns: u64,
 }
 
@@ -83,7 +83,7 @@ impl Network {
         self.conns.get(&id)
     }
 
-    /// When a message that leaves for `to` now arrives; `None` if its sender's end is closed.
+    /// Returns the arrival time of a message sent to `to` now, or `None` if the sender's end is closed.
     pub(crate) fn send(&mut self, now: u64, id: ConnId, to: End) -> Option<u64> {
         let conn = self.conns.get_mut(&id)?;
         if !conn.open[index(to.other())] {
@@ -95,7 +95,7 @@ impl Network {
         Some(at)
     }
 
-    /// Whether a message that was sent to `to` is taken from the wire there.
+    /// Returns true if a message to `to` can be delivered.
     pub(crate) fn arrives(&self, id: ConnId, to: End) -> bool {
         let conn = self.conns.get(&id);
         conn.is_some_and(|conn| conn.open[index(to)] && !conn.cut[index(to)])
@@ -105,7 +105,7 @@ impl Network {
         self.conns.get(&id).is_some_and(|conn| conn.open[index(end)])
     }
 
-    /// An end closes. Returns when the other one learns, unless it knows already or nothing passes.
+    /// Closes one end. Returns the time at which the peer notices, unless the peer is closed or cut off.
     pub(crate) fn close(&mut self, now: u64, id: ConnId, end: End) -> Option<u64> {
         let at = self.send(now, id, end.other());
         let conn = self.conns.get_mut(&id)?;
@@ -117,7 +117,7 @@ impl Network {
         at.filter(|_| open && !cut)
     }
 
-    /// Swallows what goes towards `to` from now on.
+    /// Drops all messages to `to` from now on.
     pub(crate) fn cut(&mut self, id: ConnId, to: End) {
         if let Some(conn) = self.conns.get_mut(&id) {
             conn.cut[index(to)] = true;
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_connection_is_ordered_and_a_cut_one_swallows() {
+    fn delivers_in_order_and_drops_after_cut() {
         let mut network = Network::new(Rng::new(5, 5));
         let id = network.open(Near::Agent(0), 0);
         let arrivals = Vec::from_iter((0..50).map(|now| network.send(now, id, End::Master)));
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_sent_before_the_close_arrives_before_it() {
+    fn delivers_sent_messages_before_close() {
         let mut network = Network::new(Rng::new(6, 6));
         let id = network.open(Near::Framework(0), 0);
         let sent = network.send(0, id, End::Near);

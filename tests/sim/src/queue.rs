@@ -1,8 +1,8 @@
-//! What is to happen, by virtual time; what is due at one moment happens in the order of scheduling.
+//! The event queue.
 
 use std::collections::BTreeMap;
 
-/// See the module.
+/// Events ordered by virtual time. Events with the same time keep their insertion order.
 #[derive(Debug)]
 pub(crate) struct Queue<E> {
     due: BTreeMap<(u64, u64), E>,
@@ -16,7 +16,7 @@ impl<E> Default for Queue<E> {
 }
 
 impl<E> Queue<E> {
-    /// `at`: virtual nanoseconds.
+    /// Schedules `event` at the virtual time `at`, in nanoseconds.
     pub(crate) fn push(&mut self, at: u64, event: E) {
         self.due.insert((at, self.next), event);
         self.next += 1;

@@ -1,9 +1,8 @@
-//! Everything random in a run: a tree of generators that grows from one seed.
+//! The only source of randomness in a run: a tree of generators derived from one seed.
 
 use mezzo_types::IdSource;
 
-/// One branch of the tree. Two parts of the world that draw from branches of their own do not
-/// disturb each other: what one draws does not depend on how often the other did.
+/// One generator of the tree. Generators are independent: drawing from one does not change the sequence of another.
 #[derive(Clone, Debug)]
 pub struct Rng(IdSource);
 
@@ -25,7 +24,7 @@ impl Rng {
         *self.0.next_uuid().as_bytes()
     }
 
-    /// Uniform in `0..bound`; zero for no bound at all.
+    /// Returns a uniform number in `0..bound`, or 0 if `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         self.draw() % bound.max(1)
     }
@@ -35,8 +34,8 @@ impl Rng {
         low + self.below(high.saturating_sub(low).saturating_add(1))
     }
 
-    /// Uniform over the orders of magnitude between `low` and `high` (which is positive): most draws
-    /// are small, some are large. What delays of disks and networks look like.
+    /// Returns a number that is uniform over the orders of magnitude between `low` and `high`, which must be positive.
+    /// Most values are small and a few are large, like disk and network latencies.
     pub fn skewed(&mut self, low: u64, high: u64) -> u64 {
         let doublings = u64::from(64 - (high / low.max(1)).leading_zeros());
         let top = low.max(1) << self.below(doublings.max(1)).min(40);
@@ -47,12 +46,12 @@ impl Rng {
         self.below(100) < percent
     }
 
-    /// One of them; `None` of none.
+    /// Returns a random element, unless the slice is empty.
     pub fn pick<'a, T>(&mut self, among: &'a [T]) -> Option<&'a T> {
         among.get(self.below(among.len() as u64) as usize)
     }
 
-    /// An index, each with the chance that its weight has in the sum; `None` if all are zero.
+    /// Returns an index with a probability proportional to its weight, or `None` if all weights are zero.
     pub fn weighted(&mut self, weights: &[u64]) -> Option<usize> {
         let sum = weights.iter().sum::<u64>();
         let mut left = (sum > 0).then(|| self.below(sum))?;

@@ -1,4 +1,4 @@
-//! One run: first faults, then none, when everything must come to its end.
+//! One run: a phase with faults, then a fault-free phase in which the cluster must converge.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -8,18 +8,17 @@ use crate::masters::{self, Disks};
 use crate::trace::Trace;
 use crate::world::{MS, World};
 
-/// Faults in a run, unless somebody says otherwise.
+/// Default number of faults in a run.
 pub const STEPS: u64 = 300;
 
-/// Virtual time in which everything must have come to its end after the last fault: more than the
-/// longest of all timeouts, the ten minutes between two sendings of an update and those that a
-/// framework has to come back, together.
+/// Virtual time that the cluster has to converge after the last fault. It exceeds the sum of the longest timeouts: ten
+/// minutes between update retries, and ten minutes for framework failover.
 const SETTLES_WITHIN_NS: u64 = 3_600_000 * MS;
 
-/// How often it is looked at.
-const LOOKED_AT_NS: u64 = 2_000 * MS;
+/// Interval between convergence checks.
+const CHECK_INTERVAL_NS: u64 = 2_000 * MS;
 
-/// Which of the two worlds.
+/// The kind of simulation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tier {
     /// The cores of master, agent and allocator, over a model of the log.
@@ -36,7 +35,7 @@ impl Tier {
         }
     }
 
-    /// What [`Outcome::work`] counts.
+    /// Returns the unit of [`Outcome::work`].
     pub fn work(self) -> &'static str {
         match self {
             Tier::Cores => "launches",
@@ -45,7 +44,7 @@ impl Tier {
     }
 }
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Debug)]
 pub struct Outcome {
     pub tier: Tier,
@@ -53,7 +52,7 @@ pub struct Outcome {
     pub steps: u64,
     pub failure: Option<Failure>,
     pub trace: Trace,
-    /// What it was like, for whoever wonders whether a run does anything at all.
+    /// Number of launches, or of reads and writes. It shows that the run did real work.
     pub work: u64,
     pub virtual_ms: u64,
 }
@@ -65,7 +64,7 @@ impl Outcome {
         format!("cargo xtask sim {tier}--seed {} --steps {}", self.seed, self.steps)
     }
 
-    /// What to tell of a failed run: the invariant, the end of the story, how to see it again.
+    /// Returns the report of a failed run: the end of the trace, the violated invariant and the replay command.
     pub fn report(&self) -> Option<String> {
         let failure = self.failure.as_ref()?;
         let mut text = String::new();
@@ -117,12 +116,12 @@ pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> String {
 
 fn settle(world: &mut World) {
     let end = world.now_ns + SETTLES_WITHIN_NS;
-    let mut look = world.declines_until + LOOKED_AT_NS;
+    let mut look = world.declines_until + CHECK_INTERVAL_NS;
     while world.step() {
         if world.now_ns < look {
             continue;
         }
-        look = world.now_ns + LOOKED_AT_NS;
+        look = world.now_ns + CHECK_INTERVAL_NS;
         let watch = std::mem::take(&mut world.watch);
         let settled = watch.settled(world);
         world.watch = watch;

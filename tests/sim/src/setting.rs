@@ -1,16 +1,16 @@
-//! What a seed makes of machines and frameworks before anything happens.
+//! Generates the initial agents and frameworks from a seed.
 
 use mezzo_proto::v1;
 use mezzo_types::Resources;
 
 use crate::agent::Agent;
-use crate::framework::{Framework, Temper};
+use crate::framework::{Framework, Profile};
 use crate::host::Host;
 use crate::rng::Rng;
 use crate::store::Store;
 use crate::world::MS;
 
-/// Machines, some with walls around what is in them.
+/// Resources of the machine types, some with static reservations.
 const MACHINES: [&str; 4] = [
     "cpus:4;mem:2048;disk:10000;ports:[31000-31009]",
     "cpus:2;mem:1024",
@@ -72,10 +72,10 @@ pub(crate) fn frameworks(rng: &mut Rng) -> Vec<Framework> {
 }
 
 fn framework(rng: &mut Rng, number: u64) -> Framework {
-    let tempers = [Temper::Greedy, Temper::Slow, Temper::Crashing, Temper::Lying];
-    let temper = rng.pick(&tempers).copied().unwrap_or(Temper::Greedy);
+    let profiles = [Profile::Greedy, Profile::Slow, Profile::Crashing, Profile::Lying];
+    let profile = rng.pick(&profiles).copied().unwrap_or(Profile::Greedy);
     let aware = rng.chance(60);
     let role = rng.pick(&ROLES).copied().unwrap_or("*");
     let failover_s = [0, 5, 30, 600][rng.weighted(&[1, 2, 3, 4]).unwrap_or(3)];
-    Framework::new(rng.fork(200 + number), temper, aware, role, f64::from(failover_s))
+    Framework::new(rng.fork(200 + number), profile, aware, role, f64::from(failover_s))
 }

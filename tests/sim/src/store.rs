@@ -1,6 +1,5 @@
-//! An agent's store as a model: what was written survives the agent, what was flushed survives the
-//! host. A loss of power takes any number of the youngest batches that were not flushed, never one
-//! from the middle, as the real store's write-ahead log does.
+//! A model of the agent's store. Written records survive a crash of the agent, and flushed records survive power loss.
+//! As with the real write-ahead log, power loss drops a suffix of the unflushed batches.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,17 +11,17 @@ use mezzo_proto::storage::v1::{
 };
 use mezzo_types::Uuid16;
 
-/// What the records say.
+/// The content of the store.
 #[derive(Clone, Debug, Default)]
 pub struct Records {
     pub identity: Option<AgentIdentity>,
     pub last_launch: LaunchPosition,
-    /// By framework and task.
+    /// Tasks by framework id and task id.
     pub tasks: BTreeMap<(String, String), TaskRecord>,
     pub containers: BTreeMap<String, ContainerRecord>,
-    /// By framework, task and number.
+    /// Updates by framework id, task id and sequence number.
     pub updates: BTreeMap<(String, String, u64), UpdateRecord>,
-    /// By framework and executor.
+    /// Executors by framework id and executor id.
     pub executors: BTreeMap<(String, String), ExecutorRecord>,
     pub descriptions: BTreeMap<DescriptionKey, DescriptionRecord>,
     pub resources: Option<ResourcesRecord>,
@@ -80,15 +79,15 @@ impl Records {
     }
 }
 
-/// See the module.
+/// The simulated store of one agent.
 #[derive(Debug, Default)]
 pub(crate) struct Store {
     flushed: Records,
     /// Written, not flushed; oldest first.
     pending: VecDeque<Vec<Change>>,
-    /// With everything that is pending.
+    /// The records including all pending batches.
     pub(crate) written: Records,
-    /// Batches ever written, and how many of them are flushed.
+    /// Total number of batches, flushed or pending.
     count: u64,
 }
 
@@ -105,7 +104,7 @@ impl Store {
         self.count
     }
 
-    /// Everything up to the batch of this number is on the disk.
+    /// Flushes all batches up to and including `number`.
     pub(crate) fn flush(&mut self, number: u64) {
         while self.count - (self.pending.len() as u64) < number {
             let Some(batch) = self.pending.pop_front() else { return };
@@ -113,7 +112,7 @@ impl Store {
         }
     }
 
-    /// What a loss of power would leave for certain.
+    /// Returns the records that are certain to survive power loss.
     pub(crate) fn flushed(&self) -> &Records {
         &self.flushed
     }
@@ -122,7 +121,7 @@ impl Store {
         self.pending.len() as u64
     }
 
-    /// The power fails; `kept` of the batches that were not flushed are there all the same.
+    /// Simulates power loss. The oldest `kept` unflushed batches survive.
     pub(crate) fn lose_power(&mut self, kept: u64) {
         self.flush(self.count - self.pending() + kept);
         self.count -= self.pending();
@@ -153,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn power_takes_the_youngest_batches_only() {
+    fn power_loss_drops_only_newest_batches() {
         let mut store = Store::default();
         let batch = |sequence| vec![Change::PutLastLaunch(LaunchPosition { term: 1, sequence })];
         for sequence in 1..=5 {

@@ -1,7 +1,7 @@
-//! The story of a run, a line for everything that happens.
+//! The trace of a run, with one line per event.
 //!
-//! Lines are hashed as they come, so that two runs can be compared without keeping them; the last ones
-//! are kept for whoever has to understand a failure, all of them only on demand.
+//! Lines are hashed as they are added, so two runs can be compared without storing them. The last lines are kept for
+//! failure reports; the full trace is only kept on request.
 
 use std::collections::VecDeque;
 use std::fmt::{Arguments, Write as _};
@@ -9,7 +9,7 @@ use std::fmt::{Arguments, Write as _};
 /// Lines shown with a failure.
 pub const TAIL: usize = 120;
 
-/// See the module.
+/// The hash and the retained lines of a trace.
 #[derive(Debug)]
 pub struct Trace {
     hash: u64,
@@ -47,12 +47,12 @@ impl Trace {
         self.tail.push_back(line);
     }
 
-    /// Of every line so far.
+    /// Returns the hash of all lines so far.
     pub fn hash(&self) -> u64 {
         self.hash
     }
 
-    /// How many lines there were.
+    /// Returns the number of lines so far.
     pub fn lines(&self) -> u64 {
         self.lines
     }

@@ -4,9 +4,9 @@ use mezzo_agent_core::Input;
 use mezzo_types::{ReservationKind, Resource, Resources, Uuid16};
 
 use crate::fact::Fact;
-use crate::world::{Happening, MS, World};
+use crate::world::{MS, SimEvent, World};
 
-/// Where a volume's directory is: its role and its id.
+/// Returns the role and persistence id, which identify a volume's directory.
 pub(crate) fn place(volume: &Resource) -> (String, String) {
     let role = volume.reservation_role().unwrap_or_default().to_owned();
     (role, volume.persistence_id().unwrap_or_default().to_owned())
@@ -28,7 +28,7 @@ impl World {
             }
         }
         let (starts, delay) = (agent.starts, agent.rng.skewed(MS / 10, 50 * MS));
-        let made = Happening::VolumesMade { agent: number, starts, operation, outcome };
+        let made = SimEvent::VolumesMade { agent: number, starts, operation, outcome };
         self.queue.push(self.now_ns + delay, made);
     }
 
@@ -54,7 +54,7 @@ impl World {
         }
     }
 
-    /// A task that uses a volume finds it, with all that was written to it.
+    /// Simulates a task's write to each of its volumes, so that the invariant can check that no data was lost.
     pub(crate) fn write_to_volumes(&mut self, number: usize, resources: &Resources) {
         for volume in resources.persistent_volumes().iter() {
             if !is_made_by_operation(volume) {
@@ -70,7 +70,7 @@ impl World {
     }
 }
 
-/// Others are part of a machine's configuration and have no directory that was made.
+/// Returns false for a statically configured volume, which has no simulated directory.
 fn is_made_by_operation(volume: &Resource) -> bool {
     volume.reservations.iter().any(|level| level.kind == ReservationKind::Dynamic)
 }

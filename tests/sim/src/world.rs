@@ -1,4 +1,4 @@
-//! The world: who is in it, what is to happen, and the handling of one thing after the other.
+//! The simulated cluster and its event loop.
 
 use std::collections::BTreeMap;
 use std::fmt::Arguments;
@@ -28,9 +28,9 @@ pub(crate) const MS: u64 = 1_000_000;
 /// Wall-clock time at the beginning of every run.
 pub(crate) const EPOCH_NS: i64 = 1_700_000_000_000_000_000;
 
-/// Something that is to happen.
+/// A scheduled event.
 #[derive(Debug)]
-pub(crate) enum Happening {
+pub(crate) enum SimEvent {
     StartMaster,
     WakeMaster {
         master: usize,
@@ -38,7 +38,7 @@ pub(crate) enum Happening {
     Durable {
         master: usize,
     },
-    /// A master that was deposed notices.
+    /// A master notices that it was deposed.
     Deposed {
         master: usize,
     },
@@ -91,7 +91,7 @@ pub(crate) enum Happening {
         stream: Option<ConnId>,
         call: Box<Call>,
     },
-    /// An end of a connection hears that the other one closed, or that it broke.
+    /// One end notices that the connection was closed or has broken.
     Closed {
         conn: ConnId,
         end: End,
@@ -133,7 +133,7 @@ pub(crate) enum Happening {
     TearDown {
         framework: usize,
     },
-    /// There is room on the disk again.
+    /// The agent has disk space again.
     AgentRoom {
         agent: usize,
     },
@@ -141,32 +141,32 @@ pub(crate) enum Happening {
     Fault,
 }
 
-/// See the module.
+/// The complete state of a tier 1 simulation.
 pub struct World {
     pub(crate) now_ns: u64,
-    pub(crate) queue: Queue<Happening>,
+    pub(crate) queue: Queue<SimEvent>,
     pub(crate) network: Network,
     pub(crate) log: Log,
     pub(crate) master_config: Config,
     pub(crate) masters: BTreeMap<usize, MasterProcess>,
     pub(crate) masters_started: usize,
-    /// The one that leads, if it is up.
+    /// The current leader, if it is running.
     pub(crate) leader: Option<usize>,
-    /// There is no room for new promises on the disk of whoever leads.
+    /// The leader's disk is too full to accept new work.
     pub(crate) full: bool,
     pub(crate) agents: Vec<Agent>,
     pub(crate) frameworks: Vec<Framework>,
     pub(crate) faults: Faults,
     pub(crate) trace: Trace,
     pub(crate) watch: Watch,
-    /// Faults are over: everything must come to its end.
+    /// The faults have ended, and the cluster must converge.
     pub(crate) settling: bool,
-    /// Until then frameworks decline what they are offered, and hold it afterwards.
+    /// Frameworks decline offers until this time and hold them afterwards.
     pub(crate) declines_until: u64,
 }
 
 impl World {
-    /// The world that grows from `seed`, in which `steps` faults are to happen.
+    /// Creates the world for `seed`, with `steps` faults to inject.
     pub(crate) fn new(seed: u64, steps: u64, keep_trace: bool) -> Self {
         let mut rng = Rng::new(seed, 0);
         let agents = crate::setting::agents(&mut rng);
@@ -189,17 +189,17 @@ impl World {
             settling: false,
             declines_until: 0,
         };
-        world.queue.push(0, Happening::StartMaster);
+        world.queue.push(0, SimEvent::StartMaster);
         for agent in 0..world.agents.len() {
             let at = rng.skewed(MS, 3_000 * MS);
-            world.queue.push(at, Happening::StartAgent { agent });
+            world.queue.push(at, SimEvent::StartAgent { agent });
         }
         for framework in 0..world.frameworks.len() {
             let at = rng.skewed(MS, 3_000 * MS);
             let act = Act::Subscribe;
-            world.queue.push(at, Happening::Framework { framework, life: 0, act });
+            world.queue.push(at, SimEvent::Framework { framework, life: 0, act });
         }
-        world.queue.push(rng.skewed(MS, 1_000 * MS), Happening::Fault);
+        world.queue.push(rng.skewed(MS, 1_000 * MS), SimEvent::Fault);
         world
     }
 
@@ -207,49 +207,49 @@ impl World {
         self.trace.line(self.now_ns, what);
     }
 
-    /// Handles the next thing. Returns `false` when nothing is left or something is broken.
+    /// Handles the next event. Returns false if the queue is empty or an invariant has failed.
     pub(crate) fn step(&mut self) -> bool {
-        let Some((at, happening)) = self.queue.pop() else { return false };
+        let Some((at, sim_event)) = self.queue.pop() else { return false };
         self.now_ns = at;
         self.watch.see(&Fact::Step { now_ns: at, waiting: self.queue.len() });
-        self.handle(happening);
+        self.handle(sim_event);
         self.watch.failure().is_none()
     }
 
-    fn handle(&mut self, happening: Happening) {
-        match happening {
-            Happening::StartMaster => {
+    fn handle(&mut self, sim_event: SimEvent) {
+        match sim_event {
+            SimEvent::StartMaster => {
                 if self.leader.is_none() {
                     self.start_master();
                 }
             }
-            Happening::WakeMaster { master } => self.wake_master(master),
-            Happening::Durable { master } => self.entry_durable(master),
-            Happening::Deposed { master } => {
+            SimEvent::WakeMaster { master } => self.wake_master(master),
+            SimEvent::Durable { master } => self.entry_durable(master),
+            SimEvent::Deposed { master } => {
                 if self.leader != Some(master) {
                     self.kill_master(master);
                 }
             }
-            Happening::StartAgent { agent } => self.start_agent(agent),
-            Happening::WakeAgent { agent, starts } => self.wake_agent(agent, starts),
-            Happening::Synced { agent, starts, batch, position } => {
+            SimEvent::StartAgent { agent } => self.start_agent(agent),
+            SimEvent::WakeAgent { agent, starts } => self.wake_agent(agent, starts),
+            SimEvent::Synced { agent, starts, batch, position } => {
                 self.agent_synced(agent, starts, batch, position);
             }
-            Happening::Flush { agent, boot } => self.flush_agent(agent, boot),
-            Happening::Dial { agent, starts } => self.dial(agent, starts),
-            Happening::ToMaster { conn, message } => self.master_hears(conn, message),
-            Happening::ToAgent { conn, message } => {
+            SimEvent::Flush { agent, boot } => self.flush_agent(agent, boot),
+            SimEvent::Dial { agent, starts } => self.dial(agent, starts),
+            SimEvent::ToMaster { conn, message } => self.master_hears(conn, message),
+            SimEvent::ToAgent { conn, message } => {
                 let near = self.network.get(conn).map(|conn| conn.near);
                 if let Some(Near::Agent(agent)) = near.filter(|_| self.reaches(conn, End::Near)) {
                     self.agent_hears(agent, conn, message);
                 }
             }
-            Happening::LinkOver { agent, starts, conn } => {
+            SimEvent::LinkOver { agent, starts, conn } => {
                 if self.agents[agent].starts == starts {
                     self.link_down(agent, conn);
                 }
             }
-            Happening::Subscribe { conn, call } => {
+            SimEvent::Subscribe { conn, call } => {
                 let master = self.network.get(conn).map(|conn| conn.master);
                 let Some(master) = master.filter(|_| self.reaches(conn, End::Master)) else {
                     return;
@@ -258,7 +258,7 @@ impl World {
                 self.note(format_args!("master {master} < SUBSCRIBE on {conn}"));
                 self.master_input(master, Input::Subscribe { stream, call, principal: None });
             }
-            Happening::Event { conn, event } => {
+            SimEvent::Event { conn, event } => {
                 let near = self.network.get(conn).map(|conn| conn.near);
                 if let Some(Near::Framework(framework)) =
                     near.filter(|_| self.reaches(conn, End::Near))
@@ -266,7 +266,7 @@ impl World {
                     self.framework_hears(framework, conn, *event);
                 }
             }
-            Happening::Call { master, framework, stream, call } => {
+            SimEvent::Call { master, framework, stream, call } => {
                 self.note(format_args!(
                     "master {master} < framework {framework}: {}",
                     describe::call(&call)
@@ -278,39 +278,39 @@ impl World {
                     task_infos: Vec::new(),
                 });
             }
-            Happening::Closed { conn, end } => self.closed(conn, end),
-            Happening::LaunchFails { agent, boot, starts, container } => {
+            SimEvent::Closed { conn, end } => self.closed(conn, end),
+            SimEvent::LaunchFails { agent, boot, starts, container } => {
                 if self.agents[agent].boots == boot && self.agents[agent].starts == starts {
                     self.launch_fails(agent, &container);
                 }
             }
-            Happening::CommandBegins { agent, boot, container } => {
+            SimEvent::CommandBegins { agent, boot, container } => {
                 if self.agents[agent].boots == boot {
                     self.command_begins(agent, &container);
                 }
             }
-            Happening::CommandEnds { agent, boot, container, status } => {
+            SimEvent::CommandEnds { agent, boot, container, status } => {
                 if self.agents[agent].boots == boot {
                     self.command_ends(agent, &container, Ending::Status(status));
                 }
             }
-            Happening::Destroys { agent, boot, starts, container } => {
+            SimEvent::Destroys { agent, boot, starts, container } => {
                 if self.agents[agent].boots == boot {
                     self.destroys(agent, starts, &container);
                 }
             }
-            Happening::VolumesMade { agent, starts, operation, outcome } => {
+            SimEvent::VolumesMade { agent, starts, operation, outcome } => {
                 self.volumes_made(agent, starts, operation, outcome);
             }
-            Happening::Framework { framework, life, act } => {
+            SimEvent::Framework { framework, life, act } => {
                 if self.frameworks[framework].life == life {
                     self.framework_acts(framework, act);
                 }
             }
-            Happening::TearDown { framework } => self.tear_down(framework),
-            Happening::AgentRoom { agent } => self.agent_has_room(agent),
-            Happening::MasterRoom => self.master_has_room(),
-            Happening::Fault => self.fault(),
+            SimEvent::TearDown { framework } => self.tear_down(framework),
+            SimEvent::AgentRoom { agent } => self.agent_has_room(agent),
+            SimEvent::MasterRoom => self.master_has_room(),
+            SimEvent::Fault => self.fault(),
         }
     }
 
@@ -333,22 +333,22 @@ impl World {
         );
     }
 
-    /// An end closes a connection; the other one hears of it after everything that was sent.
+    /// Closes one end of a connection. The peer notices after it has received all earlier messages.
     pub(crate) fn close(&mut self, conn: ConnId, end: End) {
         if !self.network.is_open(conn, end) {
             return;
         }
         if let Some(at) = self.network.close(self.now_ns, conn, end) {
-            self.queue.push(at, Happening::Closed { conn, end: end.other() });
+            self.queue.push(at, SimEvent::Closed { conn, end: end.other() });
         }
     }
 
-    /// From now on nothing passes, and nobody is told before their patience ends.
+    /// Drops all further messages. Each end notices only after a random timeout.
     pub(crate) fn break_silently(&mut self, conn: ConnId) {
         for end in [End::Near, End::Master] {
             self.network.cut(conn, end);
             let patience = self.faults.patience();
-            self.queue.push(self.now_ns + patience, Happening::Closed { conn, end });
+            self.queue.push(self.now_ns + patience, SimEvent::Closed { conn, end });
         }
     }
 
@@ -372,10 +372,9 @@ impl World {
         }
     }
 
-    /// An operator ends a task.
-    /// An operator says that the agent will never come back; it may yet do.
+    /// Marks an agent as gone, as an operator would. The agent may still try to return.
     pub(crate) fn operator_gives_up(&mut self, agent: usize) {
-        // Whether it runs or not: who it is stands in its records.
+        // Read the id from the agent's records, because its process may be down.
         let identity = self.agents[agent].store.written.identity.as_ref();
         let info = identity.and_then(|identity| identity.info.as_ref());
         let Some(id) = info.and_then(|info| info.id.as_ref()).map(AgentId::from) else { return };
@@ -398,9 +397,8 @@ impl World {
         });
     }
 
-    /// Whether no machine goes by this id any more: it lost its power before the id was on its disk, or
-    /// left without the master's hearing of it. What ran there stays unreachable until an operator says
-    /// that the agent is gone.
+    /// Returns true if no machine uses this agent id any more: the agent lost power before the id was flushed, or left
+    /// without the master noticing. Its tasks stay unreachable until an operator marks it as gone.
     pub(crate) fn is_abandoned(&self, id: &str) -> bool {
         !self.agents.iter().any(|agent| {
             let process = agent.process.as_ref();

@@ -1,13 +1,13 @@
-//! Each deliberate mistake is found within so many seeds, by the invariant that it breaks or by one
-//! that breaks on the way; the same seeds are green without it.
+//! Checks that the simulation finds each deliberate bug, through any invariant, and that the same seed passes without
+//! the bug.
 
 use mezzo_tests_sim::{STEPS, Tier};
 use mezzo_types::deliberate_bug::{Bug, switch};
 
-/// Within so many seeds each mistake must show.
+/// Number of seeds within which each bug must be found.
 const SEEDS: u64 = 200;
 
-/// The first seed that shows the mistake must be green without it.
+/// Finds the first seed that exposes `bug` and checks that it passes without the bug.
 fn check(tier: Tier, bug: Bug) {
     switch(Some(bug));
     let mut runs = (0..SEEDS).map(|seed| tier.run(seed, STEPS, false));

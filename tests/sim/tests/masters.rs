@@ -8,7 +8,7 @@ use mezzo_tests_sim::{Outcome, STEPS, fresh_seeds};
 
 /// Seeds that are the same in every run.
 const FIXED: u64 = 100;
-/// Fresh seeds are tried for so long.
+/// Time budget for fresh seeds.
 const FRESH_TIME: Duration = Duration::from_secs(20);
 
 fn green(seed: u64) -> Outcome {
@@ -20,38 +20,38 @@ fn green(seed: u64) -> Outcome {
 }
 
 #[test]
-fn fixed_seeds_are_green() {
+fn fixed_seeds_pass() {
     let work = (0..FIXED).map(|seed| green(seed).work).sum::<u64>();
     assert!(work > 50 * FIXED, "clients had only {work} answers in {FIXED} runs");
 }
 
 #[test]
-fn fresh_seeds_are_green() {
+fn fresh_seeds_pass() {
     let count = fresh_seeds(FRESH_TIME).map(green).count();
     println!("{count} fresh seeds were green");
     assert!(count > 0, "no seed was tried within {FRESH_TIME:?}");
 }
 
 #[test]
-fn a_seed_tells_the_same_story_twice() {
+fn same_seed_gives_same_trace() {
     for seed in 0..5 {
         deterministic::check(|| run(seed, STEPS, true, Disks::Faulty))
             .unwrap_or_else(|difference| panic!("{difference}"));
     }
 }
 
-/// What the simulated disks promise is what RocksDB does.
+/// Validates the simulated disks against the real storage engine.
 #[test]
-fn a_seed_tells_the_same_story_over_the_real_engine() {
+fn simulated_disks_and_rocksdb_give_same_trace() {
     for seed in 0..5 {
         let stories = [Disks::Sound, Disks::Real].map(|disks| run(seed, STEPS, true, disks));
         deterministic::same(&stories).unwrap_or_else(|difference| panic!("{difference}"));
     }
 }
 
-/// Runs that meet nothing would be green for ever.
+/// Runs that exercise nothing would always pass.
 #[test]
-fn runs_are_worth_watching() {
+fn runs_cover_expected_faults_and_outcomes() {
     let runs = Vec::from_iter((0..40).map(|seed| run(seed, STEPS, true, Disks::Faulty)));
     let stories = runs.iter().filter_map(|run| run.trace.all()).collect::<String>();
     let expected = [

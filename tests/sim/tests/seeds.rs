@@ -1,5 +1,4 @@
-//! Seeds that every change must pass: the first ones, always the same, and fresh ones, so that CI looks
-//! where nobody has looked before.
+//! Seeds that every change must pass: a fixed set, and fresh seeds so that each CI run explores new cases.
 
 use std::time::Duration;
 
@@ -7,7 +6,7 @@ use mezzo_tests_sim::{STEPS, fresh_seeds, invariants::deterministic, run};
 
 /// Seeds that are the same in every run.
 const FIXED: u64 = 300;
-/// Fresh seeds are tried for so long.
+/// Time budget for fresh seeds.
 const FRESH_TIME: Duration = Duration::from_secs(40);
 
 fn green(seed: u64) {
@@ -17,28 +16,28 @@ fn green(seed: u64) {
 }
 
 #[test]
-fn fixed_seeds_are_green() {
+fn fixed_seeds_pass() {
     (0..FIXED).for_each(green);
 }
 
 #[test]
-fn fresh_seeds_are_green() {
+fn fresh_seeds_pass() {
     let count = fresh_seeds(FRESH_TIME).map(green).count();
     println!("{count} fresh seeds were green");
     assert!(count > 0, "no seed was tried within {FRESH_TIME:?}");
 }
 
 #[test]
-fn a_seed_tells_the_same_story_twice() {
+fn same_seed_gives_same_trace() {
     for seed in 0..10 {
         deterministic::check(|| run(seed, STEPS, true))
             .unwrap_or_else(|difference| panic!("{difference}"));
     }
 }
 
-/// Runs that meet nothing would be green for ever.
+/// Runs that exercise nothing would always pass.
 #[test]
-fn runs_are_worth_watching() {
+fn runs_cover_expected_faults_and_outcomes() {
     let runs = Vec::from_iter((0..60).map(|seed| run(seed, STEPS, true)));
     let launches = runs.iter().map(|run| run.work).sum::<u64>();
     assert!(launches > 200, "only {launches} launches in {} runs", runs.len());

@@ -23,8 +23,8 @@ fn config() -> Config {
     Config::new(info, "0.1.0", "boot", "10.0.0.1")
 }
 
-/// Whatever the records say, the agent comes up, or says why not. What they say is believed: an agent's own
-/// records contradict each other only where the disk lies, and the store checks that.
+/// Checks that the agent recovers from arbitrary records or returns an error. Invariants are not checked: an agent's
+/// records are only inconsistent after disk corruption, which the store detects.
 pub(super) fn records(data: &[u8]) {
     let mut checkpoint = Checkpoint::default();
     let mut observed = BTreeMap::new();
@@ -59,7 +59,7 @@ pub(super) fn records(data: &[u8]) {
     }
 }
 
-/// Whatever a master says, the agent's state holds together.
+/// Checks that the agent's invariants hold after arbitrary messages from a master.
 pub(super) fn messages(data: &[u8]) {
     let checkpoint = Checkpoint::default();
     let recovered = Core::recover(NOW, config(), checkpoint, &BTreeMap::new(), [1, 2]);
@@ -137,7 +137,7 @@ fn settle(core: &mut Core) -> Vec<ContainerId> {
     drain(core)
 }
 
-/// Takes the effects; returns the containers that are to be launched.
+/// Drains the effects and returns the containers to launch.
 fn drain(core: &mut Core) -> Vec<ContainerId> {
     let mut launched = Vec::new();
     while let Some(effect) = core.poll_effect() {

@@ -1,10 +1,10 @@
 use bytes::Bytes;
 use mezzo_proto::recordio::{Decoder, RecordError, encode};
 
-/// Longest record.
+/// Maximum record length in bytes.
 const LIMIT: usize = 4096;
 
-/// However a stream is cut, the same records come out, and they go in again.
+/// Checks that decoding does not depend on chunk boundaries and that the records round-trip.
 pub(super) fn recordio(data: &[u8]) {
     let Some((cut, stream)) = data.split_first() else { return };
     let whole = decode([stream]);
@@ -30,7 +30,7 @@ fn decode<'a>(pieces: impl IntoIterator<Item = &'a [u8]>) -> Decoded {
                     records.push(record);
                 }
                 Ok(None) => break,
-                // How much of bad bytes is shown depends on what has come.
+                // The bytes quoted in the error depend on how much input has arrived.
                 Err(RecordError::BadLength { .. }) => {
                     return (records, Err(RecordError::BadLength { got: String::new() }));
                 }

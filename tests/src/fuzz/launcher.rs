@@ -1,7 +1,7 @@
 use std::fs::File;
 use std::os::fd::OwnedFd;
 
-/// A packet is a request that can be planned, or it is refused: nothing else comes of it.
+/// Checks that the launcher accepts or rejects any packet without panicking.
 pub(super) fn packets(data: &[u8]) {
     let Some((files, packet)) = data.split_first() else { return };
     let files = (0..usize::from(files % 8)).map(|_| null());

@@ -14,7 +14,7 @@ use prost::Message;
 use super::{pieces, seeds};
 
 const NOW: Now = Now { mono_ns: 1_000_000_000, unix_ns: 1_700_000_000_000_000_000 };
-/// Messages are taken from clients up to some size; here a smaller one keeps the executions fast.
+/// Maximum number of messages per input, to keep each run fast.
 const PIECES: usize = 64;
 
 fn master(registry: &Registry) -> Master {
@@ -23,7 +23,7 @@ fn master(registry: &Registry) -> Master {
     Master::recover(config, 2, registry, allocator, NOW)
 }
 
-/// Whatever the log says, a master comes up. What it says is believed: only masters write to it.
+/// Checks that a master recovers from an arbitrary log. Invariants are not checked, because only masters write the log.
 pub(super) fn records(data: &[u8]) {
     let mut registry = Registry::default();
     for (_, piece) in pieces(data).take(PIECES) {
@@ -38,13 +38,13 @@ pub(super) fn records(data: &[u8]) {
     }
 }
 
-/// Whatever frameworks and agents say, the master goes on, and a successor comes up; while agents are honest
-/// about themselves, its state holds together.
+/// Checks that the master survives arbitrary messages from frameworks and agents, and that a new leader can recover.
+/// The invariants must hold as long as agents describe themselves truthfully.
 pub(super) fn inputs(data: &[u8]) {
     let mut registry = Registry::default();
     let mut master = self::master(&registry);
     let mut now = NOW;
-    // One agent and one framework that are there.
+    // Start with one registered agent and one subscribed framework.
     let registered = AgentToMaster::decode(seeds::register().as_slice()).expect("a seed");
     let (link, stream) = (LinkId(1), StreamId(2));
     master
@@ -66,7 +66,7 @@ pub(super) fn inputs(data: &[u8]) {
             }
             1 => {
                 let Ok(message) = decode_checked::<AgentToMaster>(piece) else { continue };
-                // What an agent says of itself is believed, and may be more than it has.
+                // The master trusts a registration, even if its tasks use more resources than the agent has.
                 honest &= !matches!(&message.message, Some(ToMaster::Register(_)));
                 let link = LinkId(1 + u64::from(kind / 4 % 2) * 100);
                 master.handle(

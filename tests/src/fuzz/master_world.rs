@@ -1,8 +1,8 @@
-//! A master in a small world in which anybody may say anything that the `.proto` files can say.
+//! Fuzzes a master with arbitrary well-formed messages from a small simulated cluster.
 //!
-//! Frameworks, agents and operators speak in turn, as the bytes have it; links break, time passes, masters fail
-//! over. It never panics, its invariants hold, each request is answered once, and each subscription begins with
-//! SUBSCRIBED or ERROR.
+//! The input decides when frameworks, agents and operators send messages, links break, time passes and masters fail
+//! over. The master must not panic, must keep its invariants, must answer each request once, and must begin each
+//! subscription with SUBSCRIBED or ERROR.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -27,12 +27,12 @@ use prost::Message;
 use super::plausible::{Known, Tape, message};
 
 const START: Now = Now { mono_ns: 1_000_000_000, unix_ns: 1_700_000_000_000_000_000 };
-/// What happens in one input.
+/// Maximum number of steps per input.
 const STEPS: usize = 200;
 const FRAMEWORKS: usize = 4;
 const AGENTS: usize = 3;
 
-/// Whatever is said, in whatever order.
+/// Sends arbitrary messages in arbitrary order.
 pub(super) fn anything(data: &[u8]) {
     let mut tape = Tape::new(data);
     let mut world = World::new(tape.byte().is_multiple_of(4));
@@ -45,7 +45,7 @@ pub(super) fn anything(data: &[u8]) {
     world.finish();
 }
 
-/// Any operations on offers that are there.
+/// Applies arbitrary operations to outstanding offers.
 pub(super) fn operations(data: &[u8]) {
     let mut world = World::new(false);
     world.register();
@@ -75,11 +75,11 @@ struct Agent {
     link: Option<LinkId>,
     id: Option<String>,
     last_launch: LaunchPosition,
-    /// With the newest state that the agent told.
+    /// The agent's tasks, each with its last reported state.
     tasks: BTreeMap<(String, String), (v1::TaskInfo, v1::TaskState)>,
     total: Resources,
     operations: BTreeMap<Vec<u8>, AgentOperation>,
-    /// What it has to say, oldest first; forgotten when the link breaks.
+    /// Messages to send, oldest first. They are discarded if the link breaks.
     says: VecDeque<ToMaster>,
 }
 
@@ -99,10 +99,10 @@ struct World {
     agents: Vec<Agent>,
     /// Requests without an answer yet.
     waiting: BTreeSet<RequestId>,
-    /// Streams on which nothing was said yet.
+    /// Streams that have not received an event yet.
     silent: BTreeSet<StreamId>,
     known: Known,
-    /// What masters before this one counted.
+    /// Statistics of previous leaders.
     past: Vec<Statistics>,
 }
 
@@ -213,7 +213,7 @@ impl World {
                 }
                 let framework = self.frameworks.iter_mut().find(|f| f.stream == Some(stream));
                 let Some(framework) = framework else { return };
-                // It was removed, say: another comes in its place.
+                // The framework may have been removed, so subscribe as a new framework next time.
                 if event.error.is_some() {
                     framework.id = None;
                 }
@@ -243,7 +243,7 @@ impl World {
         }
     }
 
-    /// Lets time pass, stopping wherever the master wants to be called.
+    /// Advances time and fires each of the master's timeouts on the way.
     fn pass(&mut self, by: Duration) {
         let end = self.now.plus(by);
         while let Some(due) = self.master.poll_timeout().filter(|due| *due <= end) {
@@ -271,7 +271,7 @@ impl World {
         }
     }
 
-    /// SUBSCRIBE of a new framework, or of one that is known: with anything besides what it needs.
+    /// Subscribes a new or known framework, with arbitrary optional fields.
     fn subscribe(&mut self, tape: &mut Tape<'_>) {
         let at = tape.below(FRAMEWORKS);
         while self.frameworks.len() <= at {
@@ -319,7 +319,7 @@ impl World {
         }
     }
 
-    /// An honest agent comes, or comes back with all its tasks.
+    /// Registers a well-behaved agent, or re-registers it with all its tasks.
     fn register(&mut self) {
         let away = self.agents.iter().position(|agent| agent.link.is_none());
         let at = match away {
@@ -401,7 +401,7 @@ impl World {
         }
     }
 
-    /// An agent reports the state of a task, or says anything but who it is.
+    /// Sends a status update or another agent message, but never a registration.
     fn agent_speaks(&mut self, tape: &mut Tape<'_>) {
         let at = tape.below(self.agents.len());
         let Some(agent) = self.agents.get_mut(at) else { return };
@@ -414,7 +414,7 @@ impl World {
                 return;
             };
             let next = v1::TaskState::try_from(i32::from(tape.byte() % 14));
-            // What has ended stays so.
+            // A terminal state is final.
             if !is_terminal(*state) {
                 *state = next.unwrap_or(v1::TaskState::TaskRunning);
             }
@@ -425,7 +425,7 @@ impl World {
         } else {
             let bytes = message(".mezzo.internal.v1.AgentToMaster", &self.known, tape);
             match decode_checked::<AgentToMaster>(&bytes).map(|message| message.message) {
-                // What an agent says of itself, and of the tasks that it has, is believed.
+                // Skip random registrations and status updates, because the master trusts their content.
                 Ok(Some(ToMaster::Register(_) | ToMaster::StatusUpdate(_)) | None) | Err(_) => {
                     return;
                 }
@@ -462,7 +462,7 @@ impl World {
         self.input(input);
     }
 
-    /// An operator wants resources of an agent reserved, made a volume, or the reverse.
+    /// Sends an operator request to reserve or unreserve resources, or to create or destroy a volume.
     fn operate(&mut self, request: RequestId, tape: &mut Tape<'_>) {
         let bytes = message(".mezzo.v1.Offer.Operation", &self.known, tape);
         let Ok(operation) = decode_checked::<v1::offer::Operation>(&bytes) else { return };
@@ -473,7 +473,7 @@ impl World {
         self.input(Input::Operate { request, agent, operation: Box::new(operation), principal });
     }
 
-    /// The master dies; another takes over from the log. Whoever waited for an answer gets none.
+    /// Replaces the master with a new leader that recovers from the log. Pending requests are never answered.
     fn fail_over(&mut self) {
         self.term += 1;
         self.waiting.clear();
@@ -488,7 +488,7 @@ impl World {
         self.settle();
     }
 
-    /// Any call of a framework.
+    /// Sends an arbitrary scheduler call.
     fn call(&mut self, tape: &mut Tape<'_>) {
         let at = tape.below(self.frameworks.len());
         self.know_offers_of(at);
@@ -496,13 +496,13 @@ impl World {
         self.send_call(at, bytes, tape);
     }
 
-    /// ACCEPT of what a framework was offered, with any operations on it.
+    /// Accepts one of a framework's offers with arbitrary operations.
     fn accept(&mut self, tape: &mut Tape<'_>) {
         let at = tape.below(self.frameworks.len());
         self.know_offers_of(at);
         let Some(framework) = self.frameworks.get_mut(at) else { return };
         let Some(offer) = framework.offers.pop() else { return };
-        // Half of them mean well, or the world would hold too few tasks for anything to happen to.
+        // Make half of the calls valid, so that there are enough tasks to exercise.
         let sane = tape.byte() < 128;
         let mut accept = if sane {
             call::Accept {
@@ -553,7 +553,7 @@ impl World {
         self.input(Input::Call { request, stream, call: Box::new(call), task_infos });
     }
 
-    /// What a framework knows best: its offers, and pieces of them.
+    /// Adds a framework's offers, and parts of their resources, to the dictionary of known values.
     fn know_offers_of(&mut self, at: usize) {
         let Some(framework) = self.frameworks.get(at) else { return };
         let offers: Vec<v1::OfferId> = framework.offers.iter().map(|o| o.id.clone()).collect();
@@ -599,7 +599,7 @@ impl World {
         self.known.texts.insert("framework_id", own_text);
     }
 
-    /// Whoever waits for an answer gets it in time, and a successor comes up.
+    /// Checks that all pending requests are answered in time and that a new leader can recover.
     fn finish(&mut self) {
         self.pass(Duration::from_secs(60));
         assert!(self.waiting.is_empty(), "never answered: {:?}", self.waiting);
@@ -632,7 +632,7 @@ fn operation_update(operation: &AgentOperation) -> ToMaster {
     }))
 }
 
-/// Whether an operation destroys a volume of a task that runs.
+/// Returns true if the operation destroys a volume that a running task uses.
 fn is_used(agent: &Agent, operation: &ResourceOperation) -> bool {
     let ResourceOperation::Destroy { volumes } = operation else { return false };
     let running = agent.tasks.values().filter(|(_, state)| !is_terminal(*state));
@@ -645,7 +645,7 @@ fn is_used(agent: &Agent, operation: &ResourceOperation) -> bool {
 fn hear(agent: &mut Agent, said: ToAgent) {
     match said {
         ToAgent::Registered(registered) => agent.id = Some(registered.agent_id),
-        // Barred: what comes next is a new agent.
+        // The agent was shut down and will register as a new agent.
         ToAgent::Refused(refused) if refused.shutdown => {
             agent.id = None;
             agent.tasks.clear();
@@ -716,7 +716,7 @@ fn hear(agent: &mut Agent, said: ToAgent) {
     }
 }
 
-/// A LAUNCH with which nothing is wrong, as long as its task's id is free.
+/// Builds a LAUNCH that is valid unless its task id is in use.
 fn plausible_launch(offer: &v1::Offer, number: usize) -> v1::offer::Operation {
     let open = offer.resources.iter().find(|r| r.name == "cpus" && r.reservations.is_empty());
     let part = open.cloned().map(|mut resource| {
@@ -742,15 +742,15 @@ fn plausible_launch(offer: &v1::Offer, number: usize) -> v1::offer::Operation {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fuzz::Dice;
+    use crate::fuzz::Rng;
 
-    /// The world reaches what it is there for: else its silence would say nothing.
+    /// Guards the fuzzer's coverage: a run without failures means little if it never launches tasks.
     #[test]
-    fn tapes_lead_to_tasks_and_to_every_call() {
+    fn random_inputs_reach_launches_updates_and_task_states() {
         let (mut accepted, mut updates, mut states) = (0, 0, BTreeSet::new());
         let mut refused = 0;
         for seed in 0..100 {
-            let tape = Dice::new(seed).bytes(20_000);
+            let tape = Rng::new(seed).bytes(20_000);
             let mut tape = Tape::new(&tape);
             let mut world = World::new(false);
             while !tape.is_empty() {
@@ -773,10 +773,10 @@ mod tests {
     }
 
     #[test]
-    fn every_call_is_made() {
+    fn generates_every_call_type() {
         let mut kinds = BTreeSet::new();
         for seed in 0..400 {
-            let tape = Dice::new(seed).bytes(400);
+            let tape = Rng::new(seed).bytes(400);
             let bytes =
                 message(".mezzo.v1.scheduler.Call", &Known::default(), &mut Tape::new(&tape));
             let call: Call = decode_checked(&bytes).expect("what is required is there");
@@ -784,8 +784,8 @@ mod tests {
                 kinds.insert(call.r#type().as_str_name());
             }
         }
-        // Of SUBSCRIBE and UPDATE_FRAMEWORK both ids must be equal, which needs a known one; both uuids must
-        // have their length.
+        // These calls are rarely valid without a dictionary: SUBSCRIBE and UPDATE_FRAMEWORK need two equal ids, and the
+        // acknowledgements need a UUID of the right length.
         let rare = ["SUBSCRIBE", "UPDATE_FRAMEWORK", "ACKNOWLEDGE", "ACKNOWLEDGE_OPERATION_STATUS"];
         let all = (1..=17).filter_map(|number| call::Type::try_from(number).ok());
         for kind in all.map(|kind| kind.as_str_name()).filter(|kind| !rare.contains(kind)) {

@@ -5,7 +5,7 @@ use mezzo_proto::json::{self as mapping, JsonMessage};
 use mezzo_proto::v1::{agent, executor, master, resource_provider, scheduler};
 use mezzo_proto::{MAX_DECODED_BYTES, Required, decode_checked, decoded_size, raw};
 
-/// A JSON text that is read says the same when it is written and read again, in either encoding.
+/// Checks that a call parsed from JSON round-trips through both JSON and protobuf.
 pub(super) fn json(data: &[u8]) {
     check_json::<scheduler::Call>(data);
     check_json::<master::Call>(data);
@@ -14,7 +14,7 @@ pub(super) fn json(data: &[u8]) {
     check_json::<resource_provider::Call>(data);
 }
 
-/// The same of what daemons say and clients read.
+/// Checks the same round trips as `json` for events and responses.
 pub(super) fn json_answers(data: &[u8]) {
     check_json::<scheduler::Event>(data);
     check_json::<executor::Event>(data);
@@ -33,7 +33,7 @@ fn check_json<M: JsonMessage + Required + PartialEq + Debug>(data: &[u8]) {
     }
 }
 
-/// Bytes that are decoded say the same when they are encoded and decoded again, in either encoding.
+/// Checks that a call decoded from protobuf round-trips through both protobuf and JSON.
 pub(super) fn protobuf(data: &[u8]) {
     if let Some(call) = check_bytes::<scheduler::Call>(data) {
         let mut tasks = Vec::new();
@@ -42,7 +42,7 @@ pub(super) fn protobuf(data: &[u8]) {
             tasks.extend(operation.launch_group.iter().flat_map(|group| &group.task_group.tasks));
         }
         let raw = raw::task_infos(&Bytes::copy_from_slice(data)).expect("it was decoded");
-        // A message in parts is put together when it is decoded, and the parts are seen one by one here.
+        // Decoding merges a message that was sent in parts, while the raw scan sees each part separately.
         if raw.len() == tasks.len() {
             for (raw, task) in raw.iter().zip(tasks) {
                 let raw = <mezzo_proto::v1::TaskInfo as prost::Message>::decode(raw.clone());
@@ -61,7 +61,7 @@ pub(super) fn protobuf(data: &[u8]) {
     let _ = raw::connect_request(&Bytes::copy_from_slice(data));
 }
 
-/// The same of what daemons say and clients read.
+/// Checks the same round trips as `protobuf` for events and responses.
 pub(super) fn protobuf_answers(data: &[u8]) {
     check_bytes::<scheduler::Event>(data);
     check_bytes::<executor::Event>(data);
@@ -79,14 +79,14 @@ fn check_bytes<M: JsonMessage + Required + PartialEq + Debug>(data: &[u8]) -> Op
     assert_eq!(again.encode_to_vec(), bytes, "a second encoding says something else");
     let text = mapping::to_vec(&message);
     assert!(!text.contains(&b'\n'), "a newline would end a record of some clients");
-    // Mesos' mapping has no word for what is no number.
+    // Mesos' JSON mapping cannot represent NaN.
     if !String::from_utf8_lossy(&text).contains("NaN") {
         fixpoint(&message);
     }
     Some(message)
 }
 
-/// Defaults are written out once; from then on nothing changes.
+/// Checks that the JSON text is stable after the first encoding, which adds the defaults.
 fn fixpoint<M: JsonMessage + PartialEq + Debug>(message: &M) {
     let text = mapping::to_vec(message);
     let again: M = match mapping::from_slice(&text) {

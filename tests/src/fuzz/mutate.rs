@@ -1,15 +1,15 @@
-//! Inputs that are nearly valid: they get further than noise.
+//! Mutates valid inputs. Nearly valid inputs reach more code than random bytes do.
 
-/// Numbers that follow from a seed (SplitMix64, Steele et al. 2014).
+/// A seeded random number generator (SplitMix64, Steele et al. 2014).
 #[derive(Debug, Clone)]
-pub struct Dice(u64);
+pub struct Rng(u64);
 
-impl Dice {
-    pub fn new(seed: u64) -> Dice {
-        Dice(seed)
+impl Rng {
+    pub fn new(seed: u64) -> Rng {
+        Rng(seed)
     }
 
-    pub fn roll(&mut self) -> u64 {
+    pub fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -17,20 +17,20 @@ impl Dice {
         z ^ (z >> 31)
     }
 
-    /// From 0 to `end - 1`; 0 where `end` is 0.
+    /// Returns a number in `0..end`, or 0 if `end` is 0.
     pub fn below(&mut self, end: usize) -> usize {
-        usize::try_from(self.roll() % (end as u64).max(1)).unwrap_or(0)
+        usize::try_from(self.next_u64() % (end as u64).max(1)).unwrap_or(0)
     }
 
     pub fn bytes(&mut self, length: usize) -> Vec<u8> {
-        (0..length).map(|_| self.roll() as u8).collect()
+        (0..length).map(|_| self.next_u64() as u8).collect()
     }
 }
 
-/// Largest input that is made.
+/// Maximum size of a generated input, in bytes.
 const LONGEST: usize = 64 * 1024;
 
-/// What breaks parsers: ends of ranges, lengths that lie, things that nest.
+/// Tokens that tend to break parsers: boundary values, wrong lengths and deep nesting.
 const TOKENS: [&[u8]; 18] = [
     b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01",
     b"\xff\xff\xff\xff\x0f",
@@ -52,35 +52,35 @@ const TOKENS: [&[u8]; 18] = [
     b"9223372036854775808",
 ];
 
-/// Changes an input in a few places; `others` are spliced in.
-pub fn mutate(input: &mut Vec<u8>, others: &[Vec<u8>], dice: &mut Dice) {
-    for _ in 0..=dice.below(5) {
-        let at = dice.below(input.len() + 1);
-        let end = (at + dice.below(32) + 1).min(input.len());
-        match dice.below(9) {
-            0 if at < input.len() => input[at] = dice.roll() as u8,
-            1 if at < input.len() => input[at] ^= 1 << dice.below(8),
+/// Mutates `input` in a few places, sometimes by splicing in part of another input.
+pub fn mutate(input: &mut Vec<u8>, others: &[Vec<u8>], rng: &mut Rng) {
+    for _ in 0..=rng.below(5) {
+        let at = rng.below(input.len() + 1);
+        let end = (at + rng.below(32) + 1).min(input.len());
+        match rng.below(9) {
+            0 if at < input.len() => input[at] = rng.next_u64() as u8,
+            1 if at < input.len() => input[at] ^= 1 << rng.below(8),
             2 => {
-                let new = dice.below(16);
-                let new = dice.bytes(new);
+                let new = rng.below(16);
+                let new = rng.bytes(new);
                 input.splice(at..at, new);
             }
             3 if at < end => drop(input.drain(at..end)),
             4 if at < end => {
                 let copy = input[at..end].to_vec();
-                let times = if dice.below(20) == 0 { 1000 } else { 1 + dice.below(3) };
+                let times = if rng.below(20) == 0 { 1000 } else { 1 + rng.below(3) };
                 input.splice(at..at, copy.repeat(times));
             }
-            5 if dice.below(4) == 0 => input.truncate(at),
+            5 if rng.below(4) == 0 => input.truncate(at),
             6 if !others.is_empty() => {
-                let other = &others[dice.below(others.len())];
-                let from = dice.below(other.len() + 1);
+                let other = &others[rng.below(others.len())];
+                let from = rng.below(other.len() + 1);
                 input.truncate(at);
                 input.extend_from_slice(&other[from..]);
             }
             7 => {
-                let token = TOKENS[dice.below(TOKENS.len())];
-                let end = if dice.below(2) == 0 { at } else { (at + token.len()).min(input.len()) };
+                let token = TOKENS[rng.below(TOKENS.len())];
+                let end = if rng.below(2) == 0 { at } else { (at + token.len()).min(input.len()) };
                 input.splice(at..end, token.iter().copied());
             }
             _ if at < input.len() => input[at] = input[at].wrapping_add(1),

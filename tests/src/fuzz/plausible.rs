@@ -1,7 +1,7 @@
-//! Messages that could be meant: made along the descriptors, with the ids and values that the world knows.
+//! Generates plausible messages from the protobuf descriptors and a dictionary of known ids and values.
 //!
-//! A call that is added to the `.proto` files is made from then on without a line here. Where a message has a
-//! `type` and a field of that name, as calls and operations have, the two mostly fit.
+//! New calls in the `.proto` files are covered automatically. If a message has a `type` and a field named after that
+//! type, as calls and operations do, the two usually match.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -11,7 +11,7 @@ use prost::encoding::{WireType, encode_key, encode_varint};
 use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 
-/// Decisions, one byte each; at its end every further one is 0, the smallest.
+/// The fuzzer's input, read as one decision per byte. After the end, every decision is 0.
 pub(super) struct Tape<'a>(&'a [u8]);
 
 impl<'a> Tape<'a> {
@@ -29,12 +29,12 @@ impl<'a> Tape<'a> {
         *first
     }
 
-    /// From 0 to `end - 1`; 0 where `end` is 0.
+    /// Returns a number in `0..end`, or 0 if `end` is 0.
     pub(super) fn below(&mut self, end: usize) -> usize {
         usize::from(self.byte()) % end.max(1)
     }
 
-    /// True so many times out of 256; never at the end of the tape.
+    /// Returns true with a probability of `of_256` / 256, and false after the end of the tape.
     fn chance(&mut self, of_256: u16) -> bool {
         let byte = u16::from(self.byte());
         byte != 0 && byte <= of_256
@@ -46,18 +46,18 @@ impl<'a> Tape<'a> {
     }
 }
 
-/// What the world knows: mostly taken where it fits.
+/// A dictionary of known values, which the generator prefers to random values.
 #[derive(Default)]
 pub(super) struct Known {
     /// Encoded messages, by full name.
     pub(super) messages: BTreeMap<&'static str, Vec<Vec<u8>>>,
-    /// Texts and bytes, by the name of the field.
+    /// String and bytes values, by field name.
     pub(super) texts: BTreeMap<&'static str, Vec<Vec<u8>>>,
 }
 
-/// Deeper than this, optional messages are left out.
+/// Nesting depth from which optional messages are omitted.
 const DEPTH: usize = 7;
-/// Of 256: how often something known is taken where there is such.
+/// Probability, out of 256, of using a known value if the dictionary has any.
 const MOSTLY: u16 = 224;
 
 struct Descriptors {
@@ -89,28 +89,28 @@ impl Descriptors {
     }
 }
 
-/// A message of the full name `name`, such as `.mezzo.v1.scheduler.Call`.
+/// Generates an encoded message of the type `name`, such as `.mezzo.v1.scheduler.Call`.
 pub(super) fn message(name: &str, known: &Known, tape: &mut Tape<'_>) -> Vec<u8> {
     let optional = [0, 24, 128][tape.below(3)];
     let mut out = Vec::new();
-    Maker { known, optional }.message(name, 0, tape, &mut out);
+    Generator { known, optional }.message(name, 0, tape, &mut out);
     out
 }
 
-struct Maker<'a> {
+struct Generator<'a> {
     known: &'a Known,
-    /// Of 256: how often an optional field is set.
+    /// Probability, out of 256, that an optional field is set.
     optional: u16,
 }
 
-impl Maker<'_> {
+impl Generator<'_> {
     fn message(&self, name: &str, depth: usize, tape: &mut Tape<'_>, out: &mut Vec<u8>) {
         let message = &DESCRIPTORS.messages[name];
         let kind = self.kind(message, tape);
         let mut oneofs = Vec::new();
         for field in &message.field {
             if let Some(index) = field.oneof_index {
-                // One of each, most often.
+                // Set at most one field of each oneof.
                 if oneofs.contains(&index) || !tape.chance(64) {
                     continue;
                 }
@@ -136,7 +136,7 @@ impl Maker<'_> {
         }
     }
 
-    /// The type of a message that has one, and the field that belongs to it.
+    /// Picks a value for the message's `type` field, if any. Returns the value and the name of the matching field.
     fn kind(&self, message: &DescriptorProto, tape: &mut Tape<'_>) -> Option<(i32, String)> {
         let field = message.field.iter().find(|field| field.name() == "type")?;
         let values = &DESCRIPTORS.enums.get(field.type_name())?.value;

@@ -1,4 +1,4 @@
-//! Valid inputs, for the mutations to begin with.
+//! The seed corpus: valid inputs to mutate.
 
 use mezzo_proto::internal::v1::{
     Acknowledge, AgentTask, AgentToMaster, KillTask, LaunchPosition, MasterToAgent, Ping, Pong,
@@ -17,7 +17,7 @@ use mezzo_proto::v1::scheduler::{Call, call};
 use mezzo_types::{Attributes, Resources};
 use prost::Message;
 
-use super::{Dice, join};
+use super::{Rng, join};
 
 pub(super) fn records() -> Vec<Vec<u8>> {
     let one = encode(b"hello").to_vec();
@@ -339,7 +339,7 @@ pub(super) fn agent_messages() -> Vec<Vec<u8>> {
     ]
 }
 
-/// An encoded registration of an agent that is new.
+/// An encoded registration of a new agent.
 pub(super) fn register() -> Vec<u8> {
     let agent_info = v1::AgentInfo {
         hostname: "host".to_owned(),
@@ -438,9 +438,9 @@ pub(super) fn master_inputs() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// Decisions of no meaning but their number.
+/// Random decision tapes of increasing length.
 pub(super) fn tapes() -> Vec<Vec<u8>> {
-    (1..=24).map(|seed| Dice::new(seed).bytes(400 * seed as usize)).collect()
+    (1..=24).map(|seed| Rng::new(seed).bytes(400 * seed as usize)).collect()
 }
 
 /// Requests as the launcher's client encodes them; see `agent/launcher/src/wire.rs`.

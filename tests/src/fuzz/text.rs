@@ -1,15 +1,15 @@
 use mezzo_types::{Attributes, Resources};
 
-/// Resources that are read are those that they print and send.
+/// Checks that parsed resources round-trip through protobuf and text.
 pub(super) fn resources(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     let Ok(read) = Resources::parse(&text, "*") else { return };
     let sent = Resources::from_proto(&read.to_proto()).expect("its own messages");
     assert_eq!(sent, read, "the messages of {text:?}");
-    // Disks and volumes, which JSON can say, have no text.
+    // JSON can describe disks and volumes, but the text format cannot.
     let is_text = !text.trim_start().starts_with(['[', '{']);
     let printed = read.to_string();
-    // The end of long text is left out.
+    // Long text is truncated when printed.
     if is_text && !read.is_empty() && !printed.ends_with('…') {
         match Resources::parse(&printed, "*") {
             Ok(again) => assert_eq!(again, read, "{text:?} was printed as {printed:?}"),
@@ -21,7 +21,7 @@ pub(super) fn resources(data: &[u8]) {
     assert!(nothing.is_some_and(|rest| rest.is_empty()), "{text:?} less itself leaves something");
 }
 
-/// The same of attributes.
+/// Checks that parsed attributes round-trip through protobuf and text.
 pub(super) fn attributes(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     let Ok(read) = Attributes::parse(&text) else { return };

@@ -1,13 +1,13 @@
-//! What a framework does of its own accord, by its temper.
+//! The actions of simulated frameworks, weighted by the kind of framework.
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::scheduler::{Call, call};
 
-use super::{Act, Known, TASKS_MAX, Temper};
+use super::{Act, Known, Profile, TASKS_MAX};
 use crate::fact::Fact;
 use crate::host::Behaviour;
-use crate::world::{Happening, MS, World};
+use crate::world::{MS, SimEvent, World};
 
 impl World {
     pub(crate) fn framework_acts(&mut self, number: usize, act: Act) {
@@ -31,8 +31,8 @@ impl World {
         if !framework.subscribed {
             return;
         }
-        let pause = match framework.temper {
-            Temper::Slow => framework.rng.skewed(200 * MS, 10_000 * MS),
+        let pause = match framework.profile {
+            Profile::Slow => framework.rng.skewed(200 * MS, 10_000 * MS),
             _ => framework.rng.skewed(50 * MS, 2_000 * MS),
         };
         if self.settling {
@@ -41,14 +41,14 @@ impl World {
         }
         self.live_later(number, pause);
         let framework = &mut self.frameworks[number];
-        if framework.temper == Temper::Lying && framework.rng.chance(60) {
+        if framework.profile == Profile::Lying && framework.rng.chance(60) {
             return self.lie(number);
         }
-        let weights = match framework.temper {
-            Temper::Greedy => [20, 0, 3, 2, 1, 1, 0],
-            Temper::Slow => [10, 8, 3, 2, 2, 1, 0],
-            Temper::Crashing => [12, 3, 3, 3, 1, 1, 4],
-            Temper::Lying => [12, 3, 3, 2, 2, 1, 1],
+        let weights = match framework.profile {
+            Profile::Greedy => [20, 0, 3, 2, 1, 1, 0],
+            Profile::Slow => [10, 8, 3, 2, 2, 1, 0],
+            Profile::Crashing => [12, 3, 3, 3, 1, 1, 4],
+            Profile::Lying => [12, 3, 3, 2, 2, 1, 1],
         };
         match framework.rng.weighted(&weights) {
             Some(0) => self.accept(number),
@@ -71,8 +71,8 @@ impl World {
         }
     }
 
-    /// The run comes to its end: no more launches, and what would not end by itself is killed. Offers
-    /// are held, so that all resources are seen to be offered.
+    /// Winds down at the end of a run: stops launching and kills tasks that never exit. Offers are held, so that the
+    /// invariants can check that all resources are offered.
     fn wind_up(&mut self, number: usize) {
         let framework = &mut self.frameworks[number];
         if std::mem::take(&mut framework.suppressed) {
@@ -87,7 +87,7 @@ impl World {
         let framework = &mut self.frameworks[number];
         let mut kills = Vec::new();
         for (id, task) in &mut framework.tasks {
-            // Once: that a kill is carried out is the cluster's business.
+            // Send KILL only once: the cluster is responsible for completing it.
             if !task.over && task.endless && task.confirmed && !task.killed {
                 task.killed = true;
                 kills.push((id.clone(), task.agent.clone()));
@@ -98,14 +98,14 @@ impl World {
         }
         self.reconcile(number);
         self.reconcile_operations(number);
-        // And about the ones that it takes for ended: a framework that cannot tell losses apart heard the
-        // same of a task whose agent came back later, and what it is told then is told once.
+        // Reconcile implicitly too, to cover tasks believed to have ended. A framework that is not partition-aware gets
+        // TASK_LOST for a task whose agent may return, and the update after that return is sent only once.
         self.call(number, call::Type::Reconcile, |call| {
             call.reconcile = Some(call::Reconcile::default())
         });
     }
 
-    /// A call on the framework's subscription.
+    /// Sends a call on the framework's subscription.
     pub(crate) fn call(&mut self, number: usize, kind: call::Type, fill: impl FnOnce(&mut Call)) {
         let framework = &self.frameworks[number];
         let id = framework.id.as_ref().map(Into::into);
@@ -131,7 +131,7 @@ impl World {
             framework.last_call = at;
         }
         let call = Box::new(call);
-        self.queue.push(at, Happening::Call { master, framework: number, stream, call });
+        self.queue.push(at, SimEvent::Call { master, framework: number, stream, call });
     }
 
     fn acknowledge(&mut self, number: usize, agent: String, task: String, uuid: bytes::Bytes) {
@@ -167,7 +167,7 @@ impl World {
         self.call(number, kind, |call| call.acknowledge_operation_status = Some(acknowledge));
     }
 
-    /// Asks about every operation whose ending it has not heard of.
+    /// Reconciles all operations without a terminal status.
     fn reconcile_operations(&mut self, number: usize) {
         let asked = self.frameworks[number].asked.iter();
         let operations = Vec::from_iter(asked.map(|id| call::reconcile_operations::Operation {
@@ -283,7 +283,7 @@ impl World {
         self.call(number, call::Type::Kill, |call| call.kill = Some(kill));
     }
 
-    /// Asks about every task that has not ended and that the master may know by now.
+    /// Reconciles all unfinished tasks that the master may know by now.
     pub(crate) fn reconcile(&mut self, number: usize) {
         let framework = &self.frameworks[number];
         let asked = framework.tasks.iter().filter(|(_, task)| !task.over && task.confirmed);
@@ -318,7 +318,7 @@ pub(super) fn task(
     }
 }
 
-/// Takes so much out of what an offer has left; nothing of it if it has not all of it.
+/// Takes `cpus` and `mem` from the remaining resources of an offer. Takes nothing unless both fit.
 fn carve(left: &mut Vec<v1::Resource>, cpus: f64, mem: f64) -> Option<Vec<v1::Resource>> {
     let mut rest = left.clone();
     let mut taken = Vec::new();
@@ -327,7 +327,7 @@ fn carve(left: &mut Vec<v1::Resource>, cpus: f64, mem: f64) -> Option<Vec<v1::Re
         let from = rest.iter_mut().find(|r| r.name == name && amount_of(r) >= amount)?;
         let mut part = from.clone();
         part.scalar = Some(v1::value::Scalar { value: amount });
-        // Thousandths are exact in the algebra, not in a double.
+        // Round to thousandths, which are exact in the resource algebra but not in an `f64`.
         let remaining = ((amount_of(from) - amount) * 1000.0).round() / 1000.0;
         from.scalar = Some(v1::value::Scalar { value: remaining });
         taken.push(part);

@@ -1,4 +1,4 @@
-//! Calls that a correct framework would not make: each must be answered, and none may hurt anybody.
+//! Invalid scheduler calls. The master must answer each call without harm to the cluster.
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::{Call, call};
@@ -12,7 +12,7 @@ impl World {
         let framework = &mut self.frameworks[number];
         let rng = &mut framework.rng;
         match rng.below(10) {
-            // An acknowledgement of nothing, or of another update.
+            // Acknowledge with a random UUID, or with the UUID of another update.
             0 | 1 => {
                 let uuid = match rng.pick(&framework.heard) {
                     Some(heard) if rng.chance(60) => heard.clone(),
@@ -28,7 +28,7 @@ impl World {
                 let kind = call::Type::Acknowledge;
                 self.call(number, kind, |call| call.acknowledge = Some(acknowledge));
             }
-            // Offers that are not there any more, or twice, or everything at once.
+            // Accept a stale offer, sometimes listed twice.
             2 => {
                 let agent = v1::AgentId { value: "c-S0".to_owned() };
                 let stale = v1::OfferId { value: format!("c-O{}", rng.below(30)) };
@@ -37,7 +37,7 @@ impl World {
                 let info = task("stale", &agent, scalar("cpus", 0.1), ends(), None);
                 self.launch(number, ids, vec![info], None);
             }
-            // A task id that is in use, or was; and a second one of the same offer.
+            // Launch with a task id that was already used, twice in one call.
             3 | 4 => {
                 let known = Vec::from_iter(framework.tasks.keys().cloned());
                 let reused = rng.pick(&known).cloned().unwrap_or_else(|| "t1".to_owned());
@@ -47,7 +47,7 @@ impl World {
                 let tasks = vec![info(&reused), info(&reused)];
                 self.launch(number, vec![offer.id.clone()], tasks, None);
             }
-            // More than was offered, for another agent, with no command, with no resources.
+            // Launch tasks with invalid resources, the wrong agent, an invalid id or no command.
             5 => {
                 let Some((_, offer)) = framework.offers.pop_first() else { return };
                 let other = v1::AgentId { value: "c-S99".to_owned() };
@@ -66,7 +66,7 @@ impl World {
                 ];
                 self.launch(number, vec![offer.id.clone()], tasks, None);
             }
-            // On another's stream, or on none.
+            // Send a call with a wrong or missing stream id.
             6 => {
                 let stream = rng.chance(50).then(|| rng.below(50));
                 let id = framework.id.as_ref().map(Into::into);
@@ -76,14 +76,14 @@ impl World {
                     self.raw_call(number, stream, call);
                 }
             }
-            // Nonsense.
+            // Send a call with a random type and no body.
             7 => {
                 let kind = Some(rng.between(0, 30) as i32);
                 let call = Call { r#type: kind, ..Call::default() };
                 let stream = framework.stream;
                 self.raw_call(number, stream, call);
             }
-            // Kills and questions about what never was.
+            // Kill and reconcile a task that may not exist.
             8 => {
                 let name = format!("t{}", rng.below(60));
                 let kill = call::Kill {
@@ -98,7 +98,7 @@ impl World {
                 let reconcile = call::Reconcile { tasks: vec![asked] };
                 self.call(number, call::Type::Reconcile, |call| call.reconcile = Some(reconcile));
             }
-            // A filter for ever, of nobody's offer.
+            // Decline a random offer id with a filter of NaN seconds.
             _ => {
                 let id = v1::OfferId { value: format!("c-O{}", rng.below(30)) };
                 let filters = Some(v1::Filters { refuse_seconds: Some(f64::NAN) });

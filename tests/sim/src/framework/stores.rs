@@ -1,4 +1,4 @@
-//! What a framework does with disks: it reserves, makes volumes, uses them and lets them go.
+//! Offer operations of simulated frameworks: reserving resources, and creating, using and destroying volumes.
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::offer::Operation;
@@ -7,11 +7,12 @@ use mezzo_types::{ResourceOperation, Resources};
 
 use super::Framework;
 
-/// How many operations a framework asks for in a run.
+/// Maximum number of operations that a framework requests in a run.
 const OPERATIONS_MAX: u64 = 60;
 
 impl Framework {
-    /// Some operations on what an offer has left, each on what the ones before made of it.
+    /// Generates operations on the remaining resources of an offer. Each applies to the result of the previous
+    /// operation.
     pub(super) fn operations(&mut self, left: &mut Vec<v1::Resource>) -> Vec<Operation> {
         let mut operations = Vec::new();
         if self.role == "*" || !self.rng.chance(60) {
@@ -24,7 +25,7 @@ impl Framework {
             let Some(mut operation) = self.operation(left) else { continue };
             self.next_operation += 1;
             let Some(made) = applied(left, &operation) else { continue };
-            // What became of a resized volume is for the next ACCEPT.
+            // A resized volume can only be used in a later ACCEPT.
             let resizes = operation.grow_volume.is_some() || operation.shrink_volume.is_some();
             *left = if resizes { without_volumes(&made) } else { made };
             if self.rng.chance(60) {
@@ -89,7 +90,7 @@ impl Framework {
         let mut volume = part((amount / 2.0).ceil());
         volume.disk = Some(Box::new(v1::resource::DiskInfo {
             persistence: Some(v1::resource::disk_info::Persistence {
-                // Few names, so that they come again.
+                // Use few ids, so that they are reused.
                 id: format!("{}-{}", self.role, self.rng.between(1, 4)),
                 principal: None,
             }),
@@ -104,7 +105,7 @@ impl Framework {
         Some(Operation { create: Some(create), ..of(Type::Create) })
     }
 
-    /// A volume for a task, if there is one to use.
+    /// Randomly takes an offered volume for a task.
     pub(super) fn take_volume(&mut self, left: &mut Vec<v1::Resource>) -> Option<v1::Resource> {
         let is_volume = |resource: &v1::Resource| {
             resource.disk.as_ref().is_some_and(|disk| disk.persistence.is_some())

@@ -1,22 +1,22 @@
 //! `bounded`: queues, maps, histories and log files have stated limits.
 //!
-//! A simulation sees what grows with faults: messages that wait for the log, work that begets work
-//! without time going by, and in the end, maps that are not empty although nothing is left to do.
+//! The simulation checks for growth under faults: messages that wait for the log, events that multiply while no time
+//! passes, and maps that still have entries at the end of a run.
 
 use super::Invariant;
 use crate::fact::Fact;
 use crate::world::World;
 
-/// Happenings in one virtual second: hundreds of times what a busy world of four agents needs.
+/// Maximum events per virtual second: hundreds of times what a busy cluster of four agents needs.
 const PER_SECOND: u64 = 50_000;
-/// Messages that may wait for a log that stalls for seconds: heartbeats, pings, and what four
-/// frameworks do in that time.
+/// Maximum number of messages that wait for the log. It allows for the heartbeats, pings and calls of four frameworks
+/// during a stall of several seconds.
 const WAITING: usize = 5_000;
 
 #[derive(Default)]
 pub(super) struct Bounded {
     second: u64,
-    happenings: u64,
+    events: u64,
 }
 
 impl Invariant for Bounded {
@@ -29,11 +29,11 @@ impl Invariant for Bounded {
             Fact::Step { now_ns, waiting } => {
                 let second = now_ns / 1_000_000_000;
                 if second != self.second {
-                    (self.second, self.happenings) = (second, 0);
+                    (self.second, self.events) = (second, 0);
                 }
-                self.happenings += 1;
-                if self.happenings > PER_SECOND || *waiting > PER_SECOND as usize {
-                    return Err(format!("{} happenings within a second", self.happenings));
+                self.events += 1;
+                if self.events > PER_SECOND || *waiting > PER_SECOND as usize {
+                    return Err(format!("{} events within a second", self.events));
                 }
             }
             Fact::Waiting { count } if *count > WAITING => {

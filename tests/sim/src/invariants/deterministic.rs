@@ -2,28 +2,28 @@
 
 use crate::run::Outcome;
 
-/// Does a run twice, which keeps its trace, and compares the whole stories.
+/// Calls `run` twice and compares the traces. `run` must keep its full trace.
 ///
 /// # Errors
-/// The first line that differs.
+/// Returns the first line that differs.
 pub fn check(run: impl Fn() -> Outcome) -> Result<(), String> {
     same(&[run(), run()])
 }
 
-/// Compares two stories that must be the same.
+/// Checks that two runs have the same trace.
 ///
 /// # Errors
-/// The first line that differs.
-pub fn same(stories: &[Outcome; 2]) -> Result<(), String> {
-    let [first, second] = stories;
+/// Returns the first line that differs.
+pub fn same(runs: &[Outcome; 2]) -> Result<(), String> {
+    let [first, second] = runs;
     let seed = first.seed;
-    let lines = |index: usize| stories[index].trace.all().unwrap_or_default();
+    let lines = |index: usize| runs[index].trace.all().unwrap_or_default();
     if lines(0) == lines(1) && first.trace.hash() == second.trace.hash() {
         return Ok(());
     }
     let differs = lines(0).lines().zip(lines(1).lines()).find(|(a, b)| a != b);
     Err(match differs {
         Some((a, b)) => format!("seed {seed}: `{a}` the first time, `{b}` the second"),
-        None => format!("seed {seed}: one story is longer than the other"),
+        None => format!("seed {seed}: one trace is longer than the other"),
     })
 }

@@ -1,8 +1,8 @@
 //! `limits-hold`: a task cannot exceed its limits, nor use what it was not given.
 //!
-//! Without a kernel that means: what runs on a host never adds up to more than it has, and no task is
-//! reported over while its command runs. (Tasks of a framework that was removed are on their way out;
-//! their resources count as free from then on, as with Mesos.)
+//! The simulation has no kernel, so it checks two things: the tasks on a host never use more resources than the host
+//! has, and no task is reported as terminal while its command runs. As in Mesos, the resources of a removed framework's
+//! tasks count as free immediately.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +30,7 @@ impl LimitsHold {
             }
         }
         let total = self.totals.get(&agent).cloned().unwrap_or_default();
-        // Operations reserve some of it meanwhile, which changes no amount.
+        // Compare quantities only, because operations may change the reservations.
         let amounts = total.quantities().contains(&used.quantities());
         match amounts && total.ports().contains(&used.ports()) {
             true => Ok(()),

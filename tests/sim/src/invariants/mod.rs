@@ -1,7 +1,7 @@
 //! The invariants of the design (`ARCHITECTURE.md`), one file each.
 //!
-//! Each watches the facts of a run and keeps books of its own, so that it does not believe what the
-//! cores say of themselves; what they do say, in their `check_invariants`, is asked after every input.
+//! Each checker observes the facts of a run and keeps its own state, so it does not have to trust the cores. The cores'
+//! own `check_invariants` also runs after every input.
 
 mod bounded;
 pub mod deterministic;
@@ -17,19 +17,21 @@ mod volumes_are_sacred;
 use crate::fact::Fact;
 use crate::world::World;
 
-/// What must hold in every run.
+/// A property that must hold in every run.
 pub trait Invariant: Send {
-    /// As the design has it.
+    /// Returns the name used in `ARCHITECTURE.md`.
     fn name(&self) -> &'static str;
 
-    /// # Errors
-    /// What was seen and must never be, as a sentence.
-    fn see(&mut self, fact: &Fact<'_>) -> Result<(), String>;
-
-    /// Whether everything has come to its end. Asked again and again once there are no faults.
+    /// Observes one fact.
     ///
     /// # Errors
-    /// What has not.
+    /// Describes the violation.
+    fn see(&mut self, fact: &Fact<'_>) -> Result<(), String>;
+
+    /// Checks that the cluster has converged. Called repeatedly after the faults have ended.
+    ///
+    /// # Errors
+    /// Describes the state that has not converged yet.
     fn settled(&self, _world: &World) -> Result<(), String> {
         Ok(())
     }
@@ -42,7 +44,7 @@ pub struct Failure {
     pub detail: String,
 }
 
-/// All invariants, and the first that broke.
+/// All invariant checkers, and the first violation.
 pub(crate) struct Watch {
     invariants: Vec<Box<dyn Invariant>>,
     failure: Option<Failure>,

@@ -1,7 +1,7 @@
 //! `no-double-offer`: per agent and resource, offered + allocated + reserved elsewhere ≤ total.
 //!
-//! Told from what the master tells its readers, not from its books. In the end everything that an
-//! agent has must be offered again: what is neither used nor offered is lost.
+//! The check uses the master's published view, not its internal state. At the end, all resources of an agent must be
+//! offered again: resources that are neither used nor offered have leaked.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ struct Claim {
     resources: Resources,
 }
 
-/// What one master says is out.
+/// The offered and allocated resources, according to one master.
 #[derive(Debug, Default)]
 struct Books {
     totals: BTreeMap<String, Resources>,
@@ -54,8 +54,8 @@ impl Books {
             out += &claim.resources;
         }
         let total = self.totals.get(agent).cloned().unwrap_or_default();
-        // A task may have been launched with what an operation was to make that failed; the agent refuses
-        // it. Until it says so the amounts must be there, and nothing of what is not may be offered.
+        // A task may be launched with resources from an operation that then failed. Until the agent rejects the task,
+        // only the quantities must fit, and the offers must contain only resources that exist.
         let amounts = total.quantities().contains(&out.quantities());
         if total.contains(&out) || amounts && total.contains(&offered) {
             return Ok(());
@@ -73,7 +73,7 @@ impl Books {
                 self.totals.remove(id.as_str());
             }
             ViewChange::Offer(news) => {
-                // What the framework is told counts.
+                // Check the encoded offer, which the framework receives.
                 let offer = v1::Offer::decode(news.encoded.clone()).map_err(|e| e.to_string())?;
                 let agent = offer.agent_id.value.clone();
                 let resources = plain(&offer.resources);
@@ -124,7 +124,7 @@ impl Invariant for NoDoubleOffer {
         }
     }
 
-    /// Offers are held in the end, so all that somebody may have is offered.
+    /// Frameworks hold their offers at the end, so all resources that any framework may use must be offered.
     fn settled(&self, world: &World) -> Result<(), String> {
         let books = world.leader.and_then(|leader| self.masters.get(&leader));
         let books = books.ok_or("nobody leads")?;
@@ -140,7 +140,7 @@ impl Invariant for NoDoubleOffer {
                     framework.subscribed && !may.is_empty()
                 })
             });
-            // What is left over for a role may be too little for an offer of its own.
+            // The remainder for a role may be below the minimum size of an offer.
             let left = wanted.without(&offered);
             let worth = world.frameworks.iter().filter(|framework| framework.subscribed).any(|f| {
                 let left = left.eligible_for(f.role);

@@ -1,8 +1,8 @@
-//! `no-task-lost`: a launched task is known, or reported terminal or unreachable; none vanishes.
+//! `no-task-lost`: a launched task is known, or reported terminal or unreachable; no task vanishes.
 //!
-//! While there are faults: the master forgets a task only after its end, and what a framework was told
-//! has ended for good does not run. In the end every framework has heard of the end of every task
-//! that it launched, and nothing is left of any, with master, log, agents or hosts.
+//! During faults, the master may only forget terminal tasks, and a task reported as permanently ended must not run. At
+//! the end, each framework must know the outcome of all its tasks, and no task may remain in the master, the log, the
+//! agents or the hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,15 +17,15 @@ use crate::world::World;
 
 #[derive(Default)]
 pub(super) struct NoTaskLost {
-    /// By master: the newest state that readers were told.
+    /// The latest published state, by master and task.
     states: BTreeMap<(usize, TaskKey), TaskState>,
     running: BTreeMap<(usize, ContainerId), TaskKey>,
-    /// Told by the master to be over for good.
+    /// Tasks that the master reported as permanently ended.
     over: BTreeSet<TaskKey>,
 }
 
-/// Statuses by which the master itself declares a task dead. Others of its making (an agent that is
-/// unreachable, an answer to a question about a task that was never launched) may be overtaken.
+/// Returns true if the master uses this reason to declare a task dead. Its other updates, for an unreachable agent or
+/// an unknown task, may be superseded.
 fn is_final(reason: Reason) -> bool {
     matches!(reason, Reason::AgentDisconnected | Reason::AgentRestarted)
 }

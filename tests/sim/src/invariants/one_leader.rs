@@ -11,9 +11,9 @@ use crate::fact::Fact;
 #[derive(Default)]
 pub(super) struct OneLeader {
     term: u64,
-    /// The highest term that an agent took for the leader's.
+    /// The highest term that each agent has accepted.
     seen: BTreeMap<usize, u64>,
-    /// The highest term that an agent told a master of, by agent.
+    /// The highest term that each agent has reported to a master.
     told: BTreeMap<usize, u64>,
 }
 
@@ -37,7 +37,7 @@ impl Invariant for OneLeader {
                 }
                 *seen = *term;
             }
-            // An agent that leaves forgets what it was; the next one knows no term.
+            // An agent that leaves forgets its identity and its term.
             Fact::Leaves { agent } => {
                 self.seen.remove(agent);
                 self.told.remove(agent);
@@ -47,7 +47,7 @@ impl Invariant for OneLeader {
             }
             Fact::Ordered { agent, term, message: ToAgent::Registered(_), .. } => {
                 let told = self.told.get(agent).copied().unwrap_or_default();
-                // The agent may have registered anew, with another master, meanwhile.
+                // The agent may have registered with another master in the meantime.
                 let seen = self.seen.get(agent).copied().unwrap_or_default();
                 if told > *term && seen <= told {
                     return Err(format!("the master of term {term} admits an agent of {told}"));

@@ -1,5 +1,4 @@
-//! `persist-before-promise`: what is told to others is written down by then, so that no crash takes
-//! it back.
+//! `persist-before-promise`: state is persisted before it is announced, so that a crash cannot revoke it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,13 +17,13 @@ use crate::store::Records;
 
 #[derive(Default)]
 pub(super) struct PersistBeforePromise {
-    /// Endings that a framework acknowledged, by uuid.
+    /// Terminal updates that a framework received, by UUID.
     terminal: BTreeMap<Vec<u8>, TaskKey>,
-    /// Under which id each agent was registered last.
+    /// The id of each agent's latest registration.
     ids: BTreeMap<usize, String>,
-    /// Updates that were written down; they may be acknowledged, or forsaken, before they leave.
+    /// Updates that were ever persisted. An update may be acknowledged or discarded before it is sent.
     recorded: BTreeSet<Vec<u8>>,
-    /// Agents that left and did not launch anything as members since.
+    /// Agents that left and have not launched a task under a new identity since.
     leaving: BTreeSet<usize>,
 }
 
@@ -51,7 +50,7 @@ impl PersistBeforePromise {
                 let framework = FrameworkId::from(owner.map_or("", |id| id.value.as_str()));
                 let info = v1::TaskInfo::decode(run.task_info.as_ref()).unwrap_or_default();
                 let key = (framework, TaskId::from(&info.task_id));
-                // A framework that was removed meanwhile has taken its placements along.
+                // Removing a framework also removes its placements.
                 let removed = registry.frameworks.get(&key.0).is_none_or(|framework| {
                     framework.state() == framework_record::State::Completed
                 });
@@ -68,7 +67,7 @@ impl PersistBeforePromise {
             ToAgent::Acknowledge(acknowledge) => {
                 let Some(key) = self.terminal.get(acknowledge.uuid.as_ref()) else { return Ok(()) };
                 let key = (FrameworkId::from(key.0.as_str()), TaskId::from(key.1.as_str()));
-                // Elsewhere there may be another task of the same id.
+                // Another agent may have a task with the same id.
                 let own = self.ids.get(&agent);
                 let placed = registry.placements.get(&key);
                 match placed.is_some_and(|placement| Some(&placement.agent_id) == own) {
@@ -105,8 +104,8 @@ fn reports(
                 let info = v1::TaskInfo::decode(task.task_info.as_ref()).unwrap_or_default();
                 let key = (task.framework_id.clone(), info.task_id.value);
                 let record = written.tasks.get(&key);
-                // It may have waited for the agent's new description to be on the disk, and the task have
-                // gone on meanwhile, of which an update tells.
+                // The registration may have waited for the new agent info to be synced. If the task changed state in
+                // the meantime, a status update follows.
                 let told = task.latest.as_ref();
                 let was = told.is_some_and(|status| recorded.contains(status.uuid()));
                 if record.is_none_or(|record| record.latest != task.latest && !was) {
@@ -118,7 +117,7 @@ fn reports(
         ToMaster::StatusUpdate(update) => {
             let Some(status) = &update.status else { return Ok(()) };
             let key = (update.framework_id.clone(), status.task_id.value.clone());
-            // Only a kill of an unknown task is answered with an update that was never written down.
+            // The only update that is never persisted is the answer to a kill of an unknown task.
             let answer = status.reason() == v1::task_status::Reason::ExecutorTerminated
                 && status.container_status.is_none();
             match answer || recorded.contains(status.uuid()) {
@@ -141,7 +140,8 @@ impl Invariant for PersistBeforePromise {
                 self.ordered(*agent, message, registry)
             }
             Fact::Told { event, registry, deposed, .. } => {
-                // What it offers may have left by its successor's word. Nothing comes of it: it cannot append what accepts it.
+                // A deposed leader may offer an agent that its successor has removed. That is harmless, because it
+                // cannot commit the ACCEPT.
                 let offers = event.offers.iter().filter(|_| !deposed);
                 for offer in offers.flat_map(|offers| &offers.offers) {
                     let id = AgentId::from(&offer.agent_id);
@@ -176,7 +176,7 @@ impl Invariant for PersistBeforePromise {
                 Ok(())
             }
             Fact::Reports { agent, message, written } => {
-                // What it said of itself may be on its way when it forgets that, for good.
+                // A registration may still be queued when a leaving agent deletes its identity.
                 let registers = matches!(message, ToMaster::Register(_));
                 match registers && self.leaving.contains(agent) {
                     true => Ok(()),
@@ -199,7 +199,8 @@ impl Invariant for PersistBeforePromise {
                         self.leaving.remove(agent);
                         Ok(())
                     }
-                    // Ordered before it left; its end is ordered next, and a crash leaves a stranger.
+                    // The launch was queued before the agent left. The container is destroyed next, or is an orphan
+                    // after a crash.
                     None if self.leaving.contains(agent) => Ok(()),
                     None => Err(format!("{key:?} is launched by an agent whose id is not on disk")),
                 }

@@ -1,7 +1,7 @@
-//! `tasks-outlive-us`: agent, launcher, master and framework may die and return; tasks go on.
+//! `tasks-outlive-us`: tasks keep running when agent, launcher, master or framework crash and restart.
 //!
-//! Nothing signals or destroys a running command without a reason that came from outside: somebody
-//! ordered the kill, the framework was removed, a limit was met, the time was over, the agent leaves.
+//! An agent may only signal or destroy a running command for an external reason: a kill request, the removal of the
+//! framework, an exceeded resource or time limit, or the agent leaving the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,15 +16,15 @@ use crate::fact::{Fact, TaskKey};
 
 #[derive(Default)]
 pub(super) struct TasksOutliveUs {
-    /// Tasks that a framework or an operator wants ended.
+    /// Tasks that a framework or an operator asked to kill.
     wanted: BTreeSet<TaskKey>,
     completed: BTreeSet<String>,
-    /// Tasks that an agent was told to end.
+    /// Tasks that an agent was told to kill.
     ordered: BTreeSet<(usize, TaskKey)>,
     shut_down: BTreeSet<(usize, String)>,
-    /// Containers that may be ended for what they did themselves.
+    /// Containers that exceeded a limit and may be killed.
     doomed: BTreeSet<(usize, ContainerId)>,
-    /// Containers whose task has a limited time.
+    /// Containers whose task has a time limit.
     timed: BTreeMap<(usize, ContainerId), ()>,
     leaving: BTreeSet<usize>,
 }
@@ -91,7 +91,7 @@ impl Invariant for TasksOutliveUs {
     }
 }
 
-/// Whether the agent ends it by itself when its time is over.
+/// Returns true if the task has a time limit, which the agent enforces.
 fn timed(spec: &ContainerSpec) -> bool {
     match &spec.workload {
         Workload::Task(task) => task.max_completion_time.is_some(),

@@ -13,12 +13,12 @@ use mezzo_types::{Uuid16, is_terminal};
 use super::Invariant;
 use crate::fact::{Fact, TaskKey};
 
-/// One launch of a task on one agent makes one sequence of updates.
+/// Identifies one launch of a task on one agent. Each launch has its own sequence of updates.
 type Launch = (usize, TaskKey, String);
 
 #[derive(Debug)]
 struct Made {
-    /// The one before in the sequence.
+    /// The previous update in the sequence.
     before: Option<Uuid16>,
     terminal: bool,
 }
@@ -26,12 +26,12 @@ struct Made {
 #[derive(Default)]
 pub(super) struct UpdatesInOrder {
     made: BTreeMap<Uuid16, Made>,
-    /// The newest of each sequence.
+    /// The latest update of each sequence.
     newest: BTreeMap<Launch, Uuid16>,
-    /// Answers to kills of unknown tasks: told once, in no sequence.
+    /// Answers to kills of unknown tasks. They are sent once and belong to no sequence.
     answers: BTreeSet<Uuid16>,
     acknowledged: BTreeSet<Uuid16>,
-    /// Frameworks that were removed; nobody waits for what their tasks do.
+    /// Removed frameworks. Their updates need no acknowledgement from the framework.
     completed: BTreeSet<String>,
 }
 
@@ -49,7 +49,7 @@ impl UpdatesInOrder {
             if self.made.contains_key(&id) {
                 continue;
             }
-            // A launch that was turned down has one update and no container to know it by.
+            // A rejected launch has a single update and no container id.
             let before = match record.container_id.is_empty() {
                 true => None,
                 false => self.newest.insert(launch.clone(), id),

@@ -1,8 +1,8 @@
-//! `volumes-are-sacred`: a persistent volume's data goes only by an explicit destroy; it is never
-//! offered to another role.
+//! `volumes-are-sacred`: only an explicit destroy deletes a persistent volume's data, and a volume is never offered to
+//! another role.
 //!
-//! Books of its own: which volumes machines brought along, which the log says that somebody asked for,
-//! which it says that somebody asked to destroy, and how often tasks wrote to each.
+//! The checker tracks the agents' configured volumes, the create and destroy operations in the log, and the number of
+//! writes to each volume.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,18 +17,18 @@ use crate::store::Records;
 use crate::volumes::place;
 
 /// Role and persistence id.
-type Place = (String, String);
+type VolumeKey = (String, String);
 
 #[derive(Default)]
 pub(super) struct VolumesAreSacred {
-    /// The volumes that each agent brought, as it described them first.
+    /// The configured volumes of each agent, from its first registration.
     volumes: BTreeMap<String, Resources>,
-    /// Those that somebody asked for, by agent.
+    /// Volumes whose creation was requested, by agent.
     made: BTreeMap<String, Vec<Resource>>,
-    /// Those that somebody asked to destroy, by agent.
-    destroyed: BTreeSet<(String, Place)>,
-    /// How often tasks wrote to the volume, by the machine's number.
-    writes: BTreeMap<(usize, Place), u64>,
+    /// Volumes whose destruction was requested, by agent.
+    destroyed: BTreeSet<(String, VolumeKey)>,
+    /// Number of writes, by machine and volume.
+    writes: BTreeMap<(usize, VolumeKey), u64>,
 }
 
 fn volumes(resources: &[v1::Resource]) -> Resources {
@@ -116,14 +116,15 @@ impl Invariant for VolumesAreSacred {
             Fact::Committed { command, .. } => match &command.command {
                 Some(Kind::PutAgent(put)) => {
                     let agent = put.agent.clone().unwrap_or_default();
-                    // Of one that is unreachable or gone only the identity is kept. It brings its volumes when it returns.
+                    // The registry keeps only the identity of an unreachable or gone agent. The agent reports its
+                    // volumes when it returns.
                     if agent.state() != agent_record::State::Admitted {
                         return Ok(());
                     }
                     let info = agent.info.unwrap_or_default();
                     let id = info.id.as_ref().map(|id| id.value.clone()).unwrap_or_default();
                     let now = volumes(&info.resources);
-                    // A host keeps its volumes when it joins anew.
+                    // A host keeps its volumes when it joins as a new agent.
                     let total = volumes(&agent.total_resources);
                     self.made.entry(id.clone()).or_default().extend(total.iter().cloned());
                     let before = self.volumes.entry(id.clone()).or_insert_with(|| now.clone());
@@ -140,8 +141,8 @@ impl Invariant for VolumesAreSacred {
                 return self.removes(*agent, volume, flushed);
             }
             Fact::Writes { agent, volume, found } => return self.writes(*agent, volume, *found),
-            // What frameworks are told, not what a master thinks: one that was deposed may still hand out an
-            // agent id that the log has given to another agent, and tells nobody.
+            // Check the offers that are sent, not the master's view. A deposed leader may assign an agent id that the
+            // log has given to another agent, but it never announces that id.
             Fact::Told { event, .. } => {
                 for offer in event.offers.iter().flat_map(|offers| &offers.offers) {
                     self.offered(offer)?;

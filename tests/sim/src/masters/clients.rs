@@ -1,6 +1,6 @@
-//! Who writes and reads: clients that ask whichever master they take for the leader, and the history of what they saw.
+//! Simulated clients that read and write through the presumed leader and record a history.
 //!
-//! The registers are weights of roles: commands of the real registry, read from it as the master would.
+//! The registers are role weights. They are written with real registry commands and read from the real registry.
 
 use std::collections::BTreeMap;
 
@@ -16,22 +16,22 @@ use mezzo_tests_linearizability::{Call, History, Operation, Violation};
 use prost::Message;
 
 use super::process::Process;
-use super::world::{Happening, World};
+use super::world::{SimEvent, World};
 use crate::rng::Rng;
 use crate::world::MS;
 
 const ROLES: [&str; 3] = ["dev", "ops", "prod"];
 
-/// What every role weighs of which the registry knows nothing.
+/// The default weight of a role.
 const INITIAL: u64 = 1;
 
-/// A master's answer to what was asked with a token.
+/// A master's answer to the request with this token.
 #[derive(Debug)]
 pub(crate) enum Answer {
     Done(u64),
-    /// All weights, as of now.
+    /// The current weights of all roles.
     Read(u64, BTreeMap<String, f64>),
-    /// It was not done and will not be.
+    /// The request had no effect and never will.
     Refused(u64),
     Uncertain(u64),
 }
@@ -45,7 +45,7 @@ enum Asked {
     Read {
         role: usize,
     },
-    /// A change of the members, of which nobody keeps a history.
+    /// A membership change. It is not part of the history.
     Change,
 }
 
@@ -56,9 +56,9 @@ struct Open {
     invoked: u64,
 }
 
-/// What is to be asked of a master.
+/// A request to a master.
 #[derive(Debug)]
-pub(crate) enum Wish {
+pub(crate) enum Request {
     Propose(Vec<u8>),
     Read,
 }
@@ -67,10 +67,10 @@ pub(crate) enum Wish {
 pub(crate) struct Clients {
     rng: Rng,
     history: History<&'static str, u64>,
-    /// By token: not answered yet.
+    /// Unanswered requests, by token.
     open: BTreeMap<u64, Open>,
     next_token: u64,
-    /// Counts what happens to clients: no two things at one moment.
+    /// A logical clock that gives each client event a unique time.
     moment: u64,
     pub(crate) reads: u64,
     pub(crate) writes: u64,
@@ -90,28 +90,28 @@ impl Clients {
         token
     }
 
-    /// Somebody wants something of `member`.
-    pub(crate) fn wish(&mut self, member: u64) -> (u64, Wish) {
+    /// Creates a random read or write for `member`.
+    pub(crate) fn request(&mut self, member: u64) -> (u64, Request) {
         let role = self.rng.below(ROLES.len() as u64) as usize;
         if self.rng.chance(45) { self.read(member, role) } else { self.write(member, role) }
     }
 
-    pub(crate) fn read(&mut self, member: u64, role: usize) -> (u64, Wish) {
-        (self.ask(member, Asked::Read { role }), Wish::Read)
+    pub(crate) fn read(&mut self, member: u64, role: usize) -> (u64, Request) {
+        (self.ask(member, Asked::Read { role }), Request::Read)
     }
 
-    pub(crate) fn write(&mut self, member: u64, role: usize) -> (u64, Wish) {
+    pub(crate) fn write(&mut self, member: u64, role: usize) -> (u64, Request) {
         // Every value is written once.
         let value = self.next_token;
         let token = self.ask(member, Asked::Write { role, value });
-        (token, Wish::Propose(self.entry(role, value)))
+        (token, Request::Propose(self.entry(role, value)))
     }
 
     pub(crate) fn change(&mut self, member: u64) -> u64 {
         self.ask(member, Asked::Change)
     }
 
-    /// The entry that a leader writes: the weight, and now and then something of the kind that makes up most of a registry.
+    /// Builds a log entry with the weight, and often with a framework or task command, as is typical for a registry.
     fn entry(&mut self, role: usize, value: u64) -> Vec<u8> {
         let weight = WeightInfo { role: Some(ROLES[role].to_owned()), weight: value as f64 };
         let mut kinds = vec![Kind::PutWeights(PutWeights { weights: vec![weight] })];
@@ -139,8 +139,10 @@ impl Clients {
         CommandBatch { commands }.encode_to_vec()
     }
 
+    /// Records an answer.
+    ///
     /// # Errors
-    /// An answer to a question that was answered, or never asked.
+    /// Fails if the answer does not match a pending request.
     pub(crate) fn answer(&mut self, member: u64, answer: &Answer) -> Result<(), String> {
         let (Answer::Done(token)
         | Answer::Read(token, _)
@@ -165,7 +167,7 @@ impl Clients {
                 let value = weights.get(ROLES[role]).map_or(INITIAL, |weight| *weight as u64);
                 (role, Call::Read(value), returned)
             }
-            // What is refused never happens, and a read that does would see that.
+            // Omit refused writes from the history, so that a read of their value is a violation.
             (Asked::Change, _) | (_, Answer::Refused(_)) => return Ok(()),
             (asked, answer) => return Err(format!("{member} answers {asked:?} with {answer:?}")),
         };
@@ -173,7 +175,7 @@ impl Clients {
         Ok(())
     }
 
-    /// The process of `member` is no more: nobody will ever know what became of what it was asked.
+    /// Records that `member` died. Its pending writes have an unknown outcome.
     pub(crate) fn died(&mut self, member: u64) {
         for (token, open) in self.open.extract_if(.., |_, open| open.member == member) {
             if let Asked::Write { role, value } = open.asked {
@@ -185,13 +187,13 @@ impl Clients {
         }
     }
 
-    /// A question that is not answered, and by whom.
+    /// Describes the oldest unanswered request, if any.
     pub(crate) fn unanswered(&self) -> Option<String> {
         let (token, open) = self.open.first_key_value()?;
         Some(format!("{} owes an answer to {:?} ({token})", open.member, open.asked))
     }
 
-    /// Whether the question with this token is not answered.
+    /// Returns true if the request with this token is unanswered.
     #[cfg(test)]
     pub(crate) fn is_waiting(&self, token: u64) -> bool {
         self.open.contains_key(&token)
@@ -203,29 +205,29 @@ impl Clients {
 }
 
 impl World {
-    /// A client asks somebody something.
+    /// Sends a random client request, usually to a leader.
     pub(crate) fn client(&mut self) {
         if self.now_ns >= self.clients_until_ns {
             return;
         }
         let pause = self.rng.skewed(5 * MS, 1_000 * MS);
-        self.queue.push(self.now_ns + pause, Happening::Client);
+        self.queue.push(self.now_ns + pause, SimEvent::Client);
         let (leaders, alive) = (self.leaders(), self.alive());
         let among = if self.rng.chance(95) && !leaders.is_empty() { leaders } else { alive };
         let Some(id) = self.rng.pick(&among).copied() else { return };
-        let (token, wish) = self.clients.wish(id);
+        let (token, request) = self.clients.request(id);
         let life = self.members[&id].life;
         let delay = self.rng.skewed(MS / 100, 10 * MS);
-        self.queue.push(self.now_ns + delay, Happening::Ask { member: id, life, token, wish });
+        self.queue.push(self.now_ns + delay, SimEvent::Ask { member: id, life, token, request });
     }
 
-    /// A client's question arrives at a master.
-    pub(crate) fn ask(&mut self, id: u64, token: u64, wish: Wish) {
-        self.watch.asked(token, &wish);
+    /// Delivers a client request to a master.
+    pub(crate) fn ask(&mut self, id: u64, token: u64, request: Request) {
+        self.watch.asked(token, &request);
         self.act(id, |node, emit| {
-            match wish {
-                Wish::Read => node.read_index(token, emit),
-                Wish::Propose(payload) => {
+            match request {
+                Request::Read => node.read_index(token, emit),
+                Request::Propose(payload) => {
                     node.propose_all(vec![Proposal { token, payload }], emit);
                 }
             }
@@ -233,7 +235,7 @@ impl World {
         });
     }
 
-    /// Gives the clients what `id` has answered.
+    /// Delivers the answers of member `id` to the clients.
     pub(crate) fn take_answers(&mut self, id: u64) {
         let process = self.members.get_mut(&id).and_then(|member| member.process.as_mut());
         for answer in process.map(Process::take_answers).unwrap_or_default() {
@@ -246,7 +248,7 @@ impl World {
         }
     }
 
-    /// An operator changes the group.
+    /// Proposes a membership change, as an operator would.
     pub(crate) fn change(&mut self, id: u64, change: Change) {
         if self.members.get(&id).is_none_or(|member| member.process.is_none()) {
             return;

@@ -1,4 +1,4 @@
-//! What stores are on.
+//! The disks that hold the masters' stores.
 
 use std::path::Path;
 
@@ -8,14 +8,14 @@ use tempfile::TempDir;
 
 use crate::registry::store::layout;
 
-/// What the disks of a run are like.
+/// The kind of disk used in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Disks {
-    /// Simulated ones that lose power, fill up, fail, and see their process die in the midst of a write.
+    /// Simulated disks that can lose power, fill up, fail, and kill the process during a write.
     Faulty,
-    /// Simulated ones of which nothing is asked that could not be done to real ones.
+    /// Simulated disks, with only the faults that can also be injected on real disks.
     Sound,
-    /// RocksDB in files: the same story as of [`Disks::Sound`], ten times as long.
+    /// RocksDB on real files. Gives the same trace as [`Disks::Sound`], but takes ten times as long.
     Real,
 }
 
@@ -26,7 +26,7 @@ pub(crate) enum Disk {
 }
 
 impl Disk {
-    /// An empty one. `dir` is there for what is put beside the store.
+    /// Creates an empty disk. `dir` holds the files that are kept next to the store.
     pub(crate) fn new(disks: Disks, dir: &Path) -> Self {
         match disks {
             Disks::Faulty | Disks::Sound => Disk::Simulated(simulated::Disk::new(dir)),
@@ -42,7 +42,7 @@ impl Disk {
         }
     }
 
-    /// The disk whose faults can be had.
+    /// Returns the disk if it is simulated and so supports fault injection.
     pub(crate) fn simulated(&self) -> Option<&simulated::Disk> {
         match self {
             Disk::Simulated(disk) => Some(disk),

@@ -1,34 +1,34 @@
-//! What goes wrong, from a mixture that each seed draws for itself.
+//! Fault injection. Each seed chooses its own mix of faults.
 
 use mezzo_replicated_log::Change;
 
 use super::disk::Disks;
-use super::world::{Happening, World};
+use super::world::{SimEvent, World};
 use crate::rng::Rng;
 use crate::world::MS;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Dies,
-    /// The process dies at one of the next things that it does to the outside.
+    /// The process dies at one of its next effects.
     DiesSpeaking,
-    /// The process, or its whole machine, dies within one of the next writes.
+    /// The process, or its whole machine, dies during one of the next writes.
     DiesWriting,
     LosesPower,
     /// All machines at once.
     AllLosePower,
     DiskFails,
-    /// What was promised waits for room, and with it the log's thread.
+    /// Writes block until there is disk space, and so does the log's thread.
     DiskFull,
     /// The disk or the machine is busy with something else.
     Stalls,
     CutOff,
-    /// Only one of two directions.
+    /// Cuts links in one direction only.
     HalfCut,
     Partition,
-    /// The connection to the leader, who is well, breaks and cannot be made again for a moment.
+    /// The connection to a healthy leader breaks and briefly cannot be reopened.
     LosesTouch,
-    /// The network gets better or worse.
+    /// Changes the network's loss rate, duplication rate and delay.
     Weather,
     HandsOver,
     MasterJoins,
@@ -36,7 +36,7 @@ enum Kind {
     MasterLeaves,
 }
 
-/// How often each kind happens where a seed has it at all, and whether real disks can do it.
+/// Each kind, its relative frequency if the seed enables it, and whether it works with real disks.
 const KINDS: [(Kind, u64, bool); 17] = [
     (Kind::Dies, 10, true),
     (Kind::DiesSpeaking, 6, true),
@@ -57,10 +57,10 @@ const KINDS: [(Kind, u64, bool); 17] = [
     (Kind::MasterLeaves, 3, true),
 ];
 
-/// So many masters there are in a run, dead and removed ones counted.
+/// Maximum number of masters in a run, including dead and removed masters.
 const MEMBERS_MAX: u64 = 7;
 
-/// See the module.
+/// The fault generator of one run.
 pub(crate) struct Faults {
     rng: Rng,
     weights: Vec<u64>,
@@ -90,17 +90,17 @@ impl World {
         let Some(left) = self.faults.left.checked_sub(1) else { return };
         self.faults.left = left;
         let rng = &mut self.faults.rng;
-        // Bursts, and between them time for a leader to be found.
+        // Inject faults in bursts, with time for an election in between.
         let calm = if rng.chance(25) { self.faults.pause_max_ns } else { 0 };
         let pause = rng.skewed(5 * MS, 200 * MS) + rng.below(calm);
-        self.queue.push(self.now_ns + pause, Happening::Fault);
+        self.queue.push(self.now_ns + pause, SimEvent::Fault);
         let Some(kind) = rng.weighted(&self.faults.weights).map(|place| KINDS[place].0) else {
             return;
         };
         let (all, alive, leaders) =
             (Vec::from_iter(self.members.keys().copied()), self.alive(), self.leaders());
         let rng = &mut self.faults.rng;
-        // Leaders have more to lose.
+        // Prefer leaders, where faults have the most effect.
         let among = if rng.chance(40) && !leaders.is_empty() { &leaders } else { &alive };
         let Some(one) = rng.pick(among).copied() else { return };
         let leader = rng.pick(&leaders).copied().unwrap_or(one);
@@ -140,7 +140,7 @@ impl World {
                 member.stalled_until = until;
                 if let Some(disk) = member.disk.simulated().filter(|_| kind == Kind::DiskFull) {
                     disk.set_full(true);
-                    self.queue.push(until, Happening::Room { member: one });
+                    self.queue.push(until, SimEvent::Room { member: one });
                 }
             }
             Kind::CutOff => {
@@ -163,7 +163,7 @@ impl World {
                 self.cut_for(cuts.collect(), long);
             }
             Kind::LosesTouch => {
-                self.queue.push(self.now_ns, Happening::Lost { member: one, of: leader });
+                self.queue.push(self.now_ns, SimEvent::Lost { member: one, of: leader });
             }
             Kind::Weather => {
                 let mut percent = || [0, 1, 5, 30][self.faults.rng.below(4) as usize];
@@ -171,7 +171,7 @@ impl World {
                 self.network.delay_max_ns = short;
             }
             Kind::HandsOver => self.act(leader, |node, _| {
-                // Whoever cannot lead is refused.
+                // The transfer is refused if the target cannot become leader.
                 let _ = node.transfer_leader(other);
                 Ok(())
             }),
@@ -193,6 +193,6 @@ impl World {
 
     fn cut_for(&mut self, cuts: Vec<(u64, u64)>, time_ns: u64) {
         self.network.cut(&cuts);
-        self.queue.push(self.now_ns + time_ns, Happening::Heal { cuts });
+        self.queue.push(self.now_ns + time_ns, SimEvent::Heal { cuts });
     }
 }

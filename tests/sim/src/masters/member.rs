@@ -1,4 +1,4 @@
-//! A master's place in the group.
+//! A member of the group of masters.
 
 use mezzo_replicated_log::{Config, GroupId, StateFamilies};
 
@@ -8,24 +8,24 @@ use crate::registry::store::{APPLIED_KEY, META, REGISTRY};
 use crate::rng::Rng;
 use crate::world::MS;
 
-/// See the module.
+/// A master's configuration, disk and clock, and its process if it is running.
 pub(crate) struct Member {
     pub(crate) id: u64,
     pub(crate) config: Config,
     pub(crate) disk: Disk,
-    /// What this member's clock takes for a tick.
+    /// Length of a tick on this member's clock.
     pub(crate) tick_ns: u64,
     pub(crate) process: Option<Process>,
-    /// Processes that there were so far: what was meant for an earlier one is not for this one.
+    /// The process incarnation. Events for an earlier incarnation are dropped.
     pub(crate) life: u64,
-    /// It does nothing before that: the disk is busy, or the machine.
+    /// Time until which the member is blocked by a busy disk or machine.
     pub(crate) stalled_until: u64,
-    /// When it dies in the midst of something, its machine loses the power, too.
+    /// The machine also loses power when the process dies during a write or an effect.
     pub(crate) dies_with_power: bool,
 }
 
 impl Member {
-    /// One tick of a good clock. Elections take ten to twenty of them.
+    /// Length of a tick on an accurate clock. The election timeout is 10 to 20 ticks.
     pub(crate) const TICK_NS: u64 = 50 * MS;
 
     /// `founders` is empty for a master that joins.
@@ -49,7 +49,7 @@ impl Member {
             group_if_founded: GroupId(rng.uuid()),
             ..Config::new(id)
         };
-        // Most clocks are good; one in eight is far from it.
+        // Most clocks are accurate; one in eight is far off.
         let percent = if rng.chance(12) { rng.skewed(30, 1_000) } else { rng.between(95, 105) };
         Self {
             id,

@@ -1,18 +1,19 @@
-//! Simulation, tier two: groups of masters with the real replicated log (raft and all), the real registry and its store,
-//! on disks that lose their power, over a network that loses, repeats, delays and cuts, with clocks that run apart.
+//! Simulation, tier 2: groups of masters with the real raft log, registry and store.
 //!
-//! | module | what lives there |
+//! Disks lose power, clocks drift, and the network drops, duplicates and delays messages and partitions the group.
+//!
+//! | Module | Content |
 //! |---|---|
-//! | `run` | one run: faults, then none; [`run()`] |
-//! | `world` | who is in it, and the handling of one happening after the other |
-//! | `member` | a master's place in the group: its disk, its clock, and its process if there is one |
-//! | `process` | what a death ends: the node of the log, and the registry that it feeds |
-//! | `disk` | what stores are on |
-//! | `network` | messages, states on their way, and who cannot reach whom |
-//! | `clients` | who writes and reads registers of the registry, and the history of it |
-//! | `faults` | what goes wrong |
-//! | `watch`, `invariants` | what must hold, one file each |
-//! | `scenes` | tests in which only happens what they ask for |
+//! | `run` | One run, with faults and then convergence: [`run()`] |
+//! | `world` | The simulated group and its event loop |
+//! | `member` | A master's disk, clock and process |
+//! | `process` | A master's in-memory state: the log node and the registry |
+//! | `disk` | Simulated and real disks |
+//! | `network` | Messages, snapshot transfers and partitions |
+//! | `clients` | Clients that read and write the registry, and their history |
+//! | `faults` | Fault injection |
+//! | `watch`, `invariants` | The invariant checkers, one file each |
+//! | `scenarios` | Scripted tests without random faults |
 
 mod clients;
 mod disk;
@@ -23,7 +24,7 @@ mod network;
 mod process;
 mod run;
 #[cfg(test)]
-mod scenes;
+mod scenarios;
 mod watch;
 mod world;
 

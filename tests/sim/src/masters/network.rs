@@ -1,34 +1,34 @@
-//! Messages and states on their way, and who cannot reach whom.
+//! The simulated network between masters: messages, snapshot transfers and partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_replicated_log::simulation::{Recipient, Spool, describe, send_state};
 
 use super::process::living;
-use super::world::{Happening, World};
+use super::world::{SimEvent, World};
 use crate::rng::Rng;
 use crate::world::MS;
 
-/// A state on its way from one process to another.
+/// A snapshot transfer in progress.
 pub(crate) struct Transfer {
     recipient: Recipient,
-    /// Of both processes: with one of them it ends.
+    /// Incarnations of sender and receiver. The transfer fails if either process dies.
     lives: [u64; 2],
     frames: std::vec::IntoIter<Vec<u8>>,
     spool: Option<Spool>,
 }
 
-/// See the module.
+/// The state and quality of the network.
 pub(crate) struct Network {
     rng: Rng,
-    /// From one to another, one way each.
+    /// The `(from, to)` directions that are cut.
     cuts: BTreeSet<(u64, u64)>,
     transfers: BTreeMap<u64, Transfer>,
     next_transfer: u64,
-    /// Of a hundred messages.
+    /// Percentage of messages that are lost.
     pub(crate) lost_percent: u64,
     pub(crate) repeated_percent: u64,
-    /// Longest that a message takes.
+    /// Maximum message delay.
     pub(crate) delay_max_ns: u64,
 }
 
@@ -58,7 +58,7 @@ impl Network {
         self.cuts.retain(|cut| !cuts.contains(cut));
     }
 
-    /// Everything works from now on.
+    /// Ends all network faults.
     pub(crate) fn heal_all(&mut self) {
         self.cuts.clear();
         (self.lost_percent, self.repeated_percent) = (0, 0);
@@ -74,10 +74,10 @@ impl World {
         }
         if network.rng.chance(network.repeated_percent) {
             let at = self.now_ns + network.delay();
-            self.queue.push(at, Happening::Message { from, to, message: message.clone() });
+            self.queue.push(at, SimEvent::Message { from, to, message: message.clone() });
         }
         let at = self.now_ns + network.delay();
-        self.queue.push(at, Happening::Message { from, to, message });
+        self.queue.push(at, SimEvent::Message { from, to, message });
     }
 
     pub(crate) fn arrive(&mut self, from: u64, to: u64, message: &[u8]) {
@@ -86,11 +86,11 @@ impl World {
         }
         if self.members.get(&to).is_none_or(|member| member.process.is_none()) {
             let at = self.now_ns + self.network.delay();
-            return self.queue.push(at, Happening::Unreachable { member: from, of: to });
+            return self.queue.push(at, SimEvent::Unreachable { member: from, of: to });
         }
         self.note(format_args!("{from} -> {to}: {}", describe(message)));
         self.act(to, |node, emit| {
-            // Who is no member any more is told so, and what makes no sense is left.
+            // Errors are expected: the node rejects invalid messages, and notifies senders that were removed.
             let _ = node.step(Some(from), message, emit);
             Ok(())
         });
@@ -118,7 +118,7 @@ impl World {
         });
         let at = self.now_ns + self.network.delay();
         let Some((of_sender, of_receiver)) = lives.filter(|_| is_read) else {
-            return self.queue.push(at, Happening::Sent { recipient, is_whole: false });
+            return self.queue.push(at, SimEvent::Sent { recipient, is_whole: false });
         };
         self.note(format_args!("{from} sends its state to {to}"));
         let transfer = Transfer {
@@ -130,10 +130,10 @@ impl World {
         let number = self.network.next_transfer;
         self.network.next_transfer += 1;
         self.network.transfers.insert(number, transfer);
-        self.queue.push(at, Happening::Frame { transfer: number });
+        self.queue.push(at, SimEvent::Frame { transfer: number });
     }
 
-    /// Hands over the next frame of a state.
+    /// Delivers the next frame of a snapshot.
     pub(crate) fn carry(&mut self, number: u64) {
         let Some(mut transfer) = self.network.transfers.remove(&number) else { return };
         let recipient @ Recipient { to, from, .. } = transfer.recipient;
@@ -155,17 +155,17 @@ impl World {
         let added = match added {
             Ok(added) => added,
             Err(end) => {
-                self.queue.push(at, Happening::Sent { recipient, is_whole: false });
-                return self.bury(to, Err(end));
+                self.queue.push(at, SimEvent::Sent { recipient, is_whole: false });
+                return self.handle_exit(to, Err(end));
             }
         };
         if added == Some(false) {
             self.network.transfers.insert(number, transfer);
-            return self.queue.push(at, Happening::Frame { transfer: number });
+            return self.queue.push(at, SimEvent::Frame { transfer: number });
         }
         let is_whole = added == Some(true);
         self.note(format_args!("the state of {from} for {to} has arrived: {is_whole}"));
-        self.queue.push(at, Happening::Sent { recipient, is_whole });
+        self.queue.push(at, SimEvent::Sent { recipient, is_whole });
         if let Some(spool) = transfer.spool.filter(|_| is_whole) {
             self.act(to, |node, emit| node.restore(spool, emit));
         }

@@ -1,4 +1,4 @@
-//! A master's process: the node of the log, driven step by step, and what applies the entries that it tells of.
+//! A simulated master process: a log node that is driven step by step, and the consumer that applies its entries.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -14,35 +14,35 @@ use super::clients::Answer;
 use super::watch::Watch;
 use crate::registry::store::{RegistryError, RegistryStore};
 
-/// What a death ends.
+/// The in-memory state of a master, which a crash destroys.
 pub(crate) struct Process {
     pub(crate) node: Node,
-    /// Dies at the effect with this number, from 0.
+    /// Number of further effects before the process dies.
     pub(crate) dies_at_effect: Option<u32>,
     consumer: Consumer,
 }
 
-/// The part of the master that the log tells things.
+/// The part of the master that handles log events.
 struct Consumer {
     id: u64,
     store: RegistryStore,
     registry: Registry,
     applied: u64,
-    /// The last entry that was told.
+    /// Index of the last entry that the log delivered.
     delivered: u64,
-    /// Told and not looked at yet.
+    /// Events that were delivered but not yet processed.
     waiting: VecDeque<LogEvent>,
     answers: Vec<Answer>,
-    /// It was told that its master is no member any more.
+    /// The log has reported that this master was removed from the group.
     is_removed: bool,
 }
 
-/// Why a process is no more.
+/// The reason why a process ended.
 #[derive(Debug)]
 pub(crate) enum End {
-    /// It was killed in the midst of what it did.
+    /// The simulation killed the process during an operation.
     Died,
-    /// It gave up, for this reason.
+    /// The process exited with this error.
     Failed(String),
 }
 
@@ -58,7 +58,7 @@ impl From<RegistryError> for End {
     }
 }
 
-/// Does something in the midst of which the process may die.
+/// Runs `act` and catches a simulated crash.
 pub(crate) fn living<T>(act: impl FnOnce() -> Result<T, End>) -> Result<T, End> {
     catch_unwind(AssertUnwindSafe(act)).unwrap_or_else(|panic| {
         if panic.is::<simulated::Died>() { Err(End::Died) } else { resume_unwind(panic) }
@@ -88,8 +88,8 @@ impl Process {
         Ok(Self { node, dies_at_effect: None, consumer })
     }
 
-    /// Does something to the node and drives it: as far as it can go without its disk, if it `is_busy`. What is to leave the
-    /// process goes to `out`, also when it dies.
+    /// Applies `action` to the node and drives it. If `is_busy` is set, the node only advances as far as it can without
+    /// its disk. Outgoing effects are appended to `out`, even if the process dies.
     pub(crate) fn act(
         &mut self,
         is_busy: bool,
@@ -126,12 +126,12 @@ impl Process {
         })
     }
 
-    /// Whether the consumer has something to look at.
+    /// Returns true if the consumer has unprocessed events.
     pub(crate) fn is_behind(&self) -> bool {
         !self.consumer.waiting.is_empty()
     }
 
-    /// The consumer looks at so many events, and tells the log how far it is.
+    /// Processes up to `limit` events and reports the applied index to the log.
     pub(crate) fn consume(&mut self, limit: usize, watch: &mut Watch) -> Result<(), End> {
         let Self { node, consumer, .. } = self;
         living(|| {
@@ -155,7 +155,7 @@ impl Process {
         self.consumer.applied
     }
 
-    /// Whether the master knows that it is no member any more.
+    /// Returns true if the master knows that it was removed from the group.
     pub(crate) fn is_removed(&self) -> bool {
         self.consumer.is_removed
     }
@@ -171,10 +171,10 @@ impl Consumer {
         match event {
             LogEvent::Committed { index, .. } => self.delivered = index,
             LogEvent::Restored { index } => self.delivered = index,
-            // The log's thread waits for it.
+            // The log's thread waits until the hold is released.
             LogEvent::Restoring { hold } => {
                 while let Some(event) = self.waiting.pop_front() {
-                    // Without its release the log ends, as it does when the process does.
+                    // Dropping the hold stops the log, as happens when the process exits.
                     if self.take(event, watch).is_err() {
                         return;
                     }

@@ -1,4 +1,4 @@
-//! One run: first faults, then none, when everything must come to its end.
+//! One run: a phase with faults, then a fault-free phase in which the group must converge.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -7,19 +7,19 @@ use mezzo_replicated_log::{Role, Status};
 use super::disk::Disks;
 use super::member::Member;
 use super::process::Process;
-use super::world::{Happening, World};
+use super::world::{SimEvent, World};
 use crate::run::{Outcome, Tier, panic_text};
 use crate::world::MS;
 
-/// How long clients go on after the last fault: somebody has to see what is left.
+/// Time for which clients continue after the last fault, so that they observe the final state.
 const CLIENTS_GO_ON_NS: u64 = 3_000 * MS;
 
-/// Virtual time in which everything must have come to its end then. The longest wait is that between two sendings of a
-/// state: sixteen election timeouts.
+/// Virtual time that the group then has to converge. The longest wait is the snapshot retry backoff of 16 election
+/// timeouts.
 const SETTLES_WITHIN_NS: u64 = 120_000 * MS;
 
-/// How often it is looked at.
-const LOOKED_AT_NS: u64 = 200 * MS;
+/// Interval between convergence checks.
+const CHECK_INTERVAL_NS: u64 = 200 * MS;
 
 /// Runs `seed` with `steps` faults.
 pub fn run(seed: u64, steps: u64, keep_trace: bool, disks: Disks) -> Outcome {
@@ -34,7 +34,7 @@ pub fn run(seed: u64, steps: u64, keep_trace: bool, disks: Disks) -> Outcome {
     if let Err(panic) = story {
         world.watch.fail("no-panic", panic_text(&*panic));
     }
-    // Also where something else was found: nobody looks at what no client sees.
+    // Check the clients' history even if another invariant has failed.
     if let Err(violation) = world.clients.judge() {
         world.watch.fail("linearizable", violation.to_string());
     }
@@ -49,7 +49,7 @@ pub fn run(seed: u64, steps: u64, keep_trace: bool, disks: Disks) -> Outcome {
     }
 }
 
-/// The process of a master that leads its group and is in it, and where it stands.
+/// Returns a member's process and status if it is leader and still a voter.
 fn leading(member: &Member) -> Option<(&Process, Status)> {
     let process = member.process.as_ref()?;
     let status = process.node.status();
@@ -57,15 +57,15 @@ fn leading(member: &Member) -> Option<(&Process, Status)> {
     leads.then_some((process, status))
 }
 
-/// Waits until everything has come to its end.
+/// Runs until the group has converged.
 pub(crate) fn settle(world: &mut World) {
     let end = world.clients_until_ns + SETTLES_WITHIN_NS;
-    let mut look = world.clients_until_ns + LOOKED_AT_NS;
+    let mut look = world.clients_until_ns + CHECK_INTERVAL_NS;
     while world.step() {
         if world.now_ns < look {
             continue;
         }
-        look = world.now_ns + LOOKED_AT_NS;
+        look = world.now_ns + CHECK_INTERVAL_NS;
         match world.settled() {
             Ok(()) => return,
             Err(detail) if world.now_ns >= end => {
@@ -77,7 +77,7 @@ pub(crate) fn settle(world: &mut World) {
 }
 
 impl World {
-    /// From here on nothing goes wrong any more.
+    /// Ends all faults and restarts dead members.
     pub(crate) fn heal(&mut self) {
         self.network.heal_all();
         for (id, member) in &mut self.members {
@@ -87,16 +87,16 @@ impl World {
             if let Some(disk) = member.disk.simulated() {
                 disk.mend();
             }
-            self.queue.push(self.now_ns, Happening::Start { member: *id });
+            self.queue.push(self.now_ns, SimEvent::Start { member: *id });
         }
         self.clients_until_ns = self.now_ns + CLIENTS_GO_ON_NS;
         self.note(format_args!("the faults are over"));
     }
 
-    /// Whether one master leads, and everybody in its group has what it has.
+    /// Checks that there is one leader and that all members of its group have its state.
     ///
     /// # Errors
-    /// Who does not.
+    /// Describes the first difference.
     fn settled(&self) -> Result<(), String> {
         if let Some(question) = self.clients.unanswered() {
             return Err(question);

@@ -1,11 +1,11 @@
-//! All invariants, and the first that broke.
+//! Runs all invariant checkers and records the first violation.
 
 use mezzo_master_core::Registry;
 use mezzo_replicated_log::LogEvent;
 use mezzo_replicated_log::simulation::check_promises;
 use mezzo_store::Store;
 
-use super::clients::Wish;
+use super::clients::Request;
 use super::invariants::{AnswersAreTrue, CommittedIsForEver, OneLeaderPerTerm, RegistriesAgree};
 use crate::invariants::Failure;
 
@@ -24,15 +24,15 @@ impl Watch {
         self.check(OneLeaderPerTerm::NAME, seen);
     }
 
-    /// A client asks a master something.
-    pub(crate) fn asked(&mut self, token: u64, wish: &Wish) {
-        match wish {
-            Wish::Read => self.answers.read_asked(token, self.log.last()),
-            Wish::Propose(payload) => self.answers.proposed(token, payload),
+    /// Records a client request.
+    pub(crate) fn asked(&mut self, token: u64, request: &Request) {
+        match request {
+            Request::Read => self.answers.read_asked(token, self.log.last()),
+            Request::Propose(payload) => self.answers.proposed(token, payload),
         }
     }
 
-    /// `before`: the last entry that the member was told of before.
+    /// Checks a log event. `before` is the index of the previous entry that the member received.
     pub(crate) fn told(&mut self, member: u64, before: u64, event: &LogEvent) {
         let answered = match event {
             LogEvent::Committed { index, term, payload, token } => {
@@ -50,13 +50,13 @@ impl Watch {
         self.check(AnswersAreTrue::NAME, answered);
     }
 
-    /// `member`, whose log is in `store`, sends a message of raft.
+    /// Checks that `member` has persisted in `store` everything that this raft message promises.
     pub(crate) fn sends(&mut self, member: u64, store: &Store, message: &[u8]) {
         let kept = check_promises(store, message);
         self.check("written-before-sent", kept.map_err(|detail| format!("{member}: {detail}")));
     }
 
-    /// `member` has applied everything up to `after`, as it was given the state up to entry `index` by another master.
+    /// Checks the applied index `after` installing a snapshot: it must lie between `before` and the snapshot's `index`.
     pub(crate) fn restored(&mut self, member: u64, before: u64, after: u64, index: u64) {
         if !(before..=index).contains(&after) {
             let detail = format!(

@@ -1,4 +1,4 @@
-//! The world: who is in it, what is to happen, and the handling of one thing after the other.
+//! The simulated group of masters and its event loop.
 
 use std::collections::BTreeMap;
 use std::fmt::Arguments;
@@ -7,7 +7,7 @@ use mezzo_replicated_log::LogError;
 use mezzo_replicated_log::simulation::{Effect, Emit, Node, Recipient};
 use tempfile::TempDir;
 
-use super::clients::{Clients, Wish};
+use super::clients::{Clients, Request};
 use super::disk::{Disk, Disks};
 use super::faults::Faults;
 use super::member::Member;
@@ -19,12 +19,12 @@ use crate::rng::Rng;
 use crate::trace::Trace;
 use crate::world::MS;
 
-/// Clients that ask, each one thing after the other.
+/// Number of clients.
 pub(crate) const CLIENTS: u64 = 3;
 
-/// Something that is to happen. `life` is that of the process that it is meant for.
+/// A scheduled event. `life` is the incarnation of the process that it is meant for.
 #[derive(Debug)]
-pub(crate) enum Happening {
+pub(crate) enum SimEvent {
     Start {
         member: u64,
     },
@@ -41,7 +41,7 @@ pub(crate) enum Happening {
         to: u64,
         message: Vec<u8>,
     },
-    /// The next frame of a state on its way.
+    /// The next frame of a snapshot arrives.
     Frame {
         transfer: u64,
     },
@@ -49,12 +49,12 @@ pub(crate) enum Happening {
         recipient: Recipient,
         is_whole: bool,
     },
-    /// A message to `of` did not arrive, as nobody is there.
+    /// A message to `of` was not delivered, because that member is down.
     Unreachable {
         member: u64,
         of: u64,
     },
-    /// The connection to `of` broke, and cannot be made again.
+    /// The connection to `of` broke and cannot be reopened.
     Lost {
         member: u64,
         of: u64,
@@ -63,7 +63,7 @@ pub(crate) enum Happening {
         member: u64,
         life: u64,
         token: u64,
-        wish: Wish,
+        request: Request,
     },
     Client,
     Fault,
@@ -76,39 +76,39 @@ pub(crate) enum Happening {
     },
 }
 
-impl Happening {
-    /// Whose process is to do something.
+impl SimEvent {
+    /// Returns the member whose process handles this event.
     fn actor(&self) -> Option<u64> {
         match self {
-            Happening::Tick { member, .. }
-            | Happening::Consume { member, .. }
-            | Happening::Message { to: member, .. }
-            | Happening::Unreachable { member, .. }
-            | Happening::Lost { member, .. }
-            | Happening::Ask { member, .. } => Some(*member),
-            Happening::Sent { recipient, .. } => Some(recipient.from),
+            SimEvent::Tick { member, .. }
+            | SimEvent::Consume { member, .. }
+            | SimEvent::Message { to: member, .. }
+            | SimEvent::Unreachable { member, .. }
+            | SimEvent::Lost { member, .. }
+            | SimEvent::Ask { member, .. } => Some(*member),
+            SimEvent::Sent { recipient, .. } => Some(recipient.from),
             _ => None,
         }
     }
 }
 
-/// See the module.
+/// The complete state of a tier 2 simulation.
 pub(crate) struct World {
     pub(crate) now_ns: u64,
-    pub(crate) queue: Queue<Happening>,
+    pub(crate) queue: Queue<SimEvent>,
     pub(crate) members: BTreeMap<u64, Member>,
     pub(crate) network: Network,
     pub(crate) clients: Clients,
-    /// When clients ask for the last time.
+    /// Time at which clients stop sending requests.
     pub(crate) clients_until_ns: u64,
     pub(crate) faults: Faults,
     pub(crate) watch: Watch,
     pub(crate) trace: Trace,
     pub(crate) rng: Rng,
     pub(crate) disks: Disks,
-    /// Entries that each log keeps, in bytes.
+    /// Size of the entries that each log retains, in bytes.
     pub(crate) retain_bytes: u64,
-    /// For what members put beside their stores; it goes with the world.
+    /// Temporary directory for the files that members keep next to their stores.
     dir: TempDir,
 }
 
@@ -120,12 +120,12 @@ impl World {
         // A few entries, some dozen, or all of them.
         world.retain_bytes = [200, 1_500, 1 << 20][world.rng.below(3) as usize];
         world.found(count);
-        (0..CLIENTS).for_each(|_| world.queue.push(0, Happening::Client));
-        world.queue.push(1_000 * MS, Happening::Fault);
+        (0..CLIENTS).for_each(|_| world.queue.push(0, SimEvent::Client));
+        world.queue.push(1_000 * MS, SimEvent::Fault);
         world
     }
 
-    /// A world without masters, in which nothing happens by itself.
+    /// Creates a world without masters or scheduled events.
     pub(crate) fn empty(mut rng: Rng, steps: u64, keep_trace: bool, disks: Disks) -> Self {
         Self {
             now_ns: 0,
@@ -144,80 +144,80 @@ impl World {
         }
     }
 
-    /// Adds the masters that found a group together.
+    /// Adds the initial members of the group.
     pub(crate) fn found(&mut self, count: u64) {
         let founders = Vec::from_iter(1..=count);
         founders.iter().for_each(|id| self.add(*id, &founders));
     }
 
-    /// A new master on an empty disk.
+    /// Adds a master with an empty disk.
     pub(crate) fn add(&mut self, id: u64, founders: &[u64]) {
         let disk = Disk::new(self.disks, self.dir.path());
         let member = Member::new(id, founders, self.retain_bytes, disk, &mut self.rng);
         self.members.insert(id, member);
         let delay = self.rng.skewed(MS, 200 * MS);
-        self.queue.push(self.now_ns + delay, Happening::Start { member: id });
+        self.queue.push(self.now_ns + delay, SimEvent::Start { member: id });
     }
 
     pub(crate) fn note(&mut self, what: Arguments<'_>) {
         self.trace.line(self.now_ns, what);
     }
 
-    /// Handles what is due next. Whether the run goes on.
+    /// Handles the next event. Returns false if the queue is empty or an invariant has failed.
     pub(crate) fn step(&mut self) -> bool {
-        let Some((at, happening)) = self.queue.pop() else { return false };
+        let Some((at, sim_event)) = self.queue.pop() else { return false };
         self.now_ns = at;
-        let actor = happening.actor().and_then(|id| self.members.get(&id));
+        let actor = sim_event.actor().and_then(|id| self.members.get(&id));
         match actor.filter(|member| member.stalled_until > at) {
-            Some(member) => self.queue.push(member.stalled_until, happening),
-            None => self.handle(happening),
+            Some(member) => self.queue.push(member.stalled_until, sim_event),
+            None => self.handle(sim_event),
         }
         self.watch.failure().is_none()
     }
 
-    fn handle(&mut self, happening: Happening) {
-        match happening {
-            Happening::Start { member } => self.start(member),
-            Happening::Tick { member, life } => {
+    fn handle(&mut self, sim_event: SimEvent) {
+        match sim_event {
+            SimEvent::Start { member } => self.start(member),
+            SimEvent::Tick { member, life } => {
                 if let Some(found) = self.living(member, life) {
                     let next = found.tick_ns;
-                    self.queue.push(self.now_ns + next, Happening::Tick { member, life });
+                    self.queue.push(self.now_ns + next, SimEvent::Tick { member, life });
                     self.act(member, |node, _| node.tick());
                 }
             }
-            Happening::Consume { member, life } => self.consume(member, life),
-            Happening::Message { from, to, message } => self.arrive(from, to, &message),
-            Happening::Frame { transfer } => self.carry(transfer),
-            Happening::Sent { recipient, is_whole } => self.act(recipient.from, |node, _| {
+            SimEvent::Consume { member, life } => self.consume(member, life),
+            SimEvent::Message { from, to, message } => self.arrive(from, to, &message),
+            SimEvent::Frame { transfer } => self.carry(transfer),
+            SimEvent::Sent { recipient, is_whole } => self.act(recipient.from, |node, _| {
                 node.state_sent(recipient, is_whole);
                 Ok(())
             }),
-            Happening::Unreachable { member, of } => self.act(member, |node, _| {
+            SimEvent::Unreachable { member, of } => self.act(member, |node, _| {
                 node.unreachable(of);
                 Ok(())
             }),
-            Happening::Lost { member, of } => self.act(member, |node, _| {
+            SimEvent::Lost { member, of } => self.act(member, |node, _| {
                 if node.leader() == Some(of) {
                     let ticks = node.draw(3);
                     node.forget_leader(ticks);
                 }
                 Ok(())
             }),
-            Happening::Ask { member, life, token, wish } => {
+            SimEvent::Ask { member, life, token, request } => {
                 if self.living(member, life).is_some() {
-                    self.ask(member, token, wish);
+                    self.ask(member, token, request);
                 }
             }
-            Happening::Client => self.client(),
-            Happening::Fault => self.fault(),
-            Happening::Room { member } => {
+            SimEvent::Client => self.client(),
+            SimEvent::Fault => self.fault(),
+            SimEvent::Room { member } => {
                 self.members[&member]
                     .disk
                     .simulated()
                     .into_iter()
                     .for_each(|it| it.set_full(false));
             }
-            Happening::Heal { cuts } => self.network.heal(&cuts),
+            SimEvent::Heal { cuts } => self.network.heal(&cuts),
         }
     }
 
@@ -230,7 +230,7 @@ impl World {
         alive.map(|member| member.id).collect()
     }
 
-    /// Those that count themselves leaders.
+    /// Returns the members that consider themselves leader.
     pub(crate) fn leaders(&self) -> Vec<u64> {
         let leads =
             |member: &&Member| member.process.as_ref().is_some_and(|it| it.node.is_leader());
@@ -252,8 +252,8 @@ impl World {
         member.life += 1;
         let (life, tick_ns) = (member.life, member.tick_ns);
         self.note(format_args!("{id} starts"));
-        self.queue.push(self.now_ns + tick_ns, Happening::Tick { member: id, life });
-        // As the log's thread does it.
+        self.queue.push(self.now_ns + tick_ns, SimEvent::Tick { member: id, life });
+        // Start up as the log's thread does.
         self.act(id, |node, emit| {
             node.drive(emit)?;
             if node.is_alone() {
@@ -265,7 +265,7 @@ impl World {
         });
     }
 
-    /// Does something at a node, and sends what comes of it.
+    /// Applies `action` to a node and sends the resulting messages.
     pub(crate) fn act(
         &mut self,
         id: u64,
@@ -282,7 +282,7 @@ impl World {
         if process.is_behind() && !was_behind {
             let delay = self.rng.skewed(MS / 100, 50 * MS);
             let life = member.life;
-            self.queue.push(self.now_ns + delay, Happening::Consume { member: id, life });
+            self.queue.push(self.now_ns + delay, SimEvent::Consume { member: id, life });
         }
         for effect in out {
             match effect {
@@ -292,7 +292,7 @@ impl World {
             }
         }
         self.take_answers(id);
-        self.bury(id, end);
+        self.handle_exit(id, end);
     }
 
     fn consume(&mut self, id: u64, life: u64) {
@@ -306,14 +306,14 @@ impl World {
         let end = process.consume(limit, &mut self.watch);
         if process.is_behind() {
             let delay = self.rng.skewed(MS / 100, 20 * MS);
-            self.queue.push(self.now_ns + delay, Happening::Consume { member: id, life });
+            self.queue.push(self.now_ns + delay, SimEvent::Consume { member: id, life });
         }
         self.take_answers(id);
-        self.bury(id, end);
+        self.handle_exit(id, end);
     }
 
-    /// What follows if the process has come to an end.
-    pub(crate) fn bury(&mut self, id: u64, end: Result<(), End>) {
+    /// Cleans up and schedules a restart if the process has ended.
+    pub(crate) fn handle_exit(&mut self, id: u64, end: Result<(), End>) {
         let Err(end) = end else { return };
         let Some(member) = self.members.get(&id) else { return };
         let has_failed = member.disk.simulated().is_some_and(|disk| disk.has_failed());
@@ -333,12 +333,12 @@ impl World {
     }
 
     pub(crate) fn restart_later(&mut self, id: u64) {
-        // Sooner than a message may take, or much later.
+        // The restart may come while old messages are still in flight, or much later.
         let delay = self.rng.skewed(MS, 20_000 * MS);
-        self.queue.push(self.now_ns + delay, Happening::Start { member: id });
+        self.queue.push(self.now_ns + delay, SimEvent::Start { member: id });
     }
 
-    /// Ends the process at once; with `power`, the machine's memory goes with it.
+    /// Kills a process. If `power` is set, its machine also loses power, and unsynced writes may be lost.
     pub(crate) fn kill(&mut self, id: u64, power: bool) {
         let Some(member) = self.members.get_mut(&id) else { return };
         if member.process.take().is_none() && !power {
@@ -358,7 +358,7 @@ impl World {
         self.clients.died(id);
         for other in self.alive() {
             let delay = self.rng.skewed(MS / 10, 100 * MS);
-            self.queue.push(self.now_ns + delay, Happening::Lost { member: other, of: id });
+            self.queue.push(self.now_ns + delay, SimEvent::Lost { member: other, of: id });
         }
     }
 }

@@ -1,15 +1,18 @@
-//! `answers-are-true`: a proposal is committed once, and its proposer is told of that entry and no other; a refused proposal is
-//! never committed; a read comes after everything that was committed when it was asked for.
+//! `answers-are-true`: the log's answers match its content.
+//!
+//! - A proposal is committed at most once, and its proposer is notified of exactly that entry.
+//! - A refused proposal is never committed.
+//! - A read sees all entries that were committed when it was requested.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Default)]
 pub(crate) struct AnswersAreTrue {
-    /// By token: payloads of proposals without an answer.
+    /// Payloads of unanswered proposals, by token.
     proposed: BTreeMap<u64, Vec<u8>>,
     committed: BTreeSet<Vec<u8>>,
     refused: BTreeSet<Vec<u8>>,
-    /// By token: the last committed entry when the read was asked for.
+    /// The last committed index at the time of each read request, by token.
     reads: BTreeMap<u64, u64>,
 }
 
@@ -20,16 +23,16 @@ impl AnswersAreTrue {
         self.proposed.insert(token, payload.to_vec());
     }
 
-    /// `last`: the last entry that is committed now.
+    /// Records a read request. `last` is the last committed index.
     pub(crate) fn read_asked(&mut self, token: u64, last: u64) {
         self.reads.insert(token, last);
     }
 
-    /// A member is told of an entry, and that it is the proposal with `token`, if it is one of its own. `is_new`: no member was told
-    /// of the entry before.
+    /// Records that a member received a committed entry. `token` is set if this member proposed it, and `is_new` if no
+    /// member has received it before.
     ///
     /// # Errors
-    /// The payload was committed before or refused, or is that of another proposal.
+    /// Fails if the payload was refused, was already committed, or belongs to another proposal.
     pub(crate) fn committed(
         &mut self,
         index: u64,
@@ -48,11 +51,13 @@ impl AnswersAreTrue {
         proposed.map(drop).ok_or_else(|| format!("entry {index} is not what {token} proposed"))
     }
 
+    /// Records a refusal.
+    ///
     /// # Errors
-    /// The proposal is committed.
+    /// Fails if the proposal was committed.
     pub(crate) fn refused(&mut self, token: u64) -> Result<(), String> {
         self.reads.remove(&token);
-        // Changes of the members are refused, too.
+        // Reads and membership changes can be refused too.
         let Some(payload) = self.proposed.remove(&token) else { return Ok(()) };
         if self.committed.contains(&payload) {
             return Err(format!("{token} is refused and committed"));
@@ -61,11 +66,11 @@ impl AnswersAreTrue {
         Ok(())
     }
 
-    /// A read is answered at `index` by a member that was told of all entries up to `told`. `last`: the last committed entry up
-    /// to `index`.
+    /// Records that a read was answered at `index` by a member that has received all entries up to `told`. `last` is
+    /// the last committed entry up to `index`.
     ///
     /// # Errors
-    /// The read misses an entry.
+    /// Fails if the read misses an entry.
     pub(crate) fn read(
         &mut self,
         token: u64,

@@ -1,22 +1,22 @@
-//! `committed-is-for-ever`: what one master was told is committed, every master is told, at the same index, in the same
-//! order, whatever dies or loses its power.
+//! `committed-is-for-ever`: all masters receive the same committed entries at the same indices and in the same order,
+//! despite crashes and power loss.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
 #[derive(Debug, Default)]
 pub(crate) struct CommittedIsForEver {
-    /// By index: term and payload.
+    /// Term and payload, by index.
     entries: BTreeMap<u64, (u64, Vec<u8>)>,
 }
 
 impl CommittedIsForEver {
     pub(crate) const NAME: &str = "committed-is-for-ever";
 
-    /// `member` is told of this entry; `before` is the last one that it had before.
+    /// Records that `member` received a committed entry. `before` is the index of its previous entry.
     ///
     /// # Errors
-    /// If that is not what others were told.
+    /// Fails if the entry or its position differs from what other members received.
     pub(crate) fn committed(
         &mut self,
         member: u64,
@@ -50,12 +50,12 @@ impl CommittedIsForEver {
         }
     }
 
-    /// The last entry that anybody was told of.
+    /// Returns the highest index that any member has received.
     pub(crate) fn last(&self) -> u64 {
         self.last_up_to(u64::MAX)
     }
 
-    /// The last entry up to `index` that anybody was told of.
+    /// Returns the highest index up to `index` that any member has received.
     pub(crate) fn last_up_to(&self, index: u64) -> u64 {
         self.entries.range(..=index).next_back().map_or(0, |(index, _)| *index)
     }

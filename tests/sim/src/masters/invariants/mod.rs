@@ -1,5 +1,5 @@
-//! What must hold of a group of masters, one file each. `linearizable` is judged at the end, by
-//! `mezzo-tests-linearizability`, from what clients saw.
+//! The invariants of a group of masters, one file each. `mezzo-tests-linearizability` checks `linearizable` at the end,
+//! from the clients' history.
 
 mod answers_are_true;
 mod committed_is_for_ever;

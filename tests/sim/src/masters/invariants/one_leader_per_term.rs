@@ -1,5 +1,5 @@
-//! `one-leader-per-term`: whoever leads in a term is the only one that ever did. The term is the fencing token of
-//! everything that a master says, so nothing else keeps two masters apart.
+//! `one-leader-per-term`: each term has at most one leader. The term is the fencing token on all messages of a master,
+//! and the only protection against two active leaders.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,10 @@ pub(crate) struct OneLeaderPerTerm {
 impl OneLeaderPerTerm {
     pub(crate) const NAME: &str = "one-leader-per-term";
 
-    /// `member` counts itself the leader of `term`.
+    /// Records that `member` considers itself the leader of `term`.
     ///
     /// # Errors
-    /// If another one did.
+    /// Fails if another member led in that term.
     pub(crate) fn leads(&mut self, member: u64, term: u64) -> Result<(), String> {
         match *self.leaders.entry(term).or_insert(member) {
             first if first == member => Ok(()),

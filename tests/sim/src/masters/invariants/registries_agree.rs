@@ -1,5 +1,5 @@
-//! `registries-agree`: at the same index every master has the same registry, whether it applied the entries one by one,
-//! loaded them from its store after a crash, or was given the state by another master.
+//! `registries-agree`: all masters have the same registry at the same index, whether they applied the entries one by
+//! one, recovered from their store, or installed a snapshot.
 
 use std::collections::BTreeMap;
 
@@ -7,17 +7,17 @@ use mezzo_master_core::Registry;
 
 #[derive(Debug, Default)]
 pub(crate) struct RegistriesAgree {
-    /// By index: what the first master had there.
+    /// The first registry observed at each index.
     known: BTreeMap<u64, Registry>,
 }
 
 impl RegistriesAgree {
     pub(crate) const NAME: &str = "registries-agree";
 
-    /// `member` has `registry` when it has applied everything up to `index`.
+    /// Records the registry of `member` after it has applied all entries up to `index`.
     ///
     /// # Errors
-    /// If another master had another one.
+    /// Fails if another master had a different registry at that index.
     pub(crate) fn has(
         &mut self,
         member: u64,

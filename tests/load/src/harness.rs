@@ -1,4 +1,4 @@
-//! What all programs have in common that strike a cluster under load.
+//! Command line and failure reporting for the programs that inject faults into a cluster under load.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -10,47 +10,48 @@ use crate::random::fresh_seed;
 
 /// A cluster under load.
 pub trait Arena: Sized {
-    /// Starts it; the load follows from `seed`.
+    /// Starts the cluster and a load generated from `seed`.
     ///
     /// # Errors
-    /// When a process cannot be started.
+    /// Fails if a process cannot be started.
     fn open(seed: u64) -> Result<Self>;
 
-    /// The ends of all logs.
+    /// Returns the last lines of all logs.
     fn logs(&self) -> String;
 
-    /// Logs, journal and witness, and how they are called among those of all others.
+    /// Returns the paths of logs, journal and witness file, each with a unique name to save it under.
     fn files(&self) -> Vec<(PathBuf, String)>;
 }
 
-/// How such a program is called, beside what it says itself.
+/// Command-line arguments common to all fault-injection programs.
 #[derive(Debug, clap::Args)]
-pub struct Ordeal {
+pub struct Harness {
     #[command(subcommand)]
     command: Option<Command>,
 
-    /// Of the schedule and the load [default: a fresh one, printed]
+    /// Seed for the fault schedule and the load [default: random, printed at startup]
     #[arg(long)]
     seed: Option<u64>,
 
-    /// Print each strike
+    /// Print each injected fault
     #[arg(long)]
     pub verbose: bool,
 
-    /// Keep logs, journal and witness after a failure, in this directory
+    /// Directory in which to save logs, journal and witness file after a failure
     #[arg(long, value_name = "DIRECTORY")]
     keep: Option<PathBuf>,
 }
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// The load (started by this program itself)
+    /// Run the load framework (internal)
     #[command(hide = true)]
     Framework(framework::Arguments),
 }
 
-impl Ordeal {
-    /// Has `strike` do its worst, given a seed; says what went wrong, and how to see it again: by `command` with the same seed.
+impl Harness {
+    /// Starts the cluster and calls `strike` to inject faults. On failure, prints the error, and `command` with the
+    /// seed to reproduce it.
     pub fn run<A: Arena>(
         self,
         command: &str,
@@ -61,9 +62,9 @@ impl Ordeal {
             None => {
                 let seed = self.seed.unwrap_or_else(fresh_seed);
                 let replay = format!("{command} --seed {seed}");
-                println!("the same again: {replay}");
-                endure(seed, self.keep.as_deref(), strike)
-                    .with_context(|| format!("the same again: {replay}"))
+                println!("replay: {replay}");
+                run_cluster(seed, self.keep.as_deref(), strike)
+                    .with_context(|| format!("replay: {replay}"))
             }
         };
         match outcome {
@@ -76,7 +77,7 @@ impl Ordeal {
     }
 }
 
-fn endure<A: Arena>(
+fn run_cluster<A: Arena>(
     seed: u64,
     keep: Option<&Path>,
     strike: impl FnOnce(&mut A, u64) -> Result<()>,
@@ -92,9 +93,9 @@ fn endure<A: Arena>(
     outcome
 }
 
-/// Their directories go with the cluster.
+/// Copies the files to `target`, because the originals are removed with the cluster.
 fn copy(files: Vec<(PathBuf, String)>, target: &Path) -> Result<()> {
-    std::fs::create_dir_all(target).context("cannot make the directory to keep things in")?;
+    std::fs::create_dir_all(target).context("cannot create the --keep directory")?;
     for (file, name) in files.into_iter().filter(|(file, _)| file.exists()) {
         let copied = std::fs::copy(file, target.join(&name));
         copied.with_context(|| format!("cannot keep {name}"))?;

@@ -1,15 +1,15 @@
-//! Who leads when connections break, and what a leader may say that is none any more.
+//! Elections after broken connections, and the behaviour of a deposed leader.
 
 use super::*;
 
-/// Three members at rest, the leader first.
+/// Returns a converged group of three and its members, with the leader first.
 fn three(retain_bytes: u64) -> (World, [u64; 3]) {
-    let world = World::scene(3, retain_bytes, Disks::Sound);
+    let world = World::scenario(3, retain_bytes, Disks::Sound);
     let leader = world.leader();
     (world, [leader, 1 + leader % 3, 1 + (leader + 1) % 3])
 }
 
-/// The connections of the leader break, and the next member leads within two ticks: long before the lease is over.
+/// Isolates the leader and checks that `next` takes over within two ticks, long before the lease expires.
 fn lead_without(world: &mut World, [leader, next, third]: [u64; 3]) {
     world.isolate(leader);
     world.forget_leader(next, 1);
@@ -19,7 +19,7 @@ fn lead_without(world: &mut World, [leader, next, third]: [u64; 3]) {
 }
 
 #[test]
-fn forgotten_leader_is_replaced_within_its_lease() {
+fn disconnected_leader_is_replaced_before_lease_expires() {
     let (mut world, members) = three(1000);
     lead_without(&mut world, members);
     world.write(members[1]);
@@ -28,10 +28,10 @@ fn forgotten_leader_is_replaced_within_its_lease() {
 }
 
 #[test]
-fn leader_that_others_hear_keeps_its_lead() {
+fn leader_stays_when_one_follower_disconnects() {
     let (mut world, [leader, next, _]) = three(1000);
     let term = world.status(leader).term;
-    // Only one of them has lost its connection.
+    // Only one follower has lost its connection.
     world.forget_leader(next, 1);
     world.run_ticks(30);
     assert_eq!((world.status(leader).leading, world.leader()), (Some(term), leader));
@@ -39,7 +39,7 @@ fn leader_that_others_hear_keeps_its_lead() {
 }
 
 #[test]
-fn leader_that_does_not_know_of_its_successor_answers_no_read() {
+fn deposed_leader_does_not_answer_reads() {
     let (mut world, members) = three(1000);
     lead_without(&mut world, members);
     let [leader, next, _] = members;
@@ -53,11 +53,11 @@ fn leader_that_does_not_know_of_its_successor_answers_no_read() {
 }
 
 #[test]
-fn proposal_that_a_taken_state_may_contain_is_uncertain() {
+fn proposal_overtaken_by_snapshot_is_uncertain() {
     let (mut world, members) = three(60);
     let [leader, next, third] = members;
     let token = world.write(leader);
-    // It reaches the others, and their answers do not reach the leader.
+    // The proposal reaches the followers, but their responses are lost.
     world.network.cut(&[(next, leader), (third, leader)]);
     world.run_for(20 * MS);
     lead_without(&mut world, members);

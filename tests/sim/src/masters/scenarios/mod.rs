@@ -1,5 +1,5 @@
-//! Scenes: a group of masters to which only happens what a test asks for. They play what chance seldom does, and end a process
-//! at steps that chance cannot name. The invariants hold here as in every run.
+//! Scripted scenarios for a group of masters, without random faults. They cover sequences that random runs rarely
+//! reach, and crashes at named steps. The invariants are checked as in every run.
 
 mod deaths;
 mod elections;
@@ -13,20 +13,21 @@ use super::disk::Disks;
 use super::member::Member;
 use super::process::Process;
 use super::run::settle;
-use super::world::{CLIENTS, Happening, World};
+use super::world::{CLIENTS, SimEvent, World};
 use crate::registry::store::RegistryStore;
 use crate::rng::Rng;
 use crate::world::MS;
 
-/// How long clients work before a scene is at rest.
+/// Time for which clients send requests while a scenario settles.
 const CLIENTS_WORK_NS: u64 = 300 * MS;
 
-/// Virtual time in which everything that a scene waits for must have come.
+/// Timeout for each wait in a scenario, in virtual time.
 const PATIENCE_NS: u64 = 60_000 * MS;
 
 impl World {
-    /// A group of `count` masters at rest, with good clocks and a good network. Each keeps entries of `retain_bytes`.
-    fn scene(count: u64, retain_bytes: u64, disks: Disks) -> Self {
+    /// Returns a converged group of `count` masters with accurate clocks and a reliable network. Each log retains
+    /// `retain_bytes` of entries.
+    fn scenario(count: u64, retain_bytes: u64, disks: Disks) -> Self {
         let mut world = World::empty(Rng::new(11, 2), 0, true, disks);
         world.retain_bytes = retain_bytes;
         world.found(count);
@@ -34,11 +35,11 @@ impl World {
         world
     }
 
-    /// Ends all faults, has clients work for a moment and waits until all members have the same.
+    /// Ends all faults, runs the clients briefly and waits until all members have the same state.
     fn settle(&mut self) {
         self.heal();
         self.clients_until_ns = self.now_ns + CLIENTS_WORK_NS;
-        (0..CLIENTS).for_each(|_| self.queue.push(self.now_ns, Happening::Client));
+        (0..CLIENTS).for_each(|_| self.queue.push(self.now_ns, SimEvent::Client));
         settle(self);
         self.check("all members have the same");
         self.clients.judge().unwrap_or_else(|violation| panic!("{violation}"));
@@ -51,7 +52,7 @@ impl World {
         }
     }
 
-    /// Goes on until `done`.
+    /// Runs the simulation until `done` returns true.
     fn run_until(&mut self, expected: &str, done: impl Fn(&World) -> bool) {
         let end = self.now_ns + PATIENCE_NS;
         while !done(self) {
@@ -75,27 +76,27 @@ impl World {
         self.process(id).node.status()
     }
 
-    /// The only member that counts itself the leader.
+    /// Returns the only member that considers itself leader.
     fn leader(&self) -> u64 {
         let [leader] = self.leaders()[..] else { panic!("one leads, not {:?}", self.leaders()) };
         leader
     }
 
-    /// Has a client write something at `id`; returns its token.
+    /// Sends a write to member `id` and returns its token.
     fn write(&mut self, id: u64) -> u64 {
-        let (token, wish) = self.clients.write(id, 0);
-        self.ask(id, token, wish);
+        let (token, request) = self.clients.write(id, 0);
+        self.ask(id, token, request);
         token
     }
 
-    /// Has a client read something at `id`; returns its token.
+    /// Sends a read to member `id` and returns its token.
     fn read(&mut self, id: u64) -> u64 {
-        let (token, wish) = self.clients.read(id, 0);
-        self.ask(id, token, wish);
+        let (token, request) = self.clients.read(id, 0);
+        self.ask(id, token, request);
         token
     }
 
-    /// Writes ten entries, one after the other, at the member that leads.
+    /// Writes ten entries in sequence through the leader.
     fn write_ten(&mut self) {
         for _ in 0..10 {
             self.run_until("a master leads", |world| world.leaders().len() == 1);
@@ -114,14 +115,14 @@ impl World {
         });
     }
 
-    /// Nothing reaches `id`, and nothing from it reaches anybody.
+    /// Drops all messages to and from `id`.
     fn isolate(&mut self, id: u64) {
         let others = Vec::from_iter(self.members.keys().copied());
         let cuts = others.into_iter().flat_map(|other| [(id, other), (other, id)]);
         self.network.cut(&Vec::from_iter(cuts));
     }
 
-    /// Has `id` campaign after so many ticks unless it hears of a leader.
+    /// Makes `id` campaign after `ticks` ticks, unless it hears from a leader.
     fn forget_leader(&mut self, id: u64, ticks: usize) {
         self.act(id, |node, _| {
             node.forget_leader(ticks);
@@ -129,14 +130,14 @@ impl World {
         });
     }
 
-    /// Has `ticks` of a good clock pass.
+    /// Runs the simulation for `ticks` ticks of an accurate clock.
     fn run_ticks(&mut self, ticks: u64) {
         self.run_for(ticks * Member::TICK_NS);
     }
 
-    /// Three members, of which the third is dead and has missed more than the others keep.
+    /// Returns a group of three whose third member is down and has missed entries that are already compacted.
     fn with_one_behind(disks: Disks) -> Self {
-        let mut world = World::scene(3, 100, disks);
+        let mut world = World::scenario(3, 100, disks);
         world.kill(3, false);
         world.write_ten();
         assert!(!world.has_caught_up(3));
@@ -149,7 +150,7 @@ impl World {
         store.load().expect("a registry that can be read").1
     }
 
-    /// Whether `id` has all entries that the leader has dropped. A member that lacked some was given the state.
+    /// Returns true if `id` has all entries that the leader has compacted, if necessary from a snapshot.
     fn has_caught_up(&self, id: u64) -> bool {
         let process = self.members[&id].process.as_ref();
         let last = process.map_or(0, |process| process.node.status().last_index);

@@ -1,12 +1,12 @@
-//! Members that come and go.
+//! Membership changes.
 
 use mezzo_replicated_log::{Change, Role};
 
 use super::*;
 
 #[test]
-fn group_of_one_becomes_three_and_its_first_member_leaves() {
-    let mut world = World::scene(1, 200, Disks::Sound);
+fn group_grows_from_one_to_three_and_removes_first_member() {
+    let mut world = World::scenario(1, 200, Disks::Sound);
     for id in [2, 3] {
         world.add(id, &[]);
         world.run_until("it starts", |world| world.alive().contains(&id));
@@ -18,7 +18,7 @@ fn group_of_one_becomes_three_and_its_first_member_leaves() {
     }
     let status = world.status(1);
     assert_eq!((status.role, status.voters), (Role::Leader, vec![1, 2, 3]));
-    // The leader cannot be taken out: it hands over first.
+    // The leader cannot be removed; it must transfer leadership first.
     world.change(1, Change::Remove(1));
     world.hand_over(1, 2);
     world.settle();
@@ -35,15 +35,15 @@ fn group_of_one_becomes_three_and_its_first_member_leaves() {
     world.run_until("it is told again", |world| world.process(1).is_removed());
 }
 
-/// Another leader has proposed to take this one out; this one leads again and gets to commit it.
+/// Sets up a leader that is about to commit its own removal, which the previous leader proposed.
 fn with_a_leader_that_is_taken_out() -> (World, u64) {
-    let mut world = World::scene(3, 1000, Disks::Sound);
+    let mut world = World::scenario(3, 1000, Disks::Sound);
     let leader = world.leader();
     let (next, third) = (1 + leader % 3, 1 + (leader + 1) % 3);
     world.hand_over(leader, next);
-    // Raft sends it the next entry only when it has answered the first.
+    // Raft sends the former leader the next entry only after its response to the first.
     world.run_ticks(2);
-    // The proposal reaches the former leader only, and nobody hears of that.
+    // The proposal reaches only the former leader, whose response is lost.
     world.network.cut(&[(next, third), (third, next), (leader, next)]);
     world.change(next, Change::Remove(leader));
     world.run_for(10 * MS);
@@ -59,11 +59,11 @@ fn leave(world: &mut World, leader: u64) {
 }
 
 #[test]
-fn proposal_of_a_member_that_is_taken_out_is_answered() {
+fn removed_member_answers_pending_proposal() {
     let (mut world, leader) = with_a_leader_that_is_taken_out();
     let token = world.write(leader);
     assert!(world.clients.is_waiting(token));
-    // It is out as soon as the third has everything that comes before the proposal.
+    // The removal commits as soon as the third member has all entries before the proposal.
     leave(&mut world, leader);
     world.run_ticks(1);
     assert!(!world.clients.is_waiting(token));
@@ -71,7 +71,7 @@ fn proposal_of_a_member_that_is_taken_out_is_answered() {
 }
 
 #[test]
-fn read_of_a_member_that_is_taken_out_is_answered() {
+fn removed_member_answers_pending_read() {
     let (mut world, leader) = with_a_leader_that_is_taken_out();
     let token = world.read(leader);
     assert!(world.clients.is_waiting(token), "it waits for a majority");

@@ -1,11 +1,11 @@
-//! A member that has missed more than the others keep is sent the state itself.
+//! Snapshot transfers to a member that has missed compacted entries.
 
 use mezzo_replicated_log::simulation::{Effect, Recipient, Spool, send_state};
 use mezzo_replicated_log::{GroupId, LogError, LogEvent, StateError};
 
 use super::*;
 
-/// Has `from` send its state to the third member, and hands each frame to `take`.
+/// Creates a snapshot of `from` for the third member and passes each frame to `take`.
 fn send(world: &World, from: u64, take: &mut dyn FnMut(&[u8]) -> Result<(), StateError>) {
     let recipient = Recipient { to: 3, from, term: world.status(from).term };
     let families = world.members[&from].config.state.clone().expect("known");
@@ -13,7 +13,7 @@ fn send(world: &World, from: u64, take: &mut dyn FnMut(&[u8]) -> Result<(), Stat
     send_state(world.process(from).store(), &families, recipient, &mut sink).expect("arrives");
 }
 
-/// A third member that was away, cut off from the others, and a state of a later term that has arrived there whole.
+/// Returns a group with an isolated, lagging third member, and a complete snapshot of a later term for it.
 pub(super) fn with_an_arrived_state() -> (World, Spool) {
     let mut world = World::with_one_behind(Disks::Real);
     let former = world.leader();
@@ -36,7 +36,7 @@ pub(super) fn with_an_arrived_state() -> (World, Spool) {
 }
 
 #[test]
-fn consumer_that_drops_the_hold_keeps_its_state() {
+fn dropping_hold_aborts_restore_and_keeps_state() {
     let (mut world, spool) = with_an_arrived_state();
     let (registry, applied) = (world.process(3).registry().clone(), world.process(3).applied());
     let mut holds = 0;
@@ -49,7 +49,7 @@ fn consumer_that_drops_the_hold_keeps_its_state() {
     });
     assert!(matches!(outcome, Err(LogError::StateHeld)), "{outcome:?}");
     assert_eq!(holds, 1);
-    // The log has ended. The next one starts where this one was, and is given the state again.
+    // The log has stopped. After a restart, the member has its old state and receives the snapshot again.
     world.kill(3, false);
     world.start(3);
     assert_eq!((world.process(3).registry(), world.process(3).applied()), (&registry, applied));
@@ -57,7 +57,7 @@ fn consumer_that_drops_the_hold_keeps_its_state() {
 }
 
 #[test]
-fn refused_state_is_offered_ever_more_seldom() {
+fn refused_snapshot_is_retried_with_backoff() {
     let mut world = World::with_one_behind(Disks::Sound);
     world.members.get_mut(&3).expect("known").config.max_snapshot_bytes = 0;
     world.start(3);
@@ -77,8 +77,8 @@ fn refused_state_is_offered_ever_more_seldom() {
 }
 
 #[test]
-fn state_of_another_group_or_with_a_lost_frame_is_refused() {
-    let world = World::scene(3, 1000, Disks::Sound);
+fn rejects_snapshot_of_other_group_or_with_missing_frame() {
+    let world = World::scenario(3, 1000, Disks::Sound);
     let mut frames = Vec::new();
     let from = if world.leader() == 3 { 1 } else { world.leader() };
     send(&world, from, &mut |frame| {
@@ -93,7 +93,7 @@ fn state_of_another_group_or_with_a_lost_frame_is_refused() {
     let error = refused(Some(GroupId([77; 16])), &frames[0]);
     assert!(error.contains("belongs to group"), "{error}");
     assert!(refused(None, &frames[1]).contains("header"));
-    // A frame that is lost, or changed, is noticed at the end.
+    // The final checksum detects a lost or changed frame.
     let mut spool = begin(None, &frames[0]).expect("begins");
     let end = frames.last().expect("there is an end");
     let error = spool.add(end).expect_err("refused").to_string();

@@ -1,5 +1,5 @@
-//! Every endpoint, call and service of a master and of an agent, tried by nobody, by a principal that may do nothing, and by one
-//! that may do everything. What came of it are the tables in `docs/security.md`.
+//! Calls every endpoint, call and service of master and agent three times: unauthenticated, as a principal without
+//! permissions, and as a principal with all permissions. The results must match the tables in `docs/security.md`.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
@@ -14,30 +14,31 @@ use tempfile::TempDir;
 
 use crate::http::{Answer, JSON, request_to};
 
-/// `ops:o1` and `guest:g1`, as RFC 7617 has them.
+/// Basic authentication (RFC 7617) for `ops:o1` and `guest:g1`.
 const OPS: &str = "Basic b3BzOm8x";
 const GUEST: &str = "Basic Z3Vlc3Q6ZzE=";
-/// The token of executor `e` of framework `f`, in container `c`, signed by HS256 with `secret`. No agent has such a one.
+/// A token for the nonexistent executor `e` of framework `f` in container `c`, signed with HS256 and the key `secret`.
 const EXECUTOR: &str = "Bearer eyJhbGciOiJIUzI1NiJ9.eyJmaWQiOiJmIiwiZWlkIjoiZSIsImNpZCI6ImMifQ.inxFfVFk1XnCI0rG2HF9XUDGjVwp-Yl8MHV3mbj_xzM";
-/// Part of whatever a guest may not see.
+/// A marker contained in all data that a guest must not see.
 const MARK: &str = "marker";
 
-/// A master that lets nobody do anything but `ops`, with an agent, a task and decisions that are marked.
-struct House {
+/// A master and an agent that authorize only `ops`. A task, a weight, a quota and a maintenance schedule carry the
+/// marker.
+struct Fixture {
     masters: Masters,
     cluster: Cluster,
     _files: TempDir,
-    /// The flag that makes a command one of `ops`.
+    /// The flag that authenticates a CLI command as `ops`.
     as_ops: String,
     runner: Child,
-    /// To be torn down, each in another way.
+    /// Two frameworks to tear down: one through the v1 API, one through the legacy endpoint.
     frameworks: [String; 2],
     task: String,
     agent: String,
 }
 
-impl House {
-    fn new() -> House {
+impl Fixture {
+    fn new() -> Fixture {
         let files = TempDir::new().expect("a directory");
         let write = |name: &str, text: String| {
             let path = files.path().join(name);
@@ -93,7 +94,7 @@ impl House {
             "update_maintenance_schedule": { "schedule": schedule } });
         let planned = post("/api/v1", &planned);
         assert_eq!((planned.code, planned.body()), (200, String::new()));
-        // They are away when they are torn down.
+        // These frameworks are disconnected when they are torn down.
         let info = serde_json::json!({ "user": "root", "name": "away", "failover_timeout": 1000 });
         let subscribe =
             serde_json::json!({ "type": "SUBSCRIBE", "subscribe": { "framework_info": info } });
@@ -107,7 +108,7 @@ impl House {
 
         let run = ["run", &ops, "--role", MARK, "--name", MARK, "--", "sleep", "1000"];
         let runner = cluster.mezzo_in_background(&run).expect("runs");
-        let mut house = House {
+        let mut fixture = Fixture {
             masters,
             cluster,
             _files: files,
@@ -117,7 +118,7 @@ impl House {
             task: String::new(),
             agent: String::new(),
         };
-        let address = house.masters.address(0).to_owned();
+        let address = fixture.masters.address(0).to_owned();
         let running = move |_: &Cluster| {
             let tasks =
                 request_to(&address, "GET", "/tasks", &[("Authorization", OPS)], b"").body();
@@ -126,12 +127,12 @@ impl House {
             let text = |name: &str| task[name].as_str().unwrap_or_default().to_owned();
             Some((text("id"), text("slave_id")))
         };
-        let found = house.cluster.wait("the task", running).expect("runs");
-        (house.task, house.agent) = found;
-        house
+        let found = fixture.cluster.wait("the task", running).expect("runs");
+        (fixture.task, fixture.agent) = found;
+        fixture
     }
 
-    /// How the three fare with a request to the master.
+    /// Sends a request to the master as each of the three callers and returns the table row.
     fn row(&self, shown: &str, method: &str, path: &str, kind: Kind, body: &[u8]) -> String {
         self.row_at(self.masters.address(0), shown, method, path, kind, body)
     }
@@ -154,11 +155,11 @@ impl House {
             headers.extend(who.map(|who| ("Authorization", who)));
             outcome(request_to(address, method, path, &headers, body), kind)
         };
-        // Executors are known by their tokens, and by nothing else.
+        // Executors can only authenticate with their tokens.
         let is_of_executors =
             path == "/api/v1/executor" || path.starts_with("/mezzo.v1.executor.Executor/");
         let best = if is_of_executors { EXECUTOR } else { OPS };
-        // The one who may do it comes last: it may be over then.
+        // The authorized caller goes last, because its request may change the state.
         let (nobody, guest, ops) = (ask(None), ask(Some(GUEST)), ask(Some(best)));
         assert!(ops.refusal.is_none(), "{shown}: {}", ops.text);
         let cell = |of: &Outcome| match &of.refusal {
@@ -170,9 +171,9 @@ impl House {
     }
 }
 
-impl Drop for House {
+impl Drop for Fixture {
     fn drop(&mut self) {
-        // It may have ended with its framework.
+        // The process may have exited when its framework was removed.
         let _ = self.runner.kill();
         let _ = self.runner.wait();
     }
@@ -181,10 +182,10 @@ impl Drop for House {
 #[derive(Clone, Copy)]
 enum Kind {
     Once,
-    /// Only the first record is waited for.
+    /// Wait only for the first record.
     Stream,
     Grpc,
-    /// Only the first event is waited for.
+    /// Wait only for the first event.
     GrpcStream,
 }
 
@@ -193,7 +194,7 @@ struct Outcome {
     text: String,
 }
 
-/// What came back, and whether that is a refusal: `401`, `403`, or gRPC's words for them.
+/// Reads a response and detects a refusal: `401`, `403` or the equivalent gRPC status.
 fn outcome(mut answer: Answer, kind: Kind) -> Outcome {
     let by_status = match (answer.code, answer.header("grpc-status")) {
         (401, _) | (_, Some("16")) => Some("401"),
@@ -203,7 +204,7 @@ fn outcome(mut answer: Answer, kind: Kind) -> Outcome {
     let text = match kind {
         Kind::Stream if answer.code == 200 => answer.chunk(),
         Kind::GrpcStream if by_status.is_none() => {
-            // That SUBSCRIBE was taken may come before what it leads to, in ten bytes.
+            // The result of SUBSCRIBE, ten bytes, may arrive before the first event.
             let mut events = Vec::new();
             while events.len() <= 10 {
                 events.extend(answer.chunk());
@@ -219,9 +220,9 @@ fn outcome(mut answer: Answer, kind: Kind) -> Outcome {
     Outcome { refusal: by_status.or(told).map(str::to_owned), text }
 }
 
-/// The content of each call that changes something.
-fn orders(house: &House) -> Vec<(Type, serde_json::Value)> {
-    let (agent, framework) = (&house.agent, &house.frameworks[0]);
+/// Returns the body of each mutating operator call.
+fn orders(fixture: &Fixture) -> Vec<(Type, serde_json::Value)> {
+    let (agent, framework) = (&fixture.agent, &fixture.frameworks[0]);
     let agent_id = serde_json::json!({ "value": agent });
     let cpu = |role: Option<&str>| {
         let mut cpu =
@@ -289,17 +290,18 @@ fn orders(house: &House) -> Vec<(Type, serde_json::Value)> {
     orders
 }
 
-/// What is sent to the endpoints that Mesos had before its v1 API: nothing that the calls, which come next, do not do as well.
+/// Returns requests for Mesos' legacy endpoints. They change nothing that the v1 calls, which run next, do not also
+/// change.
 #[expect(deprecated, reason = "old endpoints mean what old calls mean")]
 fn old_orders(
-    house: &House,
+    fixture: &Fixture,
     orders: &[(Type, serde_json::Value)],
 ) -> Vec<(&'static str, &'static str, String)> {
     let part = |of: Type, name: &str| {
         let found = orders.iter().find(|(kind, _)| *kind == of);
         found.expect("one of the calls").1[name].to_string()
     };
-    // Who may do it is looked at first, and then there is no such agent.
+    // Authorization is checked first; the request then fails because the agent is unknown.
     let form = |of: Type, name: &str| format!("slaveId=nobody&{name}={}", part(of, name));
     vec![
         ("PUT", "/weights", part(Type::UpdateWeights, "weight_infos")),
@@ -312,19 +314,19 @@ fn old_orders(
         ("POST", "/unreserve", form(Type::UnreserveResources, "resources")),
         ("POST", "/create-volumes", form(Type::CreateVolumes, "volumes")),
         ("POST", "/destroy-volumes", form(Type::DestroyVolumes, "volumes")),
-        ("POST", "/teardown", format!("frameworkId={}", house.frameworks[1])),
+        ("POST", "/teardown", format!("frameworkId={}", fixture.frameworks[1])),
     ]
 }
 
-/// A message as gRPC frames it.
+/// Encodes a message as a gRPC frame.
 fn framed(message: &impl Message) -> Vec<u8> {
     let bytes = message.encode_to_vec();
     let length = u32::try_from(bytes.len()).expect("short").to_be_bytes();
     [&[0], &length[..], &bytes].concat()
 }
 
-/// Reads first, for orders change what is read.
-fn table(house: &House) -> Vec<String> {
+/// Builds the master's table. Reads run first, because the mutating calls change their results.
+fn table(fixture: &Fixture) -> Vec<String> {
     let mut rows = Vec::new();
     for path in [
         "/health",
@@ -349,13 +351,13 @@ fn table(house: &House) -> Vec<String> {
         "/files/read",
         "/files/download",
     ] {
-        rows.push(house.row(&format!("GET {path}"), "GET", path, Kind::Once, b""));
+        rows.push(fixture.row(&format!("GET {path}"), "GET", path, Kind::Once, b""));
     }
     let subscribe = format!(
         r#"{{"type":"SUBSCRIBE","subscribe":{{"framework_info":{{"user":"root","name":"{MARK}"}}}}}}"#
     );
     let scheduler = "/api/v1/scheduler";
-    rows.push(house.row(
+    rows.push(fixture.row(
         "SUBSCRIBE of schedulers",
         "POST",
         scheduler,
@@ -364,14 +366,14 @@ fn table(house: &House) -> Vec<String> {
     ));
 
     let by_grpc = |service: &str, kind: Kind, message: &[u8]| {
-        house.row(service, "POST", &format!("/{service}"), kind, message)
+        fixture.row(service, "POST", &format!("/{service}"), kind, message)
     };
     let grpc = |service: &str, message: &[u8]| by_grpc(service, Kind::Grpc, message);
     let subscribe = mezzo_proto::json::from_slice(subscribe.as_bytes()).expect("a call");
     let connect = v1::scheduler::ConnectRequest { seq: 0, call: Some(subscribe) };
     let flags =
         v1::master::Call { r#type: Some(Type::GetFlags as i32), ..v1::master::Call::default() };
-    let task_id = Some(v1::TaskId { value: house.task.clone() });
+    let task_id = Some(v1::TaskId { value: fixture.task.clone() });
     let kill = v1::master::KillTaskRequest { task_id, ..Default::default() };
     let role = v1::master::explain_request::Subject::Role(MARK.to_owned());
     let explain = v1::master::ExplainRequest { subject: Some(role) };
@@ -385,7 +387,7 @@ fn table(house: &House) -> Vec<String> {
     rows.push(grpc("mezzo.v1.master.Operator/Invoke", &framed(&flags)));
     let list = v1::master::Call { r#type: Some(Type::GetTasks as i32), ..Default::default() };
     rows.push(grpc("mezzo.v1.master.Operator/List", &framed(&list)));
-    let agent_id = Some(v1::AgentId { value: house.agent.clone() });
+    let agent_id = Some(v1::AgentId { value: fixture.agent.clone() });
     let token = v1::master::IssueAgentTokenRequest { agent_id };
     rows.push(grpc("mezzo.v1.master.Operator/IssueAgentToken", &framed(&token)));
     rows.push(grpc("mezzo.v1.master.Masters/List", &nothing));
@@ -398,7 +400,7 @@ fn table(house: &House) -> Vec<String> {
     rows.push(grpc("mezzo.replicated_log.v1.ReplicatedLog/Messages", &nothing));
     rows.push(grpc("mezzo.replicated_log.v1.ReplicatedLog/State", &nothing));
 
-    let orders = orders(house);
+    let orders = orders(fixture);
     let mut left: BTreeSet<i32> = (1..=39).collect();
     left.extend(orders.iter().map(|(kind, _)| *kind as i32));
     for (kind, _) in &orders {
@@ -411,7 +413,7 @@ fn table(house: &House) -> Vec<String> {
             call[name.to_lowercase()] = content.clone();
         }
         let stream = if kind == Type::Subscribe { Kind::Stream } else { Kind::Once };
-        house.row(name, "POST", "/api/v1", stream, call.to_string().as_bytes())
+        fixture.row(name, "POST", "/api/v1", stream, call.to_string().as_bytes())
     };
     let path = serde_json::json!({ "path": "/master/log", "offset": 0 });
     for kind in left.into_iter().filter_map(|number| Type::try_from(number).ok()) {
@@ -419,23 +421,23 @@ fn table(house: &House) -> Vec<String> {
         rows.push(call(kind, asks_for_file.then_some(&path)));
     }
     rows.push(grpc("mezzo.v1.master.Operator/KillTask", &framed(&kill)));
-    rows.extend(old_orders(house, &orders).iter().map(|(method, path, body)| {
-        house.row(&format!("{method} {path}"), method, path, Kind::Once, body.as_bytes())
+    rows.extend(old_orders(fixture, &orders).iter().map(|(method, path, body)| {
+        fixture.row(&format!("{method} {path}"), method, path, Kind::Once, body.as_bytes())
     }));
     rows.extend(orders.iter().map(|(kind, content)| call(*kind, Some(content))));
     rows
 }
 
-/// What an agent answers.
-fn table_of_agent(house: &House) -> Vec<String> {
+/// Builds the agent's table.
+fn table_of_agent(fixture: &Fixture) -> Vec<String> {
     use v1::agent::call::Type;
-    let address = house.cluster.agent_address();
+    let address = fixture.cluster.agent_address();
     let framework = {
         let body = request_to(address, "GET", "/state", &[("Authorization", OPS)], b"").body();
         let state: serde_json::Value = serde_json::from_str(&body).expect("JSON");
         state["frameworks"][0]["id"].as_str().expect("an id").to_owned()
     };
-    let sandbox = format!("/frameworks/{framework}/executors/{}/runs/latest", house.task);
+    let sandbox = format!("/frameworks/{framework}/executors/{}/runs/latest", fixture.task);
     let mut rows = Vec::new();
     for path in [
         "/health",
@@ -449,11 +451,11 @@ fn table_of_agent(house: &House) -> Vec<String> {
         "/logging/toggle",
         "/files/debug",
     ] {
-        rows.push(house.row_at(address, &format!("GET {path}"), "GET", path, Kind::Once, b""));
+        rows.push(fixture.row_at(address, &format!("GET {path}"), "GET", path, Kind::Once, b""));
     }
     for (name, file) in [("browse", ""), ("read", "/stdout"), ("download", "/stdout")] {
         let path = format!("/files/{name}?path={sandbox}{file}");
-        rows.push(house.row_at(
+        rows.push(fixture.row_at(
             address,
             &format!("GET /files/{name}"),
             "GET",
@@ -468,7 +470,7 @@ fn table_of_agent(house: &House) -> Vec<String> {
         (Type::ListFiles, serde_json::json!({ "path": sandbox })),
         (Type::ReadFile, serde_json::json!({ "path": format!("{sandbox}/stdout"), "offset": 0 })),
     ];
-    // Those with other numbers are about what this agent does not have.
+    // The other call types are for features that this agent does not have.
     for kind in (1..=13).chain([20, 26, 31]).filter_map(|number| Type::try_from(number).ok()) {
         let name = kind.as_str_name();
         let mut call = serde_json::json!({ "type": name });
@@ -476,11 +478,11 @@ fn table_of_agent(house: &House) -> Vec<String> {
             call[name.to_lowercase()] = content.clone();
         }
         let body = call.to_string();
-        rows.push(house.row_at(address, name, "POST", "/api/v1", Kind::Once, body.as_bytes()));
+        rows.push(fixture.row_at(address, name, "POST", "/api/v1", Kind::Once, body.as_bytes()));
     }
     let subscribe = r#"{"type":"SUBSCRIBE","framework_id":{"value":"f"},"executor_id":{"value":"e"},"subscribe":{}}"#;
     let subscribe = subscribe.as_bytes();
-    rows.push(house.row_at(
+    rows.push(fixture.row_at(
         address,
         "SUBSCRIBE of executors",
         "POST",
@@ -492,7 +494,7 @@ fn table_of_agent(house: &House) -> Vec<String> {
     let connect = v1::executor::ConnectRequest { seq: 0, call: Some(subscribe) };
     let flags =
         v1::agent::Call { r#type: Some(Type::GetFlags as i32), ..v1::agent::Call::default() };
-    let task_id = Some(v1::TaskId { value: house.task.clone() });
+    let task_id = Some(v1::TaskId { value: fixture.task.clone() });
     let read = v1::agent::ReadFileRequest { task_id, path: "stdout".into(), ..Default::default() };
     for (service, message) in [
         ("grpc.health.v1.Health/Check", framed(&())),
@@ -502,7 +504,7 @@ fn table_of_agent(house: &House) -> Vec<String> {
         ("mezzo.v1.agent.Operator/ReadFile", framed(&read)),
         ("mezzo.v1.agent.Operator/Statistics", framed(&())),
     ] {
-        rows.push(house.row_at(
+        rows.push(fixture.row_at(
             address,
             service,
             "POST",
@@ -514,8 +516,8 @@ fn table_of_agent(house: &House) -> Vec<String> {
     rows
 }
 
-/// Compares with what the section of that name says.
-fn assert_told(section: &str, table: &[String]) {
+/// Compares `table` with the table in this section of `docs/security.md`.
+fn assert_documented(section: &str, table: &[String]) {
     let page = include_str!("../../docs/security.md");
     let (_, text) = page.split_once(&format!("## {section}\n")).expect("a section of that name");
     let text = text.split("\n## ").next().unwrap_or_default();
@@ -524,25 +526,26 @@ fn assert_told(section: &str, table: &[String]) {
 }
 
 #[test]
-fn every_door_opens_for_those_who_may_pass_it() {
-    let house = House::new();
-    // An agent's first, for the master's orders end it.
-    let of_agent = table_of_agent(&house);
-    let table = table(&house);
-    assert_told("Access to master endpoints", &table);
-    assert_told("Access to agent endpoints", &of_agent);
+fn endpoint_access_matches_documented_tables() {
+    let fixture = Fixture::new();
+    // Test the agent first, because the master's calls shut it down.
+    let of_agent = table_of_agent(&fixture);
+    let table = table(&fixture);
+    assert_documented("Access to master endpoints", &table);
+    assert_documented("Access to agent endpoints", &of_agent);
 
     let state = |who| {
-        request_to(house.masters.address(0), "GET", "/state", &[("Authorization", who)], b"").body()
+        request_to(fixture.masters.address(0), "GET", "/state", &[("Authorization", who)], b"")
+            .body()
     };
     assert!(state(OPS).contains("permissive") && !state(GUEST).contains("permissive"));
 
-    // Somebody else finds out why, and who tried.
-    let asked = house.masters.mezzo(&["can-i", &house.as_ops, "guest", "run_tasks", "root"]);
+    // An operator can find out why a call was denied, and who made it.
+    let asked = fixture.masters.mezzo(&["can-i", &fixture.as_ops, "guest", "run_tasks", "root"]);
     let asked = asked.expect("runs");
     let said = "no: no rule of run_tasks matches, and permissive is false\n";
     assert_eq!((asked.status.code(), &*asked.stdout), (Some(1), said.as_bytes()));
-    let log = house.masters.logs();
+    let log = fixture.masters.logs();
     let tried = |line: &&str| {
         line.contains("mezzo::audit") && line.contains("guest") && line.contains("MARK_AGENT_GONE")
     };

@@ -1,4 +1,4 @@
-//! What befalls a directory while its daemon is away, and disks that only the sandboxes have.
+//! Work directories that are damaged while their daemon is down, disk quotas, and separate sandbox disks.
 
 use std::fs;
 use std::path::Path;
@@ -13,10 +13,10 @@ use crate::disks::{SMALL, damage_log, ends_well, tell, until_told};
 use crate::framework::{Probe, task};
 use crate::sandbox::sandboxes;
 
-/// One thing after another befalls the agent's directory, and its master's. Each time it says what is wrong, or mends it
-/// without a word; and its task lives through all of it.
+/// Damages the directories of agent and master in several ways. Each time, the agent reports the problem or recovers
+/// silently, and its task keeps running.
 #[tokio::test]
-async fn a_task_outlives_what_befalls_its_agents_directory() {
+async fn task_survives_work_dir_faults() {
     let mut cluster = Cluster::prepare(Options::default()).expect("a cluster");
     let _disk = Disk::mount(&cluster.agent_work_dir(), SMALL).expect("a disk");
     cluster.start_master().expect("starts");
@@ -32,7 +32,8 @@ async fn a_task_outlives_what_befalls_its_agents_directory() {
     ends_well(&mut probe, "runs").await;
 }
 
-/// A master that began anew leads another cluster: the agent is no member of it, and keeps its task for its own.
+/// A master with an empty directory starts a new cluster. It rejects the agent, which keeps its task until its own
+/// master returns.
 fn meets_another_cluster(cluster: &mut Cluster) {
     let (own, away) = (cluster.master_work_dir(), cluster.directory().join("away"));
     cluster.kill_master().expect("killed");
@@ -61,16 +62,16 @@ fn damage(cluster: &Cluster, change: impl FnOnce(&mut Vec<u8>)) {
     damage_log(&cluster.agent_work_dir().join("meta"), change);
 }
 
-/// The machine went down while a record was written.
+/// Simulates a machine crash in the middle of writing a record.
 fn has_a_torn_log(cluster: &mut Cluster) {
     cluster.kill_agent().expect("killed");
-    // The head of one, and less of it than it says.
+    // Append a record header with a truncated payload.
     damage(cluster, |bytes| bytes.extend_from_within(..20));
     cluster.start_agent().expect("starts");
     assert!(!cluster.logs().contains("damaged"), "{}", cluster.logs());
 }
 
-/// Modes do not bind root; write protection does.
+/// Makes the store immutable, because file modes do not restrict root.
 fn may_not_write(cluster: &mut Cluster) {
     cluster.kill_agent().expect("killed");
     let store = cluster.agent_work_dir().join("meta");
@@ -85,7 +86,7 @@ fn may_not_write(cluster: &mut Cluster) {
     cluster.start_agent().expect("starts");
 }
 
-/// In the midst of the log, before records that were on the disk, something went bad: no torn tail.
+/// Corrupts the middle of the log, before synced records, so the damage cannot be a torn tail.
 async fn has_a_damaged_log(cluster: &mut Cluster, probe: &mut Probe) {
     let syncs = |cluster: &Cluster| {
         let snapshot = cluster.get(cluster.agent_address(), "/metrics/snapshot").ok()?;
@@ -118,9 +119,9 @@ async fn has_a_damaged_log(cluster: &mut Cluster, probe: &mut Probe) {
     cluster.start_agent().expect("starts");
 }
 
-/// Both refuse records of a newer format, also for repair, and leave them to the newer program.
+/// Neither daemon starts on, repairs or modifies a store with a newer format.
 #[test]
-fn records_of_a_newer_format_are_refused_and_kept() {
+fn rejects_and_preserves_store_with_newer_format() {
     let cluster = Cluster::prepare(Options::default()).expect("a cluster");
     for (daemon, store) in [("master", "store"), ("agent", "meta")] {
         let work_dir = cluster.directory().join(daemon);
@@ -148,10 +149,10 @@ fn text(path: &Path) -> String {
     path.display().to_string()
 }
 
-/// Sandboxes may have a disk of their own. When a task fills it, launches that need it fail with a sentence; everybody
-/// else goes on, and the disk is freed of what ended tasks left.
+/// Sandboxes may have their own disk. When a task fills it, new launches fail with a clear message, other tasks keep
+/// running, and garbage collection frees the space.
 #[tokio::test]
-async fn a_full_disk_of_the_sandboxes_fails_launches_until_it_is_cleaned() {
+async fn full_sandbox_disk_fails_launches_until_gc() {
     let mut cluster = Cluster::prepare(Options::default()).expect("a cluster");
     let _disk = Disk::mount(&cluster.agent_work_dir().join("slaves"), 32).expect("a disk");
     cluster.start_master().expect("starts");
@@ -159,7 +160,7 @@ async fn a_full_disk_of_the_sandboxes_fails_launches_until_it_is_cleaned() {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(until_told(&cluster)));
     probe.until_running("runs").await;
-    // ext4 keeps some blocks for directories: what runs out for a launch are the inodes.
+    // ext4 reserves some blocks for directories, so the task must exhaust the inodes too.
     let fill = "cat /dev/zero > big; i=0; while true > $i; do i=$((i+1)); done; exit 9";
     let fills = probe.run(task("fills").shell(fill)).await;
     assert_eq!(fills.termination.and_then(|t| t.exit_code), Some(9), "{fills:?}");
@@ -171,7 +172,7 @@ async fn a_full_disk_of_the_sandboxes_fails_launches_until_it_is_cleaned() {
     assert!(message.contains("No space left on device"), "{message}");
     assert_eq!(cluster.get(cluster.agent_address(), "/health").expect("is up"), "");
 
-    // The disk is looked at once a minute; here more often.
+    // Check the disk more often than the default of once a minute.
     cluster.kill_agent().expect("killed");
     cluster.set_agent_flags(&["--disk-watch-interval", "100ms"]);
     cluster.start_agent().expect("starts");
@@ -188,14 +189,14 @@ async fn a_full_disk_of_the_sandboxes_fails_launches_until_it_is_cleaned() {
     ends_well(&mut probe, "runs").await;
 }
 
-/// A used-up quota is waited for, like a full disk: the agent goes on answering, and when there is room it starts again by
-/// itself, in the same process. Whatever was ordered meanwhile ends once.
+/// The agent treats an exhausted quota like a full disk: it keeps responding, and restarts in the same process once
+/// there is space. Tasks launched in the meantime still reach a terminal state.
 #[tokio::test]
-async fn a_used_up_quota_of_the_agent_is_waited_for() {
+async fn agent_recovers_from_exhausted_quota() {
     let mut cluster = Cluster::prepare(Options::default()).expect("a cluster");
     let disk = Disk::with_quota(&cluster.agent_work_dir(), 256, 128).expect("a disk");
     cluster.start_master().expect("starts");
-    // The second one is told a port, on which it serves again when it starts again.
+    // Restart the agent so that it gets a fixed port, which it keeps when it restarts in place.
     cluster.start_agent().expect("starts");
     cluster.kill_agent().expect("killed");
     cluster.start_agent().expect("starts");
@@ -204,7 +205,7 @@ async fn a_used_up_quota_of_the_agent_is_waited_for() {
     probe.launch(task("runs").shell(until_told(&cluster)));
     probe.until_running("runs").await;
     disk.fill().expect("fills");
-    // More than the log of the store has allocated already.
+    // Write more than the store's log has preallocated.
     let many = (0..80).map(|number| format!("large-{number}"));
     for id in many.clone() {
         probe.launch(
@@ -219,7 +220,7 @@ async fn a_used_up_quota_of_the_agent_is_waited_for() {
         (cluster.wait("the quota to be used up", used_up), cluster)
     });
     let looked = tokio::select! {
-        // Launches go on, until their records use it up.
+        // Keep launching until the task records exhaust the quota.
         () = probe.until("nothing", |_| false) => unreachable!(),
         looked = looking => looked,
     };

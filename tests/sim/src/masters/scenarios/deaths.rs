@@ -1,11 +1,12 @@
-//! Death, and loss of power, at every step of what must not be done by halves: taking over a state, and changing the
-//! members.
+//! Crashes and power loss at every step of two operations that must be atomic: installing a snapshot and changing the
+//! membership.
 //!
-//! This is about a trap of raft 0.7: a follower that has installed a snapshot and dies panics at every later start ("commit N
-//! is out of range") if the commit index of the hard state is on the disk without the snapshot's metadata, or without the
-//! bounds of the log that follow from it. So all of it goes into one synced write, together with the state itself
-//! (`LogStorage::install`). Most tests here see the real engine die; where the power is lost between any two writes, it is
-//! a simulated disk that says what may be left.
+//! These tests guard against a pitfall of raft 0.7. Suppose that a follower dies while installing a snapshot, with the
+//! hard state's commit index on disk but not the snapshot's metadata or the resulting log bounds. It then panics at
+//! every start ("commit N is out of range"). So `LogStorage::install` stores all of these and the state in one synced
+//! write.
+//!
+//! Most tests here use real RocksDB. Power loss between any two writes uses a simulated disk.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,14 +31,14 @@ fn directory(world: &World, id: u64) -> &Path {
     }
 }
 
-/// The store in `directory` after a death of its process that takes the last `lost` bytes of its log along.
+/// Copies the store in `directory` as it would be after a crash that loses the last `lost` bytes of its log.
 fn after_death(directory: &Path, lost: u64) -> Disk {
     let copy = TempDir::new_in("/dev/shm").or_else(|_| TempDir::new()).expect("a directory");
     crashed_copy(directory, copy.path(), lost).expect("copies");
     Disk::Real(copy)
 }
 
-/// What a death has left of all stores.
+/// Copies of all stores at the time of a crash, by member.
 type Left = Rc<RefCell<BTreeMap<u64, Disk>>>;
 
 /// Kills the process that is the `nth` to pass `step`.
@@ -57,8 +58,8 @@ fn die_at(world: &World, step: &'static str, nth: u32) -> Left {
     left
 }
 
-/// Waits for the death, and gives the dead member the store that its death has left. Returns the member.
-fn bury(world: &mut World, left: &Left, step: &str) -> u64 {
+/// Waits for the crash and replaces the dead member's store with its crash copy. Returns the member.
+fn wait_for_crash(world: &mut World, left: &Left, step: &str) -> u64 {
     let expected = format!("somebody dies at {step}");
     let count = world.members.len();
     world.run_until(&expected, |world| world.alive().len() < count);
@@ -69,13 +70,13 @@ fn bury(world: &mut World, left: &Left, step: &str) -> u64 {
     dead.id
 }
 
-/// Starts the third member of [`World::with_one_behind`], and waits until it has taken over the state.
+/// Starts the third member of [`World::with_one_behind`] and waits until it has installed the snapshot.
 fn take_over(world: &mut World) {
     world.start(3);
     world.run_until("the state arrives", |world| world.has_caught_up(3));
 }
 
-/// The steps that are passed when a member takes over a state.
+/// Returns the steps that a member passes while it installs a snapshot.
 fn steps_of_a_takeover() -> BTreeSet<&'static str> {
     let steps = Rc::new(RefCell::new(BTreeSet::new()));
     let mut world = World::with_one_behind(Disks::Sound);
@@ -89,7 +90,7 @@ fn steps_of_a_takeover() -> BTreeSet<&'static str> {
 }
 
 #[test]
-fn death_at_any_step_of_taking_over_a_state_leaves_a_member_that_catches_up() {
+fn member_catches_up_after_crash_at_any_snapshot_step() {
     let steps = steps_of_a_takeover();
     assert!(steps.len() >= 9, "{steps:?}");
     for step in steps {
@@ -97,14 +98,14 @@ fn death_at_any_step_of_taking_over_a_state_leaves_a_member_that_catches_up() {
         let applied = world.applied_at_rest(3);
         let left = die_at(&world, step, 1);
         world.start(3);
-        assert_eq!(bury(&mut world, &left, step), 3);
+        assert_eq!(wait_for_crash(&mut world, &left, step), 3);
         let is_in_place = ["state.installed", "state.let.go", "state.restored"].contains(&step);
         assert_eq!(world.applied_at_rest(3) > applied, is_in_place, "{step}");
         world.settle();
     }
 }
 
-/// Starts the third member's process on what a loss of `lost` bytes leaves of its store, and returns the process.
+/// Starts a process on a copy of the third member's store that lacks the last `lost` bytes.
 fn start_after_loss(world: &mut World, lost: u64) -> Process {
     let disk = after_death(directory(world, 3), lost);
     let config = world.members[&3].config.clone();
@@ -115,7 +116,7 @@ fn start_after_loss(world: &mut World, lost: u64) -> Process {
 }
 
 #[test]
-fn term_and_vote_are_put_in_place_together_with_the_state() {
+fn installs_term_and_vote_atomically_with_snapshot() {
     let (mut world, spool) = with_an_arrived_state();
     let term = world.status(world.leader()).term;
     world.act(3, |node, emit| {
@@ -123,7 +124,7 @@ fn term_and_vote_are_put_in_place_together_with_the_state() {
         node.drive(emit)
     });
     let (mut old, mut new) = (0, 0);
-    // The engine finds a record of its log whole or not at all, so not every byte has to be tried.
+    // RocksDB recovers a log record completely or not at all, so not every byte has to be tried.
     for lost in (0..250).step_by(3) {
         let process = start_after_loss(&mut world, lost);
         *(if process.node.status().term == term { &mut new } else { &mut old }) += 1;
@@ -132,7 +133,7 @@ fn term_and_vote_are_put_in_place_together_with_the_state() {
 }
 
 #[test]
-fn power_loss_at_any_byte_of_a_taken_state_leaves_the_old_one_or_the_new_one() {
+fn power_loss_during_snapshot_install_leaves_old_or_new_state() {
     let mut world = World::with_one_behind(Disks::Real);
     take_over(&mut world);
     let logs = written_logs(directory(&world, 3)).expect("reads");
@@ -143,8 +144,8 @@ fn power_loss_at_any_byte_of_a_taken_state_leaves_the_old_one_or_the_new_one() {
 }
 
 #[test]
-fn power_loss_within_any_write_of_a_takeover_leaves_a_member_that_catches_up() {
-    // How many writes were seen to be interrupted, and how many times the state was there afterwards, or was not.
+fn member_catches_up_after_power_loss_in_any_snapshot_write() {
+    // Count the interrupted writes, and how often the old or the new state remained.
     let (mut interrupted, mut old, mut new) = (0, 0, 0);
     for steps in 0.. {
         let mut kept = 0;
@@ -181,16 +182,16 @@ fn power_loss_within_any_write_of_a_takeover_leaves_a_member_that_catches_up() {
 }
 
 #[test]
-fn death_at_any_step_of_a_change_of_the_members_leaves_a_group_that_goes_on() {
+fn group_survives_crash_at_any_membership_change_step() {
     for step in ["members.changing", "members.changed"] {
         // At the leader first, then at a follower.
         for nth in [1, 2] {
-            let mut world = World::scene(3, 1000, Disks::Real);
+            let mut world = World::scenario(3, 1000, Disks::Real);
             world.add(4, &[]);
             world.run_until("it starts", |world| world.alive().contains(&4));
             let left = die_at(&world, step, nth);
             world.change(world.leader(), Change::AddLearner(4));
-            let dead = bury(&mut world, &left, step);
+            let dead = wait_for_crash(&mut world, &left, step);
             world.settle();
             assert_eq!(world.status(dead).learners, [4]);
         }
