@@ -290,7 +290,11 @@ async fn files_endpoints_behave_like_mesos() {
         ),
         (format!("/files/read?path={runs}/latest/none&offset=0"), 404, "no such file or directory"),
         ("/files/browse?path=/etc".to_owned(), 404, "no such file or directory"),
-        (format!("/files/browse?path={}", cluster.agent_work_dir().display()), 404, "no such file or directory"),
+        (
+            format!("/files/browse?path={}", cluster.agent_work_dir().display()),
+            404,
+            "no such file or directory",
+        ),
         ("/files/nonsense?path=/".to_owned(), 404, "no endpoint"),
     ] {
         let (got, body) = get(&cluster, &path);

@@ -15,10 +15,11 @@ mod user;
 mod visibility;
 
 use std::error::Error;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 
 use mezzo_agent_container::{ContainerSpec, LaunchStage};
+use mezzo_agent_launcher::LauncherClient;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::{self, JoinError};
 
@@ -105,12 +106,12 @@ impl Cancellation {
     }
 }
 
-/// Launches a container. After `Ok` the launcher reports the outcome in messages; after `Err` the command never starts.
+/// Launches a container. Returns the launcher that will report the outcome. After an error the command never starts.
 pub(crate) async fn launch(
     shared: Arc<Shared>,
     spec: ContainerSpec,
     cancellation: Arc<Cancellation>,
-) -> Result<(), LaunchError> {
+) -> Result<Weak<LauncherClient>, LaunchError> {
     // A container that is being destroyed may still hold these GPUs.
     cancellation.guard(shared.gpus().turn(&spec.container_id)).await?;
 

@@ -10,16 +10,16 @@ mod update;
 
 use std::future;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
+use futures::future::BoxFuture;
 use mezzo_agent_container::{Check, CheckOutcome, ContainerEvent, LaunchStage, Limitation};
-use mezzo_agent_launcher::LastOutput;
+use mezzo_agent_launcher::{LastOutput, LauncherClient};
 use mezzo_types::ContainerId;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use crate::checks::Target;
-use crate::isolators::{Breach, IsolatorError};
 use crate::launch::LaunchError;
 use crate::process::ExitWatch;
 use crate::shared::Shared;
@@ -46,6 +46,10 @@ pub(crate) struct ContainerTask {
     sandbox: PathBuf,
     mailbox: mpsc::Receiver<Message>,
     state: State,
+    /// The connection that carried the launch request.
+    launcher: Weak<LauncherClient>,
+    /// Resolves when the running command breaches a limit.
+    breach: BoxFuture<'static, Limitation>,
     /// Reports the exit if the container's launcher has died.
     exit: ExitWatch,
     /// A container reports at most one limitation.
@@ -67,6 +71,8 @@ impl ContainerTask {
             id,
             sandbox,
             state: State::NotStarted,
+            launcher: Weak::new(),
+            breach: Box::pin(future::pending()),
             exit: ExitWatch::none(),
             limitation_reported: false,
             last_output: None,
@@ -77,13 +83,14 @@ impl ContainerTask {
     }
 
     /// Supervises a container that a previous run of the agent launched.
-    pub(crate) async fn resume(self, state: State, limitation_reported: bool) {
-        ContainerTask { state, limitation_reported, ..self }.supervise().await;
+    pub(crate) async fn resume(mut self, state: State, limitation_reported: bool) {
+        self.enter(state);
+        self.limitation_reported = limitation_reported;
+        self.supervise().await;
     }
 
     /// Handles messages and watches limits until the container is destroyed.
     async fn supervise(mut self) {
-        let mut breach = self.watch_limits();
         loop {
             // All branches are cancel-safe.
             tokio::select! {
@@ -92,21 +99,19 @@ impl ContainerTask {
                     Some(Message::Destroy) => break,
                     Some(message) => self.handle(message).await,
                 },
-                // A command may breach a limit before its start is reported, but the events must keep their order.
-                limitation = &mut breach, if matches!(self.state, State::Running(_)) => {
-                    breach = Box::pin(future::pending());
-                    self.report_limitation(limitation).await;
-                }
+                limitation = &mut self.breach => self.report_limitation(limitation).await,
                 () = self.exit.ended() => self.exited(self.recorded_ending()).await,
             }
         }
-        drop(breach);
         self.destroy().await;
     }
 
     async fn handle(&mut self, message: Message) {
         use State::{Requested, Running};
         match (message, self.state) {
+            // An earlier launcher died while this launch was being prepared.
+            (Message::LauncherLost, _)
+                if self.launcher.upgrade().is_some_and(|own| own.is_connected()) => {}
             (Message::Signal(signal), Running(process)) => self.signal(process, signal),
             (Message::Signal(signal), Requested) => self.defer_signal(signal),
             (Message::Check(check), Running(process)) => self.check(process, *check),
@@ -141,25 +146,23 @@ impl ContainerTask {
         matches!(self.state, State::Requested | State::Running(_))
     }
 
-    fn watch_limits(&self) -> Breach<IsolatorError> {
-        match self.container() {
-            Some(container) if self.may_be_running() => self.shared.isolators.watch(&container),
-            _ => Box::pin(future::pending()),
-        }
+    /// Changes the state. Isolators see a process, and watch limits, only while the command runs.
+    fn enter(&mut self, state: State) {
+        self.state = state;
+        let process = if let State::Running(process) = state { Some(process) } else { None };
+        self.shared.containers.set_process(&self.id, process);
+        self.breach = match process.and_then(|_| self.container()) {
+            Some(container) => self.shared.isolators.watch(&container),
+            None => Box::pin(future::pending()),
+        };
     }
 
-    async fn report_limitation(&mut self, limitation: Result<Limitation, IsolatorError>) {
-        match limitation {
-            Ok(_) if self.limitation_reported => {}
-            Ok(limitation) => {
-                self.limitation_reported = true;
-                self.shared
-                    .emit(ContainerEvent::Limited { container: self.id.clone(), limitation })
-                    .await;
-            }
-            Err(error) => {
-                tracing::warn!(container = %self.id, error = chain(&error), "could not check the limits of a container");
-            }
+    async fn report_limitation(&mut self, limitation: Limitation) {
+        self.breach = Box::pin(future::pending());
+        if !std::mem::replace(&mut self.limitation_reported, true) {
+            self.shared
+                .emit(ContainerEvent::Limited { container: self.id.clone(), limitation })
+                .await;
         }
     }
 
@@ -195,7 +198,7 @@ impl ContainerTask {
         });
     }
 
-    async fn update(&self, update: Update) {
+    async fn update(&mut self, update: Update) {
         let grant = update.grant;
         let applied = blocking::run(update.apply(Arc::clone(&self.shared), self.id.clone())).await;
         let result =

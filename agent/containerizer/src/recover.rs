@@ -19,7 +19,7 @@ use crate::isolators::{BoxError, Demand};
 use crate::lifecycle::State;
 use crate::process::recorded_ending;
 use crate::shared::Shared;
-use crate::{Container, Process, StartError, chain};
+use crate::{Container, Process, StartError};
 
 /// Number of launchers that may die during one recovery before it fails.
 const LAUNCHERS_LOST: u32 = 3;
@@ -219,11 +219,7 @@ fn add_kernel_evidence(shared: &Shared, Found { id, observed, .. }: &mut Found) 
     if let Observed::Running { limitation, .. } | Observed::Ended { limitation, .. } = observed
         && let Some(container) = shared.containers.get(id)
     {
-        *limitation = shared.isolators.breached(&container).unwrap_or_else(|error| {
-            // A cgroup that was half removed has lost its counters.
-            tracing::warn!(container = %id, error = chain(&error), "could not check the limits of a container");
-            None
-        });
+        *limitation = shared.isolators.breached(&container);
     }
 }
 

@@ -202,6 +202,11 @@ impl LauncherClient {
         self.simple(Call::Shutdown(Empty {}))
     }
 
+    /// Returns `false` once the connection is gone. That happens before [`Event::Disconnected`] is delivered.
+    pub fn is_connected(&self) -> bool {
+        lock(&self.calls).is_some()
+    }
+
     fn simple(&self, call: Call) -> Outcome<()> {
         wait(|callback| self.request(call, &[], Waiting::Done(callback))).map(|_| ())
     }

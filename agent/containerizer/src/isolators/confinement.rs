@@ -1,7 +1,6 @@
 //! `confinement`: few capabilities, the kernel's settings to be read only, and nothing of the agent's or of other containers
 //! in sight.
 
-use mezzo_agent_container::Confinement;
 use mezzo_proto::v1::capability_info::Capability;
 
 use super::{BoxError, Demand, Isolator, Plan};
@@ -60,11 +59,9 @@ impl Isolator for ConfinementIsolator {
 
     fn prepare(&self, _demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
         // The launch pipeline adds the paths when the sandbox exists.
-        plan.process.confinement = Some(Confinement {
-            capabilities: self.capabilities,
-            no_new_privileges: !self.allow_privilege_escalation,
-            ..Confinement::default()
-        });
+        let confinement = plan.process.confinement.get_or_insert_default();
+        confinement.capabilities = self.capabilities;
+        confinement.no_new_privileges = !self.allow_privilege_escalation;
         Ok(())
     }
 }

@@ -16,7 +16,7 @@ use crate::cgroups::{Controller, Usage};
 pub type BoxError = Box<dyn Error + Send + Sync>;
 
 /// A future that resolves when a container breaches a limit.
-pub type Breach<E = BoxError> = Pin<Box<dyn Future<Output = Result<Limitation, E>> + Send>>;
+pub type Breach = Pin<Box<dyn Future<Output = Result<Limitation, BoxError>> + Send>>;
 
 /// One concern of isolation. All steps are optional.
 ///
@@ -55,7 +55,8 @@ pub trait Isolator: fmt::Debug + Send + Sync {
         Ok(())
     }
 
-    /// Starts to watch a limit, after the launch and after each restart of the agent. Must not block.
+    /// Starts to watch a limit, when the command has started and after each restart of the agent. The future must
+    /// also report an earlier breach. Must not block.
     fn watch(&self, _container: &Container) -> Result<Option<Breach>, BoxError> {
         Ok(None)
     }

@@ -2,14 +2,16 @@
 
 use std::future;
 use std::sync::Arc;
-use std::task::Poll;
 
-use futures::TryFutureExt;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{StreamExt, TryFutureExt};
 use mezzo_agent_container::Limitation;
+use mezzo_types::ContainerId;
 
-use super::{BoxError, Breach, Demand, Isolator, Plan};
+use super::{BoxError, Demand, Isolator, Plan};
 use crate::cgroups::{Controller, Usage};
-use crate::{Container, retry};
+use crate::{Container, chain, retry};
 
 /// Failure of one step of one isolator.
 #[derive(Debug, thiserror::Error)]
@@ -68,27 +70,30 @@ impl Isolators {
         Ok(())
     }
 
-    /// Resolves at the first breach or failure of any isolator.
-    pub(crate) fn watch(&self, container: &Container) -> Breach<IsolatorError> {
-        let mut breaches = Vec::from_iter(self.0.iter().filter_map(|isolator| {
+    /// Resolves at the first breach. An isolator whose watch fails is logged, and the other isolators keep watching.
+    pub(crate) fn watch(&self, container: &Container) -> BoxFuture<'static, Limitation> {
+        let mut watches = FuturesUnordered::from_iter(self.0.iter().filter_map(|isolator| {
             let breach = isolator.watch(container).transpose()?;
-            Some(future::ready(breach).try_flatten().map_err(failed(isolator.name(), "watch")))
+            Some(async { breach?.await }.map_err(failed(isolator.name(), "watch")))
         }));
-        Box::pin(future::poll_fn(move |context| {
-            let mut polls = breaches.iter_mut().map(|breach| breach.try_poll_unpin(context));
-            polls.find(Poll::is_ready).unwrap_or(Poll::Pending)
-        }))
+        let id = container.id.clone();
+        Box::pin(async move {
+            while let Some(result) = watches.next().await {
+                match result {
+                    Ok(limitation) => return limitation,
+                    Err(error) => log_unchecked_limit(&id, &error),
+                }
+            }
+            future::pending().await
+        })
     }
 
-    /// Returns the first breach that an isolator finds.
-    pub(crate) fn breached(
-        &self,
-        container: &Container,
-    ) -> Result<Option<Limitation>, IsolatorError> {
-        let breach = self.0.iter().find_map(|isolator| {
-            isolator.breached(container).map_err(failed(isolator.name(), "watch")).transpose()
-        });
-        breach.transpose()
+    /// Returns the first breach that an isolator finds. Failures are logged.
+    pub(crate) fn breached(&self, container: &Container) -> Option<Limitation> {
+        self.0.iter().find_map(|isolator| {
+            let breach = isolator.breached(container).map_err(failed(isolator.name(), "watch"));
+            breach.inspect_err(|error| log_unchecked_limit(&container.id, error)).ok()?
+        })
     }
 
     pub(crate) async fn update(&self, container: &Container) -> Result<(), IsolatorError> {
@@ -124,4 +129,8 @@ impl Isolators {
         }
         result
     }
+}
+
+fn log_unchecked_limit(container: &ContainerId, error: &IsolatorError) {
+    tracing::warn!(%container, error = chain(error), "could not check a limit of a container");
 }

@@ -4,6 +4,7 @@ use std::sync::Mutex;
 
 use async_trait::async_trait;
 use mezzo_agent_container::Namespaces;
+use tokio::sync::Notify;
 
 use super::sample_isolator::PrivateTmp;
 use super::*;
@@ -204,5 +205,38 @@ async fn cleanup_that_keeps_failing_is_repeated_after_a_restart() {
     let (mut f, _) = f.restart(Vec::new()).await;
     f.destroy("c").await;
     assert_eq!(faulty.cleaned.load(Ordering::SeqCst), 1);
+    f.finish().await;
+}
+
+/// Waits in `isolate` until the test lets it continue.
+#[derive(Debug, Default)]
+struct Slow(Notify);
+
+#[async_trait]
+impl Isolator for Slow {
+    fn name(&self) -> &'static str {
+        "slow"
+    }
+
+    async fn isolate(&self, _container: &Container, _plan: &mut Plan) -> Result<(), BoxError> {
+        self.0.notified().await;
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn launch_survives_a_launcher_that_dies_before_the_request() {
+    let slow = Arc::new(Slow::default());
+    let mut f = Fixture::with_isolator(slow.clone()).await;
+    f.containers.launch(spec("c", "true"));
+    let mut launchers = hierarchies().flat_map(|dir| pids_in(&dir.join(&*f.root).join("launcher")));
+    let launcher = mezzo_agent_sys::PidFd::open(launchers.next().expect("a launcher"));
+    drop(launchers);
+    launcher.and_then(|launcher| launcher.signal(nix::libc::SIGKILL)).expect("killed");
+    f.until("the loss is noticed", |f| !f.containers.has_launcher()).await;
+    slow.0.notify_one();
+    f.started().await;
+    assert_eq!(f.exited().await, Ending::Status(0));
+    f.destroy("c").await;
     f.finish().await;
 }

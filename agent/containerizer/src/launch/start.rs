@@ -3,10 +3,10 @@
 use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use mezzo_agent_container::{ContainerSpec, LaunchStage};
-use mezzo_agent_launcher::{LaunchFiles, create_exit_file};
+use mezzo_agent_launcher::{LaunchFiles, LauncherClient, create_exit_file};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::oneshot;
 
@@ -26,18 +26,19 @@ pub(super) async fn start(
     spec: &ContainerSpec,
     Prepared { demand, mut plan, sandbox }: Prepared,
     cancellation: &Cancellation,
-) -> Result<(), LaunchError> {
+) -> Result<Weak<LauncherClient>, LaunchError> {
     let container = isolate(shared, spec, demand, &mut plan, &sandbox).await?;
     if cancellation.is_cancelled() {
         return Err(LaunchError::cancelled());
     }
     let sockets = plan.process.pause.then(UnixStream::pair).transpose();
     let (agent_end, container_end) = sockets.map_err(not_isolated)?.unzip();
-    let pid = request(shared, &container, plan, &sandbox, container_end)?;
-    match agent_end {
-        Some(socket) => attach(shared, &container, pid, socket).await,
-        None => Ok(()),
+    let client = shared.link.client().map_err(LaunchError::at(LaunchStage::Launch))?;
+    let pid = request(shared, &client, &container, plan, &sandbox, container_end)?;
+    if let Some(socket) = agent_end {
+        attach(shared, &container, pid, socket).await?;
     }
+    Ok(Arc::downgrade(&client))
 }
 
 /// Creates the cgroup and applies all limits that need no process.
@@ -80,6 +81,7 @@ async fn isolate(
 /// Sends the request. The returned channel gets the pid if the launcher creates the process.
 fn request(
     shared: &Shared,
+    client: &LauncherClient,
     container: &Container,
     plan: Plan,
     sandbox: &Sandbox,
@@ -100,7 +102,6 @@ fn request(
         late_limit: plan.late_limit_file.as_ref().map(AsFd::as_fd),
         pause: pause.as_ref().map(AsFd::as_fd),
     };
-    let client = shared.link.client().map_err(LaunchError::at(LaunchStage::Launch))?;
     let (mailboxes, id) = (shared.mailboxes.clone(), container.id.clone());
     let (sender, receiver) = oneshot::channel();
     mezzo_fault_points::hit!("agent.launch.asking");

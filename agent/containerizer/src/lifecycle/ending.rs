@@ -38,19 +38,18 @@ impl ContainerTask {
         {
             tracing::warn!(container = %self.id, %error, "the last output of a container is lost");
         }
-        self.state = State::Ended;
+        self.enter(State::Ended);
         self.exit = ExitWatch::none();
-        self.shared.containers.set_process(&self.id, None);
         if !self.limitation_reported
             && let Some(container) = self.container()
-            && let Some(limitation) = self.shared.isolators.breached(&container).transpose()
+            && let Some(limitation) = self.shared.isolators.breached(&container)
         {
             self.report_limitation(limitation).await;
         }
         self.shared.emit(ContainerEvent::Exited { container: self.id.clone(), ending }).await;
     }
 
-    async fn ending_seen_by_ebpf(&self) -> Ending {
+    async fn ending_seen_by_ebpf(&mut self) -> Ending {
         let (shared, id) = (Arc::clone(&self.shared), self.id.clone());
         let status = task::spawn_blocking(move || shared.accounts.ended(&id)).await.ok().flatten();
         status.map_or(Ending::Unknown, |status| Ending::from_wait_status(status, false))
@@ -98,7 +97,7 @@ impl ContainerTask {
         }
     }
 
-    async fn kill_through_launcher(&self) {
+    async fn kill_through_launcher(&mut self) {
         let (shared, id) = (Arc::clone(&self.shared), self.id.clone());
         let kill = move || shared.link.existing().map(|client| client.kill(id.as_str()));
         if let Ok(Some(Err(error))) = task::spawn_blocking(kill).await {

@@ -16,7 +16,7 @@ impl ContainerTask {
         let cancellation = Arc::new(Cancellation::default());
         match self.run_pipeline(spec, &cancellation).await {
             Ok(reports) => {
-                self.state = State::Requested;
+                self.enter(State::Requested);
                 for report in reports {
                     self.handle(report).await;
                 }
@@ -45,7 +45,10 @@ impl ContainerTask {
         loop {
             // Both branches are cancel-safe.
             tokio::select! {
-                result = &mut pipeline => return result.map(|()| reports),
+                result = &mut pipeline => {
+                    self.launcher = result?;
+                    return Ok(reports);
+                }
                 Some(message) = self.mailbox.recv() => match message {
                     Message::Signal(signal) => self.defer_signal(signal),
                     Message::Update(update) => self.defer_update(*update),
@@ -70,8 +73,7 @@ impl ContainerTask {
     }
 
     pub(super) async fn started(&mut self, process: Process) {
-        self.state = State::Running(process);
-        self.shared.containers.set_process(&self.id, Some(process));
+        self.enter(State::Running(process));
         let (container, Process { pid, start_time_ticks }) = (self.id.clone(), process);
         self.shared.emit(ContainerEvent::Started { container, pid, start_time_ticks }).await;
         for signal in take(&mut self.deferred_signals) {
@@ -83,7 +85,7 @@ impl ContainerTask {
     }
 
     pub(super) async fn failed(&mut self, LaunchError { stage, message }: LaunchError) {
-        self.state = State::NotStarted;
+        self.enter(State::NotStarted);
         tracing::info!(container = %self.id, %stage, message, "a launch failed");
         self.shared
             .emit(ContainerEvent::LaunchFailed { container: self.id.clone(), stage, message })
