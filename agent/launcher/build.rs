@@ -1,4 +1,4 @@
-//! Compiles `mezzo-init` and leaves it where the launcher embeds it.
+//! Compiles `mezzo-init`, which the launcher embeds.
 //!
 //! It is not a cargo target of its own because a program without `std` needs `panic = "abort"`, and
 //! cargo chooses the panic strategy for a whole profile: the tests and every daemon would have to
@@ -17,7 +17,7 @@ fn main() {
     let architecture = variable("CARGO_CFG_TARGET_ARCH");
     assert!(
         architecture == "x86_64" || architecture == "aarch64",
-        "mezzo-init knows x86_64 and aarch64, not {}: add init/{}.rs",
+        "mezzo-init supports x86_64 and aarch64, not {}: add init/{}.rs",
         architecture.display(),
         architecture.display(),
     );

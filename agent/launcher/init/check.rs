@@ -1,8 +1,8 @@
-//! A check's command, attended to: its ending is told, and nothing of it stays.
+//! Supervises the command of a check: reports its exit status and kills its descendants.
 //!
-//! The agent holds the other end of the status socket. When it closes that, be it because the time is over, be it because
-//! it died, or when the command has ended by itself, everything that descends from the command is killed: orphans come
-//! to this process, a subreaper, so that the list of its children leads to all of them in the end.
+//! The agent holds the other end of the status socket, which closes on a timeout or when the agent dies. Then, or when
+//! the command exits, all descendants are killed. This process is a subreaper, so every descendant eventually appears
+//! in its list of children.
 
 use core::mem::MaybeUninit;
 
@@ -13,10 +13,10 @@ use crate::syscall;
 
 const SIGKILL: i32 = 9;
 
-/// The process ids that fit are killed first, the others on the next round.
+/// Buffer size for the list of children. Pids that do not fit are killed in the next round.
 const LIST_SIZE: usize = 1024;
 
-/// Attends to the command until nothing is left.
+/// Supervises the command, and exits when it and all its descendants are gone.
 pub fn attend(command: i32, signals: i32, mut output: Output) -> ! {
     loop {
         let unwanted = output.copy_until(signals, STATUS_FD);
@@ -24,7 +24,7 @@ pub fn attend(command: i32, signals: i32, mut output: Output) -> ! {
         while let Some((pid, status)) = syscall::reap() {
             if pid == command {
                 output.copy_rest();
-                // At once: what follows may take as long as the slowest of its children.
+                // Report first: killing the descendants may take a long time.
                 syscall::write(STATUS_FD, &record(KIND_ENDED, 0, 0, status));
                 end(command);
             }
@@ -36,18 +36,18 @@ pub fn attend(command: i32, signals: i32, mut output: Output) -> ! {
     end(command)
 }
 
-/// Kills all descendants, nearest first: a parent that is dead makes no more of them.
+/// Kills all descendants. Parents go first, so that they cannot fork again.
 fn end(command: i32) -> ! {
     loop {
         // Not zeroed: there is no `memset` in this process.
         let mut list = MaybeUninit::<[u8; LIST_SIZE]>::uninit();
         let Some(list) = syscall::read_file(c"/proc/thread-self/children", &mut list) else {
-            // A kernel that does not list them (CONFIG_PROC_CHILDREN).
+            // The kernel was built without CONFIG_PROC_CHILDREN.
             syscall::signal_group(command, SIGKILL);
             syscall::exit(0);
         };
         let mut found = false;
-        // What was cut off at the end is on the next list.
+        // Skip a truncated last pid; the next round reads it again.
         let complete = list.rsplitn(2, |&byte| byte == b' ').nth(1).unwrap_or_default();
         for text in complete.split(|&byte| byte == b' ') {
             if let Some(pid) = number(text) {

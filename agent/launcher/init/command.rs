@@ -1,4 +1,4 @@
-//! Starting the command: fork without copying, and the search in `PATH`.
+//! Starts the command with vfork and searches `PATH`.
 
 use crate::output::Output;
 use crate::syscall;
@@ -12,10 +12,10 @@ const ENAMETOOLONG: i32 = 36;
 const ETIMEDOUT: i32 = 110;
 const ESTALE: i32 = 116;
 
-/// Where programs are looked up when the environment has no `PATH`, as in execvp(3).
+/// Search path if the environment has no `PATH`, as in execvp(3).
 const DEFAULT_PATH: &[u8] = b"/bin:/usr/bin";
 
-/// Longest path that the kernel takes, its end mark included.
+/// Maximum path length, including the terminating zero.
 const PATH_MAX: usize = 4096;
 
 /// Stack of the child between fork and exec. Only the pages it touches cost memory.
@@ -27,7 +27,7 @@ struct Stack([u8; STACK_SIZE]);
 static mut STACK: Stack = Stack([0; STACK_SIZE]);
 static mut CANDIDATE: [u8; PATH_MAX] = [0; PATH_MAX];
 
-/// What the child needs and what it leaves behind: both processes see this memory.
+/// Arguments and result of the vfork child. Both processes share this memory.
 pub struct Command<'o> {
     output: &'o Output,
     argv: *mut *const u8,
@@ -79,7 +79,7 @@ impl<'o> Command<'o> {
     }
 }
 
-/// execvpe(3): returns only on failure, with the errno that says most.
+/// Works like execvpe(3). Returns only on failure, with the most relevant errno.
 unsafe fn execute(argv: *mut *const u8, environment: *const *const u8) -> i32 {
     // SAFETY: the caller's arrays are as `Command::spawn` demands.
     unsafe {

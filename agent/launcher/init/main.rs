@@ -5,23 +5,23 @@
 //! orphans, appends the command's output to the log files, and writes the command's wait status to a file opened beforehand, so
 //! that the ending is known even when agent and launcher are dead. Then it ends, and with it the namespace.
 //!
-//! If the command was asked to end, others may need time for it as well: a server that a shell started, for example. So this
-//! process asks them, and ends when all have ended. The agent kills what is left after the grace period.
+//! After a termination request, other processes may need time to exit too, such as a server that a shell started. Init
+//! signals them and waits until all have exited. The agent kills the rest after the grace period.
 //!
-//! It runs as the task's user but decides what agent and launcher hear of the task. So no process of that user may
-//! trace it: the launcher executes it from a file that the user cannot read, and it declares itself untraceable first.
+//! Init runs as the task's user, but agent and launcher trust its reports, so the task must not be able to trace it.
+//! The launcher executes it from a file that the user cannot read, and init first makes itself non-dumpable.
 //!
-//! Called `mezzo-check` it attends to a check's command beside a task instead, see `check`.
+//! Under the name `mezzo-check` it supervises the command of a check instead; see `check`.
 //!
-//! One of these lives as long as each task, so its memory counts: no libc, no allocator, no
-//! threads, and the text pages are shared by all of them because they run from one memfd.
+//! Every task has an init, so memory use matters: there is no libc, allocator or thread. All instances run from one
+//! memfd and share their text pages.
 //!
 //! ```text
 //! _start -> block all signals -> vfork ---------> child: setsid, unblock, execve
 //!             | child failed: report errno, exit 127        |
 //!             v child runs:   report started                v
 //!    copy output until a signal comes <------------- the command
-//!             | SIGCHLD: reap; the command ended: write the exit file, exit when nobody needs time to end
+//!             | SIGCHLD: reap; the command ended: write the exit file, wait for terminating processes, exit
 //!             | other:   send to the command's process group
 //! ```
 
@@ -45,7 +45,7 @@ use protocol::{
 const SIGPIPE: i32 = 13;
 const SIGTERM: i32 = 15;
 const SIGCHLD: i32 = 17;
-/// What shells and Mesos use for a command that could not be executed.
+/// Exit code that shells and Mesos use for a command that could not be executed.
 const EXIT_NOT_EXECUTED: i32 = 127;
 
 /// Called by `_start` with the address of the initial stack: argc, argv, 0, envp, 0.
@@ -61,7 +61,7 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
         let argv = stack.add(1).cast::<*const u8>();
         (argc, argv, argv.add(argc + 1).cast_const())
     };
-    // The launcher always gives program and argv[0]; run by hand it is refused.
+    // The launcher always passes the program and its argv[0].
     if argc < 3 {
         syscall::exit(EXIT_NOT_EXECUTED);
     }
@@ -73,7 +73,7 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     syscall::set_name(if checks { CHECK_NAME } else { INIT_NAME });
     let has_namespace = syscall::own_pid() == 1;
     if !has_namespace {
-        // Without a pid namespace orphans are to come here nevertheless.
+        // Adopt orphans even without a pid namespace.
         syscall::become_subreaper();
     }
     syscall::set_close_on_exec(STATUS_FD);
@@ -97,14 +97,13 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
             if checks {
                 syscall::exit(EXIT_NOT_EXECUTED);
             }
-            // For an agent whose launcher is gone: the report has no reader.
+            // If the launcher has died, the agent learns of the failure only from the exit file.
             write_ending(record, EXIT_NOT_EXECUTED << 8);
             syscall::exit(EXIT_NOT_EXECUTED);
         }
     };
     syscall::write(STATUS_FD, &protocol::record(KIND_STARTED, 0, 0, 0));
-    // The launcher may have died meanwhile. That is nothing to end the command for, as the signal would
-    // when it is passed on.
+    // If the launcher has died, the write raised SIGPIPE. Forwarding that signal would kill the command.
     syscall::take_back(SIGPIPE);
     output.give_up_writing();
     syscall::close(0);
@@ -114,7 +113,7 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     }
     syscall::close(STATUS_FD);
 
-    // The youngest process when the command was asked to end.
+    // The most recent pid at the time of the termination request.
     let mut asked = None;
     let mut ending = None;
     loop {
@@ -122,12 +121,13 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
         loop {
             match syscall::pending_signal() {
                 SIGCHLD => {
-                    // Signals merge: one may stand for many children.
+                    // Signals coalesce: one SIGCHLD may stand for many children.
                     while let Some((pid, status)) = syscall::reap() {
                         if pid == command {
                             ending = Some(status);
                             if let Some(youngest) = asked {
-                                // The agent may kill this process before the others have ended.
+                                // Record the status now: the agent may kill init while it waits for the remaining
+                                // processes.
                                 write_ending(record, status);
                                 processes::signal_others(command, youngest, SIGTERM);
                             }
@@ -161,7 +161,7 @@ fn fail(errno: i32) -> ! {
 
 /// Writes the command's wait status to the exit file.
 fn write_ending(record: *mut u64, status: i32) {
-    // From the last digit to the first, each in front of the others. Five digits at most: a status has 16 bits.
+    // Prepend the digits, least significant first. A status has 16 bits, so at most five digits.
     let mut text = u64::from_le_bytes(*b"\n       ");
     let mut rest = status as u32 & 0xffff;
     loop {
@@ -175,7 +175,7 @@ fn write_ending(record: *mut u64, status: i32) {
     unsafe { record.write_volatile(text.to_le()) };
 }
 
-/// Ends as the command did, as far as a process can choose: a signal becomes 128 + n.
+/// Exits with the command's exit code, or with 128 + n if signal n killed the command.
 fn exit_like(status: i32) -> ! {
     let signal = status & 0x7f;
     syscall::exit(if signal == 0 { (status >> 8) & 0xff } else { 128 + signal })

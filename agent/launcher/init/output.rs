@@ -1,20 +1,20 @@
-//! The command's output on its way into the log files.
+//! Copies the command's output to the log files.
 //!
 //! The command writes into pipes, and this process appends what comes to the files. If the command had the files themselves, every
 //! `> /dev/stdout` in a script would empty them: programs that open a file by name may truncate it.
 
 use crate::syscall::{self, PollFd};
 
-/// Bytes that are copied at a time. Takes no memory before the command has written so much.
+/// Size of the copy buffer. Untouched pages use no memory.
 const BUFFER_SIZE: usize = 16 * 1024;
-/// The most that is copied after the end, in buffers: a pipe holds 1 MiB at most. Others may still write into it.
+/// Maximum number of buffers copied after the exit, as other processes may keep writing. A pipe holds at most 1 MiB.
 const ROUNDS_AFTER_END: usize = 64;
 
 static mut BUFFER: [u8; BUFFER_SIZE] = [0; BUFFER_SIZE];
 
 /// The pipes of stdout and stderr.
 pub struct Output {
-    /// Negative when nobody can write into the pipe any more.
+    /// Negative once all writers have closed the pipe.
     readers: [i32; 2],
     writers: [i32; 2],
 }
@@ -26,20 +26,20 @@ impl Output {
         Ok(Output { readers: [stdout.0, stderr.0], writers: [stdout.1, stderr.1] })
     }
 
-    /// Gives the pipes to the process that calls it: the child that becomes the command.
+    /// Redirects stdout and stderr to the pipes. Called in the child that executes the command.
     pub fn take_over(&self) {
         syscall::duplicate(self.writers[0], 1);
         syscall::duplicate(self.writers[1], 2);
     }
 
-    /// Leaves writing to the command.
+    /// Closes this process' write ends.
     pub fn give_up_writing(&self) {
         syscall::close(self.writers[0]);
         syscall::close(self.writers[1]);
     }
 
-    /// Copies output until a signal has come, or something from the agent; a negative descriptor stands for no agent. Returns
-    /// whether it came from the agent.
+    /// Copies output until `signals` or `agent` is readable, and returns whether `agent` is. A negative `agent` is
+    /// ignored.
     pub fn copy_until(&mut self, signals: i32, agent: i32) -> bool {
         loop {
             let [stdout, stderr] = self.readers;
@@ -53,7 +53,7 @@ impl Output {
         }
     }
 
-    /// Copies what is in the pipes now.
+    /// Copies the output that remains in the pipes.
     pub fn copy_rest(&mut self) {
         for _ in 0..ROUNDS_AFTER_END {
             let mut files = self.readers.map(PollFd::new);

@@ -4,21 +4,21 @@ use core::mem::MaybeUninit;
 
 use crate::{command, syscall};
 
-/// Entries that are read at a time, in units of eight bytes.
+/// Size of the directory buffer, in units of eight bytes.
 const LIST_SIZE: usize = 256;
 /// Offsets of the length of an entry, and of its name, in `struct linux_dirent64`.
 const LENGTH_AT: usize = 16;
 const NAME_AT: usize = 19;
 
-/// Returns the process id that was given out last.
+/// Returns the most recently allocated pid.
 pub fn last_id() -> Option<i32> {
     let mut averages = MaybeUninit::<[u8; 128]>::uninit();
     let text = syscall::read_file(c"/proc/loadavg", &mut averages)?;
     number(text.trim_ascii_end().rsplit(|&byte| byte == b' ').next()?)
 }
 
-/// Sends a signal to all processes of this pid namespace, but not to this one and not to those of a process group that are no younger
-/// than `last`: they have had it.
+/// Signals all other processes in this pid namespace. Skips members of `group` with a pid up to `last`, which have
+/// already received the signal.
 pub fn signal_others(group: i32, last: i32, signal: i32) {
     let directory = syscall::open(c"/proc");
     if directory < 0 {
@@ -28,7 +28,7 @@ pub fn signal_others(group: i32, last: i32, signal: i32) {
     let mut list = MaybeUninit::<[u64; LIST_SIZE]>::uninit();
     let start = list.as_mut_ptr().cast::<u8>();
     loop {
-        // SAFETY: the list has so many bytes.
+        // SAFETY: `list` has `8 * LIST_SIZE` bytes.
         let length = unsafe { syscall::read_directory(directory, start, 8 * LIST_SIZE) };
         if length == 0 {
             break;

@@ -1,4 +1,4 @@
-//! The system calls, by hand: there is no libc in this process.
+//! Raw system calls; this process has no libc.
 
 use core::ffi::CStr;
 use core::mem::MaybeUninit;
@@ -29,9 +29,9 @@ const SIGCHLD: usize = 17;
 const WNOHANG: usize = 1;
 const WEXITED: usize = 4;
 const WNOWAIT: usize = 0x100_0000;
-/// Of waitid(2): any child.
+/// Makes waitid(2) wait for any child.
 const P_ALL: usize = 0;
-/// Also children that were made with another signal than SIGCHLD.
+/// Includes children whose exit signal is not SIGCHLD.
 const WALL: usize = 0x4000_0000;
 const AT_FDCWD: isize = -100;
 const O_CLOEXEC: usize = 0x8_0000;
@@ -42,9 +42,9 @@ const CLONE_VFORK: usize = 0x4000;
 const SIGNAL_SET_SIZE: usize = 8;
 
 /// # Safety
-/// As the system call demands.
+/// The arguments must be valid for the system call.
 unsafe fn call(number: usize, [a, b, c, d]: [usize; 4]) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: guaranteed by the caller.
     unsafe { machine::call(number, [a, b, c, d, 0, 0]) }
 }
 
@@ -66,12 +66,12 @@ pub fn close(fd: i32) {
 }
 
 pub fn set_close_on_exec(fd: i32) {
-    // SAFETY: takes numbers.
+    // SAFETY: no pointer arguments.
     unsafe { call(number::FCNTL, [fd as usize, F_SETFD, FD_CLOEXEC, 0]) };
 }
 
-/// Writes all of it. What cannot be written is lost: the reader has gone, or the disk is full. (SIGPIPE is blocked, and stays
-/// until it is taken back.)
+/// Writes all bytes, and drops the rest on an error such as a closed pipe or a full disk. SIGPIPE is blocked and stays
+/// pending until it is discarded.
 pub fn write(fd: i32, mut bytes: &[u8]) {
     while !bytes.is_empty() {
         // SAFETY: the kernel reads `bytes`.
@@ -90,7 +90,7 @@ pub fn write(fd: i32, mut bytes: &[u8]) {
 /// # Safety
 /// `buffer` has room for `size` bytes.
 pub unsafe fn read(fd: i32, buffer: *mut u8, size: usize) -> isize {
-    // SAFETY: the caller's promise.
+    // SAFETY: guaranteed by the caller.
     unsafe { call(number::READ, [fd as usize, buffer as usize, size, 0]) }
 }
 
@@ -103,7 +103,7 @@ pub fn pipe() -> Result<(i32, i32), i32> {
     if result < 0 {
         return Err(-result as i32);
     }
-    // SAFETY: takes numbers.
+    // SAFETY: no pointer arguments.
     unsafe { call(number::FCHMOD, [ends[1] as usize, 0o666, 0, 0]) };
     Ok((ends[0], ends[1]))
 }
@@ -133,7 +133,7 @@ pub fn change_directory(path: &CStr) {
 
 /// Forbids other processes of the same user to trace this process, to read its memory and to take its descriptors.
 pub fn forbid_tracing() {
-    // SAFETY: takes numbers.
+    // SAFETY: no pointer arguments.
     unsafe { call(number::PRCTL, [PR_SET_DUMPABLE, 0, 0, 0]) };
 }
 
@@ -143,12 +143,12 @@ pub fn set_name(name: &CStr) {
 }
 
 pub fn become_subreaper() {
-    // SAFETY: takes numbers.
+    // SAFETY: no pointer arguments.
     unsafe { call(number::PRCTL, [PR_SET_CHILD_SUBREAPER, 1, 0, 0]) };
 }
 
 pub fn new_session() {
-    // SAFETY: takes nothing.
+    // SAFETY: no arguments.
     unsafe { call(number::SETSID, [0; 4]) };
 }
 
@@ -166,7 +166,7 @@ fn set_mask(mask: u64) {
     unsafe { call(number::RT_SIGPROCMASK, [SIG_SETMASK, mask as usize, 0, SIGNAL_SET_SIZE]) };
 }
 
-/// Takes a signal that has come, whichever. Not positive: there is none.
+/// Dequeues any pending signal. The result is not positive if no signal is pending.
 pub fn pending_signal() -> i32 {
     let all = u64::MAX;
     let all = &raw const all;
@@ -179,7 +179,7 @@ pub fn pending_signal() -> i32 {
     signal as i32
 }
 
-/// A descriptor that is readable while any signal waits. Negative: an errno.
+/// Returns a signalfd for all signals, or a negative errno.
 pub fn signal_descriptor() -> i32 {
     let all = u64::MAX;
     let all = &raw const all;
@@ -198,7 +198,7 @@ pub struct PollFd {
 }
 
 impl PollFd {
-    /// Waits for something to read, or for the end.
+    /// Polls for input or end of file.
     pub fn new(fd: i32) -> PollFd {
         PollFd { fd, events: POLLIN, revents: 0 }
     }
@@ -208,7 +208,7 @@ impl PollFd {
     }
 }
 
-/// Finds out which descriptors are ready, and waits until one of them is if `waits`.
+/// Polls the descriptors. With `waits`, blocks until a descriptor is ready.
 pub fn poll(files: &mut [PollFd], waits: bool) {
     let now = [0u64; 2];
     let timeout = if waits { core::ptr::null() } else { &raw const now };
@@ -228,12 +228,12 @@ pub fn open(path: &CStr) -> i32 {
 /// # Safety
 /// `buffer` has room for `size` bytes.
 pub unsafe fn read_directory(fd: i32, buffer: *mut u8, size: usize) -> usize {
-    // SAFETY: the caller's promise.
+    // SAFETY: guaranteed by the caller.
     let length = unsafe { call(number::GETDENTS64, [fd as usize, buffer as usize, size, 0]) };
     length.max(0) as usize
 }
 
-/// What one read of a file gives, from its start. `None`: it cannot be opened or read.
+/// Reads the start of a file with a single read. Returns `None` on failure.
 pub fn read_file<'b, const N: usize>(
     path: &CStr,
     buffer: &'b mut MaybeUninit<[u8; N]>,
@@ -247,11 +247,11 @@ pub fn read_file<'b, const N: usize>(
     let done = unsafe { read(fd, start, N) };
     close(fd);
     let length = usize::try_from(done).ok()?;
-    // SAFETY: the kernel has written so many bytes, N at most.
+    // SAFETY: the kernel has initialised `length` bytes, at most N.
     Some(unsafe { core::slice::from_raw_parts(start, length) })
 }
 
-/// Forgets a signal that has come and was not looked at.
+/// Discards a pending signal.
 pub fn take_back(signal: i32) {
     let only = 1u64 << (signal - 1);
     let only = &raw const only;
@@ -264,18 +264,18 @@ pub fn take_back(signal: i32) {
     }
 }
 
-/// Sends a signal to the process group of `leader`. It may be gone: nothing to do then.
+/// Sends a signal to the process group of `leader`, if the group still exists.
 pub fn signal_group(leader: i32, signal: i32) {
-    // SAFETY: takes numbers.
+    // SAFETY: no pointer arguments.
     unsafe { call(number::KILL, [-(leader as isize) as usize, signal as usize, 0, 0]) };
 }
 
 pub fn kill(pid: i32, signal: i32) {
-    // SAFETY: takes numbers.
+    // SAFETY: no pointer arguments.
     unsafe { call(number::KILL, [pid as usize, signal as usize, 0, 0]) };
 }
 
-/// Waits until a child has ended, and takes it. `false`: there is none.
+/// Waits for a child to exit and reaps it. Returns `false` if there are no children.
 pub fn wait_for_child() -> bool {
     loop {
         // SAFETY: the status is not asked for.
@@ -288,19 +288,19 @@ pub fn wait_for_child() -> bool {
 
 /// Returns the process group of a process. Negative: an errno.
 pub fn group_of(pid: i32) -> i32 {
-    // SAFETY: takes a number.
+    // SAFETY: no pointer arguments.
     (unsafe { call(number::GETPGID, [pid as usize, 0, 0, 0]) }) as i32
 }
 
 /// Returns whether there are children, ended or not.
 pub fn has_children() -> bool {
-    // SAFETY: details are not asked for, and nothing is taken.
+    // SAFETY: both output pointers are null.
     let result =
         unsafe { machine::call(number::WAITID, [P_ALL, 0, 0, WEXITED | WNOHANG | WNOWAIT | WALL, 0, 0]) };
     result == 0
 }
 
-/// Takes one ended child: its pid and raw wait status.
+/// Reaps one exited child without blocking. Returns its pid and raw wait status.
 pub fn reap() -> Option<(i32, i32)> {
     let mut status = 0i32;
     let out = &raw mut status;
@@ -318,7 +318,7 @@ pub unsafe fn execve(
     argv: *const *const u8,
     environment: *const *const u8,
 ) -> i32 {
-    // SAFETY: the caller's promise.
+    // SAFETY: guaranteed by the caller.
     let result =
         unsafe { call(number::EXECVE, [path as usize, argv as usize, environment as usize, 0]) };
     -result as i32
@@ -334,6 +334,6 @@ pub unsafe fn vfork(
     function: unsafe extern "C" fn(*mut u8) -> !,
     argument: *mut u8,
 ) -> i32 {
-    // SAFETY: the caller's promise; CLONE_VFORK keeps this thread asleep meanwhile.
+    // SAFETY: guaranteed by the caller; CLONE_VFORK keeps this thread asleep meanwhile.
     (unsafe { machine::clone(CLONE_VM | CLONE_VFORK | SIGCHLD, top, function, argument) }) as i32
 }

@@ -41,7 +41,7 @@ global_asm!(
 );
 
 /// # Safety
-/// As the system call demands.
+/// The arguments must be valid for the system call.
 pub unsafe fn call(number: usize, arguments: [usize; 6]) -> isize {
     let [a, b, c, d, e, f] = arguments;
     let result;

@@ -1,8 +1,7 @@
 //! Messages as packets of a SOCK_SEQPACKET socket.
 //!
-//! A packet is one byte and a body: 0 and the message itself, or 1 and nothing, with the message
-//! in a memfd that comes as the first descriptor. A command with its environment may be larger
-//! than a socket takes in one packet.
+//! The first byte of a packet is 0 if the message follows inline, or 1 if the message is in a memfd that is passed as
+//! the first descriptor. A command with its environment may exceed the socket's packet size.
 
 use std::fs::File;
 use std::io;
@@ -25,26 +24,26 @@ pub const PACKET_BUFFER: usize = MAX_INLINE + 1;
 const INLINE: u8 = 0;
 const IN_MEMFD: u8 = 1;
 
-/// Why a packet could not be understood. The connection is of no use any more.
+/// Failure to receive or decode a packet. The connection must be closed afterwards.
 #[derive(Debug, thiserror::Error)]
 pub enum ReceiveError {
     #[error("receive a packet")]
     Socket(#[source] io::Error),
-    #[error("a packet was cut off: longer than {PACKET_BUFFER} bytes or with too many descriptors")]
+    #[error("receive a packet with more than {PACKET_BUFFER} bytes or too many descriptors")]
     Truncated,
-    #[error("a packet of unknown form {0}")]
+    #[error("decode a packet of unknown type {0}")]
     Form(u8),
-    #[error("read a message from what is not a sealed memfd")]
+    #[error("read a message from a file that is not a sealed memfd")]
     Unsealed,
     #[error("read a message from its memfd")]
     Memfd(#[source] io::Error),
-    #[error("a message of {0} bytes, {MAX_MESSAGE} allowed")]
+    #[error("accept a message of {0} bytes: the limit is {MAX_MESSAGE}")]
     TooLarge(u64),
     #[error("decode a message")]
     Decode(#[source] prost::DecodeError),
 }
 
-/// One packet as it goes over the socket; `None`: the peer closed.
+/// A message with its descriptors, or `None` if the peer closed the connection.
 pub type Received<M> = Option<(M, Vec<OwnedFd>)>;
 
 /// Sends a message that may be large, and waits until the socket takes it.
@@ -69,7 +68,7 @@ pub fn send_message(
     send_packet(socket, &[IN_MEMFD], &all, true)
 }
 
-/// The packet of a message known to be small.
+/// Encodes a small message as an inline packet.
 pub fn inline_packet(message: &impl Message) -> Vec<u8> {
     let mut packet = Vec::with_capacity(1 + message.encoded_len());
     packet.push(INLINE);
@@ -77,12 +76,12 @@ pub fn inline_packet(message: &impl Message) -> Vec<u8> {
     packet
 }
 
-/// Whether a packet says everything by itself.
+/// Returns whether the packet contains its message, without a memfd.
 pub fn is_inline(packet: &[u8]) -> bool {
     packet.first() == Some(&INLINE)
 }
 
-/// Receives one message. `Socket` with `WouldBlock` where `wait` is false and there is none.
+/// Receives one message. Without `wait`, fails with `WouldBlock` if no message is queued.
 pub fn receive_message<M: Message + Default>(
     socket: BorrowedFd<'_>,
     buffer: &mut [u8],
@@ -92,7 +91,7 @@ pub fn receive_message<M: Message + Default>(
     parse_packet(packet, descriptors)
 }
 
-/// Receives one packet as it is. Empty where the peer closed.
+/// Receives one raw packet. The packet is empty if the peer closed the connection.
 pub fn receive_whole<'a>(
     socket: BorrowedFd<'_>,
     buffer: &'a mut [u8],
@@ -105,7 +104,7 @@ pub fn receive_whole<'a>(
     Ok((buffer.get(..packet.length).unwrap_or_default(), packet.descriptors))
 }
 
-/// The message in a packet, and the descriptors that came with it; `None` where it is empty.
+/// Decodes a packet into its message and descriptors. Returns `None` for an empty packet.
 pub fn parse_packet<M: Message + Default>(
     packet: &[u8],
     mut descriptors: Vec<OwnedFd>,
@@ -126,7 +125,7 @@ pub fn parse_packet<M: Message + Default>(
 }
 
 fn read_memfd(file: File) -> Result<Vec<u8>, ReceiveError> {
-    // Anything else may change while it is read, or hang, as a file on the network does.
+    // Any other file could change during the read, or block like a file on a network file system.
     let seals = fcntl(&file, FcntlArg::F_GET_SEALS).map(SealFlag::from_bits_retain);
     let needed = SealFlag::F_SEAL_SHRINK | SealFlag::F_SEAL_WRITE;
     if !seals.is_ok_and(|seals| seals.contains(needed)) {
@@ -175,13 +174,13 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_an_error_and_an_end_is_an_end() {
+    fn distinguishes_malformed_packets_from_closed_connection() {
         let (left, right) = pair();
         for bytes in [&[9u8, 1][..], &[IN_MEMFD], &[INLINE, 0xff, 0xff], &[7; PACKET_BUFFER + 1]] {
             send_packet(left.as_fd(), bytes, &[], true).expect("send");
             receive(&right).expect_err("nonsense");
         }
-        // A body in a file that is no memfd.
+        // The body is in a regular file instead of a memfd.
         let file = tempfile::tempfile().expect("file");
         send_packet(left.as_fd(), &[IN_MEMFD], &[file.as_fd()], true).expect("send");
         let error = receive(&right).expect_err("unsealed");

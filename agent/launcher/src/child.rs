@@ -1,4 +1,4 @@
-//! The child between fork and exec: from a copy of the launcher to a container's first process.
+//! Sets up a container's first process between fork and exec.
 
 use std::ffi::CStr;
 use std::io;
@@ -25,21 +25,21 @@ use crate::launch::Plan;
 use crate::protocol::{EXIT_FD, STATUS_FD};
 use crate::secrets;
 
-/// Files that a command creates are not writable by others unless it wants so.
+/// By default, only the owner can write the files that a command creates.
 const UMASK: Mode = Mode::S_IWGRP.union(Mode::S_IWOTH);
 
-/// What every container gets from the launcher.
+/// Launcher state that every child needs.
 #[derive(Debug)]
 pub(crate) struct Surroundings {
     /// `mezzo-init`, in memory.
     pub init: OwnedFd,
     /// Soft and hard limit of open files that the launcher itself was started with.
     pub open_files: (rlim_t, rlim_t),
-    /// The launcher is spared when memory runs out, which its containers must not be.
+    /// The launcher has a negative OOM score adjustment, which containers must not inherit.
     pub spared: bool,
 }
 
-/// Makes the first process of a container. What becomes of it goes to `status`.
+/// Forks the first process of a container. The process reports the outcome to `status`.
 pub(crate) fn start(
     plan: &Plan,
     surroundings: &Surroundings,
@@ -85,25 +85,25 @@ pub(crate) fn run(plan: &Plan, surroundings: &Surroundings, status: BorrowedFd<'
 }
 
 fn report(status: BorrowedFd<'_>, failure: Failure) {
-    // Nobody reads: the launcher is gone, and the exit code is all that is left to say.
+    // If the write fails, the launcher has died and only the exit code reports the failure.
     let _ = write(status, &failure_record(&failure));
 }
 
 /// All signals are blocked here, and stay so until `mezzo-init` can queue them; their dispositions are the launcher's.
 ///
-/// The order matters: cgroups first, so that all that follows is charged and limited; the file
-/// system before the user changes, ids last because each gives up the right to the one before.
+/// The order matters. Cgroups come first, so that all later work is charged and limited. Mounts need root. The ids come
+/// last, because each change gives up the privilege for the previous step.
 fn prepare(plan: &Plan, surroundings: &Surroundings) -> Result<(), Failure> {
     let Plan { spec, files, confinement, .. } = plan;
     let at = |step| move |errno| Failure::new(step, errno);
     setsid().map_err(at(Step::Session))?;
     join(&files.cgroup_procs)?;
-    // Before the mount namespace, which takes the working directory over into its own copy of the
-    // mounts; entered afterwards, the directory would still lie in the host's.
+    // Must precede `unshare`, which moves the working directory into the new mount namespace. The descriptor itself
+    // refers to the host's mount.
     fchdir(&files.directory).map_err(at(Step::Directory))?;
     if spec.mount_namespace {
         unshare(CloneFlags::CLONE_NEWNS).map_err(at(Step::Mounts))?;
-        // Mounts of the host still arrive here, none goes back.
+        // Mounts propagate from the host to the container, but not back.
         let flags = MsFlags::MS_REC | MsFlags::MS_SLAVE;
         mount(None::<&str>, "/", None::<&str>, flags, None::<&str>).map_err(at(Step::Mounts))?;
     }
@@ -146,7 +146,7 @@ fn pause(socket: &OwnedFd) -> Result<(), Errno> {
     }
 }
 
-/// Files in `/dev/shm` take memory of whoever writes them. On the machine's own one they would outlive the container.
+/// Mounts a private `/dev/shm`. Files in the host's `/dev/shm` would keep using memory after the container ends.
 fn mount_shared_memory() -> Result<(), Errno> {
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     match mount(Some("shm"), "/dev/shm", Some("tmpfs"), flags, Some("mode=1777")) {
@@ -158,7 +158,7 @@ fn mount_shared_memory() -> Result<(), Errno> {
 
 fn join(cgroup_procs: &[OwnedFd]) -> Result<(), Failure> {
     for (index, procs) in cgroup_procs.iter().enumerate() {
-        // "0" is the writer, in whatever pid namespace.
+        // "0" means the writing process, in any pid namespace. is the writer, in whatever pid namespace.
         write(procs, b"0").map_err(|errno| Failure {
             index: u8::try_from(index).unwrap_or(u8::MAX),
             ..Failure::new(Step::Cgroup, errno)
@@ -183,7 +183,7 @@ fn limit(surroundings: &Surroundings) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Of what follows the filter must allow becoming the user and executing a program, as every usable one does.
+/// Installs the seccomp filter, which must allow changing the user and executing a program.
 fn filter(system_calls: &[u8]) -> Result<(), Failure> {
     if system_calls.is_empty() {
         return Ok(());
@@ -202,7 +202,7 @@ fn become_user(uid: u32, gid: u32, groups: &[u32]) -> Result<(), Failure> {
     setresuid(uid, uid, uid).map_err(at(Step::Uid))
 }
 
-/// Comes last: nothing after it can need privileges, and all that the command starts inherits it.
+/// Sets `no_new_privs`, which all descendants inherit. Must be the last step.
 fn give_up_new_privileges(is_wanted: bool) -> Result<(), Failure> {
     if !is_wanted {
         return Ok(());
@@ -214,7 +214,7 @@ pub(crate) fn errno_of(error: &io::Error) -> Errno {
     error.raw_os_error().map_or(Errno::UnknownErrno, Errno::from_raw)
 }
 
-/// Runs in a forked child, which makes a process beside another one and ends. Failures go to the report socket.
+/// Runs in a forked child: forks again inside the target's namespaces, then exits. Failures go to the report socket.
 pub(crate) fn enter(plan: &EnterPlan, surroundings: &Surroundings) -> i32 {
     let entered =
         join(&plan.cgroup_procs).and_then(|()| set_oom_score(surroundings, 0)).and_then(|()| {
@@ -230,11 +230,11 @@ pub(crate) fn enter(plan: &EnterPlan, surroundings: &Surroundings) -> i32 {
     }
 }
 
-/// In the namespaces of the other process.
+/// Sets up and executes the command inside the target's namespaces.
 fn beside(plan: &EnterPlan, surroundings: &Surroundings) -> i32 {
     let prepared = || {
         limit(surroundings)?;
-        // The way there may not be the user's to go.
+        // Do this as root: the user may lack access to the parent directories.
         chdir(plan.directory.as_c_str()).map_err(|errno| Failure::new(Step::Directory, errno))?;
         bound_capabilities(plan.capabilities)
             .map_err(|error| Failure::new(Step::Confinement, errno_of(&error)))?;
@@ -248,7 +248,7 @@ fn beside(plan: &EnterPlan, surroundings: &Surroundings) -> i32 {
         report(plan.report.as_fd(), failure);
         return 255;
     }
-    // By the user's own rights: what lies there is the task's to choose.
+    // Open the file as the user, because the task controls this path.
     let opened = appended(&plan.output);
     let output = opened.as_ref().map_or(plan.stdin.as_fd(), AsFd::as_fd);
     let stdin = plan.stdin.as_fd();
@@ -264,7 +264,7 @@ fn beside(plan: &EnterPlan, surroundings: &Surroundings) -> i32 {
     )
 }
 
-/// A regular file of the working directory, for appending.
+/// Opens a regular file in the working directory for appending.
 fn appended(name: &CStr) -> Option<OwnedFd> {
     if name.is_empty() {
         return None;

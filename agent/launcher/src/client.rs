@@ -19,17 +19,17 @@ use crate::launch_files::LaunchFiles;
 use crate::socket::connect_to;
 use crate::wire::{Body, Call, ContainerCall, Empty, Notice, RefusalCode, Request};
 
-/// Why a call failed.
+/// Failure of a call to the launcher.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     #[error("connect to the launcher at {path:?}")]
     Connect { path: PathBuf, source: io::Error },
     #[error("send a request to the launcher")]
     Send(#[source] io::Error),
-    /// Whether the request was carried out is unknown: connect again and ask for the list.
-    #[error("hear from the launcher: the connection is gone")]
+    /// The outcome of the request is unknown. Reconnect and list the containers.
+    #[error("get a reply from the launcher: the connection was lost")]
     Disconnected,
-    #[error("have the launcher do it: {message}")]
+    #[error("complete the launcher request: {message}")]
     Refused {
         code: RefusalCode,
         /// 0 where no system call was involved.
@@ -39,7 +39,7 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    /// Whether what was asked for was done is unknown.
+    /// Returns whether the request may have been carried out despite the error.
     pub fn is_uncertain(&self) -> bool {
         let uncertain = RefusalCode::Uncertain;
         matches!(self, Self::Disconnected)
@@ -50,11 +50,11 @@ impl ClientError {
 type Outcome<T> = Result<T, ClientError>;
 type Callback<T> = Box<dyn FnOnce(Outcome<T>) + Send>;
 
-/// The launcher that runs.
+/// Identity of the running launcher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
     pub pid: i32,
-    /// Of the state that it would leave for a successor.
+    /// Format of the state that the launcher writes during an upgrade.
     pub format: u32,
 }
 
@@ -83,7 +83,7 @@ type Calls = Arc<Mutex<Option<HashMap<u64, Waiting>>>>;
 /// millisecond; a launch also forks), except [`launch_then`](Self::launch_then).
 pub struct LauncherClient {
     socket: Arc<OwnedFd>,
-    /// Keeps the packets of large messages and their order whole.
+    /// Serialises sends from different threads.
     sending: Mutex<()>,
     calls: Calls,
     sequence: AtomicU64,
@@ -91,9 +91,8 @@ pub struct LauncherClient {
 }
 
 impl LauncherClient {
-    /// Connects. `on_event` runs on the reading thread, one event after the other in the launcher's
-    /// order, and must not block nor call back into this client; the last one is
-    /// [`Event::Disconnected`].
+    /// Connects to the launcher. `on_event` runs on the reader thread, in the launcher's order, and must not block or
+    /// call this client. The last event is [`Event::Disconnected`].
     pub fn connect(
         path: &Path,
         on_event: impl FnMut(Event) + Send + 'static,
@@ -124,10 +123,9 @@ impl LauncherClient {
         })
     }
 
-    /// Starts a container and returns the pid of its first process. That the command runs is told
-    /// by [`Event::Started`], which may come before this returns; that it cannot run, by
-    /// [`Event::LaunchFailed`]. An error other than [`ClientError::Disconnected`] means that nothing
-    /// was started and no event will come.
+    /// Starts a container and returns the pid of its first process. The outcome is reported by [`Event::Started`] or
+    /// [`Event::LaunchFailed`], possibly before this returns. After an error nothing was started and no event follows,
+    /// unless the error is [uncertain](ClientError::is_uncertain).
     pub fn launch(&self, spec: ProcessSpec, files: &LaunchFiles<BorrowedFd<'_>>) -> Outcome<i32> {
         wait(|callback| self.launch_then(spec, files, callback))
     }
@@ -144,8 +142,8 @@ impl LauncherClient {
         self.request(Call::Launch(spec), &files.descriptors(), Waiting::Done(Box::new(done)));
     }
 
-    /// Runs a command in a container that exists. Returns when the launcher has accepted the request; what becomes of the
-    /// command is reported on the socket of the request.
+    /// Runs a command in an existing container. Returns once the launcher has accepted the request. The outcome is
+    /// reported on the request's socket.
     pub fn enter(&self, enter: &Enter<'_>) -> Outcome<()> {
         wait(|callback| {
             self.request(enter.call(), &enter.descriptors(), Waiting::Done(callback));
@@ -153,7 +151,7 @@ impl LauncherClient {
         .map(|_| ())
     }
 
-    /// All containers that live or have not been forgotten, in order of their ids.
+    /// Lists all containers that are live or not yet forgotten, ordered by id.
     pub fn list(&self) -> Outcome<Vec<Container>> {
         wait(|callback| {
             self.request(Call::List(Empty {}), &[], Waiting::Listing(Vec::new(), callback));
@@ -171,20 +169,20 @@ impl LauncherClient {
         self.simple(Call::Signal(container_call(container, signal)))
     }
 
-    /// Kills the container's first process and with it, given a pid namespace, all the others. Without
-    /// one the command is left: kill its cgroup.
+    /// Kills the container's first process, which ends its whole pid namespace. Without a pid namespace the command
+    /// survives, so the caller must kill the cgroup.
     pub fn kill(&self, container: &str) -> Outcome<()> {
         self.simple(Call::Kill(container_call(container, 0)))
     }
 
-    /// Who answers. Refused (`Invalid`) by launchers that cannot be upgraded.
+    /// Returns the launcher's identity. Launchers without upgrade support refuse with `Invalid`.
     pub fn hello(&self) -> Outcome<Identity> {
         wait(|callback| self.request(Call::Hello(Empty {}), &[], Waiting::Hello(callback)))
     }
 
-    /// Has the launcher execute this program in its own place, see [`Launcher::upgrade`](crate::Launcher::upgrade),
-    /// which asks the program first whether it can. The new one answers; this connection and all
-    /// containers go over to it. Refused: the old one goes on.
+    /// Makes the launcher exec `program`, which inherits all connections and containers and sends the reply. After a
+    /// refusal the old launcher keeps running. [`Launcher::upgrade`](crate::Launcher::upgrade) checks compatibility
+    /// first.
     pub fn upgrade(&self, program: BorrowedFd<'_>) -> Outcome<()> {
         let call = Call::Upgrade(Empty {});
         wait(|callback| self.request(call, &[program], Waiting::Done(callback))).map(|_| ())
@@ -218,7 +216,7 @@ impl LauncherClient {
                 calls.insert(sequence, waiting);
             }
             None => {
-                // Outside of the lock's scope nothing can take `waiting` twice.
+                // `waiting` was never registered, so the reader cannot fail it a second time.
                 return waiting.fail(ClientError::Disconnected);
             }
         }
@@ -265,7 +263,7 @@ fn container_call(container: &str, signal: i32) -> ContainerCall {
     ContainerCall { container: container.to_owned(), signal }
 }
 
-/// A panic of a callback elsewhere leaves nothing half done under these locks.
+/// Ignores poisoning: a panic cannot leave the guarded data inconsistent.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -281,9 +279,9 @@ fn wait<T: Send + 'static>(ask: impl FnOnce(Callback<T>)) -> Outcome<T> {
 
 fn read(socket: &OwnedFd, calls: &Calls, mut on_event: impl FnMut(Event)) {
     let mut buffer = vec![0; PACKET_BUFFER];
-    // Whatever cannot be understood ends the connection, as an end of it does.
+    // An undecodable message ends the connection.
     while let Ok(Some((notice, _))) = receive_message::<Notice>(socket.as_fd(), &mut buffer, true) {
-        // A body of a newer launcher is none of ours.
+        // Skip message types of newer launchers.
         let Some(body) = notice.body else { continue };
         match body {
             Body::Done(done) => {

@@ -1,13 +1,13 @@
-//! Lines of the log about those who connect: few, however many the occasions.
+//! Rate-limited logging of client errors.
 
 use std::time::{Duration, Instant};
 
 use crate::log::say;
 
-/// Between two lines.
+/// Minimum time between two lines.
 const PAUSE: Duration = Duration::from_secs(10);
 
-/// When something was said last, and how much was not said since.
+/// Time of the last line, and the number of lines suppressed since then.
 #[derive(Debug, Default)]
 pub(crate) struct Complaints {
     last: Option<Instant>,
@@ -15,16 +15,16 @@ pub(crate) struct Complaints {
 }
 
 impl Complaints {
-    /// Says what happened at `now`, or counts it for the next line.
+    /// Logs the message, or counts it as suppressed.
     pub fn complain(&mut self, now: Instant, message: std::fmt::Arguments<'_>) {
         match self.admit(now) {
             None => {}
             Some(0) => say(message),
-            Some(withheld) => say(format_args!("{message} ({withheld} such lines left out)")),
+            Some(withheld) => say(format_args!("{message} ({withheld} similar lines suppressed)")),
         }
     }
 
-    /// Whether a line may be written now, and how many were not before it.
+    /// Returns the number of suppressed lines if a line may be written now.
     fn admit(&mut self, now: Instant) -> Option<u64> {
         if self.last.is_some_and(|last| now.saturating_duration_since(last) < PAUSE) {
             self.withheld += 1;
@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_line_in_ten_seconds_counts_the_others() {
+    fn logs_once_per_interval_and_counts_suppressed_lines() {
         let mut complaints = Complaints::default();
         let begin = Instant::now();
         assert_eq!(complaints.admit(begin), Some(0));

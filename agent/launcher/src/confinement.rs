@@ -1,4 +1,4 @@
-//! What keeps a container from what is not its own, where it shares the machine's files.
+//! Mounts that restrict a container's view of the host's file system.
 
 use std::ffi::{CStr, CString};
 use std::io;
@@ -14,8 +14,8 @@ use nix::unistd::{chdir, mkdir};
 
 use crate::launch::text;
 
-/// Of `/proc`, what belongs to the machine and not to a process. Root could change it without any capability. In `/proc/pressure`
-/// all users can set triggers: a process with thousands of them takes minutes to end after SIGKILL.
+/// Host-wide parts of `/proc`, which root could change without any capability. Any user can set triggers in
+/// `/proc/pressure`, and a process with thousands of triggers takes minutes to exit after SIGKILL.
 const MACHINE: &[&CStr] = &[
     c"/proc/sys",
     c"/proc/sysrq-trigger",
@@ -25,7 +25,7 @@ const MACHINE: &[&CStr] = &[
     c"/proc/pressure",
 ];
 
-/// Beside the own sandbox, with nothing in it.
+/// An empty directory that is mounted over hidden directories.
 const EMPTY: &[u8] = b"/.empty";
 const READABLE: Mode = Mode::from_bits_truncate(0o755);
 const NONE: Option<&CStr> = None;
@@ -45,16 +45,16 @@ impl ConfinementPlan {
     pub fn new(spec: &Confinement) -> Result<Self, String> {
         let path = |bytes: &Vec<u8>| match bytes.first() {
             Some(b'/') => text("a path of the confinement", bytes.clone()),
-            _ => Err(format!("{:?} is no absolute path", String::from_utf8_lossy(bytes))),
+            _ => Err(format!("{:?} is not an absolute path", String::from_utf8_lossy(bytes))),
         };
         if way_below(&spec.sandboxes, &spec.sandbox).is_none_or(<[u8]>::is_empty) {
-            return Err("the sandbox is not among the sandboxes".to_owned());
+            return Err("the sandbox is outside the sandbox directory".to_owned());
         }
         let is_hidden =
             |volume: &Vec<u8>| spec.hidden.iter().any(|top| way_below(top, volume).is_some());
         if let Some(volume) = spec.volumes.iter().find(|volume| !is_hidden(volume)) {
             let volume = String::from_utf8_lossy(volume);
-            return Err(format!("the volume {volume:?} is in no hidden directory"));
+            return Err(format!("the volume {volume:?} is not in a hidden directory"));
         }
         Ok(Self {
             capabilities: spec.capabilities,
@@ -66,7 +66,7 @@ impl ConfinementPlan {
         })
     }
 
-    /// In the container's mount namespace, whose working directory is the sandbox.
+    /// Applies the plan. Must run in the container's mount namespace, with the sandbox as working directory.
     pub fn apply(&self) -> io::Result<()> {
         for path in &self.read_only {
             pass_over_missing(forbid(path, Forbidden::Writing))?;
@@ -78,14 +78,14 @@ impl ConfinementPlan {
         bound_capabilities(self.capabilities)
     }
 
-    /// Covers all sandboxes and puts the own one back in its place; what is hidden is covered by a directory beside it, for each
-    /// file system that is made costs a launch more than all that is mounted of it.
+    /// Mounts a ramfs over all sandboxes, then restores the container's own sandbox. Hidden directories are covered
+    /// with bind mounts from the same ramfs, which is cheaper than creating more file systems.
     fn cover(&self) -> io::Result<()> {
         let own = copy_directory(c".")?;
         let volumes = self.volumes.iter().map(|path| copy_directory(path));
         let volumes = volumes.collect::<io::Result<Vec<_>>>()?;
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-        // As tmpfs, and made in half the time; nothing is written there that would need a limit.
+        // ramfs is created twice as fast as tmpfs, and nothing written here needs a size limit.
         mount(Some(c"mezzo"), self.sandboxes.as_c_str(), Some(c"ramfs"), flags, NONE)?;
         let sandboxes = self.sandboxes.as_bytes();
         make_way(sandboxes, way_below(sandboxes, self.sandbox.as_bytes()).unwrap_or_default())?;
@@ -98,7 +98,7 @@ impl ConfinementPlan {
         forbid(&self.sandbox, Forbidden::Privileges)?;
         chdir(self.sandbox.as_c_str())?;
         for (path, cover) in self.hidden.iter().zip(&covers) {
-            // As little can be written there as in what it is mounted from.
+            // The bind mount inherits the write restrictions of its source.
             let covered = match mount(
                 Some(cover.as_deref().unwrap_or(&empty)),
                 path.as_c_str(),
@@ -118,8 +118,8 @@ impl ConfinementPlan {
         Ok(())
     }
 
-    /// Makes the mount points of the volumes in a hidden directory, within a directory that will cover it. Returns `None` if it has
-    /// no volumes of this container.
+    /// Creates a directory that will cover `hidden`, with mount points for the container's volumes. Returns `None` if
+    /// `hidden` contains no such volume.
     fn make_cover(&self, number: usize, hidden: &CStr) -> io::Result<Option<Vec<u8>>> {
         let ways = self.volumes.iter();
         let mut ways =
@@ -135,18 +135,18 @@ impl ConfinementPlan {
     }
 }
 
-/// Returns how `path` goes on behind the directory `top`: empty for `top` itself, `None` if it is elsewhere.
+/// Returns the suffix of `path` after `top`: empty for `top` itself, `None` for a path outside of `top`.
 fn way_below<'a>(top: &[u8], path: &'a [u8]) -> Option<&'a [u8]> {
     path.strip_prefix(top).filter(|way| way.is_empty() || way.starts_with(b"/"))
 }
 
-/// Makes the directories on the way below `top`, which is there.
+/// Creates all directories of the path `way` below the existing directory `top`.
 fn make_way(top: &[u8], way: &[u8]) -> io::Result<()> {
     let path = [top, way].concat();
     let ends = (top.len() + 1..path.len()).filter(|&end| path[end] == b'/');
     for end in ends.chain([path.len()]) {
         match mkdir(&path[..end], READABLE) {
-            // On the way to another volume, too.
+            // Volumes may share parent directories.
             Err(Errno::EEXIST) => {}
             made => made?,
         }
@@ -163,7 +163,7 @@ fn bind(from: &CStr, to: &CStr) -> io::Result<()> {
     Ok(mount(Some(from), to, NONE, MsFlags::MS_BIND, NONE)?)
 }
 
-/// Kernels differ in what they have.
+/// Ignores `ENOENT`: the available paths depend on the kernel.
 fn pass_over_missing(done: io::Result<()>) -> io::Result<()> {
     match done {
         Err(error) if error.raw_os_error() == Some(Errno::ENOENT as i32) => Ok(()),

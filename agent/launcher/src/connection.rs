@@ -1,4 +1,4 @@
-//! One connection of the launcher: what waits to be sent, with a limit.
+//! A client connection with a bounded send queue.
 
 use std::collections::VecDeque;
 use std::io;
@@ -6,8 +6,8 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use mezzo_agent_sys::send_packet;
 
-/// Bytes that may wait for a client that does not read. One who is further behind is disconnected: it
-/// connects again and asks for the list, so nothing is lost.
+/// Maximum bytes queued for a client. A slower client is disconnected; it catches up by reconnecting and listing the
+/// containers.
 const MAX_WAITING: usize = 4 * 1024 * 1024;
 
 /// The client is too far behind, or gone.
@@ -27,34 +27,34 @@ impl Connection {
         Connection { socket, waiting: VecDeque::new(), waiting_bytes: 0, has_asked: false }
     }
 
-    /// A connection of another image of the launcher, with what waited there.
+    /// Restores a connection and its queue after an upgrade.
     pub fn restore(socket: OwnedFd, waiting: Vec<Vec<u8>>) -> Connection {
         let waiting_bytes = waiting.iter().map(Vec::len).sum();
-        // It is not known what it asked there; an agent did.
+        // The flag is not part of the saved state, so assume an active agent.
         Connection { socket, waiting: waiting.into(), waiting_bytes, has_asked: true }
     }
 
-    /// A request has come.
+    /// Records that the client has sent a request.
     pub fn asked(&mut self) {
         self.has_asked = true;
     }
 
-    /// Whether any request has come.
+    /// Returns whether the client has sent any request.
     pub fn has_asked(&self) -> bool {
         self.has_asked
     }
 
-    /// The packets that wait, oldest first.
+    /// Returns the queued packets, oldest first.
     pub fn waiting(&self) -> impl Iterator<Item = &Vec<u8>> {
         self.waiting.iter()
     }
 
-    /// Whether the socket's readiness for writing matters.
+    /// Returns whether any packets are queued.
     pub fn is_waiting(&self) -> bool {
         !self.waiting.is_empty()
     }
 
-    /// Sends at once, or queues behind what waits already.
+    /// Sends the packet, or queues it if the socket is full or other packets are queued.
     pub fn send(&mut self, packet: Vec<u8>) -> Result<(), Lost> {
         if self.waiting.is_empty() {
             match send_packet(self.socket.as_fd(), &packet, &[], false) {
@@ -71,7 +71,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Sends what waits, as far as the socket takes it.
+    /// Sends queued packets until the socket is full.
     pub fn flush(&mut self) -> Result<(), Lost> {
         while let Some(packet) = self.waiting.front() {
             match send_packet(self.socket.as_fd(), packet, &[], false) {
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slow_reader_gets_all_in_order_until_it_is_too_slow() {
+    fn queues_in_order_until_limit_is_exceeded() {
         let (left, right) =
             socketpair(AddressFamily::Unix, SockType::SeqPacket, None, SockFlag::SOCK_CLOEXEC)
                 .expect("socketpair");

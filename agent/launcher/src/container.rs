@@ -1,4 +1,4 @@
-//! A container as the agent sees it, and what happens to it.
+//! Container states and events that the launcher reports to the agent.
 
 use crate::failure::{Failure, Step};
 use crate::wire::{Body, Record, State};
@@ -7,8 +7,7 @@ use crate::wire::{Body, Record, State};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Container {
     pub id: String,
-    /// Of `mezzo-init`, in the launcher's pid namespace. Once the container has ended the number may
-    /// be another process'.
+    /// Pid of `mezzo-init` in the launcher's pid namespace. May be reused after the container has ended.
     pub pid: i32,
     /// Clock ticks after boot; with the pid and the boot id it names the process.
     pub start_time_ticks: u64,
@@ -29,10 +28,10 @@ pub enum ContainerState {
     Failed(Failure),
     /// The process is gone.
     Exited {
-        /// Raw, as of wait(2).
+        /// Raw status of wait(2).
         status: i32,
-        /// The status is the command's own. Otherwise `mezzo-init` was killed before it could write it
-        /// down, and the status is that of `mezzo-init`.
+        /// `true` if the status is the command's. Otherwise it is the status of `mezzo-init`, which was killed before
+        /// it could write the exit file.
         recorded: bool,
     },
 }
@@ -44,9 +43,8 @@ impl ContainerState {
     }
 }
 
-/// What the launcher tells everybody who is connected. For each container: `Started` and then
-/// `Exited`, or `LaunchFailed` alone. Events while nobody is connected are not repeated: the list
-/// has the outcome.
+/// An event that is sent to all connected clients. Each container has either `Started` and `Exited`, or only
+/// `LaunchFailed`. Missed events are not replayed; list the containers instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// The command has been executed.
@@ -56,12 +54,12 @@ pub enum Event {
     /// The command has ended, and with a pid namespace all of the container's processes.
     Exited {
         container: String,
-        /// Raw, as of wait(2).
+        /// Raw status of wait(2).
         status: i32,
         /// See [`ContainerState::Exited`].
         recorded: bool,
     },
-    /// The connection is gone; the last event there is.
+    /// The connection was lost. This is always the last event.
     Disconnected,
 }
 
@@ -113,7 +111,7 @@ pub(crate) fn container_of(record: Record) -> Option<Container> {
     })
 }
 
-/// `None` for what is no event.
+/// Returns `None` if the message is not an event.
 pub(crate) fn event_of(body: Body) -> Option<Event> {
     match body {
         Body::Started(record) => Some(Event::Started {

@@ -44,12 +44,12 @@ impl CommandContext {
         }
     }
 
-    /// Memory that it takes, about.
+    /// Returns the approximate memory use in bytes.
     pub fn size(&self) -> usize {
         self.environment.len() + self.system_calls.len() + size_of_val(self.groups.as_slice())
     }
 
-    /// Has a command run in this context. The variables of the command itself come last, so they replace others of their name.
+    /// Applies this context to a request. The request's own variables take precedence.
     pub fn apply(&self, call: &mut EnterCall) {
         call.uid = self.uid;
         call.gid = self.gid;
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replaces_all_that_a_request_says_of_its_user() {
+    fn overrides_user_of_request() {
         let context = CommandContext {
             uid: 7,
             gid: 8,

@@ -1,5 +1,4 @@
-//! The process around the server: its lock, its socket, its session; begun anew, or taken over from the
-//! image that ran before.
+//! Daemon setup (lock, socket and session), at a fresh start or after an in-place upgrade.
 
 use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, Write};
@@ -26,12 +25,12 @@ use crate::state::read_all;
 /// `mezzo-init`, made by the build script.
 const INIT: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/mezzo-init"));
 
-/// How to run the daemon.
+/// Configuration of the daemon.
 #[derive(Clone, Debug)]
 pub struct ServerConfig {
-    /// Where to listen. Beside it lies `<socket>.lock`, held by the one launcher that serves it.
+    /// Path to listen on. The serving launcher holds `<socket>.lock`.
     pub socket: PathBuf,
-    /// Where to append messages to; `None`: nowhere, or standard error in the foreground.
+    /// Log file. With `None`, messages go to standard error in the foreground and are otherwise discarded.
     pub log: Option<PathBuf>,
     /// `cgroup.procs` of the cgroups to move to first.
     pub cgroup_procs: Vec<PathBuf>,
@@ -39,12 +38,12 @@ pub struct ServerConfig {
     pub foreground: bool,
 }
 
-/// Why the daemon did not begin, or had to end.
+/// A fatal error of the daemon.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
     #[error("lock {path:?}")]
     Lock { path: PathBuf, source: io::Error },
-    #[error("serve {path:?}: another launcher does")]
+    #[error("serve {path:?}: another launcher is running")]
     Locked { path: PathBuf },
     #[error("listen at {path:?}")]
     Listen { path: PathBuf, source: io::Error },
@@ -58,19 +57,19 @@ pub enum ServeError {
     Daemon(#[source] io::Error),
     #[error("wait for events")]
     Events(#[source] io::Error),
-    /// The process was another image's before, and this one cannot go on.
-    #[error("take over from another image: {reason}")]
+    /// The launcher could not continue after an in-place upgrade.
+    #[error("resume after an upgrade: {reason}")]
     Resume { reason: String, source: io::Error },
 }
 
-/// A launcher that takes over from the image that ran in this process before, see [`resume`].
+/// Configuration for [`resume`].
 #[derive(Clone, Debug)]
 pub struct ResumeConfig {
-    /// Where it listens.
+    /// Path of the listening socket.
     pub socket: PathBuf,
     /// Number of the memfd that holds the state.
     pub state: RawFd,
-    /// Why another image, which was to take over, did not: this is the one that ran before.
+    /// Reason for the rollback, if the new binary rejected the state and executed the old binary again.
     pub refused: Option<String>,
 }
 
@@ -78,7 +77,7 @@ pub struct ResumeConfig {
 ///
 /// Must be called first in a process with one thread.
 pub fn serve(config: ServerConfig) -> Result<(), ServeError> {
-    // What the caller has open by accident would stay open for as long as the launcher lives.
+    // Descriptors that the caller leaked would stay open for the launcher's lifetime.
     drop(inherited_descriptors().map_err(ServeError::Daemon)?);
     let lock = lock(&config.socket)?;
     mezzo_fault_points::hit!("launcher.start.locked");
@@ -121,12 +120,12 @@ pub fn serve(config: ServerConfig) -> Result<(), ServeError> {
         .map_err(ServeError::Daemon)
 }
 
-/// Goes on where another image of the launcher left off in this process, and runs until it is told to
-/// end. Where this image cannot take the state up, the other goes on.
+/// Resumes from the state that the previous binary saved, and serves until shutdown. Rolls back to the previous binary
+/// if the state cannot be restored.
 ///
 /// Must be called first in a process with one thread.
 pub fn resume(config: ResumeConfig) -> Result<(), ServeError> {
-    let wrap = |source| ServeError::Resume { reason: "read what it left".to_owned(), source };
+    let wrap = |source| ServeError::Resume { reason: "read the saved state".to_owned(), source };
     let mut inherited = inherited_descriptors().map_err(wrap)?;
     name_process().and_then(|()| hide_memory()).map_err(wrap)?;
     default_signals();
@@ -138,18 +137,21 @@ pub fn resume(config: ResumeConfig) -> Result<(), ServeError> {
         .and_then(|init| Server::resume(config.socket.clone(), init, &bytes, &mut inherited));
     match taken {
         Ok((mut server, asker)) => {
-            // Nothing of the other image is needed any more.
+            // Close the remaining descriptors of the previous binary.
             drop((state, inherited));
             server.resumed(asker, config.refused).map_err(ServeError::Events)?;
             server.run().map_err(ServeError::Events)
         }
-        // Going to and fro would not help.
+        // This is already a rollback; another rollback would loop.
         Err(reason) if config.refused.is_some() => {
             let source = io::Error::other(reason);
-            Err(ServeError::Resume { reason: "take up its own state".to_owned(), source })
+            Err(ServeError::Resume {
+                reason: "restore the state after a rollback".to_owned(),
+                source,
+            })
         }
         Err(reason) => {
-            say(format_args!("gives back to the image before: {reason}"));
+            say(format_args!("rolling back to the previous binary: {reason}"));
             let Err(source) = go_back(&config.socket, &bytes, state, inherited, &reason);
             Err(ServeError::Resume { reason, source })
         }
@@ -160,24 +162,24 @@ fn init() -> Result<std::os::fd::OwnedFd, ServeError> {
     executable_memfd(protocol::INIT_NAME, INIT).map_err(ServeError::Init)
 }
 
-/// Whether the kernel kills this process later than others when memory runs out.
+/// Returns whether this process has a negative OOM score adjustment.
 pub(crate) fn is_spared() -> bool {
     let score = std::fs::read_to_string("/proc/self/oom_score_adj").unwrap_or_default();
     score.trim().parse().is_ok_and(|score: i32| score < 0)
 }
 
-/// A program that was executed by descriptor has that descriptor's number as its name.
+/// Sets the process name, which is the descriptor's number after an exec by descriptor.
 fn name_process() -> io::Result<()> {
     Ok(set_name(c"mezzo-launcher")?)
 }
 
-/// The memory of this process, and of its children until they execute something, has environments of all containers. No
-/// container that is entered may trace such a child, not even one that runs as root.
+/// Makes the process non-dumpable. Its memory, which children share until exec, holds the environments of all
+/// containers. Not even root in a container may trace a child that enters the container.
 fn hide_memory() -> io::Result<()> {
     Ok(set_dumpable(false)?)
 }
 
-/// One launcher per socket. The lock goes with the process, however it ends.
+/// Takes the lock that allows one launcher per socket. The kernel releases it when the process exits.
 fn lock(socket: &Path) -> Result<File, ServeError> {
     let mut path = socket.as_os_str().to_owned();
     path.push(".lock");
@@ -189,7 +191,7 @@ fn lock(socket: &Path) -> Result<File, ServeError> {
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(false).mode(0o600);
     let file = options.open(&path).map_err(wrap)?;
-    // Dropping the file in the process that goes does not unlock it: the daemon has it open, too.
+    // The lock survives the parent's exit, because the daemon shares the open file.
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => Err(ServeError::Locked { path: socket.to_owned() }),
@@ -205,11 +207,11 @@ fn open_log(config: &ServerConfig) -> Result<Option<File>, ServeError> {
     file.map(Some).map_err(|source| ServeError::Log { path: path.clone(), source })
 }
 
-/// Leaves the caller's session, directory and files.
+/// Detaches from the caller's session, directory and standard streams.
 fn settle(log: Option<File>, foreground: bool) -> io::Result<()> {
     SigSet::all().thread_set_mask()?;
     hide_memory()?;
-    // Containers inherit them.
+    // Containers inherit signal dispositions.
     default_signals();
     chdir("/")?;
     let null = OpenOptions::new().read(true).write(true).open("/dev/null")?;
@@ -226,7 +228,7 @@ fn settle(log: Option<File>, foreground: bool) -> io::Result<()> {
     Ok(())
 }
 
-/// Each container takes a descriptor. Returns the limits as they were, for the containers.
+/// Raises the open file limit, as each container needs a descriptor. Returns the original limits for the containers.
 fn raise_open_files() -> io::Result<(u64, u64)> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
     setrlimit(Resource::RLIMIT_NOFILE, hard, hard)?;

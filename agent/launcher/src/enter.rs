@@ -1,7 +1,7 @@
-//! A request to run a command beside a container's own, as the agent states it and as the launcher checks it.
+//! Requests to run an additional command in a container, and their validation.
 //!
-//! Nothing of it is kept: who asked holds the other end of a socket, on which everything that becomes of the
-//! command is told ([`CheckReport`]), and whose closing ends it with all its descendants.
+//! The launcher keeps no state for such a command. The caller holds a socket that delivers [`CheckReport`]s. Closing
+//! the socket kills the command and its descendants.
 
 use std::collections::BTreeMap;
 use std::ffi::{CString, OsString};
@@ -17,10 +17,10 @@ use crate::launch::{check_environment, check_ids, text, texts};
 use crate::protocol::{self, CHECK_NAME};
 use crate::wire::{Call, ENTER_DESCRIPTORS, EnterCall, MAX_CGROUPS};
 
-/// A command to run in the namespaces of a process that lives.
+/// A command to run in the namespaces of a live process.
 #[derive(Clone, Debug)]
 pub struct Enter<'a> {
-    /// As in [`Launch`](crate::Launch).
+    /// As in [`ProcessSpec`](mezzo_agent_container::ProcessSpec).
     pub program: OsString,
     pub arguments: Vec<OsString>,
     /// Variables, `NAME=value`. A later one replaces an earlier one of the same name.
@@ -28,8 +28,8 @@ pub struct Enter<'a> {
     pub run_as: RunAs,
     /// The working directory, absolute, as the process sees it.
     pub directory: PathBuf,
-    /// A file in it to which the command's output is appended, if the user may and it is a regular file; else, and where
-    /// none is named, the output goes where the input comes from.
+    /// File in `directory` that output is appended to. Output goes to the `stdin` descriptor instead unless this names
+    /// a regular file that the user can write.
     pub output: Option<OsString>,
     /// Descriptor of the process whose namespaces are entered.
     pub pidfd: BorrowedFd<'a>,
@@ -41,11 +41,11 @@ pub struct Enter<'a> {
     pub cgroup_procs: Vec<BorrowedFd<'a>>,
 }
 
-/// User, capabilities and system call filter of a command that is entered.
+/// User, capabilities and seccomp filter of a command that enters a container.
 #[derive(Clone, Debug)]
 pub enum RunAs {
-    /// Those that this container was launched with. Its environment counts, too, except for variables that [`Enter`] has itself.
-    /// Refused (`Unknown`) if the launcher does not remember the launch: another launcher made the container.
+    /// Uses the settings and environment of this container's launch; variables of [`Enter`] take precedence. Refused
+    /// with `Unknown` if the launcher does not remember the launch, for example because another launcher performed it.
     Container(String),
     User {
         uid: u32,
@@ -53,14 +53,14 @@ pub enum RunAs {
         groups: Vec<u32>,
         /// The bounding set: bit N for capability N.
         capabilities: u64,
-        /// As in [`Confinement`](crate::Confinement).
+        /// As in [`Confinement`](mezzo_agent_container::Confinement).
         no_new_privileges: bool,
-        /// As in [`Launch`](crate::Launch).
+        /// As in [`ProcessSpec`](mezzo_agent_container::ProcessSpec).
         system_calls: Vec<u8>,
     },
 }
 
-/// Two ends of a socket: the caller's, which does not block, and the one for [`Enter::report`].
+/// Creates a socket pair: the caller's non-blocking end, and the end for [`Enter::report`].
 pub fn check_socket() -> std::io::Result<(OwnedFd, OwnedFd)> {
     let flags = SockFlag::SOCK_CLOEXEC;
     let (own, report) = socketpair(AddressFamily::Unix, SockType::SeqPacket, None, flags)?;
@@ -69,23 +69,23 @@ pub fn check_socket() -> std::io::Result<(OwnedFd, OwnedFd)> {
     Ok((own, report))
 }
 
-/// What becomes of a command that was entered. The socket ends after the last one; if that is `Started`, or there is none,
-/// who attended to the command was killed.
+/// Progress of a command that entered a container. If the socket closes without `Failed` or `Ended`, the command's
+/// supervisor was killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckReport {
-    /// It was executed.
+    /// The command was executed.
     Started,
-    /// It was not.
+    /// The command could not be executed.
     Failed(Failure),
-    /// It ended, with this raw status of wait(2).
+    /// The command ended with this raw status of wait(2).
     Ended(i32),
 }
 
 impl CheckReport {
-    /// Bytes that suffice for any report.
+    /// Size of a report in bytes.
     pub const SIZE: usize = protocol::RECORD_SIZE;
 
-    /// Reads one packet of the socket; `None` for anything that is no report.
+    /// Parses a packet. Returns `None` if it is not a valid report.
     pub fn parse(packet: &[u8]) -> Option<CheckReport> {
         match parse_report(packet)? {
             Report::Started => Some(CheckReport::Started),
@@ -125,17 +125,17 @@ impl Enter<'_> {
         Call::Enter(call)
     }
 
-    /// In the order of the wire.
+    /// Returns the descriptors in wire order.
     pub(crate) fn descriptors(&self) -> Vec<BorrowedFd<'_>> {
         let fixed = [self.pidfd, self.stdin, self.report];
         fixed.into_iter().chain(self.cgroup_procs.iter().copied()).collect()
     }
 }
 
-/// A request that has been checked.
+/// A validated [`Enter`] request.
 #[derive(Debug)]
 pub(crate) struct EnterPlan {
-    /// Of `mezzo-init`.
+    /// Arguments of `mezzo-init`.
     pub arguments: Vec<CString>,
     pub environment: Vec<CString>,
     pub uid: u32,
@@ -145,7 +145,7 @@ pub(crate) struct EnterPlan {
     pub no_new_privileges: bool,
     pub system_calls: Vec<u8>,
     pub directory: CString,
-    /// Empty for none.
+    /// Name of the output file; may be empty.
     pub output: CString,
     pub pidfd: OwnedFd,
     pub stdin: OwnedFd,
@@ -154,10 +154,10 @@ pub(crate) struct EnterPlan {
 }
 
 impl EnterPlan {
-    /// Checks a request; the error is a sentence for the one who sent it.
+    /// Validates a request. The error is a message for the client.
     pub fn new(call: EnterCall, mut descriptors: Vec<OwnedFd>) -> Result<EnterPlan, String> {
         if call.arguments.is_empty() {
-            return Err("the argument vector is empty; argv[0] is the least".to_owned());
+            return Err("the argument vector is empty; argv[0] is required".to_owned());
         }
         check_ids(call.uid, call.gid, &call.groups)?;
         check_environment(&call.environment)?;
@@ -208,7 +208,7 @@ impl EnterPlan {
     }
 }
 
-/// Programs differ in which of two variables of the same name they see.
+/// Keeps the last variable of each name, because programs disagree on which duplicate applies.
 fn last_of_each_name(environment: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
     let name = |entry: &[u8]| entry.split(|&byte| byte == b'=').next().map(<[u8]>::to_vec);
     let by_name: BTreeMap<_, _> =
@@ -247,9 +247,9 @@ mod tests {
     }
 
     #[test]
-    fn each_wrong_field_is_named() {
+    fn errors_name_the_invalid_field() {
         check(|call| call.arguments.clear(), "argument vector is empty");
-        check(|call| call.uid = u32::MAX, "no user or group id");
+        check(|call| call.uid = u32::MAX, "not a valid user or group id");
         check(|call| call.environment = vec![b"A".to_vec()], "entry \"A\" is not");
         check(|call| call.directory = b"tmp".to_vec(), "\"tmp\" is not absolute");
         check(|call| call.directory = b"/\0".to_vec(), "zero byte at 1");

@@ -12,8 +12,8 @@ use std::path::Path;
 /// The longest record, "-2147483648\n", fits.
 const SIZE: usize = 16;
 
-/// Creates the file for a new container, open for reading and writing as a launch wants it. Fails
-/// where it exists: a record of another run must not be taken for this one's.
+/// Creates the exit file of a new container, open for reading and writing. Fails if the file exists, so that a stale
+/// status is never reported.
 pub fn create_exit_file(path: &Path) -> io::Result<File> {
     let mut file =
         OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path)?;
@@ -21,8 +21,8 @@ pub fn create_exit_file(path: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// The raw wait status of the command, or `None` while there is none. `InvalidData`: the file holds
-/// a line that is no number.
+/// Returns the command's raw wait status, or `None` if it is not recorded yet. Fails with `InvalidData` if the line is
+/// not a number.
 pub fn read_exit_file(file: &File) -> io::Result<Option<i32>> {
     let mut bytes = [0; SIZE];
     let length = file.read_at(&mut bytes, 0)?;
@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blanks_are_no_record_and_a_line_is_one() {
+    fn reads_status_only_from_complete_line() {
         let directory = tempfile::tempdir().expect("directory");
         let path = directory.path().join("exit");
         let file = create_exit_file(&path).expect("create");

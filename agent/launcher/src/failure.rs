@@ -1,4 +1,4 @@
-//! What can fail between the fork and the command's exec.
+//! Failures between the fork and the command's exec.
 
 use std::fmt;
 
@@ -14,11 +14,11 @@ pub enum Step {
     Unknown = 0,
     /// Making the process, with its namespaces.
     Fork = 1,
-    /// A session of its own.
+    /// Creating a session.
     Session = 2,
     /// Joining a cgroup.
     Cgroup = 3,
-    /// Cutting mounts off from the host's.
+    /// Stopping mount propagation to the host.
     Mounts = 4,
     /// Mounting the namespace's own `/proc`.
     Proc = 5,
@@ -33,15 +33,15 @@ pub enum Step {
     Uid = 11,
     /// Executing `mezzo-init`, or `mezzo-init` itself before it ran the command.
     Init = protocol::STEP_INIT,
-    /// Giving up the launcher's protection from the kernel's memory killer.
+    /// Setting the OOM score adjustment.
     OomScore = 13,
-    /// Entering the namespaces of another process, and making one there.
+    /// Entering the namespaces of another process and forking there.
     Enter = 15,
     /// Putting secrets into files.
     Secrets = 16,
-    /// Keeping the container from what is not its own.
+    /// Restricting capabilities and visible files.
     Confinement = 17,
-    /// Setting the filter of system calls.
+    /// Installing the seccomp filter.
     SystemCalls = 18,
     /// Mounting the container's own `/dev/shm`.
     SharedMemory = 19,
@@ -80,15 +80,15 @@ impl Step {
     }
 }
 
-/// Why a launch failed. Displayed as "cannot execute the command: No such file or directory".
+/// Cause of a failed launch. Displayed as "cannot execute the command: No such file or directory".
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Failure {
     pub step: Step,
-    /// Of [`Step::Cgroup`]: which of the request's `cgroup_procs`, from 0.
+    /// Index into the request's `cgroup_procs`, for [`Step::Cgroup`].
     pub index: u8,
-    /// The errno; 0 where the process died without a word.
+    /// The errno, or 0 if the process died without a report.
     pub errno: i32,
-    /// The raw wait status of a process that died without a word.
+    /// The raw wait status of a process that died without a report.
     pub status: Option<i32>,
 }
 
@@ -104,7 +104,7 @@ impl fmt::Display for Failure {
         match self.step {
             Step::Unknown => f.write_str("prepare the container"),
             Step::Fork => f.write_str("create the process and its namespaces"),
-            Step::Session => f.write_str("begin a session"),
+            Step::Session => f.write_str("create a session"),
             Step::Cgroup => write!(f, "join cgroup number {}", self.index),
             Step::Mounts => f.write_str("make mounts private"),
             Step::Proc => f.write_str("mount /proc"),
@@ -115,11 +115,11 @@ impl fmt::Display for Failure {
             Step::Gid => f.write_str("set the group id"),
             Step::Uid => f.write_str("set the user id"),
             Step::Init => f.write_str("start mezzo-init"),
-            Step::OomScore => f.write_str("set the score of the memory killer"),
+            Step::OomScore => f.write_str("set oom_score_adj"),
             Step::Enter => f.write_str("enter the container"),
-            Step::Secrets => f.write_str("put its secrets into the container"),
+            Step::Secrets => f.write_str("create the secret files"),
             Step::Confinement => f.write_str("confine the container"),
-            Step::SystemCalls => f.write_str("filter its system calls"),
+            Step::SystemCalls => f.write_str("install the seccomp filter"),
             Step::SharedMemory => f.write_str("mount /dev/shm"),
             Step::Pause => f.write_str("wait for the agent to isolate the container"),
             Step::Exec => f.write_str("execute the command"),
@@ -132,16 +132,16 @@ impl fmt::Display for Failure {
     }
 }
 
-/// What came through a status pipe.
+/// A record from a status pipe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Report {
     Started,
     Failed(Failure),
-    /// Of a check's command only: the raw status of wait(2).
+    /// The raw status of wait(2). Sent only for checks.
     Ended(i32),
 }
 
-/// Reads a record of the status pipe; `None` for anything that is none.
+/// Parses a record of the status pipe. Returns `None` if it is invalid.
 pub(crate) fn parse_report(bytes: &[u8]) -> Option<Report> {
     let [kind, step, index, 0, errno @ ..] = <[u8; protocol::RECORD_SIZE]>::try_from(bytes).ok()?
     else {
@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_come_back_as_they_went() {
+    fn records_round_trip() {
         for step in Step::ALL {
             let failure = Failure { step, index: 3, errno: 13, status: None };
             let read = parse_report(&failure_record(&failure));

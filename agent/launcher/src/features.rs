@@ -9,7 +9,8 @@ use std::fmt;
 
 use mezzo_agent_container::ProcessSpec;
 
-/// Refusal of a request of an unknown type. Launchers without [`Features`] answer so to every launch of a newer agent.
+/// Error for an unknown request type, which launchers without [`Features`] return for every launch of a newer agent.
+/// Agents compare this text, so it must not change.
 pub(crate) const UNKNOWN_REQUEST: &str = "the request asks for nothing that this launcher knows";
 
 /// A set of features: bit N stands for the Nth name in [`NAMES`].

@@ -1,4 +1,4 @@
-//! Packets looked at without consequences.
+//! Packet validation without side effects, for fuzzing.
 
 use std::os::fd::OwnedFd;
 
@@ -7,11 +7,11 @@ use crate::enter::EnterPlan;
 use crate::launch::Plan;
 use crate::wire::{Call, Request};
 
-/// Decodes and checks a packet of a client as the launcher does before it acts, for tests that send it
-/// anything. `None` where it would end the connection: an empty packet is an end.
+/// Decodes and validates a client's packet as the launcher does. Returns `None` for an empty packet, which ends the
+/// connection.
 ///
 /// # Errors
-/// What would be said in the log or to the client.
+/// Returns the message that the launcher would log or send to the client.
 pub fn inspect_packet(packet: &[u8], descriptors: Vec<OwnedFd>) -> Result<Option<()>, String> {
     let received = parse_packet::<Request>(packet, descriptors);
     match received.map_err(|error| error.to_string())? {

@@ -13,7 +13,7 @@ use nix::fcntl::OFlag;
 /// and closes descriptors, as the kernel takes the lowest one that is free.
 const DESCRIPTORS: [(i32, i32); 2] = [(3, 1), (6, 2)];
 
-/// The most that a pipe holds. A task with the privileges for more can lose the rest.
+/// Maximum pipe capacity. A privileged task that enlarges its pipe can lose the excess.
 const PIPE_BYTES_MAX: u64 = 1 << 20;
 
 /// The pipes and log files of a container, held open while it is killed.
@@ -21,8 +21,8 @@ const PIPE_BYTES_MAX: u64 = 1 << 20;
 pub struct LastOutput(Vec<(File, File)>);
 
 impl LastOutput {
-    /// Opens what the process has open, which is the `mezzo-init` of a container. Empty if the process has ended, or was started by
-    /// an earlier release.
+    /// Opens the pipes and log files of the `mezzo-init` process `pid`. The result is empty if the process has ended or
+    /// was started by an earlier release.
     pub fn of(pid: i32) -> LastOutput {
         let open = |fd: i32, options: &mut OpenOptions| {
             let flags = OFlag::O_NONBLOCK | OFlag::O_NOCTTY;

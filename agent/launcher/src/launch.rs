@@ -56,7 +56,7 @@ fn check_spec(spec: &ProcessSpec) -> Result<(), String> {
         ));
     }
     if spec.arguments.is_empty() {
-        return Err("the argument vector is empty; argv[0] is the least".to_owned());
+        return Err("the argument vector is empty; argv[0] is required".to_owned());
     }
     check_ids(spec.uid, spec.gid, &spec.groups)?;
     if spec.pid_namespace && !spec.mount_namespace {
@@ -81,7 +81,7 @@ fn check_exit_file(exit_file: &OwnedFd) -> Result<(), String> {
     if mode.map(|flags| flags & OFlag::O_ACCMODE) != Ok(OFlag::O_RDWR) {
         return Err("the exit file must be open for reading and writing".to_owned());
     }
-    // It is read when the container ends, when nothing may hang.
+    // The event loop reads this file when the container ends, and must not block.
     let status =
         fstat(exit_file).map_err(|errno| format!("cannot examine the exit file: {errno}"))?;
     if SFlag::from_bits_retain(status.st_mode) & SFlag::S_IFMT != SFlag::S_IFREG {
@@ -95,7 +95,7 @@ fn check_exit_file(exit_file: &OwnedFd) -> Result<(), String> {
 
 pub(crate) fn check_ids(uid: u32, gid: u32, groups: &[u32]) -> Result<(), String> {
     if uid == u32::MAX || gid == u32::MAX || groups.contains(&u32::MAX) {
-        return Err(format!("{} is no user or group id", u32::MAX));
+        return Err(format!("{} is not a valid user or group id", u32::MAX));
     }
     if groups.len() > MAX_GROUPS {
         return Err(format!("{} groups, {MAX_GROUPS} allowed", groups.len()));
@@ -161,13 +161,13 @@ mod tests {
     }
 
     #[test]
-    fn each_wrong_field_is_named() {
+    fn errors_name_the_invalid_field() {
         check(|call| call.container.clear(), "container id \"\"");
         check(|call| call.container = "x".repeat(256), "1 to 255 bytes");
         check(|call| call.container = "a\nb".into(), "control characters");
         check(|call| call.arguments.clear(), "argument vector is empty");
-        check(|call| call.uid = u32::MAX, "no user or group id");
-        check(|call| call.groups = vec![u32::MAX], "no user or group id");
+        check(|call| call.uid = u32::MAX, "not a valid user or group id");
+        check(|call| call.groups = vec![u32::MAX], "not a valid user or group id");
         check(|call| call.mount_namespace = false, "mount namespace");
         check(|call| call.hostname = Some("h".into()), "uts namespace");
         check(|call| call.environment = vec![b"A".to_vec()], "entry \"A\" is not");

@@ -1,4 +1,4 @@
-//! The launcher: parent of all containers, which goes on when the agent does not.
+//! The launcher: the parent of all containers, which keeps running while the agent is down.
 //!
 //! ```text
 //!  agent ──SOCK_SEQPACKET──▶ mezzo-launcher ──fork──▶ mezzo-init ──vfork──▶ command
@@ -7,29 +7,28 @@
 //!    ╰──────────────── exit file (wait status) ◀─────────╯
 //! ```
 //!
-//! Containers that are held to what most are held to come from `mezzo-zygote`, a child of the launcher that is held to the same. The
-//! launcher is their parent all the same.
+//! Containers with the default capabilities and seccomp filter are forked by `mezzo-zygote`, which has both installed
+//! already. The launcher is still their parent.
 //!
 //! One launcher serves one work directory during one boot. It is small, has one thread, and gets
 //! numeric ids and open descriptors only: it never asks a name service and never looks up a path
 //! on a file system of a user, so that nothing which hangs there can stop it from reaping.
 //!
 //! - [`LauncherClient`], [`LaunchFiles`], [`Event`]: the agent's side;
-//! - [`Enter`], [`CheckReport`]: a command beside a container's own, for checks;
+//! - [`Enter`], [`CheckReport`]: runs the command of a check in a container;
 //! - [`Launcher`]: starts the daemon and waits until it answers;
 //! - [`create_exit_file`], [`read_exit_file`]: how a container ended, known even if the launcher was dead;
-//! - [`LastOutput`]: what a killed container wrote last;
+//! - [`LastOutput`]: the last output of a killed container;
 //! - [`serve`], [`resume`]: the daemon, which `mezzo-launcher` runs.
 //!
-//! Who dies and what follows: the agent: nothing, it connects again and asks for the list. The
-//! launcher: containers run on, `mezzo-init` still writes the exit file; a new launcher serves new
-//! containers, and the agent watches the old ones by pidfd. `mezzo-init`: with a pid namespace the
-//! container ends with it, and counts as killed.
+//! If a process dies:
+//! - Agent: it reconnects after its restart and lists the containers.
+//! - Launcher: containers keep running and `mezzo-init` still writes the exit file. The agent watches them by pidfd.
+//! - `mezzo-init`: with a pid namespace, the container ends and counts as killed.
 //!
-//! A launcher of another build takes over in place ([`Launcher::upgrade`]): the process executes the new
-//! program and stays the parent of all containers. Its table goes along in a memfd, its descriptors
-//! stay open, and children that end meanwhile wait to be reaped. A new program that does not understand
-//! the state executes the old one again.
+//! The launcher is upgraded in place ([`Launcher::upgrade`]): it executes the new binary and stays the parent of all
+//! containers. The state is passed in a memfd, descriptors stay open, and children that exit meanwhile are reaped
+//! afterwards. A new binary that cannot read the state rolls back by executing the old binary.
 
 mod channel;
 mod child;

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-/// A line of the log. Nothing depends on it, so it may fail.
+/// Writes a log line, ignoring errors.
 pub(crate) fn say(message: std::fmt::Arguments<'_>) {
     let _ = writeln!(io::stderr(), "mezzo-launcher[{}]: {message}", std::process::id());
 }

@@ -1,4 +1,4 @@
-//! `mezzo-launcher`: see the library beside it.
+//! The `mezzo-launcher` binary. The library crate documents the design.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -12,17 +12,17 @@ usage: mezzo-launcher --socket PATH [--log PATH] [--cgroup-procs PATH]... [--for
 Parent of a Mezzo agent's containers. The agent starts it; it listens at the socket, goes into the
 background and outlives the agent.
 
-  --socket PATH        where to listen; PATH.lock beside it is held while it runs
+  --socket PATH        socket to listen on; the launcher also locks PATH.lock
   --log PATH           file to append messages to (default: none)
   --cgroup-procs PATH  cgroup.procs of a cgroup to move to first; may be repeated
   --foreground         do not go into the background
-  --formats            print what other builds' state this one takes over in place, and end
+  --formats            print the state formats supported for in-place upgrades, and exit
 
-An upgrade in place has one launcher execute another in its own process, with
---resume FD (its state) and, on the way back, --refused REASON.
+During an in-place upgrade, the launcher executes the new binary with
+--resume FD (its state). A rollback adds --refused REASON.
 ";
 
-/// As sysexits.h has it: the command line is wrong.
+/// `EX_USAGE` from sysexits.h.
 const EXIT_USAGE: u8 = 64;
 
 fn main() -> ExitCode {
@@ -96,10 +96,10 @@ fn parse(arguments: Vec<OsString>) -> Result<Order, String> {
                 state = Some(number.ok_or("--resume needs the number of a descriptor")?);
             }
             "--refused" => refused = Some(value("a reason")?.to_string_lossy().into_owned()),
-            _ => return Err(format!("{name} is no option of this program")),
+            _ => return Err(format!("unknown option {name}")),
         }
     }
-    let socket = socket.ok_or("--socket is missing: it says where to listen")?;
+    let socket = socket.ok_or("--socket is required")?;
     if !socket.is_absolute() {
         return Err(format!("--socket {socket:?} must be an absolute path"));
     }

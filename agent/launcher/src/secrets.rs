@@ -1,4 +1,4 @@
-//! Files that lie nowhere but in the memory of one container.
+//! Secret files that exist only in the memory of one container.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -10,14 +10,14 @@ use nix::fcntl::{OFlag, open};
 use nix::mount::{MsFlags, mount};
 use nix::sys::stat::Mode;
 
-/// The directory in the sandbox where they are.
+/// Directory of the secret files in the sandbox.
 pub const SECRETS: &str = ".secrets";
 
-/// Fills the directory in the working directory, for one user alone. It never goes to a disk, not even when memory is short, and
-/// is gone with the mount namespace.
+/// Writes the secrets to a ramfs in the working directory that only the given user can read. A ramfs is never swapped
+/// to disk, and disappears with the mount namespace.
 pub(crate) fn put(secrets: &[Vec<u8>], uid: u32, gid: u32) -> io::Result<()> {
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-    // The user may have put something else there: what is mounted on is what was opened.
+    // Mount through a descriptor, because the user could replace the path.
     let below = directory()?;
     mount(Some("secrets"), &path(&below), Some("ramfs"), flags, Some("mode=0500"))?;
     let inside = directory()?;

@@ -45,17 +45,17 @@ use crate::zygote::{Bounds, NoProcess, Zygote};
 
 pub(crate) use upgrade::go_back;
 
-/// Requests taken from one connection before the others have their turn.
+/// Maximum requests read from one connection per loop iteration.
 const REQUESTS_PER_TURN: usize = 16;
 
 /// Containers in one part of a listing; an id has 255 bytes at most, so a part fits a packet.
 const LISTING_PART: usize = 64;
 
-/// Bytes of a refusal's sentence.
+/// Maximum length of a refusal message in bytes.
 const MAX_REFUSAL: usize = 1024;
 
-/// Descriptors that containers do not get: the launcher's own (about ten), its connections, and a
-/// request with what it carries. Without them a launch could not even be refused in words.
+/// Descriptors reserved for the launcher itself (about ten), its connections and one request. Without them it could not
+/// even receive a launch in order to refuse it.
 const RESERVED_FILES: u64 = 96;
 
 /// Events taken from epoll at once.
@@ -65,7 +65,7 @@ const LISTENER: u64 = 0;
 const SIGNALS: u64 = 1;
 const FIRST_SOURCE: u64 = 2;
 
-/// What an epoll token stands for.
+/// The event source behind an epoll token.
 enum Source {
     Connection(Connection),
     /// The status pipe of a container that is being launched.
@@ -90,7 +90,7 @@ impl From<(RefusalCode, String)> for Answer {
     }
 }
 
-/// What a launcher has to itself, in whatever image.
+/// The listening socket and its lock, which both survive upgrades.
 pub(crate) struct Place {
     pub socket: PathBuf,
     /// Held for as long as the launcher lives.
@@ -102,10 +102,10 @@ pub(crate) struct Server {
     place: Place,
     watch: Watch,
     surroundings: Surroundings,
-    /// From the first container of the usual kind on.
+    /// Started by the first launch that can use it.
     zygote: Option<Zygote>,
     sources: BTreeMap<u64, Source>,
-    /// Status pipes by container, so that a reaped one is read to its end first.
+    /// Status pipes by container, so that a pipe can be drained when its container is reaped.
     launching: BTreeMap<String, u64>,
     next_source: u64,
     /// Socket that reserves the agent's port.
@@ -115,12 +115,12 @@ pub(crate) struct Server {
     /// Bytes in `buffer` of the request that is being answered.
     asked: usize,
     complaints: Complaints,
-    /// No descriptor was left for a new connection: none is accepted for a while.
+    /// Accepting is paused because the process ran out of descriptors.
     pausing: bool,
     ending: bool,
 }
 
-/// How the kernel tells what there is to do.
+/// The epoll instance and the signalfd.
 struct Watch {
     epoll: Epoll,
     signals: SignalFd,
@@ -166,10 +166,10 @@ impl Server {
         &self.place.socket
     }
 
-    /// Serves until it is told to end.
+    /// Serves until shutdown.
     pub fn run(&mut self) -> io::Result<()> {
         let result = self.attend();
-        // Under the lock still: a successor has not bound its own socket there.
+        // The lock is still held, so this cannot remove a successor's socket.
         if let Err(error) = std::fs::remove_file(&self.place.socket) {
             say(format_args!("cannot remove {:?}: {error}", self.place.socket));
         }
@@ -189,7 +189,7 @@ impl Server {
                 match event.data() {
                     LISTENER => self.accept(),
                     SIGNALS => self.signalled()?,
-                    // Tokens are never reused: one that is gone was removed earlier in this turn.
+                    // Tokens are never reused: an unknown token was removed earlier in this iteration.
                     token => self.ready(token, event.events())?,
                 }
             }
@@ -197,7 +197,7 @@ impl Server {
         Ok(())
     }
 
-    /// A line about somebody who connects.
+    /// Logs a client error, subject to rate limiting.
     fn complain(&mut self, message: std::fmt::Arguments<'_>) {
         self.complaints.complain(Instant::now(), message);
     }
@@ -215,17 +215,20 @@ impl Server {
                 if self.table.live() == 0 {
                     self.ending = true;
                 } else {
-                    say(format_args!("stays in spite of a signal: {} live", self.table.live()));
+                    say(format_args!(
+                        "ignoring a termination signal: {} containers are running",
+                        self.table.live()
+                    ));
                 }
             }
         }
         self.reap()
     }
 
-    /// Takes all children that have ended.
+    /// Reaps all exited children.
     fn reap(&mut self) -> io::Result<()> {
         while let Some((pid, status)) = reap()? {
-            // The pipe may hold what the process said last.
+            // The pipe may still hold the process' report.
             if let Some(token) = self.table.id_of(pid).and_then(|id| self.launching.remove(&id)) {
                 self.read_status(token);
                 self.close(token);
@@ -262,7 +265,7 @@ impl Server {
         Ok(())
     }
 
-    /// Reads a status pipe; when nothing more can come it is closed.
+    /// Reads a status pipe, and closes it when no further report can arrive.
     fn read_status(&mut self, token: u64) {
         let Some(Source::Launching { pipe, container }) = self.sources.get(&token) else { return };
         // One record at most is ever written, and a write of this size is never torn.
@@ -352,13 +355,13 @@ impl Server {
                     Answer::from((RefusalCode::Running, message))
                 }
             },
-            // No request, or one of a newer agent: `current` leaves no old ones.
+            // The request is empty or from a newer agent; `current` has translated all old types.
             _ => Answer::from((RefusalCode::Invalid, UNKNOWN_REQUEST.to_owned())),
         }
     }
 
     fn signal(&mut self, container: &str, signal: Signal) -> Answer {
-        // A child that has not been reaped keeps its pid: this cannot hit anybody else.
+        // An unreaped child keeps its pid, so the signal cannot reach another process.
         match self.table.live_pid(container).map(|pid| kill(Pid::from_raw(pid), signal)) {
             Ok(Ok(())) => Answer::Done { pid: 0 },
             Ok(Err(errno)) => failed(errno, format!("send {signal} to container {container:?}")),
@@ -366,8 +369,8 @@ impl Server {
         }
     }
 
-    /// Makes a process that makes another one in a container. Neither is kept in any table: whoever asked hears by
-    /// the socket what comes of it, and both are reaped like any stranger.
+    /// Forks a helper that starts a command in a container. The table tracks neither process: the client gets reports
+    /// on its socket, and `reap` ignores unknown children.
     fn enter(&mut self, mut call: EnterCall, descriptors: Vec<OwnedFd>) -> Answer {
         if !call.container.is_empty() {
             match self.table.context(&call.container) {
@@ -400,7 +403,7 @@ impl Server {
         if let Err(refusal) = self.table.check_new(&plan.spec.container) {
             return refusal.into();
         }
-        // Each holds its exit file, and until its command runs, a pipe.
+        // Each container holds its exit file, and a status pipe until its command runs.
         let (_, files) = self.surroundings.open_files;
         let held = self.table.live() + self.launching.len();
         if held as u64 + RESERVED_FILES >= files {
@@ -431,7 +434,7 @@ impl Server {
             }
         };
         mezzo_fault_points::hit!("launcher.launch.forked");
-        // The child is there until it is reaped, so its file in /proc is, too.
+        // The child's /proc entry exists until it is reaped.
         let start_time_ticks = start_time(pid).unwrap_or_else(|error| {
             say(format_args!("cannot read when process {pid} started: {error}"));
             0
@@ -448,7 +451,7 @@ impl Server {
         Answer::Done { pid }
     }
 
-    /// Makes the first process of a container, by the zygote if its `bounds` are the usual ones.
+    /// Forks the first process of a container, through the zygote if `bounds` is given.
     fn start(
         &mut self,
         plan: &Plan,
@@ -459,7 +462,7 @@ impl Server {
         let request = self.buffer.get(..self.asked).unwrap_or_default();
         if let Some(bounds) = bounds.filter(|_| is_inline(request)) {
             if !self.zygote.as_ref().is_some_and(|zygote| zygote.has(&bounds)) {
-                // Without one the container is held to its bounds by itself, and says what is wrong with them.
+                // If the zygote fails to start, the container applies the restrictions itself and reports the error.
                 self.zygote = Zygote::start(bounds, &self.surroundings).ok();
             }
             let zygote = self.zygote.as_ref();
@@ -468,7 +471,7 @@ impl Server {
                 Some(Err(NoProcess::Failed(errno))) => return Err(cannot(errno)),
                 Some(Err(NoProcess::Unknown)) => {
                     self.zygote = None;
-                    let message = "the zygote ended while it made the container, or it hangs";
+                    let message = "the zygote exited or timed out while creating the container";
                     return Err((RefusalCode::Uncertain, message.to_owned()).into());
                 }
                 Some(Err(NoProcess::Gone)) => self.zygote = None,
@@ -540,7 +543,7 @@ impl Server {
         self.after_send(token, flushed);
     }
 
-    /// Drops a client that is lost, and otherwise watches for room while something waits.
+    /// Closes a lost connection. Otherwise polls for writability while packets are queued.
     fn after_send(&mut self, token: u64, sent: Result<(), Lost>) {
         if let Err(Lost(reason)) = sent {
             self.complain(format_args!("closed a connection: {reason}"));
@@ -564,8 +567,8 @@ impl Server {
         }
     }
 
-    /// Closing alone does not do: a child that has just been forked holds copies, and epoll goes by the
-    /// open file.
+    /// Removes a descriptor from epoll. Closing is not enough: epoll tracks the open file, and a newly forked child may
+    /// hold a copy.
     fn unwatch(&self, fd: BorrowedFd<'_>) {
         if let Err(errno) = self.watch.epoll.delete(fd) {
             say(format_args!("cannot stop watching a descriptor: {errno}"));
@@ -573,7 +576,7 @@ impl Server {
     }
 }
 
-/// A refusal may quote the request, which is larger than a packet may be.
+/// Truncates a refusal, which may quote a request that is larger than a packet.
 fn shortened(mut message: String) -> String {
     if message.len() > MAX_REFUSAL {
         message.truncate(message.floor_char_boundary(MAX_REFUSAL));

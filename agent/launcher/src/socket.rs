@@ -13,7 +13,7 @@ use nix::sys::socket::{
 };
 use nix::sys::stat::{Mode, fchmod};
 
-/// Longest path that fits a socket address with its end mark.
+/// Maximum path length in a socket address, without the terminating zero.
 const MAX_PATH: usize = 107;
 
 /// Connects to the launcher's socket.
@@ -24,11 +24,11 @@ pub fn connect_to(path: &Path) -> io::Result<OwnedFd> {
     Ok(socket)
 }
 
-/// Listens at a path where nothing is.
+/// Listens at a path that must not exist yet.
 pub fn listen_at(path: &Path) -> io::Result<UnixListener> {
     let socket = new_socket()?;
     let (address, _directory) = address(path)?;
-    // What is bound gets the socket's own mode: there is no moment at which others could connect.
+    // The socket file inherits this mode, so other users can never connect.
     fchmod(&socket, Mode::S_IRUSR | Mode::S_IWUSR)?;
     bind(socket.as_raw_fd(), &address)?;
     listen(&socket, Backlog::new(16)?)?;
@@ -41,8 +41,8 @@ fn new_socket() -> io::Result<OwnedFd> {
     Ok(socket(AddressFamily::Unix, SockType::SeqPacket, SockFlag::SOCK_CLOEXEC, None)?)
 }
 
-/// The address, and what must stay open while it is used: a long path is reached through its
-/// directory's descriptor.
+/// Returns the address and a directory that must stay open while the address is used. A long path is reached through
+/// the directory's descriptor.
 fn address(path: &Path) -> io::Result<(UnixAddr, Option<File>)> {
     if path.as_os_str().len() <= MAX_PATH {
         return Ok((UnixAddr::new(path)?, None));

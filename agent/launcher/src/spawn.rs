@@ -10,27 +10,26 @@ use crate::client::{ClientError, LauncherClient};
 use crate::container::Event;
 use crate::socket::connect_to;
 
-/// Another agent may start one at the same moment, and a child of one that was just killed may hold its lock
-/// for an instant.
+/// Spawning is retried: another agent may spawn a launcher at the same time, or a child of a killed launcher may
+/// briefly hold the lock.
 const SPAWN_ATTEMPTS: u32 = 3;
 
-/// Where a launcher is, or is to be.
+/// Settings for finding or starting a launcher.
 #[derive(Clone, Debug)]
 pub struct Launcher {
     /// The `mezzo-launcher` program.
     pub program: PathBuf,
     /// Absolute path of its socket; the directory is created (mode 0700) where it is missing.
     pub socket: PathBuf,
-    /// File for its messages.
+    /// Log file.
     pub log: Option<PathBuf>,
     /// `cgroup.procs` of the cgroups that it is to live in, outside of the agent's.
     pub cgroup_procs: Vec<PathBuf>,
-    /// Soft and hard limit of open files for it and its containers; `None`: those of the caller, who
-    /// may have raised its own.
+    /// Soft and hard open file limits for the launcher and its containers. `None` inherits the caller's current limits.
     pub open_files: Option<(u64, u64)>,
 }
 
-/// Why there is no launcher to talk to.
+/// Failure to start or reach a launcher.
 #[derive(Debug, thiserror::Error)]
 pub enum SpawnError {
     #[error("run {program:?}")]
@@ -42,8 +41,8 @@ pub enum SpawnError {
 }
 
 impl Launcher {
-    /// Connects to the launcher that runs, or to a new one. The flag says whether it is new: then the
-    /// containers of one before, if any, are nobody's children and must be watched by pidfd.
+    /// Connects to the running launcher or starts a new launcher. The flag is `true` for a new launcher; containers of
+    /// its predecessor must then be watched by pidfd.
     ///
     /// Blocks until the launcher answers (milliseconds). `on_event` as in [`LauncherClient::connect`].
     pub fn connect_or_spawn(
@@ -68,7 +67,7 @@ impl Launcher {
         Ok((client, spawned))
     }
 
-    /// Starts the daemon in a session of its own, as nobody's child. When this returns it listens.
+    /// Starts the detached daemon and returns once it listens.
     fn spawn(&self) -> Result<(), SpawnError> {
         let mut command = Command::new(&self.program);
         command.arg("--socket").arg(&self.socket);
@@ -78,7 +77,7 @@ impl Launcher {
         for procs in &self.cgroup_procs {
             command.arg("--cgroup-procs").arg(procs);
         }
-        // Nothing of the agent's environment is the launcher's concern, and none reaches a task.
+        // The agent's environment must reach neither the launcher nor a task.
         command.env_clear().stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
         command.envs(mezzo_fault_points::variables());
         if let Some((soft, hard)) = self.open_files {
@@ -98,7 +97,7 @@ impl Launcher {
         Err(SpawnError::Start { program: self.program.clone(), message })
     }
 
-    /// The launcher that lies beside the running program, as the build and the packages place it.
+    /// Returns the launcher's path next to `program`, where builds and packages install it.
     pub fn beside(program: &Path) -> PathBuf {
         program.with_file_name("mezzo-launcher")
     }

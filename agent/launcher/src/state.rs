@@ -1,8 +1,7 @@
-//! What one image of the launcher leaves for the next across exec: messages in a memfd, which name open
-//! descriptors by number.
+//! State that is passed across exec during an upgrade. It is stored in a memfd and refers to descriptors by number.
 //!
-//! Fields are only ever added. The format goes up when an image that ignores an added field would lose
-//! something; an image says with `--formats` which ones it takes up.
+//! Fields are only added. Increase the format if a binary that ignores a new field would lose information. `--formats`
+//! prints the formats that a binary can read.
 
 use std::fs::File;
 use std::io;
@@ -12,30 +11,30 @@ use std::os::unix::fs::FileExt;
 use crate::context::CommandContext;
 use crate::wire::Record;
 
-/// The format that this image writes.
+/// The format that this binary writes.
 pub const FORMAT: u32 = 1;
 
-/// The formats that this image reads, as text in the program file.
+/// The formats that this binary reads. Other versions parse this line, so keep its form.
 static FORMATS: &str = "mezzo-launcher takes up formats 1..1\n";
 
 /// The line that `mezzo-launcher --formats` prints.
 pub fn formats_line() -> &'static str {
-    // What the file says is what holds, and not what a compiler made of it.
+    // Prevent constant folding: tests patch this text in the binary.
     std::hint::black_box(FORMATS)
 }
 
-/// The formats that a line of [`formats_line`]'s kind tells.
+/// Parses the output of [`formats_line`].
 pub fn parse_formats(line: &str) -> Option<RangeInclusive<u32>> {
     let (first, last) = line.trim_end().rsplit_once(' ')?.1.split_once("..")?;
     Some(first.parse().ok()?..=last.parse().ok()?)
 }
 
-/// The start of every format's message: enough to go back to the image that wrote it.
+/// Fields that all formats share, which suffice for a rollback.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct Envelope {
     #[prost(uint32, tag = "1")]
     pub format: u32,
-    /// The program of the image that wrote this.
+    /// Descriptor of the binary that wrote the state.
     #[prost(int32, tag = "2")]
     pub program: i32,
 }
@@ -63,10 +62,10 @@ pub struct State {
     /// Oldest ending first.
     #[prost(message, repeated, tag = "9")]
     pub ended: Vec<Record>,
-    /// The one who asked for the upgrade, by its place in `connections`.
+    /// Index in `connections` of the client that requested the upgrade.
     #[prost(uint32, tag = "10")]
     pub asker: u32,
-    /// The sequence of its request.
+    /// Sequence number of the upgrade request.
     #[prost(uint64, tag = "11")]
     pub sequence: u64,
     /// Socket that reserves the agent's port.
@@ -74,7 +73,7 @@ pub struct State {
     pub port: Option<i32>,
 }
 
-/// A connection and what waits for it.
+/// A connection and its queued packets.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Peer {
     #[prost(int32, tag = "1")]
@@ -90,10 +89,10 @@ pub struct LiveContainer {
     pub record: Record,
     #[prost(int32, tag = "2")]
     pub exit_file: i32,
-    /// The status pipe, while more can come of it.
+    /// The status pipe, if it is still open.
     #[prost(int32, optional, tag = "3")]
     pub status_pipe: Option<i32>,
-    /// Why the launch failed, if the pipe has said so: a record in the state `Failed`.
+    /// A record in state `Failed`, if the pipe reported a failure.
     #[prost(message, optional, tag = "4")]
     pub failure: Option<Record>,
     /// Absent if the launch is not remembered.
@@ -116,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_image_reads_what_it_writes() {
+    fn supports_the_format_it_writes() {
         let formats = parse_formats(formats_line()).expect("a range");
         assert!(formats.contains(&FORMAT), "{formats:?}");
         for nonsense in ["", "usage: x", "formats 1", "formats a..b", "formats 1..-2"] {

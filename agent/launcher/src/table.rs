@@ -1,4 +1,4 @@
-//! The launcher's containers: live ones, and ended ones that nobody has forgotten yet.
+//! The launcher's containers, from their launch until the agent forgets them.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
@@ -15,20 +15,19 @@ use crate::wire::RefusalCode;
 /// Containers that may live at a time; each holds one descriptor.
 const MAX_LIVE: usize = 16_384;
 
-/// Ended containers that are kept until they are forgotten; beyond, the oldest goes. Their exit files
-/// still have the endings.
+/// Maximum number of ended containers. Beyond it the oldest is dropped; its exit file still has the status.
 pub const MAX_ENDED: usize = 4_096;
 
-/// Bytes of all remembered contexts. Environments are chosen by frameworks, and the launcher's memory is charged to no task.
-/// Beyond, the agent has to find out a container's context by itself.
+/// Maximum total size of stored contexts. Frameworks choose the environments, and no task is charged for this memory.
+/// Beyond the limit, the agent must determine a container's context itself.
 const MAX_CONTEXTS: usize = 128 * 1024 * 1024;
 
-/// A live container's means.
+/// State that only a live container has.
 #[derive(Debug)]
 struct Live {
     exit_file: File,
     context: Option<CommandContext>,
-    /// What the status pipe said, if it said that the launch failed.
+    /// The launch failure that the status pipe reported.
     failure: Option<Failure>,
 }
 
@@ -36,7 +35,7 @@ struct Live {
 struct Entry {
     container: Container,
     live: Option<Live>,
-    /// Orders the ended ones.
+    /// Sequence number that orders ended containers.
     ended: u64,
 }
 
@@ -56,13 +55,13 @@ pub(crate) struct Table {
 pub(crate) struct LiveEntry<'a> {
     pub container: &'a Container,
     pub exit_file: BorrowedFd<'a>,
-    /// What the status pipe said of a failed launch.
+    /// The launch failure that the status pipe reported.
     pub failure: Option<Failure>,
     pub context: Option<&'a CommandContext>,
 }
 
 impl Table {
-    /// Whether a container of this id may be launched now.
+    /// Checks that the id is unused and the table is not full.
     pub fn check_new(&self, id: &str) -> Result<(), (RefusalCode, String)> {
         if let Some(entry) = self.entries.get(id) {
             let state = if entry.live.is_some() { "running" } else { "not yet forgotten" };
@@ -70,7 +69,8 @@ impl Table {
             return Err((RefusalCode::Exists, message));
         }
         if self.by_pid.len() >= MAX_LIVE {
-            let message = format!("{MAX_LIVE} containers run already, the most a launcher keeps");
+            let message =
+                format!("the launcher's limit of {MAX_LIVE} running containers is reached");
             return Err((RefusalCode::Full, message));
         }
         Ok(())
@@ -113,7 +113,7 @@ impl Table {
         })
     }
 
-    /// Takes a report of the status pipe. Returns the container if it has started by it.
+    /// Applies a report from the status pipe. Returns the container if it has just started.
     pub fn report(&mut self, id: &str, report: Report) -> Option<&Container> {
         let entry = self.entries.get_mut(id)?;
         let live = entry.live.as_mut()?;
@@ -126,7 +126,7 @@ impl Table {
                 live.failure = Some(failure);
                 None
             }
-            // Of checks, which have a socket of their own.
+            // Only checks send this, on their own socket.
             Report::Ended(_) => None,
         }
     }
@@ -150,7 +150,7 @@ impl Table {
                 errno: 0,
                 status: Some(status),
             }),
-            // An unreadable record is as good as none; the agent reads the file, too.
+            // Treat an unreadable record as missing; the agent reads the file too.
             _ => match read_exit_file(&live.exit_file) {
                 Ok(Some(status)) => ContainerState::Exited { status, recorded: true },
                 Ok(None) | Err(_) => ContainerState::Exited { status, recorded: false },
@@ -179,7 +179,7 @@ impl Table {
         Ok(())
     }
 
-    /// The pid to signal. It is this container's for sure: only `reaped` frees it.
+    /// Returns the pid to signal. The pid cannot be reused before `reaped`.
     pub fn live_pid(&self, id: &str) -> Result<i32, (RefusalCode, String)> {
         let entry = self.entries.get(id).ok_or_else(|| unknown(id))?;
         if entry.live.is_none() {
@@ -209,7 +209,7 @@ impl Table {
         self.by_end.values().filter_map(|id| Some(&self.entries.get(id)?.container))
     }
 
-    /// Takes an ended container over from another table, younger than all so far.
+    /// Restores an ended container after an upgrade, as the most recently ended.
     pub fn restore_ended(&mut self, container: Container) {
         self.ends += 1;
         self.by_end.insert(self.ends, container.id.clone());
@@ -223,7 +223,7 @@ impl Table {
 }
 
 fn unknown(id: &str) -> (RefusalCode, String) {
-    (RefusalCode::Unknown, format!("no container {id:?} is known here"))
+    (RefusalCode::Unknown, format!("unknown container {id:?}"))
 }
 
 #[cfg(test)]
@@ -238,7 +238,7 @@ mod tests {
         file.into()
     }
 
-    /// A container that is being launched, and remembered with an environment of so many bytes.
+    /// Inserts a launching container with an environment of size `bytes`.
     fn insert(table: &mut Table, id: &str, pid: i32, content: &str, bytes: usize) {
         let state = ContainerState::Launching;
         let container = Container { id: id.into(), pid, start_time_ticks: 5, state };
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_life_with_a_record_and_one_without() {
+    fn reports_exit_with_and_without_recorded_status() {
         let mut table = Table::default();
         for (id, pid, content) in [("a", 10, "768\n"), ("b", 11, "    ")] {
             table.check_new(id).expect("new");
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_before_the_exec_are_no_exits() {
+    fn failure_before_exec_is_not_an_exit() {
         let mut table = Table::default();
         insert(&mut table, "told", 10, "", 0);
         insert(&mut table, "silent", 11, "", 0);

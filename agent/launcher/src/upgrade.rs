@@ -10,39 +10,38 @@ use crate::client::{ClientError, LauncherClient};
 use crate::spawn::Launcher;
 use crate::state::parse_formats;
 
-/// Read at a time where programs are compared.
+/// Buffer size for comparing binaries.
 const CHUNK: usize = 64 * 1024;
 
-/// What became of the launcher that runs.
+/// Outcome of an upgrade.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Upgrade {
-    /// It is the program already.
+    /// The launcher already runs this binary.
     Current,
-    /// The program has taken over.
+    /// The launcher now runs the new binary.
     Done,
 }
 
-/// Why a launcher runs on as it is. No container is touched by any of it.
+/// Failure to upgrade the launcher. Containers are not affected.
 #[derive(Debug, thiserror::Error)]
 pub enum UpgradeError {
-    #[error("ask the launcher that runs")]
+    #[error("query the running launcher")]
     Ask(#[source] ClientError),
-    #[error("compare {path:?} with the launcher that runs")]
+    #[error("compare {path:?} with the running launcher")]
     Compare { path: PathBuf, source: io::Error },
     #[error("run {path:?}")]
     Run { path: PathBuf, source: io::Error },
-    #[error("{path:?} does not say what it can take over: {message}")]
+    #[error("{path:?} did not report its state formats: {message}")]
     Unfit { path: PathBuf, message: String },
-    #[error("{path:?} cannot take over from the launcher that runs: its state has format {format}")]
+    #[error("{path:?} cannot replace the running launcher, whose state has format {format}")]
     Format { path: PathBuf, format: u32 },
     #[error("upgrade the launcher")]
     Upgrade(#[source] ClientError),
 }
 
 impl Launcher {
-    /// Makes the launcher at the other end be `self.program`: where its build differs, that takes over in the
-    /// same process, with all containers and connections. An error leaves the one that runs, except
-    /// where the connection is gone ([`ClientError::Disconnected`]).
+    /// Upgrades the running launcher in place if it differs from `self.program`, keeping all containers and
+    /// connections. After an error other than [`ClientError::Disconnected`], the old launcher keeps running.
     ///
     /// Blocks for milliseconds.
     pub fn upgrade(&self, client: &LauncherClient) -> Result<Upgrade, UpgradeError> {
@@ -50,12 +49,12 @@ impl Launcher {
         let compare = |source| UpgradeError::Compare { path: path(), source };
         let running = client.hello().map_err(UpgradeError::Ask)?;
         let program = File::open(&self.program).map_err(compare)?;
-        // The image that runs, also when its file has been replaced or removed.
+        // This opens the running binary even if it was replaced or removed on disk.
         let image = File::open(format!("/proc/{}/exe", running.pid)).map_err(compare)?;
         if same(&program, &image).map_err(compare)? {
             return Ok(Upgrade::Current);
         }
-        // Its own word: a program that this machine cannot even start gives none.
+        // Running the new binary also proves that it can start on this machine.
         let mut ask = Command::new(format!("/proc/self/fd/{}", program.as_raw_fd()));
         ask.arg("--formats").env_clear().stdin(Stdio::null());
         let said = ask.output().map_err(|source| UpgradeError::Run { path: path(), source })?;
@@ -74,7 +73,7 @@ impl Launcher {
 }
 
 impl UpgradeError {
-    /// The launcher itself is gone.
+    /// Returns whether the connection to the launcher was lost.
     pub fn is_disconnected(&self) -> bool {
         matches!(
             self,
@@ -84,7 +83,7 @@ impl UpgradeError {
     }
 }
 
-/// Whether two files have the same content.
+/// Returns whether two files have the same content.
 fn same(left: &File, right: &File) -> io::Result<bool> {
     if left.metadata()?.len() != right.metadata()?.len() {
         return Ok(false);

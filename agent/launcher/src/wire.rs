@@ -40,7 +40,7 @@ pub enum Call {
     Shutdown(Empty),
     #[prost(message, tag = "8")]
     Hello(Empty),
-    /// The new program comes as the one descriptor; it answers in the old one's place.
+    /// The only descriptor is the new binary, which sends the reply.
     #[prost(message, tag = "9")]
     Upgrade(Empty),
     #[prost(message, tag = "10")]
@@ -102,16 +102,16 @@ pub struct EnterCall {
     pub gid: u32,
     #[prost(uint32, repeated, tag = "6")]
     pub groups: Vec<u32>,
-    /// Absolute, inside.
+    /// Absolute working directory inside the container.
     #[prost(bytes = "vec", tag = "7")]
     pub directory: Vec<u8>,
-    /// A file in it; empty for none.
+    /// Output file in `directory`; may be empty.
     #[prost(bytes = "vec", tag = "8")]
     pub output: Vec<u8>,
-    /// Absent: all.
+    /// Capability bounding set. If absent, all capabilities are kept.
     #[prost(uint64, optional, tag = "9")]
     pub capabilities: Option<u64>,
-    /// As in a launch.
+    /// Seccomp filter, as in a launch.
     #[prost(bytes = "vec", tag = "10")]
     pub system_calls: Vec<u8>,
     /// [`Features`] that the launcher must support.
@@ -129,12 +129,12 @@ pub struct EnterCall {
 pub struct ContainerCall {
     #[prost(string, tag = "1")]
     pub container: String,
-    /// Of `Signal` only.
+    /// Used only by `Signal`.
     #[prost(int32, tag = "2")]
     pub signal: i32,
 }
 
-/// What the launcher sends: replies to the one who asked, events to everybody.
+/// A message from the launcher: a reply to one client, or an event for all clients.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Notice {
     #[prost(oneof = "Body", tags = "1, 2, 3, 4, 5, 6, 7")]
@@ -163,19 +163,19 @@ pub enum Body {
 pub struct Done {
     #[prost(uint64, tag = "1")]
     pub sequence: u64,
-    /// Of `Launch`: the pid of the container's first process; else 0.
+    /// Pid of the container's first process for `Launch`, otherwise 0.
     #[prost(int32, tag = "2")]
     pub pid: i32,
 }
 
-/// Who answers.
+/// Identity of the launcher.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct Hello {
     #[prost(uint64, tag = "1")]
     pub sequence: u64,
     #[prost(int32, tag = "2")]
     pub pid: i32,
-    /// Of the state that it would leave for a successor.
+    /// Format of the state that the launcher writes during an upgrade.
     #[prost(uint32, tag = "3")]
     pub format: u32,
 }
@@ -196,7 +196,7 @@ pub struct Refused {
     pub unsupported: u64,
 }
 
-/// Why a request was not carried out.
+/// Reason for refusing a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum RefusalCode {
@@ -210,13 +210,13 @@ pub enum RefusalCode {
     Unknown = 3,
     /// A limit of the launcher is reached.
     Full = 4,
-    /// The container, or any, still runs.
+    /// The container is still running; for `Shutdown`, any container is.
     Running = 5,
     /// The container has ended already.
     Ended = 6,
     /// A system call failed; see the errno.
     Failed = 7,
-    /// Of a launch: whoever made the container was killed, and whether it is there is unknown.
+    /// The zygote died or timed out during a launch, so the container may or may not exist.
     Uncertain = 8,
 }
 
@@ -232,7 +232,7 @@ pub struct Listing {
     pub last: bool,
 }
 
-/// A container and where it stands.
+/// A container and its state.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Record {
     #[prost(string, tag = "1")]
@@ -243,10 +243,10 @@ pub struct Record {
     pub pid: i32,
     #[prost(uint64, tag = "4")]
     pub start_time_ticks: u64,
-    /// Of `Exited`: the raw wait status. Of `Failed` where the process died unasked: likewise.
+    /// Raw wait status, for `Exited`, and for `Failed` if the process died without a report.
     #[prost(int32, optional, tag = "5")]
     pub status: Option<i32>,
-    /// Of `Exited`: the status is the command's own, read from the exit file.
+    /// Set for `Exited` if the status is the command's, read from the exit file.
     #[prost(bool, tag = "6")]
     pub recorded: bool,
     #[prost(uint32, tag = "7")]

@@ -1,10 +1,10 @@
-//! A process that makes containers of the usual kind: it holds itself to what they are held to, and they inherit it.
+//! The zygote: a process with the default capabilities and seccomp filter, which the containers that it forks inherit.
 //!
-//! The kernel takes as long to set a filter of system calls as for all mounts of a container together, and to inherit it no time.
-//! The launcher itself stays free of it, for some containers have another filter, or none.
+//! Installing a filter takes as long as all mounts of a container, while inheriting it is free. The launcher itself
+//! stays unfiltered, because some containers need a different filter or no filter.
 //!
-//! It gets requests as they came to the launcher, which has found them right, and forks at once: whatever it wrote to its memory
-//! between two forks, the kernel would have to copy. Its answers are a number each: a pid, or an errno below zero.
+//! The zygote receives raw requests that the launcher has validated, and forks before decoding them to avoid
+//! copy-on-write faults. Each reply is a pid or a negative errno.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -25,13 +25,13 @@ use crate::child::{self, Surroundings, errno_of};
 use crate::launch::Plan;
 use crate::wire::{Call, Request};
 
-/// No capability is given up.
+/// The set of all capabilities.
 const ALL: u64 = u64::MAX;
 
-/// A fork takes a fraction of a millisecond. Whoever is stopped must not hold up the launcher.
+/// Reply timeout, so that a stopped zygote cannot block the launcher. A fork takes less than a millisecond.
 const PATIENCE: TimeVal = TimeVal::new(5, 0);
 
-/// What all its containers have in common, beside the namespaces, which are their own.
+/// Capabilities and seccomp filter that all containers of a zygote share.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Bounds {
     capabilities: u64,
@@ -39,7 +39,7 @@ pub(crate) struct Bounds {
 }
 
 impl Bounds {
-    /// `None` for a container of another kind.
+    /// Returns `None` if the container cannot use a zygote.
     pub fn of(call: &ProcessSpec) -> Option<Bounds> {
         let is_usual = call.use_zygote && call.namespaces() == Namespaces::ALL;
         (is_usual && !call.system_calls.is_empty()).then(|| Bounds {
@@ -54,17 +54,17 @@ impl Bounds {
     }
 }
 
-/// Why there is no process, or none that is known.
+/// Failure of a launch through the zygote.
 #[derive(Debug)]
 pub(crate) enum NoProcess {
-    /// The zygote was not asked: it is gone.
+    /// The zygote had exited, so the request was not sent.
     Gone,
     Failed(Errno),
-    /// It was killed while it was about it, or says nothing.
+    /// The zygote died or timed out during the launch. The container may exist.
     Unknown,
 }
 
-/// The launcher's end. The process goes when this is dropped.
+/// Handle of the zygote. Dropping it kills the process.
 #[derive(Debug)]
 pub(crate) struct Zygote {
     bounds: Bounds,
@@ -73,7 +73,7 @@ pub(crate) struct Zygote {
 }
 
 impl Zygote {
-    /// Makes the process, and waits until it is within its bounds.
+    /// Forks the zygote and waits until it has applied `bounds`.
     pub fn start(bounds: Bounds, surroundings: &Surroundings) -> io::Result<Zygote> {
         let flags = SockFlag::SOCK_CLOEXEC;
         let (socket, own) = socketpair(AddressFamily::Unix, SockType::SeqPacket, None, flags)?;
@@ -88,7 +88,7 @@ impl Zygote {
         let zygote = Zygote { bounds, process, socket };
         match zygote.answer() {
             Some(_) => Ok(zygote),
-            None => Err(io::Error::other("it does not keep within its bounds")),
+            None => Err(io::Error::other("the zygote could not apply its restrictions")),
         }
     }
 
@@ -121,12 +121,12 @@ impl Zygote {
 
 impl Drop for Zygote {
     fn drop(&mut self) {
-        // One that was stopped would make a container yet when it goes on.
+        // A stopped zygote could otherwise resume later and still create the container.
         let _ = self.process.signal(Signal::SIGKILL as i32);
     }
 }
 
-/// In the process itself: makes containers until the launcher is gone.
+/// Main loop of the zygote: forks containers until the launcher exits.
 fn attend(socket: &OwnedFd, surroundings: &Surroundings) -> io::Result<()> {
     set_name(c"mezzo-zygote")?;
     let answer = |number: i32| send_packet(socket.as_fd(), &number.to_ne_bytes(), &[], true);
@@ -148,12 +148,12 @@ fn attend(socket: &OwnedFd, surroundings: &Surroundings) -> io::Result<()> {
     }
 }
 
-/// In the first process of a container. `None` where the request is none: the launcher has read the same.
+/// Runs in a container's first process. Returns `None` for an invalid request, which the launcher never forwards.
 fn run(request: &[u8], descriptors: Vec<OwnedFd>, surroundings: &Surroundings) -> Option<i32> {
     let (request, mut descriptors) = parse_packet::<Request>(request, descriptors).ok()??;
     let status = descriptors.pop()?;
     let Call::Launch(mut call) = request.call?.current() else { return None };
-    // What is inherited is not set again.
+    // The filter and the capabilities are inherited.
     call.system_calls.clear();
     if let Some(confinement) = &mut call.confinement {
         confinement.capabilities = ALL;

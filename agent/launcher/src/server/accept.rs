@@ -1,4 +1,4 @@
-//! Who gets a connection, and what happens when there is no room for one.
+//! Accepts connections, checks their user and limits their number.
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -12,17 +12,17 @@ use nix::unistd::geteuid;
 use super::{LISTENER, Server, Source};
 use crate::connection::Connection;
 
-/// Connections at a time: one agent, one that replaces it, and somebody who looks.
+/// Maximum open connections: enough for an agent, its replacement and diagnostics.
 const MAX_CONNECTIONS: usize = 16;
 
-/// Connections taken from the backlog before the others have their turn.
+/// Maximum connections accepted per loop iteration.
 const ACCEPTS_PER_TURN: usize = 16;
 
 /// More requests than a socket's buffer holds.
 const REQUESTS_WAITING: usize = 4096;
 
-/// How long nobody is accepted, in milliseconds, when no descriptor is left and nothing else happens: the
-/// kernel does not tell when there is one again.
+/// Maximum pause in milliseconds after running out of descriptors. The kernel does not report when a descriptor becomes
+/// free.
 const ACCEPT_PAUSE_MS: u16 = 1000;
 
 impl Server {
@@ -32,10 +32,12 @@ impl Server {
             let socket = match self.place.listener.accept() {
                 Ok((stream, _)) => OwnedFd::from(stream),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
-                // The kernel looks for a free descriptor first, and then whether anybody waits.
+                // accept(2) fails for lack of descriptors even if the backlog is empty.
                 Err(_) if !self.somebody_waits() => return,
                 Err(error) if self.make_room() => {
-                    self.complain(format_args!("closed a connection that asked nothing: {error}"));
+                    self.complain(format_args!(
+                        "closed a connection that sent no request: {error}"
+                    ));
                     continue;
                 }
                 Err(error) => {
@@ -51,7 +53,8 @@ impl Server {
     fn admit(&mut self, socket: OwnedFd) {
         let peer = getsockopt(&socket, PeerCredentials).map(|peer| peer.uid());
         if peer != Ok(geteuid().as_raw()) {
-            let refused = format_args!("refused a connection of user {peer:?}: not its own");
+            let refused =
+                format_args!("refused a connection of user {peer:?}: not the launcher's user");
             return self.complain(refused);
         }
         let connection = |source: &&Source| matches!(source, Source::Connection(_));
@@ -61,7 +64,9 @@ impl Server {
                 let refused = format_args!("refused a connection: {MAX_CONNECTIONS} are in use");
                 return self.complain(refused);
             }
-            self.complain(format_args!("closed a connection that asked nothing for another one"));
+            self.complain(format_args!(
+                "closed a connection that sent no request: too many connections"
+            ));
         }
         let token = self.next_token();
         match self.watch.epoll.add(&socket, EpollEvent::new(EpollFlags::EPOLLIN, token)) {
@@ -77,8 +82,8 @@ impl Server {
         poll(&mut listener, PollTimeout::ZERO) != Ok(0)
     }
 
-    /// Closes the oldest connection that has asked for nothing yet: an agent does so at once. Whether
-    /// there was one.
+    /// Closes the oldest connection that has sent no request; agents send a request immediately. Returns whether a
+    /// connection was closed.
     fn make_room(&mut self) -> bool {
         let mut silent = self.sources.iter().filter(|(_, source)| {
             matches!(source, Source::Connection(connection) if !connection.has_asked())
@@ -90,8 +95,8 @@ impl Server {
         oldest.is_some()
     }
 
-    /// Whoever connects now may be an agent that asks what became of the one before it: what that one
-    /// asked for last, and may still wait to be read, comes first.
+    /// Handles the pending requests of existing connections. A new client may be a restarted agent, which must see the
+    /// effects of its predecessor's last requests.
     fn hear_out(&mut self) {
         let connection = |(token, source): (&u64, &Source)| {
             matches!(source, Source::Connection(_)).then_some(*token)
@@ -102,17 +107,17 @@ impl Server {
         }
     }
 
-    /// Does not look at the listener for a while: it would be ready all the time.
+    /// Stops polling the listener, which would otherwise be ready all the time.
     fn pause(&mut self) {
         self.pausing = self.listen_for(EpollFlags::empty()).is_ok();
     }
 
-    /// How long to wait for events at most.
+    /// Returns the timeout for epoll.
     pub(super) fn accepting_timeout(&self) -> EpollTimeout {
         if self.pausing { EpollTimeout::from(ACCEPT_PAUSE_MS) } else { EpollTimeout::NONE }
     }
 
-    /// Looks at the listener again: something has happened, or the pause is over.
+    /// Resumes polling the listener after an event or the end of the pause.
     pub(super) fn accept_again(&mut self) {
         if self.pausing && self.listen_for(EpollFlags::EPOLLIN).is_ok() {
             self.pausing = false;

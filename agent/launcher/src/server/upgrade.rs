@@ -1,8 +1,8 @@
-//! Another image takes over in this process.
+//! In-place upgrade of the launcher through exec.
 //!
 //! The descriptors that are needed lose their close-on-exec flag, the table goes into a memfd, and
 //! exec does the rest: pid, children, session, control groups, signal mask and pending signals stay.
-//! A child that ends in between is a zombie until the new image, at its start, takes it.
+//! A child that ends in between is a zombie until the new binary reaps it.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -34,7 +34,7 @@ use crate::wire::{Body, Done, Record, RefusalCode, Refused};
 /// Descriptors that came through exec, by number.
 type Inherited = BTreeMap<RawFd, OwnedFd>;
 
-/// Who asked for the upgrade.
+/// The connection and request that asked for the upgrade.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Asker {
     token: u64,
@@ -42,7 +42,7 @@ pub(crate) struct Asker {
 }
 
 impl Server {
-    /// Executes another program in this process. Returns only where that failed; then all is as before.
+    /// Executes another binary in this process. Returns only on failure, with the state unchanged.
     pub(super) fn upgrade(
         &mut self,
         asker: u64,
@@ -51,17 +51,17 @@ impl Server {
     ) -> Answer {
         let refuse = |message: &str| Answer::from((RefusalCode::Invalid, message.to_owned()));
         let [program] = descriptors.as_slice() else {
-            return refuse("an upgrade comes with one descriptor, that of the program");
+            return refuse("an upgrade needs exactly one descriptor: the new binary");
         };
         if self.ending {
-            return refuse("the launcher is about to end");
+            return refuse("the launcher is shutting down");
         }
-        say(format_args!("gives over to another image"));
+        say(format_args!("upgrading in place"));
         let Err(error) = self.give_over(asker, sequence, program.as_fd());
         let errno = error
             .raw_os_error()
             .map_or(nix::errno::Errno::UnknownErrno, nix::errno::Errno::from_raw);
-        say(format_args!("goes on itself: {error}"));
+        say(format_args!("upgrade failed: {error}"));
         failed(errno, "execute the new launcher".to_owned())
     }
 
@@ -71,21 +71,21 @@ impl Server {
         sequence: u64,
         program: BorrowedFd<'_>,
     ) -> io::Result<Infallible> {
-        // Still there when its file has been replaced.
+        // This works even if the binary was replaced on disk.
         let own = File::open("/proc/self/exe")?;
         let (state, mut kept) = self.state(asker, sequence, own.as_fd());
         let memfd = sealed_memfd(c"mezzo-launcher-state", &state.encode_to_vec())?;
         kept.extend([own.as_fd(), memfd.as_fd()]);
         let arguments = arguments(&self.place.socket, memfd.as_fd(), None)?;
         let outcome = execute_keeping(program, &arguments, &kept);
-        // It failed, and launches go on: nothing of this may reach a container.
+        // The exec failed. Restore close-on-exec, so that no descriptor leaks into a container.
         for descriptor in kept {
             fcntl(descriptor, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC))?;
         }
         outcome
     }
 
-    /// All that another image needs to know, and the descriptors that it names.
+    /// Returns the state for the next binary and the descriptors that it refers to.
     fn state<'a>(
         &'a self,
         asker: u64,
@@ -141,7 +141,7 @@ impl Server {
         (state, kept)
     }
 
-    /// Takes up what another image left. The error says why not; then nothing of `inherited` is used.
+    /// Restores the state of the previous binary. On error, `inherited` is unchanged.
     pub fn resume(
         socket: PathBuf,
         init: OwnedFd,
@@ -153,7 +153,7 @@ impl Server {
         if !formats.contains(&envelope.format) {
             let format = envelope.format;
             return Err(format!(
-                "the state has format {format}, this image takes up {} to {}",
+                "the state has format {format}, this binary supports {} to {}",
                 formats.start(),
                 formats.end()
             ));
@@ -164,17 +164,20 @@ impl Server {
         Ok((Server::take_up(socket, init, state, inherited)?, asker))
     }
 
-    /// Answers the one who asked for another image, and takes the children that have ended meanwhile.
+    /// Replies to the upgrade request and reaps the children that exited meanwhile.
     pub fn resumed(&mut self, asker: Asker, refused: Option<String>) -> io::Result<()> {
         let Asker { token, sequence } = asker;
         match refused {
             None => {
-                say(format_args!("has taken over with {} containers live", self.table.live()));
+                say(format_args!("upgraded with {} live containers", self.table.live()));
                 self.send(token, Body::Done(Done { sequence, pid: 0 }));
             }
             Some(reason) => {
-                say(format_args!("goes on itself with {} live: {reason}", self.table.live()));
-                let message = format!("have the new launcher take over: {reason}");
+                say(format_args!(
+                    "rolled back with {} live containers: {reason}",
+                    self.table.live()
+                ));
+                let message = format!("resume in the new launcher: {reason}");
                 let code = RefusalCode::Failed.into();
                 let refused = Refused { sequence, code, errno: 0, message, unsupported: 0 };
                 self.send(token, Body::Refused(refused));
@@ -183,7 +186,7 @@ impl Server {
         self.reap()
     }
 
-    /// First everything that can fail, with borrowed descriptors; then they change hands.
+    /// Runs all fallible steps with borrowed descriptors, then takes ownership of them.
     fn take_up(
         socket: PathBuf,
         init: OwnedFd,
@@ -192,9 +195,10 @@ impl Server {
     ) -> Result<Server, String> {
         let live = state.live.iter().map(|live| container_of(live.record.clone()));
         let live =
-            live.collect::<Option<Vec<_>>>().ok_or("a live container is in no known state")?;
+            live.collect::<Option<Vec<_>>>().ok_or("a live container has an unknown state")?;
         let ended = state.ended.iter().cloned().map(container_of);
-        let ended = ended.collect::<Option<Vec<_>>>().ok_or("an ending is of no known kind")?;
+        let ended =
+            ended.collect::<Option<Vec<_>>>().ok_or("an ended container has an unknown state")?;
 
         let connections = state.connections.iter().map(|peer| peer.socket);
         let pipes = state.live.iter().filter_map(|live| live.status_pipe);
@@ -212,13 +216,13 @@ impl Server {
         let cannot_watch = |error: io::Error| format!("cannot watch descriptors: {error}");
         let watch = Watch::new(inherited[&state.listener].as_fd()).map_err(cannot_watch)?;
         for (token, number) in (FIRST_SOURCE..).zip(&watched) {
-            // Where packets wait, the first attempt to send one asks for room.
+            // If packets are queued, the first send attempt adds EPOLLOUT.
             let interest = EpollEvent::new(EpollFlags::EPOLLIN, token);
             let added = watch.epoll.add(&inherited[number], interest);
             added.map_err(|errno| cannot_watch(errno.into()))?;
         }
 
-        // From here on nothing fails: all numbers are there, once each.
+        // Nothing fails from here on: all descriptors are open and distinct.
         let mut take = |number: RawFd| {
             inherited.remove(&number).ok_or_else(|| format!("descriptor {number} is gone"))
         };
@@ -274,8 +278,7 @@ impl Server {
     }
 }
 
-/// Executes the image again that wrote this state, because this one cannot go on. Returns only where
-/// that failed.
+/// Rolls back by executing the binary that wrote this state. Returns only on failure.
 pub(crate) fn go_back(
     socket: &Path,
     state: &[u8],
@@ -285,7 +288,7 @@ pub(crate) fn go_back(
 ) -> io::Result<Infallible> {
     let envelope = Envelope::decode(state).map_err(io::Error::other)?;
     let program = inherited.get(&envelope.program);
-    let program = program.ok_or_else(|| io::Error::other("its program is not open"))?;
+    let program = program.ok_or_else(|| io::Error::other("the previous binary is not open"))?;
     let arguments = arguments(socket, memfd.as_fd(), Some(reason))?;
     let kept: Vec<BorrowedFd<'_>> =
         inherited.values().map(AsFd::as_fd).chain([memfd.as_fd()]).collect();
@@ -304,7 +307,7 @@ fn execute_keeping(
     Ok(execveat(program, c"", arguments, &environment, AtFlags::AT_EMPTY_PATH)?)
 }
 
-/// The command line of an image that takes over; the socket is for people who look.
+/// Returns the command line for the next binary. The socket path identifies the launcher in process lists.
 fn arguments(
     socket: &Path,
     memfd: BorrowedFd<'_>,

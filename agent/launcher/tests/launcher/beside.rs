@@ -1,4 +1,4 @@
-//! Commands beside a container's own: where they run, as whom, what is heard of them, and that nothing of them stays.
+//! Commands that enter a container: their namespaces, user, reports and cleanup.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -16,13 +16,13 @@ use nix::unistd::Pid;
 
 use crate::fixture::{Fixture, PATIENCE, Setup, children, line, without};
 
-/// A command that was asked for.
+/// A command that entered a container.
 struct Beside {
     socket: Option<OwnedFd>,
 }
 
 impl Beside {
-    /// A shell script in the container that `pid` is the first process of, as nobody, in the fixture's directory.
+    /// Runs a shell script as user `nobody` in the container whose init is `pid`, in the fixture's directory.
     fn run(fixture: &Fixture, pid: i32, script: &str) -> Beside {
         Beside::with(fixture, pid, |enter| enter.arguments.push(script.into())).expect("entered")
     }
@@ -115,7 +115,7 @@ fn container(fixture: &Fixture) -> i32 {
 }
 
 #[test]
-fn it_runs_where_the_container_is() {
+fn runs_in_namespaces_of_container() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
     let script = "id -u; id -G; pwd; umask; uname -n; echo $WHO $HOME; cat /proc/1/comm; \
@@ -136,7 +136,7 @@ fn it_runs_where_the_container_is() {
         lines[10].starts_with("SigBlk:0000000000000000SigIgn:0000000000000000CapEff:000"),
         "{out}"
     );
-    // All namespaces are the very ones of the container.
+    // The command shares every namespace with the container.
     for kind in ["pid", "mnt", "ipc", "uts", "net", "cgroup"] {
         let status = Beside::run(
             &fixture,
@@ -148,7 +148,7 @@ fn it_runs_where_the_container_is() {
 }
 
 #[test]
-fn it_can_do_no_more_than_it_is_told() {
+fn applies_requested_restrictions() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
     let beside = Beside::with(&fixture, pid, |enter| {
@@ -188,7 +188,7 @@ fn runs_as_the_container_was_launched() {
     let expected = "65534\n65532 101\nlaunch me\nSeccomp:\t2\n";
     assert_eq!(enter("d").expect("entered").expect_ended(), 0);
     assert_eq!(output(&fixture), expected);
-    // A successor of the launcher knows it as well.
+    // The context survives an upgrade.
     let program = File::open(&fixture.launcher.program).expect("program");
     fixture.client().upgrade(program.as_fd()).expect("upgraded");
     assert_eq!(enter("d").expect("entered").expect_ended(), 0);
@@ -200,7 +200,7 @@ fn runs_as_the_container_was_launched() {
 }
 
 #[test]
-fn what_cannot_be_run_is_told() {
+fn reports_command_that_cannot_run() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
     let missing = Beside::with(&fixture, pid, |enter| enter.program = "no-such-program".into());
@@ -218,7 +218,7 @@ fn what_cannot_be_run_is_told() {
         Err(ClientError::Refused { code, .. }) => assert_eq!(code, RefusalCode::Invalid),
         other => panic!("{other:?}"),
     }
-    // A process that has ended is entered by nobody.
+    // A process that has exited cannot be entered.
     let pidfd = PidFd::open(pid).expect("it runs");
     fixture.client().kill("c").expect("kill");
     fixture.next_event();
@@ -235,7 +235,7 @@ fn what_cannot_be_run_is_told() {
 const STRAY: &str = "setsid sh -c 'sleep 1000 & exec sleep 1000' </dev/null >/dev/null 2>&1 & \
                      (sleep 1000 & sleep 1000 &) ; sleep 1000 & ";
 
-/// The processes of the container, but for its own two.
+/// Returns the container's processes other than its init and its command.
 fn strangers(pid: i32) -> Vec<i32> {
     let namespace = fs::read_link(format!("/proc/{pid}/ns/pid")).expect("namespace");
     let inside = |entry: fs::DirEntry| {
@@ -248,7 +248,7 @@ fn strangers(pid: i32) -> Vec<i32> {
     all.filter(|other| *other != pid && !own.contains(other)).collect()
 }
 
-/// One of them may be starting another while it is asked, so that no list of them is the last.
+/// Polls until no extra process is left. One snapshot is not enough, because the processes may fork.
 fn wait_without_strangers(pid: i32) {
     let end = std::time::Instant::now() + PATIENCE;
     while !strangers(pid).is_empty() {
@@ -258,13 +258,13 @@ fn wait_without_strangers(pid: i32) {
 }
 
 #[test]
-fn all_that_descends_from_it_ends_with_the_socket() {
+fn closing_socket_kills_all_descendants() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
     let mut beside = Beside::run(&fixture, pid, &format!("{STRAY} echo ready >&2; wait"));
     assert_eq!(beside.next(), Some(CheckReport::Started));
     let end = std::time::Instant::now() + PATIENCE;
-    // Its keeper, the shell, and five that sleep.
+    // The supervisor, the shell and five `sleep` processes.
     while strangers(pid).len() < 7 || !output(&fixture).contains("ready") {
         assert!(std::time::Instant::now() < end, "{:?}", strangers(pid));
         std::thread::yield_now();
@@ -276,7 +276,7 @@ fn all_that_descends_from_it_ends_with_the_socket() {
 }
 
 #[test]
-fn what_it_leaves_ends_with_it() {
+fn exit_kills_remaining_descendants() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
     let beside = Beside::run(&fixture, pid, STRAY);
@@ -286,13 +286,13 @@ fn what_it_leaves_ends_with_it() {
 }
 
 #[test]
-fn a_keeper_that_is_killed_is_heard_of_and_the_launcher_keeps_nothing() {
+fn killed_supervisor_closes_socket_and_leaks_nothing() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
     let launcher = fixture.launcher_pid();
     let before = (crate::fixture::descriptors(launcher), children(launcher));
     let beside = Beside::run(&fixture, pid, "kill -KILL $PPID; exec sleep 1000");
-    // It may not have come to tell of the start.
+    // The supervisor may be killed before it reports the start.
     let first = beside.next();
     assert!(matches!(first, None | Some(CheckReport::Started)), "{first:?}");
     assert!(first.is_none() || beside.next().is_none());
@@ -325,7 +325,7 @@ fn output_goes_only_where_the_user_may_write() {
 }
 
 #[test]
-fn it_goes_on_while_the_launcher_is_upgraded() {
+fn survives_launcher_upgrade() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
     let beside = Beside::run(&fixture, pid, "while test ! -e go; do sleep 0.05; done; exit 3");
@@ -358,7 +358,7 @@ fn control_groups_are_joined() {
     let procs: OwnedFd =
         File::options().write(true).open(group.join("cgroup.procs")).expect("procs").into();
     let mode = nix::sys::stat::Mode::from_bits_truncate(0o666);
-    // The mask of this process would take the right away.
+    // Set the mode explicitly, because the umask removes write permission.
     let pipe = fixture.path("pipe");
     nix::unistd::mkfifo(&pipe, mode).expect("pipe");
     fs::set_permissions(&pipe, fs::Permissions::from_mode(0o666)).expect("mode");

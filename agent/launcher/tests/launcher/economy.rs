@@ -1,4 +1,4 @@
-//! What containers cost, and that nothing is left of them.
+//! Resource use and leaks.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -16,7 +16,7 @@ const MANY: usize = 200;
 fn many_launches_leave_nothing_behind() {
     let fixture = Fixture::new();
     let launcher = fixture.launcher_pid();
-    // One before, so that what is set up once is not counted.
+    // Warm up, so that one-time setup is not counted.
     fixture.shell("first", "exit 0").launch();
     fixture.expect_started("first");
     fixture.expect_exited("first");

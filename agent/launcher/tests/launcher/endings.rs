@@ -1,4 +1,4 @@
-//! How containers end, and how they fail to begin.
+//! Exits, signals and failed launches.
 
 use std::fs::{self, File};
 use std::os::fd::AsFd;
@@ -83,7 +83,8 @@ fn signals_reach_the_whole_process_group() {
 fn all_processes_have_time_to_end() {
     let fixture = Fixture::new();
     let server = "exec 2>/dev/null; trap 'echo asked; sleep 0.2; echo ended; exit' TERM; echo ready; while :; do sleep 0.01; done";
-    // One in the group of the shell, and one in a session of its own. Each would write a second line if it was asked twice.
+    // One server is in the shell's process group, the other in its own session. A second signal would print a second
+    // line.
     for (id, script) in [
         ("group", format!("sh -c \"{server}\" & wait")),
         ("session", format!("setsid sh -c \"{server}\" & wait")),
@@ -219,7 +220,7 @@ fn a_command_that_cannot_be_executed_is_a_failed_launch() {
         assert_eq!((failure.step, failure.errno), (Step::Exec, errno), "{id}");
         assert_eq!(fixture.state(id), Some(ContainerState::Failed(failure)), "{id}");
         let file = File::open(Setup::exit_path(&fixture, id)).expect("exit file");
-        // For an agent whose launcher is gone.
+        // The agent reads this file if the launcher has died.
         assert_eq!(read_exit_file(&file).expect("read"), Some(127 << 8), "{id}");
     }
 }
@@ -240,7 +241,7 @@ fn programs_are_found_in_the_path_of_the_container_and_scripts_go_to_the_shell()
 }
 
 #[test]
-fn steps_before_the_exec_are_named() {
+fn failure_names_the_launch_step() {
     let fixture = Fixture::new();
     let read_only = || File::open("/dev/null").expect("/dev/null").into();
     let mut setup = fixture.container("cgroup", &["true"]);

@@ -1,4 +1,4 @@
-//! A launcher of its own for each test, and containers described in one line.
+//! A separate launcher for each test, and a builder for launches.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
@@ -28,13 +28,13 @@ impl Fixture {
         Fixture::with_program(PathBuf::from(env!("CARGO_BIN_EXE_mezzo-launcher")), None)
     }
 
-    /// A launcher that may have so many files open.
+    /// Starts a launcher with the given open file limit.
     pub fn with_open_files(files: u64) -> Fixture {
         let program = PathBuf::from(env!("CARGO_BIN_EXE_mezzo-launcher"));
         Fixture::with_program(program, Some((files, files)))
     }
 
-    /// A launcher that kills itself when it first comes by a fault point.
+    /// Starts a launcher that kills itself at a fault point.
     pub fn dying_at(point: &str, scripts: &Path) -> Fixture {
         let program = scripts.join("launcher");
         let launcher = env!("CARGO_BIN_EXE_mezzo-launcher");
@@ -67,7 +67,7 @@ impl Fixture {
         self.client.as_ref().expect("connected")
     }
 
-    /// Connects anew, starting a launcher where none is left; whether it did.
+    /// Reconnects. Returns whether a new launcher had to be started.
     pub fn reconnect(&mut self) -> bool {
         self.client = None;
         let (client, events, spawned) = connect(&self.launcher);
@@ -82,7 +82,7 @@ impl Fixture {
 
     /// The launcher that wrote to the log last.
     pub fn launcher_pid(&self) -> i32 {
-        // It listens before it writes, but answers after.
+        // A reply proves that the launcher has written its first log line.
         self.client().list().expect("list");
         let log = fs::read_to_string(self.path("launcher.log")).expect("log");
         let lines = log.lines().rev();
@@ -152,7 +152,7 @@ impl Drop for Fixture {
         }
         let deadline = Instant::now() + PATIENCE;
         while client.shutdown().is_err() && Instant::now() < deadline {
-            // Each ending is an event; without one there is nothing new to try.
+            // Retry only after an event, which may report an exit.
             if self.events.recv_timeout(PATIENCE).is_err() {
                 break;
             }
@@ -221,7 +221,7 @@ impl<'a> Setup<'a> {
 
 /// A filter by which one system call fails with EPERM: its number on x86-64, and on AArch64.
 pub fn without(x86_64: u32, aarch64: u32) -> Vec<u8> {
-    // Of classic BPF: the number of the call is loaded; if it is that one, EPERM, else it goes on.
+    // Classic BPF: load the system call number, return EPERM if it matches, otherwise allow.
     let instruction = |code: u16, jt: u8, jf: u8, k: u32| {
         [&code.to_ne_bytes()[..], &[jt, jf], &k.to_ne_bytes()].concat()
     };

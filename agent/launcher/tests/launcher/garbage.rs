@@ -1,5 +1,4 @@
-//! Clients that send nonsense, too much, or nothing, and take nothing: an error or the end for them, and
-//! nothing else.
+//! Malformed, oversized, idle and slow clients get an error or are disconnected, without affecting other clients.
 
 use std::fs::{self, File, Permissions};
 use std::io::{ErrorKind, IoSlice};
@@ -21,7 +20,7 @@ use crate::fixture::{Fixture, PATIENCE, descriptors, kilobytes};
 const LIST: [u8; 2] = [0x1a, 0];
 const HELLO: [u8; 2] = [0x42, 0];
 
-/// Memory in kB that the launcher may take at most, and keep, whatever it is sent.
+/// Limits in kB on the launcher's peak and retained memory.
 const PEAK: u64 = 64 * 1024;
 const KEPT: u64 = 32 * 1024;
 
@@ -32,7 +31,7 @@ fn raw_connection(path: &Path) -> OwnedFd {
     fd
 }
 
-/// The packet of a call in the packet itself.
+/// Encodes a call as an inline packet.
 fn packet(call: &[u8]) -> Vec<u8> {
     [&[0, 0x08, 7], call].concat()
 }
@@ -55,7 +54,7 @@ fn answer(peer: &OwnedFd) -> Option<Vec<u8>> {
     }
 }
 
-/// Asks, and is answered.
+/// Sends a call and returns the reply.
 fn asks(peer: &OwnedFd, call: &[u8]) -> Vec<u8> {
     send_packet(peer.as_fd(), &packet(call), &[], true).expect("sent");
     answer(peer).expect("an answer")
@@ -73,14 +72,14 @@ fn limit_files(pid: i32, files: i32) {
     assert!(command.status().expect("prlimit runs").success());
 }
 
-/// Waits until a process waits: one that spins never does.
+/// Waits until the process sleeps, which proves that it does not spin.
 fn await_rest(pid: i32) {
     let end = Instant::now() + PATIENCE;
     let state = || {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).expect("it lives");
         stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next())
     };
-    // Not only between two system calls.
+    // Sample repeatedly to rule out a brief sleep.
     let mut rests = 0;
     while rests < 20 {
         assert!(Instant::now() < end, "process {pid} does not come to rest");
@@ -89,7 +88,7 @@ fn await_rest(pid: i32) {
     }
 }
 
-/// The container runs, the client is served, and what the launcher holds is what it held before.
+/// Asserts that the container runs, the client is served and the launcher has leaked nothing.
 fn check_unharmed(fixture: &Fixture, launcher: i32, before: &[i32]) {
     assert_eq!(fixture.state("c"), Some(ContainerState::Running));
     let end = Instant::now() + PATIENCE;
@@ -114,7 +113,7 @@ fn with_a_container() -> (Fixture, i32, Vec<i32>) {
 }
 
 #[test]
-fn nonsense_costs_its_sender_the_connection_and_nobody_else_anything() {
+fn malformed_packets_affect_only_their_connection() {
     let (fixture, launcher, before) = with_a_container();
     let null = File::open("/dev/null").expect("/dev/null");
     // A linear congruential generator: the same bytes in every run.
@@ -131,16 +130,16 @@ fn nonsense_costs_its_sender_the_connection_and_nobody_else_anything() {
         packet[0] = byte() % 3;
         let descriptors = vec![null.as_fd(); usize::from(byte()) % 4];
         send_packet(peer.as_fd(), &packet, &descriptors, true).expect("send");
-        // An answer in words, or the end; not a hang.
+        // Expect a refusal or a disconnect, but no hang.
         answer(&peer);
     }
     check_unharmed(&fixture, launcher, &before);
-    // Two hundred times nonsense are no two hundred lines.
+    // The log is rate-limited.
     assert!(log_lines(&fixture, "closed a connection") < 20);
 }
 
 #[test]
-fn what_is_too_large_or_cut_off_ends_the_connection() {
+fn oversized_or_truncated_packet_closes_connection() {
     let (fixture, launcher, before) = with_a_container();
     let null = File::open("/dev/null").expect("/dev/null");
     let socket = &fixture.launcher.socket;
@@ -192,7 +191,7 @@ fn what_is_too_large_or_cut_off_ends_the_connection() {
     let peer = raw_connection(socket);
     let refused = asks(&peer, &field(4, &field(1, &[b'\n'; 30_000])));
     assert!(refused.len() < 1200, "{} bytes", refused.len());
-    assert!(String::from_utf8_lossy(&refused).contains("no container"));
+    assert!(String::from_utf8_lossy(&refused).contains("unknown container"));
     asks(&peer, &LIST);
     drop(peer);
     check_unharmed(&fixture, launcher, &before);
@@ -211,7 +210,7 @@ fn a_client_that_reads_nothing_is_dropped() {
 }
 
 #[test]
-fn connections_that_ask_nothing_make_room_for_those_that_do() {
+fn evicts_connections_without_requests() {
     let (fixture, launcher, before) = with_a_container();
     let socket = &fixture.launcher.socket;
     let silent: Vec<OwnedFd> = (0..100).map(|_| raw_connection(socket)).collect();
@@ -222,7 +221,7 @@ fn connections_that_ask_nothing_make_room_for_those_that_do() {
     assert!(descriptors(launcher).len() <= before.len() + 16);
     drop((silent, other));
 
-    // Those that have asked stay, and then one more is refused.
+    // Active connections are not evicted, so the next connection is refused.
     let busy: Vec<OwnedFd> = (0..15).map(|_| raw_connection(socket)).collect();
     for peer in &busy {
         asks(peer, &HELLO);
@@ -238,7 +237,7 @@ fn connections_that_ask_nothing_make_room_for_those_that_do() {
 }
 
 #[test]
-fn nobody_but_its_own_user_is_served() {
+fn rejects_other_users() {
     let (fixture, launcher, before) = with_a_container();
     let socket = &fixture.launcher.socket;
     let mode = |path: &Path, mode| {
@@ -275,7 +274,7 @@ for _ in range(300):
 fn without_descriptors_connections_wait_and_are_served_later() {
     let (fixture, launcher, before) = with_a_container();
     let socket = &fixture.launcher.socket;
-    // The next three that are free are the last ones.
+    // Leave exactly three free descriptors.
     let last = (0..).filter(|number| !before.contains(number)).nth(2).expect("some are free");
     limit_files(launcher, last + 1);
     let mut busy: Vec<OwnedFd> = (0..3).map(|_| raw_connection(socket)).collect();
@@ -289,7 +288,7 @@ fn without_descriptors_connections_wait_and_are_served_later() {
     }
     await_rest(launcher);
     assert_eq!(log_lines(&fixture, "cannot accept a connection for now"), 1);
-    // A descriptor that does not arrive ends the connection it was to come by: there is room again.
+    // Failing to receive a descriptor closes that connection, which frees a descriptor.
     let unlucky = busy.pop().expect("one");
     send_packet(unlucky.as_fd(), &packet(&LIST), &[null_file().as_fd()], true).expect("sent");
     assert_eq!(answer(&unlucky), None);
@@ -307,7 +306,7 @@ fn null_file() -> File {
 }
 
 #[test]
-fn a_launch_too_many_for_its_descriptors_is_refused_in_words() {
+fn refuses_launch_beyond_open_file_limit() {
     let fixture = Fixture::with_open_files(100);
     let mut number = 0;
     let refused = loop {

@@ -1,4 +1,4 @@
-//! What a container has of its own, and what it does not get.
+//! Namespaces, users, cgroups and confinement of containers.
 
 use std::fs::{self, File};
 use std::io::Read;
@@ -182,7 +182,7 @@ fn all_cgroups_are_joined_by_init_and_command() {
 }
 
 #[test]
-fn root_finds_nothing_that_is_not_its_own() {
+fn confines_root() {
     let fixture = Fixture::new();
     let place = |name: &str| fixture.path(name);
     for directory in ["all/own/run", "all/other", "hidden"] {
@@ -303,7 +303,7 @@ fn secrets_are_seen_in_the_container_alone() {
 fn system_calls_are_filtered() {
     let fixture = Fixture::new();
     let mut setup = fixture.shell("c", "umask 077; umask; grep Seccomp: /proc/self/status");
-    // Of umask(2).
+    // Deny umask(2).
     setup.spec.system_calls = without(95, 166);
     setup.run_as(65_534, 65_534, Vec::new());
     let (_, mut output) = setup.launch();
@@ -316,13 +316,13 @@ fn system_calls_are_filtered() {
     let (_, _output) = setup.launch();
     match fixture.next_event() {
         Event::LaunchFailed { failure, .. } => {
-            assert_eq!(failure.to_string(), "cannot filter its system calls: Invalid argument");
+            assert_eq!(failure.to_string(), "cannot install the seccomp filter: Invalid argument");
         }
         other => panic!("{other:?}"),
     }
 }
 
-/// Limits of the processor once slowed down what the launcher does for a container.
+/// Regression test: CPU limits slowed down the setup of a container.
 #[test]
 fn sets_a_late_limit_before_the_command_starts() {
     let fixture = Fixture::new();

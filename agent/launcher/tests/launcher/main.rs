@@ -4,10 +4,10 @@
 //! - `isolation`: namespaces, ids, descriptors, cgroups, limits;
 //! - `beside`: commands that join a container;
 //! - `survival`: agent and launcher die;
-//! - `garbage`: clients that send nonsense, too much, or nothing, and take nothing;
+//! - `garbage`: malformed, oversized, idle and slow clients;
 //! - `upgrade`: other builds take over in place;
-//! - `tracing`: tasks attack the processes that attend to them;
-//! - `zygote`: containers of the usual kind inherit what they are held to;
+//! - `tracing`: tasks attack their init;
+//! - `zygote`: containers inherit the default restrictions;
 //! - `economy`: many launches, leaks, memory.
 
 mod beside;

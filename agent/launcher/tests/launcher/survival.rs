@@ -1,4 +1,4 @@
-//! Agents that go and come, launchers that are killed.
+//! Restarts of the agent and crashes of the launcher.
 
 use std::fs::{self, File};
 use std::os::fd::AsFd;
@@ -13,7 +13,7 @@ use nix::libc::{SIGKILL, SIGTERM};
 use crate::fixture::{Fixture, PATIENCE, Setup, line, wait_gone};
 
 #[test]
-fn an_agent_that_was_away_finds_what_happened() {
+fn reconnected_agent_sees_missed_changes() {
     let mut fixture = Fixture::new();
     let (live, _) = fixture.shell("live", "sleep 1000").launch();
     let started = start_time(live).expect("start time");
@@ -31,13 +31,13 @@ fn an_agent_that_was_away_finds_what_happened() {
     let exited = ContainerState::Exited { status: SIGTERM, recorded: true };
     assert_eq!(states, [("live", live, ContainerState::Running), ("quick", quick, exited)]);
     assert_eq!(list[0].start_time_ticks, started);
-    // And what happens from now on is told again.
+    // New events are delivered again.
     fixture.client().signal("live", SIGTERM).expect("signal");
     assert_eq!(fixture.expect_exited("live"), SIGTERM);
 }
 
 #[test]
-fn all_connections_hear_events_and_only_the_asker_the_answer() {
+fn broadcasts_events_but_not_replies() {
     let fixture = Fixture::new();
     let (sender, events) = std::sync::mpsc::channel();
     let on_event = move |event| {
@@ -57,9 +57,9 @@ fn all_connections_hear_events_and_only_the_asker_the_answer() {
     events.recv_timeout(PATIENCE).expect_err("that was the last");
 }
 
-/// The first process has nobody to tell that the command runs, and its own SIGPIPE is no order.
+/// Init gets SIGPIPE when it reports the start, and must not forward that signal.
 #[test]
-fn a_command_outlives_a_launcher_that_dies_before_it_hears_of_the_start() {
+fn command_survives_launcher_crash_before_start_report() {
     let scripts = tempfile::tempdir().expect("directory");
     for (id, argv, status) in [
         ("runs", ["sh", "-c", "sleep 0.1; exit 5"].as_slice(), 5 << 8),
@@ -123,7 +123,7 @@ fn containers_outlive_a_killed_launcher_and_still_leave_their_status() {
 }
 
 #[test]
-fn requests_that_make_no_sense_are_refused_in_words() {
+fn refuses_invalid_requests_with_message() {
     let fixture = Fixture::new();
     let client = fixture.client();
     fixture.shell("c", "sleep 1000").launch();
@@ -161,7 +161,7 @@ fn requests_that_make_no_sense_are_refused_in_words() {
 }
 
 #[test]
-fn sigterm_moves_only_a_launcher_without_containers() {
+fn sigterm_stops_only_launcher_without_containers() {
     let fixture = Fixture::new();
     fixture.shell("c", "sleep 1000").launch();
     fixture.expect_started("c");
@@ -182,11 +182,11 @@ fn one_socket_has_one_launcher_in_a_session_of_its_own() {
     let pid = nix::unistd::Pid::from_raw(fixture.launcher_pid());
     assert_eq!(nix::unistd::getsid(Some(pid)).expect("session"), pid);
     assert_ne!(nix::unistd::getpgid(Some(pid)).expect("group"), nix::unistd::getpgrp());
-    // One that holds the lock but cannot be reached: the next one is told.
+    // If an unreachable launcher holds the lock, the next launcher reports that.
     fs::rename(&fixture.launcher.socket, fixture.path("moved.sock")).expect("rename");
     match fixture.launcher.connect_or_spawn(|_| {}) {
         Err(SpawnError::Start { message, .. }) => {
-            assert!(message.contains("another launcher does"), "{message}");
+            assert!(message.contains("another launcher is running"), "{message}");
         }
         other => panic!("the lock is held: {other:?}"),
     }

@@ -1,4 +1,4 @@
-//! Attacks of a task on the processes that attend to it, which run as the task's own user.
+//! Attacks of a task on its init, which runs as the same user.
 
 use std::fs;
 use std::io::Read;
@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use crate::fixture::{Fixture, Setup, line};
 
-/// Tries everything by which a process gets into another one of the same user. The arguments are the attacker's targets.
+/// Tries each way to access another process of the same user. The arguments are the targets.
 const ATTACK: &str = r#"
 import ctypes, os, sys
 libc = ctypes.CDLL(None, use_errno=True)

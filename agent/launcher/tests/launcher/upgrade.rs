@@ -1,4 +1,4 @@
-//! Other builds of the launcher take over in place, or fail to.
+//! In-place upgrades and rollbacks.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -15,8 +15,8 @@ use nix::libc::{ENOEXEC, SIGKILL, SIGTERM};
 
 use crate::fixture::{Fixture, PATIENCE, Setup, children, descriptors, line, wait_gone};
 
-/// A launcher whose file differs. Made by another process: a file that this one has open for writing,
-/// if only in a child that a neighbouring test is forking, cannot be executed.
+/// Creates a modified launcher binary in a subprocess. If this process wrote the file, a concurrent test's fork could
+/// inherit the descriptor and make exec fail with ETXTBSY.
 fn build(fixture: &Fixture, name: &str, change: &str) -> PathBuf {
     let path = fixture.path(name);
     let script = format!("cp \"$1\" \"$2\" && {change}");
@@ -26,12 +26,12 @@ fn build(fixture: &Fixture, name: &str, change: &str) -> PathBuf {
     path
 }
 
-/// Works, but is not the same.
+/// Creates a compatible binary with different content.
 pub fn successor(fixture: &Fixture, name: &str) -> PathBuf {
     build(fixture, name, "printf later >>\"$2\"")
 }
 
-/// Reads states of another format only.
+/// Creates a binary that supports only another state format.
 fn stranger(fixture: &Fixture) -> PathBuf {
     build(fixture, "stranger", "sed -i 's/formats 1\\.\\.1/formats 2..2/' \"$2\"")
 }
@@ -52,7 +52,7 @@ fn expect_image(pid: i32, program: &Path) {
     assert_eq!(name, "mezzo-launcher\n");
 }
 
-/// A v2 group whose members stand still, so that a launch stays on its way.
+/// A frozen v2 cgroup, which keeps a launch in progress.
 struct Frozen(PathBuf);
 
 impl Frozen {
@@ -83,7 +83,7 @@ impl Drop for Frozen {
 }
 
 #[test]
-fn another_build_takes_over_with_everything_as_it_was() {
+fn upgrade_preserves_state() {
     let frozen = Frozen::new("upgrade");
     let fixture = Fixture::new();
     let (own, next) = (fixture.launcher.program.clone(), successor(&fixture, "next"));
@@ -121,7 +121,7 @@ fn another_build_takes_over_with_everything_as_it_was() {
     assert_eq!(start_time(pid).expect("start time"), ticks, "it is the same process");
     assert_eq!(fs::read_to_string(format!("/proc/{pid}/limits")).expect("limits"), limits);
 
-    // What was on its way arrives, on the connection of before.
+    // The pending launch completes and is reported on the original connection.
     frozen.freeze("0");
     fixture.expect_started("launching");
     assert_eq!(fixture.expect_exited("launching"), 5 << 8);
@@ -141,7 +141,7 @@ fn another_build_takes_over_with_everything_as_it_was() {
 }
 
 #[test]
-fn whatever_happens_during_upgrades_is_told_once() {
+fn events_during_upgrades_are_delivered_once() {
     const ROUNDS: usize = 20;
     const PER_ROUND: usize = 10;
     let fixture = Fixture::new();
@@ -177,7 +177,7 @@ fn whatever_happens_during_upgrades_is_told_once() {
 }
 
 #[test]
-fn other_connections_and_what_waits_for_them_come_along() {
+fn upgrade_preserves_connections_and_queued_packets() {
     const LISTS: usize = 400;
     let fixture = Fixture::new();
     let second = LauncherClient::connect(&fixture.launcher.socket, |_| {}).expect("connect");
@@ -190,7 +190,7 @@ fn other_connections_and_what_waits_for_them_come_along() {
     }
     let list = fixture.client().list().expect("list");
     assert_eq!(list.len(), 40);
-    // Askers that do not wait for one another: more answers than a socket holds.
+    // Concurrent requests produce more replies than the socket can buffer.
     let askers = std::thread::scope(|scope| {
         let ask = || assert_eq!(second.list().expect("list"), list);
         let askers: Vec<_> = (0..LISTS).map(|_| scope.spawn(ask)).collect();
@@ -205,7 +205,7 @@ fn other_connections_and_what_waits_for_them_come_along() {
 }
 
 #[test]
-fn an_image_that_does_not_understand_gives_back() {
+fn incompatible_binary_rolls_back() {
     let fixture = Fixture::new();
     let stranger = stranger(&fixture);
     let pid = fixture.launcher_pid();
@@ -216,12 +216,12 @@ fn an_image_that_does_not_understand_gives_back() {
         Err(UpgradeError::Format { format: 1, .. }) => {}
         other => panic!("it says which formats it takes: {other:?}"),
     }
-    // And where nobody asks it before:
+    // Now skip the compatibility check.
     for _ in 0..3 {
         let program = File::open(&stranger).expect("open");
         match fixture.client().upgrade(program.as_fd()) {
             Err(ClientError::Refused { code: RefusalCode::Failed, message, .. }) => {
-                assert!(message.contains("format 1, this image takes up 2 to 2"), "{message}");
+                assert!(message.contains("format 1, this binary supports 2 to 2"), "{message}");
             }
             other => panic!("it cannot: {other:?}"),
         }
@@ -234,7 +234,7 @@ fn an_image_that_does_not_understand_gives_back() {
 }
 
 #[test]
-fn what_cannot_run_changes_nothing() {
+fn unexecutable_binary_changes_nothing() {
     let fixture = Fixture::new();
     let pid = fixture.launcher_pid();
     fixture.shell("live", "sleep 1000").launch();
@@ -267,7 +267,7 @@ fn what_cannot_run_changes_nothing() {
 }
 
 #[test]
-fn a_launcher_killed_on_the_way_is_one_that_died() {
+fn kill_during_upgrade_acts_like_a_crash() {
     let mut fixture = Fixture::new();
     let next = successor(&fixture, "next");
     for round in 0..10 {

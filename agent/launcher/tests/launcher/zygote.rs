@@ -1,4 +1,4 @@
-//! Containers of the usual kind come from a process that is held to the same bounds.
+//! Containers that inherit their restrictions from the zygote.
 
 use std::fs;
 use std::os::fd::AsFd;
@@ -10,10 +10,10 @@ use nix::unistd::Pid;
 use crate::fixture::{Fixture, Setup, children, descriptors, line, wait_gone, without};
 use crate::upgrade::{successor, upgrade};
 
-/// That anybody is left: CHOWN and KILL.
+/// CHOWN and KILL.
 const CAPABILITIES: u64 = 1 | 1 << 5;
 
-/// A container of the usual kind.
+/// Describes a container that can use the zygote.
 fn usual<'a>(fixture: &'a Fixture, id: &str, script: &str, capabilities: u64) -> Setup<'a> {
     let sandbox = fixture.path("sandboxes/own");
     fs::create_dir_all(&sandbox).expect("sandbox");
@@ -25,13 +25,13 @@ fn usual<'a>(fixture: &'a Fixture, id: &str, script: &str, capabilities: u64) ->
         ..Confinement::default()
     });
     setup.directory = sandbox;
-    // Of linkat(2), which nobody needs for a container.
+    // Deny linkat(2), which the setup of a container does not need.
     setup.spec.system_calls = without(265, 37);
     setup.spec.use_zygote = true;
     setup
 }
 
-/// Launches one, and checks what it is held to.
+/// Launches a container and checks its restrictions.
 #[track_caller]
 fn check(fixture: &Fixture, id: &str, capabilities: u64) {
     let script = "touch a; ln a b 2>/dev/null || echo refused; \
@@ -63,7 +63,7 @@ fn usual_containers_inherit_their_bounds() {
     let first = zygote(&fixture);
     check(&fixture, "b", CAPABILITIES);
     assert_eq!(zygote(&fixture), first, "one makes all");
-    // The launcher itself is free: others are held to something else, or to nothing.
+    // The launcher is unrestricted, so other containers can have different restrictions.
     check(&fixture, "c", 1);
     wait_gone(first);
     let (_, mut output) = fixture.shell("d", "grep -E '^Seccomp:' /proc/self/status").launch();
@@ -84,9 +84,9 @@ fn containers_are_made_also_when_the_zygote_was_killed() {
     assert_ne!(zygote(&fixture), first);
 }
 
-/// Nobody but the agent can find out what became of it: it looks into the container.
+/// Only the agent can determine the outcome, by inspecting the container.
 #[test]
-fn a_container_whose_zygote_was_killed_while_it_made_it_is_uncertain() {
+fn launch_is_uncertain_if_zygote_is_killed() {
     let scripts = tempfile::tempdir().expect("directory");
     let fixture = Fixture::dying_at("launcher.zygote.made", scripts.path());
     let (reader, writer) = std::io::pipe().expect("pipe");
@@ -101,7 +101,7 @@ fn a_container_whose_zygote_was_killed_while_it_made_it_is_uncertain() {
     assert_eq!(fixture.expect_exited("b"), 3 << 8);
 }
 
-/// It could make the container when nobody expects it any more.
+/// Otherwise the zygote could create the container after the timeout.
 #[test]
 fn a_zygote_that_hangs_is_killed() {
     let fixture = Fixture::new();
