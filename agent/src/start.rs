@@ -1,6 +1,5 @@
-//! Start-up. Each step's result is what the next one needs, so the order cannot be got wrong:
-//! [`Ground`] (flags, records, port) → [`Contained`] (containers and what was found of them) →
-//! [`Recovered`] (the core, with its plan) → serving.
+//! Agent startup. Each stage consumes the previous stage, so the types enforce the order: [`Ground`] (flags, records,
+//! port) → [`Contained`] (containerizer and recovered containers) → [`Recovered`] (the core) → serving.
 
 pub(crate) mod machine;
 mod port;
@@ -56,24 +55,24 @@ use crate::metrics::launch_times::LaunchTimes;
 use crate::start::machine::ResourcesError;
 use crate::view::View;
 
-/// A driver that answers at all does so within some seconds per GPU.
+/// Timeout for GPU discovery. A working driver needs a few seconds per GPU.
 const GPUS_FOUND: Duration = Duration::from_secs(120);
 
-/// Why an agent could not start or go on. Each names what to do.
+/// A fatal error of the agent.
 #[derive(Debug, thiserror::Error)]
 pub enum AgentError {
-    #[error("the agent must run as root, because it makes containers; start it with sudo")]
+    #[error("the agent must run as root to create containers; start it with sudo")]
     NotRoot,
     #[error(
-        "refusing to listen on {0}: callers are not authenticated; listen on 127.0.0.1, give --http-credentials or \
-         --tls-ca, by which callers are known, or --insecure if the network is trusted"
+        "refusing to listen on {0}: callers are not authenticated; listen on 127.0.0.1, enable authentication with \
+         --http-credentials or --tls-ca, or pass --insecure if the network is trusted"
     )]
     NotLoopback(IpAddr),
-    #[error("could not tell what to show to the masters")]
+    #[error("could not load the agent's credentials for the masters")]
     Identity(#[source] IdentityError),
-    #[error("could not tell whom to let in")]
+    #[error("could not set up authentication and authorization")]
     Access(#[source] AccessError),
-    #[error("could not understand where the master is")]
+    #[error("invalid --master")]
     Master(#[source] MasterAddressError),
     #[error("could not use {path} as {what}; choose another with {flag}")]
     Directory {
@@ -83,9 +82,9 @@ pub enum AgentError {
         #[source]
         source: io::Error,
     },
-    #[error("could not tell the agent's resources")]
+    #[error("could not determine the agent's resources")]
     Resources(#[source] ResourcesError),
-    #[error("could not tell the agent's GPUs")]
+    #[error("could not discover the agent's GPUs")]
     Gpus(#[source] DiscoverError),
     #[error(
         "GPUs are named but not isolated; give --isolation={0},gpus, or leave --gpu-devices and --nvml-library out"
@@ -95,48 +94,48 @@ pub enum AgentError {
     Attributes(#[source] ParseAttributesError),
     #[error("could not use --attributes")]
     AttributeSizes(#[source] AttributeSizeError),
-    #[error("could not tell which devices tasks may use")]
+    #[error("could not determine the allowed devices")]
     Devices(#[source] AllowedDevicesError),
     #[error(
-        "--ports-policy=enforce cannot be kept on this machine, for ports are not guarded: {0}; mend that, or give \
-         --ports-policy=observe"
+        "--ports-policy=enforce is not available on this machine: {0}; fix the cause or use --ports-policy=observe"
     )]
     Unguarded(String),
     #[error(
-        "could not listen on {address}: another program does, such as another agent; `ss -ltnp` names it, or choose another --port"
+        "could not listen on {address}: another program uses it, such as another agent; find it with `ss -ltnp`, \
+         or choose another --port"
     )]
     Listen {
         address: SocketAddr,
         #[source]
         source: io::Error,
     },
-    #[error("could not find the records of the agent whose containers these are")]
+    #[error("could not find the agent records for the existing containers")]
     Marker(#[source] MarkerError),
-    #[error("could not get at the agent's records")]
+    #[error("could not access the agent's records")]
     Records(#[source] CheckpointError),
-    #[error(
-        "there is no launcher at {0}; build mezzo-launcher, or say where it is with --launcher"
-    )]
+    #[error("there is no launcher at {0}; build mezzo-launcher, or set its path with --launcher")]
     NoLauncher(PathBuf),
     #[error(
-        "could not find out where this program is; say where mezzo-launcher is with --launcher"
+        "could not determine the path of this program; set the path of mezzo-launcher with --launcher"
     )]
     OwnPath(#[source] io::Error),
-    #[error("could not make containers")]
+    #[error("could not start the containerizer")]
     Containers(#[source] StartError),
-    #[error("could not draw random numbers from /dev/urandom")]
+    #[error("could not read /dev/urandom")]
     Seed(#[source] io::Error),
-    #[error("could not go on as the agent it was")]
+    #[error("could not recover the agent's previous state")]
     Recover(#[source] RecoverError),
-    #[error(
-        "could not set up the following of files; are the inotify instances used up (fs.inotify.max_user_instances)?"
-    )]
+    #[error("could not set up file watching; check the limit fs.inotify.max_user_instances")]
     Follow(#[source] io::Error),
     #[error("could not set up the API")]
     Api(#[source] api::RoutesError),
-    #[error("could not go on; tasks are untouched, and a new start takes up from the last record")]
+    #[error(
+        "the agent failed; tasks are untouched, and a restart recovers from the last checkpoint"
+    )]
     Loop(#[source] Box<dyn std::error::Error + Send + Sync>),
-    #[error("could not go on with these records; the agent starts again, and tasks are untouched")]
+    #[error(
+        "could not continue with these records; the agent starts again, and tasks are untouched"
+    )]
     StartAgain(#[source] WriteError),
     #[error("the master barred this agent: {0}")]
     Barred(String),
@@ -148,18 +147,18 @@ impl From<LoopError> for AgentError {
     }
 }
 
-/// Runs an agent until `shutdown` resolves (and, to leave, until it has left). `heartbeat` is given by its main loop. `ready` gets the address it
-/// serves on as soon as it serves; it may not be registered with a master yet.
+/// Runs an agent until `shutdown` resolves; an agent that leaves the cluster finishes leaving first. The main loop
+/// signals `heartbeat`. `ready` receives the listening address once the API is served, possibly before registration.
 ///
 /// # Errors
-/// See [`AgentError`]; each is one sentence with the next step, sources below it.
+/// See [`AgentError`].
 pub async fn run(
     flags: Flags,
     heartbeat: Heartbeat,
     ready: impl FnOnce(SocketAddr),
     shutdown: impl Future<Output = Shutdown> + Send + 'static,
 ) -> Result<(), AgentError> {
-    // First of all, so that the limit which containers get is known.
+    // Do this first: it saves the original limit, which containers get.
     raise_open_files();
     let ground = Ground::lay(&flags).await?;
     let contained = ground.contain(&flags).await?;
@@ -167,7 +166,7 @@ pub async fn run(
     recovered.serve(&flags, heartbeat, ready, shutdown).await
 }
 
-/// Everything that can be had without touching a container.
+/// First stage: everything that does not touch containers.
 struct Ground {
     clock: Clock,
     access: Access,
@@ -209,7 +208,7 @@ impl Ground {
             .map_err(AgentError::Master)?;
         let runtime_dir = directory(&flags.runtime_dir, "runtime directory", "--runtime-dir")?;
         let launcher = launcher(flags.launcher.as_deref())?;
-        // Drivers that sleep take their time to tell.
+        // Discovery is slow if a driver has to wake up.
         let gpus = Isolators::with_gpus(&flags.isolation).then(|| {
             let options = flags.gpus();
             task::spawn_blocking(move || gpus::discover(&options))
@@ -307,7 +306,7 @@ impl Ground {
     }
 }
 
-/// Containers can be made, and those that are there are known.
+/// Second stage: the containerizer runs and has recovered the existing containers.
 struct Contained {
     ground: Ground,
     containers: Containerizer,
@@ -329,12 +328,12 @@ impl Contained {
             Core::recover(now, config, checkpoint, &observed, ids).map_err(AgentError::Recover)?;
         containers.account();
         mezzo_fault_points::hit!("agent.start.recovered");
-        tracing::info!(tasks, containers = observed.len(), "took up what was there");
+        tracing::info!(tasks, containers = observed.len(), "recovered tasks and containers");
         Ok(Recovered { ground, containers, events, core })
     }
 }
 
-/// What the core is told of the agent.
+/// Builds the configuration of the core.
 fn core_config(flags: &Flags, info: v1::AgentInfo, boot_id: &str, ip: &str) -> Config {
     Config {
         reconfiguration_policy: flags.reconfiguration_policy,
@@ -342,12 +341,12 @@ fn core_config(flags: &Flags, info: v1::AgentInfo, boot_id: &str, ip: &str) -> C
         executor_registration_timeout: flags.executor_registration_timeout,
         executor_reregistration_timeout: flags.executor_reregistration_timeout,
         executor_shutdown_grace: flags.executor_shutdown_grace_period,
-        // Frameworks decide by it what an agent can do, and know Mesos' versions.
+        // Frameworks infer an agent's features from its Mesos version.
         ..Config::new(info, MESOS_VERSION, boot_id, ip)
     }
 }
 
-/// The core knows everything and has planned what follows.
+/// Third stage: the core has recovered its state and queued the resulting effects.
 struct Recovered {
     ground: Ground,
     containers: Containerizer,
@@ -366,7 +365,7 @@ impl Recovered {
         let Recovered { ground, containers, events, mut core } = self;
         let Ground { clock, access, masters, work_dir, records, listener, address, .. } = ground;
         let Access { doors, acceptor, tokens, agent_key } = access;
-        // Before anybody is served: a running task that is not there yet would pass for one that has ended.
+        // Fill the view before serving: clients would assume that a missing task has ended.
         let view = View::default();
         for change in core.take_views() {
             view.apply(change);
@@ -437,8 +436,8 @@ impl Recovered {
             volumes,
             agent_key,
         };
-        // On a worker of its own runtime: what a connection or a container has for the loop, and the loop for them, is
-        // then handed on without another thread's having to wake up.
+        // Run the loop on a runtime worker, so that messages to and from connections and containers need not wake
+        // another thread.
         let inbox = Inbox { links, containers: events, executors: executor_messages };
         let mut running = tokio::spawn(agent.run(inbox, heartbeat, shutdown));
         mezzo_fault_points::hit!("agent.start.serving");
@@ -447,7 +446,7 @@ impl Recovered {
         let pages = flags.page_rules();
         let serving =
             mezzo_http_server::serve(listener, router, limits, gate, budget, acceptor, pages);
-        // Whatever ends first decides; nothing is polled again afterwards.
+        // The first branch to finish decides the outcome; no branch is polled again.
         let outcome = tokio::select! {
             outcome = &mut running => match outcome {
                 Ok(outcome) => outcome.map_err(AgentError::from),
@@ -488,7 +487,7 @@ async fn unguarded(containers: &Containerizer) -> String {
     }
 }
 
-/// Makes a directory and gives its absolute path.
+/// Creates a directory and returns its absolute path.
 fn directory(path: &Path, what: &'static str, flag: &'static str) -> Result<PathBuf, AgentError> {
     create_open(path).and_then(|()| path.canonicalize()).map_err(|source| AgentError::Directory {
         what,
@@ -498,7 +497,7 @@ fn directory(path: &Path, what: &'static str, flag: &'static str) -> Result<Path
     })
 }
 
-/// The launcher that was named, or the one beside this program.
+/// Returns the configured launcher path, or the default next to this program.
 fn launcher(named: Option<&Path>) -> Result<PathBuf, AgentError> {
     let path = match named {
         Some(path) => path.to_owned(),
@@ -513,8 +512,7 @@ fn launcher(named: Option<&Path>) -> Result<PathBuf, AgentError> {
     }
 }
 
-/// Where the tasks' ports are reached: an agent that listens everywhere is reached at this host's
-/// loopback at least.
+/// Returns the address of the tasks' ports: `ip`, or loopback if `ip` is unspecified.
 fn reachable_ip(ip: IpAddr) -> IpAddr {
     match ip {
         IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(std::net::Ipv4Addr::LOCALHOST),
@@ -537,7 +535,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn agents_register_with_the_version_that_they_tell_themselves() {
+    fn registers_with_reported_mesos_version() {
         #[derive(clap::Parser)]
         struct Line {
             #[command(flatten)]

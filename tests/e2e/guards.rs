@@ -214,7 +214,7 @@ async fn agent_without_ebpf_runs_tasks_but_rejects_enforce_policy() {
             assert!(!cluster.agent_ended().expect("ends").success());
         }
         let told = cluster.logs();
-        assert!(told.contains("--ports-policy=enforce cannot be kept on this machine"), "{told}");
+        assert!(told.contains("--ports-policy=enforce is not available on this machine"), "{told}");
         cluster.options().agent_flags = Vec::new();
         cluster.start_agent().expect("starts again");
     }

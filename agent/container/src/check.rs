@@ -1,4 +1,4 @@
-//! Health checks and checks: what is looked at, and the result.
+//! Probes and results of health checks and general checks.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use mezzo_proto::v1;
 use mezzo_types::FrameworkId;
 use v1::network_info::Protocol;
 
-/// An order to look at a container once.
+/// A request to probe a container once.
 #[derive(Clone, Debug)]
 pub struct Check {
     pub framework: FrameworkId,
@@ -15,7 +15,7 @@ pub struct Check {
     pub timeout: Option<Duration>,
 }
 
-/// Which of a task's two checks.
+/// The two kinds of checks that a task can have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum CheckKind {
     /// `TaskInfo.health_check`.
@@ -28,10 +28,10 @@ impl CheckKind {
     pub const ALL: [CheckKind; 2] = [CheckKind::Health, CheckKind::Check];
 }
 
-/// One look at a task, from inside its namespaces.
+/// A probe that runs inside the task's namespaces.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Probe {
-    /// Run it beside the task's command.
+    /// Runs a command in the task's container.
     Command(v1::CommandInfo),
     /// GET from the loopback interface.
     Http {
@@ -50,14 +50,13 @@ pub enum Probe {
 pub enum CheckOutcome {
     /// The command ended by itself with this code, 0 to 255.
     Exited(i32),
-    /// The answer's status code.
+    /// The HTTP status code.
     Answered(u16),
-    /// Whether the connection came about.
+    /// `true` if the TCP connection was established.
     Connected(bool),
-    /// There is no result, which says something about the task: the time was over, the command was ended by a
-    /// signal, nobody answered.
+    /// The probe timed out, was killed by a signal or got no response. Counts against the task.
     Failed(String),
-    /// There is no result for reasons that are the agent's own: it counts for nothing.
+    /// The agent could not run the probe. Does not count against the task.
     Unavailable(String),
 }
 
@@ -68,8 +67,8 @@ impl CheckOutcome {
             CheckOutcome::Exited(0) | CheckOutcome::Answered(200..=399) => Ok(()),
             CheckOutcome::Connected(true) => Ok(()),
             CheckOutcome::Exited(code) => Err(format!("the command exited with status {code}")),
-            CheckOutcome::Answered(code) => Err(format!("the answer has status {code}")),
-            CheckOutcome::Connected(false) => Err("no connection came about".to_owned()),
+            CheckOutcome::Answered(code) => Err(format!("the HTTP response has status {code}")),
+            CheckOutcome::Connected(false) => Err("the TCP connection failed".to_owned()),
             CheckOutcome::Failed(message) => Err(message.clone()),
             CheckOutcome::Unavailable(_) => return None,
         })

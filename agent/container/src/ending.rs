@@ -1,4 +1,4 @@
-//! Endings of containers.
+//! Exit statuses and limit violations of containers.
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::task_status::Reason;
@@ -26,7 +26,7 @@ impl Ending {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Limitation {
     pub reason: Reason,
-    /// A sentence with the numbers.
+    /// Description with the limit and the usage.
     pub message: String,
     /// Resources whose limit was reached, with the amounts used.
     pub resources: Vec<v1::Resource>,

@@ -6,9 +6,9 @@ use mezzo_types::ContainerId;
 
 use crate::{CheckKind, CheckOutcome, Ending, Limitation};
 
-/// An event of one container. Each container that is launched has, in this order: `Started` or `LaunchFailed`, then `Limited` if it
-/// breached a limit, then `Exited` if it started. `Destroyed` answers each order to destroy and is the last event; containers are
-/// destroyed by order only, also after an ending, a failed launch or a breach.
+/// An event of one container. The order is: `Started` or `LaunchFailed`, then `Limited` if a limit was breached, then
+/// `Exited` if the command started. `Destroyed` answers each destroy request and is the last event. A container is
+/// destroyed only on request, even after an exit, a failed launch or a breach.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ContainerEvent {
     /// The command was executed. `pid` is the container's first process, its init. With the boot id, `pid` and `start_time_ticks`
@@ -16,8 +16,7 @@ pub enum ContainerEvent {
     Started { container: ContainerId, pid: i32, start_time_ticks: u64 },
     /// The command was never executed. `message` is a sentence for the framework.
     LaunchFailed { container: ContainerId, stage: LaunchStage, message: String },
-    /// The container may use the resources that it was given with this number, or why not. Answers each update while the container
-    /// lives.
+    /// Result of the resource update numbered `grant`. Sent for each update while the container lives.
     Updated { container: ContainerId, grant: u64, result: Result<(), String> },
     /// The container breached a limit and must be destroyed.
     Limited { container: ContainerId, limitation: Limitation },

@@ -10,7 +10,7 @@ pub enum Observed {
     /// The launcher is starting it: [`Started`](crate::ContainerEvent::Started) or
     /// [`LaunchFailed`](crate::ContainerEvent::LaunchFailed) will follow.
     Launching,
-    /// The launch failed for this reason. Also if nothing is left of the container and whether a command ever ran in it is unknown.
+    /// The launch failed. Also used if the container left no trace of whether its command ran.
     Failed {
         message: String,
     },

@@ -1,4 +1,4 @@
-//! Where the containerizer finds and puts things.
+//! Configuration and startup errors of the containerizer.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -18,42 +18,43 @@ use crate::volumes::VolumeRoot;
 /// Settings of a [`Containerizer`](super::Containerizer).
 #[derive(Clone, Debug)]
 pub struct ContainerizerConfig {
-    /// Sandboxes go below it. Absolute.
+    /// Absolute path of the directory that contains the sandboxes.
     pub work_dir: PathBuf,
-    /// Exit files and the launcher's socket and log; must not outlive a boot's meaning, so `/run/mezzo/…` is a good place. Absolute.
+    /// Absolute path for exit files and the launcher's socket and log. They are valid for one boot, so `/run/mezzo/…`
+    /// is a good choice.
     pub runtime_dir: PathBuf,
     /// The `mezzo-launcher` program.
     pub launcher: PathBuf,
     /// Soft and hard limit of open files for tasks. `None` passes on the limits of this process.
     pub open_files: Option<(u64, u64)>,
-    /// Name of the agent's group in each hierarchy (`--cgroups-root`); one agent each.
+    /// Name of the agent's cgroup in each hierarchy (`--cgroups-root`). Agents must not share it.
     pub cgroups_root: String,
     /// `--isolation`.
     pub isolation: String,
     pub isolation_options: IsolationOptions,
-    /// What the kernel counts and guards.
+    /// Settings for eBPF accounting and enforcement.
     pub accounts: AccountsOptions,
     /// User that runs the master on this machine. No container runs as this user, who can take over the master.
     pub master_user: Option<u32>,
-    /// How long sandboxes stay, and how much of their output.
+    /// Retention of sandboxes and their logs.
     pub sandboxes: SandboxOptions,
-    /// `host:port` of the agent's API, told to tasks as MESOS_AGENT_ENDPOINT.
+    /// `host:port` of the agent's API, passed to tasks as MESOS_AGENT_ENDPOINT.
     pub agent_endpoint: String,
     /// Socket that reserves the port of that API. The launcher holds it while the agent is down.
     pub port_reservation: Option<Arc<OwnedFd>>,
     /// Variables that every task gets unless it sets them itself.
     pub task_environment: Vec<(String, String)>,
     pub executors: ExecutorSettings,
-    /// Those that tasks may name.
+    /// Source of the secrets that tasks refer to.
     pub secrets: Secrets,
     /// Files and directories that confined tasks do not see, such as the agent's records and keys. Absolute.
     pub hidden: Vec<PathBuf>,
-    /// Where persistent volumes are, of which a confined task sees its own.
+    /// Directories of persistent volumes. A confined task sees only its own volumes there.
     pub volume_roots: Vec<VolumeRoot>,
 }
 
 impl ContainerizerConfig {
-    /// With the default isolation below the group `mezzo`.
+    /// Returns a configuration with the default isolation and the cgroup root `mezzo`.
     pub fn new(
         work_dir: impl Into<PathBuf>,
         runtime_dir: impl Into<PathBuf>,
@@ -82,7 +83,7 @@ impl ContainerizerConfig {
     }
 }
 
-/// Why a containerizer cannot start or recover.
+/// Failure to start or recover the containerizer.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error("{what} '{path}' must be an absolute path")]
@@ -99,7 +100,7 @@ pub enum StartError {
         #[source]
         source: io::Error,
     },
-    #[error("could not look after the sandboxes in {path}")]
+    #[error("could not manage the sandboxes in {path}")]
     Sandboxes {
         path: PathBuf,
         #[source]
@@ -107,7 +108,7 @@ pub enum StartError {
     },
     #[error("could not open /dev/null")]
     Null(#[source] io::Error),
-    #[error("could not find out what control groups this machine has")]
+    #[error("could not detect this machine's cgroup layout")]
     Facts(#[source] FactsError),
     #[error("control groups are not usable")]
     Cgroups(#[source] CgroupError),

@@ -1,4 +1,4 @@
-//! What keeps containers to their devices.
+//! Selects the mechanism that restricts device access.
 
 use mezzo_agent_accounting::Devices;
 
@@ -6,19 +6,18 @@ use crate::cgroups::{CgroupError, ContainerCgroup};
 use crate::report::chain;
 use crate::shared::Shared;
 
-/// Who refuses devices that a container was not given.
+/// The mechanism that restricts device access.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DeviceGuard {
     Ebpf,
     /// cgroup v1's controller, where eBPF does not work.
     Controller,
-    /// Nobody: any device opens whose node the task's user may open.
+    /// No enforcement: only file permissions apply.
     Nobody,
 }
 
 impl Shared {
-    /// What guards devices on this machine, found out once and told in the log if it is not eBPF, of which the log has said why. Waits until eBPF is
-    /// set up, so it blocks.
+    /// Returns this machine's mechanism. The first call blocks until eBPF is set up, and logs any fallback.
     pub(crate) fn device_guard(&self) -> &DeviceGuard {
         self.device_guard.get_or_init(|| {
             if self.accounts.guards_devices() {
@@ -27,7 +26,7 @@ impl Shared {
             match self.cgroups.guard_devices() {
                 Ok(true) => {
                     tracing::warn!(
-                        "devices are guarded by cgroup v1's controller: refusals are neither counted nor told"
+                        "devices are guarded by cgroup v1's controller: refusals are neither counted nor reported"
                     );
                     DeviceGuard::Controller
                 }
@@ -60,7 +59,7 @@ impl Shared {
         }
     }
 
-    /// What guards the devices of a container with this grant. Blocks, as above.
+    /// Returns the mechanism that enforces `devices`, or `None` if they are unrestricted. May block.
     pub(crate) fn guard_of(&self, devices: &Devices) -> Option<&DeviceGuard> {
         matches!(devices, Devices::Only(_)).then(|| self.device_guard())
     }

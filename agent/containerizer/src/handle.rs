@@ -38,8 +38,8 @@ pub struct Containerizer {
 }
 
 impl Containerizer {
-    /// Finds out what the machine has, takes the cgroup root and gets a launcher: the one that runs, or a new one. Events go to
-    /// `events`; while it is full, containers wait. Call [`recover`](Self::recover) next.
+    /// Probes the host, locks the cgroup root, and connects to or starts the launcher. Containers wait while `events`
+    /// is full. Call [`recover`](Self::recover) next.
     pub async fn start(
         config: ContainerizerConfig,
         events: mpsc::Sender<ContainerEvent>,
@@ -54,7 +54,7 @@ impl Containerizer {
         &self.shared.boot_id
     }
 
-    /// Where the parts of a container will be, for its record.
+    /// Returns the paths that a container will use, for its record.
     pub fn paths(
         &self,
         agent: &AgentId,
@@ -75,31 +75,31 @@ impl Containerizer {
         })
     }
 
-    /// Which GPUs a container has, by id: those that its resources ask for are given to it, unless it has some already. To be
-    /// written down before the launch is ordered.
+    /// Assigns the requested GPUs unless the container already has some, and returns their ids. Persist the ids before
+    /// the launch.
     pub fn assign_gpus(
         &self,
         container: &ContainerId,
         resources: &Resources,
     ) -> Result<Vec<String>, TooFew> {
-        // A fraction fails at the launch, with a sentence; this rounds it down.
+        // Round down here; the launch rejects fractional GPUs.
         let wanted = usize::try_from(resources.gpus().thousandths() / 1000).unwrap_or(0);
         self.shared.gpus().assign(container, wanted)
     }
 
-    /// As [`assign_gpus`](Self::assign_gpus), for a container whose resources change while it runs. One that cannot have
-    /// what it asks for keeps what it has, and its change fails.
+    /// Like [`assign_gpus`](Self::assign_gpus), for a resource update. If too few GPUs are free, the container keeps
+    /// its current GPUs and the update fails.
     pub fn reassign_gpus(&self, container: &ContainerId, resources: &Resources) -> Vec<String> {
         let wanted = usize::try_from(resources.gpus().thousandths() / 1000).unwrap_or(0);
         self.shared.gpus().resize(container, wanted).unwrap_or_else(|error| {
-            tracing::warn!(%container, %error, "no further GPUs for a container");
+            tracing::warn!(%container, %error, "could not assign more GPUs to a container");
             self.shared.gpus().of(container)
         })
     }
 
-    /// Takes up what an earlier run of the agent left: every container that is written down in this boot, known to the launcher or has a
-    /// control group. Those that are not in `records` are nobody's and should be destroyed. From here on events tell what becomes
-    /// of all of them; an ending that is returned here is not told again.
+    /// Recovers every container that has a record from this boot, is known to the launcher or has a cgroup. Containers
+    /// missing from `records` are orphans and should be destroyed. Later changes arrive as events; an exit that is
+    /// returned here is not reported again.
     pub async fn recover(
         &self,
         records: Vec<ContainerRecord>,
@@ -110,7 +110,7 @@ impl Containerizer {
         let found = found.unwrap_or(Err(StartError::Stopping))?;
         let observed = found.into_iter().map(|found| self.resume(found)).collect();
         self.shared.mailboxes.settle();
-        // Nothing waits for it: old sandboxes may be many.
+        // Scan in the background, because there may be many old sandboxes.
         let sandboxes = self.shared.sandboxes.clone();
         task::spawn_blocking(move || sandboxes.scan(&recorded));
         Ok(observed)
@@ -144,7 +144,8 @@ impl Containerizer {
         }
     }
 
-    /// Changes what the container of an executor may use. Answered by [`ContainerEvent::Updated`] unless the container ends.
+    /// Updates the resources of an executor's container. Answered by [`ContainerEvent::Updated`] unless the container
+    /// ends.
     pub fn update(
         &self,
         container: &ContainerId,
@@ -168,14 +169,15 @@ impl Containerizer {
         }
     }
 
-    /// Looks at a container whose command runs, once; answered by [`ContainerEvent::Checked`]. `false`: there is no such container.
+    /// Runs one check; answered by [`ContainerEvent::Checked`]. Returns `false` if the container is unknown or its
+    /// mailbox is too full.
     pub fn check(&self, container: &ContainerId, check: Check) -> bool {
         self.shared.mailboxes.send(container.as_str(), Message::Check(Box::new(check)))
     }
 
-    /// Ends the container in whatever stage it is: cancels its launch, kills its processes, removes its control groups. Answered by
-    /// [`ContainerEvent::Destroyed`], also when there is no such container; before it, if its command ran and had not ended,
-    /// by [`ContainerEvent::Exited`].
+    /// Destroys a container in any state: cancels its launch, kills its processes and removes its cgroups. Answered by
+    /// [`ContainerEvent::Destroyed`], even for an unknown container. [`ContainerEvent::Exited`] comes first if the
+    /// command was running.
     pub fn destroy(&self, container: &ContainerId) {
         self.shared.gpus().ending(container);
         if !self.shared.mailboxes.send(container.as_str(), Message::Destroy) {
@@ -183,8 +185,7 @@ impl Containerizer {
         }
     }
 
-    /// Drops what is kept of a container that was destroyed and whose record is deleted: its GPUs, its exit file, and its entry in
-    /// the launcher.
+    /// Releases the GPUs, exit file and launcher entry of a destroyed container whose record was deleted.
     pub fn forget(&self, container: &ContainerId) {
         self.shared.gpus().release(container);
         let (shared, id) = (Arc::clone(&self.shared), container.clone());
@@ -205,34 +206,34 @@ impl Containerizer {
                 && let Err(e) = client.forget(id.as_str())
             {
                 // It may be another launcher than the one that started the container.
-                tracing::debug!(container = %id, error = chain(&e), "the launcher did not forget");
+                tracing::debug!(container = %id, error = chain(&e), "the launcher could not forget a container");
             }
         });
     }
 
-    /// What a container uses now; `None` if it has no control group. Blocks for a few reads of kernel files.
+    /// Returns a container's current usage, or `None` if it has no cgroup. Blocks briefly.
     pub fn usage(&self, container: &ContainerId) -> Option<Usage> {
         let container = self.shared.containers.get(container)?;
         self.shared.isolators.usage(&container).ok()
     }
 
-    /// Whether a launcher is connected, as far as is known.
+    /// Returns whether a launcher is believed to be connected.
     #[cfg(test)]
     pub(crate) fn has_launcher(&self) -> bool {
         self.shared.link.existing().is_some()
     }
 
-    /// Has the kernel count and guard, from now on by this agent's rules. To be called after [`recover`](Self::recover), by an agent that
-    /// goes on: one that does not leaves all as it was.
+    /// Starts eBPF accounting and enforcement with this agent's settings. Call it after [`recover`](Self::recover) once
+    /// startup is certain, so that a failed start changes nothing.
     pub fn account(&self) {
         let mut recovered =
             self.shared.recovered_accounts.lock().unwrap_or_else(PoisonError::into_inner);
         self.shared.accounts.begin(std::mem::take(&mut recovered));
-        // So that it is told without a launch.
+        // Detect and log the mechanism now instead of at the first launch.
         self.find_device_guard();
     }
 
-    /// Finds out what guards devices, which can make a control group.
+    /// Detects the mechanism that restricts devices. May create a cgroup.
     fn find_device_guard(&self) -> Option<task::JoinHandle<()>> {
         let shared = Arc::clone(&self.shared);
         let is_needed = shared.isolators.names().contains(&"devices");
@@ -243,12 +244,12 @@ impl Containerizer {
         })
     }
 
-    /// What the kernel counts and guards.
+    /// Returns the eBPF accounts.
     pub fn accounts(&self) -> &Accounts {
         &self.shared.accounts
     }
 
-    /// What is counted and guarded here, and why not. What no isolator asks for is off.
+    /// Returns the status of each eBPF feature. Enforcement that no isolator requests is off.
     pub fn features(&self) -> BTreeMap<Feature, Status> {
         let mut features = self.shared.accounts.features();
         let plan = self.shared.isolators.prepare(&Demand::default()).unwrap_or_default();
@@ -270,7 +271,7 @@ impl Containerizer {
         features
     }
 
-    /// Waits for the accounts to be opened. Why ports are not guarded although they must be; `None` if all is as it should be.
+    /// Waits until the accounts are open. Returns the reason if port enforcement is required but unavailable.
     pub async fn unguarded(&self) -> Option<String> {
         let plan = self.shared.isolators.prepare(&Demand::default());
         let demanded = plan.is_ok_and(|plan| plan.grant.ports.policy == PortPolicy::Enforce);
@@ -281,12 +282,12 @@ impl Containerizer {
         }
     }
 
-    /// What keeps containers to their devices; `None` while that is being found out, and where devices are not isolated.
+    /// Returns the mechanism that restricts devices; `None` during detection or without device isolation.
     pub fn device_guard(&self) -> Option<DeviceGuard> {
         self.shared.device_guard.get().cloned()
     }
 
-    /// How many containers could not be destroyed, or not for long.
+    /// Returns the counter of containers whose destruction failed or took too long.
     pub fn destroy_errors(&self) -> &Counter {
         &self.shared.destroy_errors
     }
@@ -307,8 +308,8 @@ impl Containerizer {
         &self.shared.config.work_dir
     }
 
-    /// Stops looking after containers; they and the launcher go on. The cgroup root is free for another containerizer when the last
-    /// clone of this one is dropped.
+    /// Stops supervision; containers and the launcher keep running. The cgroup root is unlocked when the last clone is
+    /// dropped.
     pub async fn stop(&self) {
         self.shared.sandboxes.stop();
         self.shared.accounts.stop();
@@ -321,10 +322,10 @@ impl Containerizer {
         let _ = closed.await;
     }
 
-    /// Stops, and ends the launcher and removes the agent's empty control groups too, so that nothing is left of an agent without containers.
-    /// The launcher refuses to end while containers run; then they and it go on.
+    /// Stops supervision, shuts down the launcher and removes the agent's empty cgroups. If containers are still
+    /// running, they and the launcher stay.
     pub async fn stop_for_good(&self) {
-        // It may be under way in an agent that has just started, and would leave its control group behind.
+        // Detection may still be running just after startup, and would leave its cgroup behind.
         if let Some(found) = self.find_device_guard() {
             let _ = found.await;
         }
@@ -354,7 +355,7 @@ impl Containerizer {
     fn spawn(&self, run: impl Future<Output = ()> + Send + 'static) {
         let mut runs = self.runs.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(runs) = &mut *runs else { return };
-        // Containers that have ended are let go of here, so that the set is as large as what lives.
+        // Drop finished supervisors, so that the set stays bounded.
         while runs.try_join_next().is_some() {}
         runs.spawn(run);
     }

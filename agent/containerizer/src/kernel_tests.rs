@@ -1,4 +1,4 @@
-//! On the real kernel, with the real launcher. They need root and fail without it.
+//! Tests with the real kernel and launcher. They require root.
 
 mod checks;
 mod commands;
@@ -32,13 +32,13 @@ use crate::isolators::{IsolationOptions, Isolator};
 /// A test that waits longer for one event has found a bug; machines of CI are slow and shared.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The launcher beside the tests' own directory, built if need be.
+/// Returns the path of the launcher binary, building it if necessary.
 fn launcher() -> PathBuf {
     static BUILT: OnceLock<PathBuf> = OnceLock::new();
     BUILT
         .get_or_init(|| {
-            // Cargo tells its tests where it is; it does not build other packages' programs for them. With the
-            // whole workspace's features, as those who test the launcher itself have it.
+            // Cargo does not build other packages' binaries for a test. Build with the workspace's features, to match
+            // the launcher's own tests.
             if let Some(cargo) = std::env::var_os("CARGO") {
                 let built = Command::new(cargo)
                     .args(["build", "--quiet", "--workspace", "--bin", "mezzo-launcher"])
@@ -94,7 +94,7 @@ impl Drop for Root {
         }
         for dir in &dirs {
             let _ = fs::remove_dir(dir);
-            // Goes with the last test.
+            // Succeeds only for the last test.
             let _ = dir.parent().map(fs::remove_dir);
         }
     }
@@ -136,7 +136,7 @@ impl Fixture {
         config.cgroups_root = root.to_owned();
         config.isolation.push_str(",gpus");
         config.isolation_options = options;
-        // Its own tests are with the whole agent.
+        // Accounting is tested with the whole agent.
         config.accounts.enabled = false;
         config.agent_endpoint = "127.0.0.1:5051".to_owned();
         let (sender, events) = mpsc::channel(16);

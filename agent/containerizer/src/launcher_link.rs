@@ -11,11 +11,11 @@ use crate::cgroups::ContainerCgroup;
 use crate::lifecycle::Mailboxes;
 use crate::{ContainerizerConfig, chain};
 
-/// Attempts at a launcher, and the pause after the first, which doubles: 0.3 s in all.
+/// Number of connection attempts. The pause doubles after each attempt, 0.3 s in total.
 const ATTEMPTS: u32 = 6;
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 
-/// The launcher, as far as one is known.
+/// A reconnecting client of the launcher.
 #[derive(Debug)]
 pub(crate) struct LauncherLink {
     launcher: Launcher,
@@ -47,8 +47,7 @@ impl LauncherLink {
         LauncherLink { launcher, port_reservation, mailboxes, current: Mutex::new(None) }
     }
 
-    /// The connection, made anew, with a new launcher if need be, when there is none. A launcher of another build is upgraded in
-    /// place. Blocks for milliseconds then.
+    /// Returns the client. Without a connection, blocks for milliseconds to connect to, start or upgrade the launcher.
     pub(crate) fn client(&self) -> Result<Arc<LauncherClient>, SpawnError> {
         let mut current = lock(&self.current);
         if let Some(connection) = &*current
@@ -74,12 +73,14 @@ impl LauncherLink {
         Ok(client)
     }
 
-    /// Tries again where a launcher dies under its hands, or a child of a dead one still holds the lock.
+    /// Connects with retries: a launcher may die meanwhile, or a child of a dead launcher may still hold the lock.
     fn connect(&self) -> Result<Connection, SpawnError> {
         let mut pause = FIRST_PAUSE;
         for _ in 1..ATTEMPTS {
             match self.connect_once() {
-                Err(e) => tracing::warn!(error = chain(&e), "no launcher yet; trying again"),
+                Err(e) => {
+                    tracing::warn!(error = chain(&e), "could not reach the launcher; retrying")
+                }
                 connected => return connected,
             }
             std::thread::sleep(pause);
@@ -93,9 +94,9 @@ impl LauncherLink {
         let on_event = {
             let (alive, mailboxes) = (Arc::clone(&alive), self.mailboxes.clone());
             move |event| {
-                // Before the containers hear of it: none of them may use this connection again.
+                // Mark the connection as dead before notifying containers, so that they do not reuse it.
                 if event == Event::Disconnected && alive.swap(false, Ordering::AcqRel) {
-                    tracing::warn!("the connection to the launcher is gone");
+                    tracing::warn!("lost the connection to the launcher");
                 }
                 mailboxes.deliver(event);
             }
@@ -105,7 +106,7 @@ impl LauncherLink {
         Ok(Connection { client: Arc::new(client), alive })
     }
 
-    /// Has the launcher be of the build that lies beside the agent. Where it dies of that, there is a connection to a new one.
+    /// Upgrades the launcher to the configured binary. If the launcher dies meanwhile, returns a new connection.
     fn upgrade(&self, client: &LauncherClient) -> Option<Result<Connection, SpawnError>> {
         match self.launcher.upgrade(client) {
             Ok(Upgrade::Current) => None,
@@ -116,32 +117,32 @@ impl LauncherLink {
             Err(e) if e.is_disconnected() => {
                 tracing::warn!(
                     error = chain(&e),
-                    "the launcher ended while it was upgraded; its containers go on"
+                    "the launcher exited during its upgrade; its containers keep running"
                 );
                 Some(self.connect())
             }
             Err(e) => {
                 tracing::warn!(
                     error = chain(&e),
-                    "the launcher was not upgraded; the one that runs goes on"
+                    "the launcher was not upgraded; the old version keeps running"
                 );
                 None
             }
         }
     }
 
-    /// The connection if there is one; makes none.
+    /// Returns the current client without connecting.
     pub(crate) fn existing(&self) -> Option<Arc<LauncherClient>> {
         let current = lock(&self.current);
         let connection = current.as_ref()?;
         connection.alive.load(Ordering::Acquire).then(|| Arc::clone(&connection.client))
     }
 
-    /// Has the launcher end, if there is one. It refuses while containers run, and goes on.
+    /// Shuts down the connected launcher, which refuses while containers are running.
     pub(crate) fn shut_down(&self) -> Result<(), ClientError> {
         let current = lock(&self.current);
         let Some(connection) = &*current else { return Ok(()) };
-        // That the connection breaks is what is asked for.
+        // The disconnect is expected, so suppress its warning.
         if !connection.alive.swap(false, Ordering::AcqRel) {
             return Ok(());
         }
@@ -150,12 +151,12 @@ impl LauncherLink {
                 connection.alive.store(true, Ordering::Release);
                 Err(e)
             }
-            // A connection that breaks now is what an end of the launcher looks like.
+            // A disconnect means that the launcher has exited.
             _ => Ok(()),
         }
     }
 
-    /// Gives the connection up; the launcher goes on.
+    /// Closes the connection. The launcher keeps running.
     pub(crate) fn close(&self) {
         let connection = lock(&self.current).take();
         if let Some(connection) = &connection {
@@ -165,7 +166,7 @@ impl LauncherLink {
     }
 }
 
-/// What these locks guard is whole after each statement, so a panic elsewhere leaves nothing half done.
+/// Ignores poisoning: a panic cannot leave the guarded data inconsistent.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -15,10 +15,10 @@ use tokio::io::unix::AsyncFd;
 
 use crate::cgroups::{ContainerCgroup, watch_descriptor};
 
-/// What the kernel calls a container's first process.
+/// Process name of a container's init.
 const INIT_NAME: &str = "mezzo-init";
 
-/// Names one process of this boot.
+/// Identifies a process uniquely within one boot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Process {
     pub pid: i32,
@@ -46,15 +46,15 @@ impl Process {
         Ok((!pidfd.wait(Some(Duration::ZERO))?).then_some(pidfd))
     }
 
-    /// The first process of a container whose launcher died before it could say what became of the
-    /// launch. `None`: there is none, and none will come, or it is not that far yet.
+    /// Finds the init of a container whose launcher died during the launch. Returns `None` if the init does not exist,
+    /// or not yet.
     pub(crate) fn first_of(cgroup: &ContainerCgroup) -> Option<Self> {
         let pids = cgroup.pids().unwrap_or_default();
         let inits = pids.into_iter().filter(|pid| {
             let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
             name.trim_end() == INIT_NAME
         });
-        // Tasks cannot rename the real one, which they cannot trace. A command may have the same name, but it is younger.
+        // A task cannot rename the real init. A command may use the same name, but it starts later.
         inits
             .filter_map(|pid| {
                 let start_time_ticks = mezzo_agent_sys::start_time(pid).ok()?;
@@ -63,10 +63,10 @@ impl Process {
             .min_by_key(|process| (process.start_time_ticks, process.pid))
     }
 
-    /// Opens what the command's output is on its way through. `None` when the process has ended.
+    /// Opens the command's output pipes and log files. Returns `None` if the process has ended.
     pub(crate) fn last_output(self) -> io::Result<Option<LastOutput>> {
         let output = LastOutput::of(self.pid);
-        // If it still runs, it had this number all the time.
+        // If the process still runs, its pid was not reused meanwhile.
         Ok(self.open()?.map(|_| output))
     }
 
@@ -80,12 +80,12 @@ impl Process {
     }
 }
 
-/// A watch on a process that another parent reaps, or none at all.
+/// An optional pidfd watch on a process that is not a child of the agent.
 #[derive(Debug)]
 pub(crate) struct ExitWatch(Option<AsyncFd<File>>);
 
 impl ExitWatch {
-    /// Never ends.
+    /// Returns a watch that never fires.
     pub(crate) fn none() -> Self {
         ExitWatch(None)
     }
@@ -107,7 +107,7 @@ impl ExitWatch {
     }
 }
 
-/// What the container's init wrote down; [`Ending::Unknown`] if it did not get to it.
+/// Reads the exit file. Returns [`Ending::Unknown`] if init recorded no status.
 pub(crate) fn recorded_ending(exit_file: &Path) -> Ending {
     match File::open(exit_file).and_then(|file| read_exit_file(&file)) {
         Ok(Some(status)) => Ending::Status(status),

@@ -1,4 +1,4 @@
-//! Errors as one line for a person.
+//! Formats error chains as one line.
 
 use std::error::Error;
 

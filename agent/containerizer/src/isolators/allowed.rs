@@ -8,18 +8,18 @@ use serde_json::Value;
 
 use crate::host::device_node::{NodeError, device_at};
 
-/// Why `--allowed-devices` cannot be understood.
+/// An invalid `--allowed-devices` value.
 #[derive(Debug, thiserror::Error)]
 pub enum AllowedDevicesError {
     #[error(
-        "--allowed-devices: '{text}' is no device; name it as PATH or PATH:ACCESS, such as /dev/fuse:rw"
+        "--allowed-devices: '{text}' is not a device path; use PATH or PATH:ACCESS, for example /dev/fuse:rw"
     )]
     Entry { text: String },
     #[error(
-        "--allowed-devices: '{access}' is no access; give some of r (read), w (write) and m (mknod)"
+        "--allowed-devices: invalid access '{access}'; combine r (read), w (write) and m (mknod)"
     )]
     Access { access: String },
-    #[error(r#"--allowed-devices: {json} is no list of devices as Mesos writes it: {{"allowed_devices":[{{"device":{{"path":"/dev/fuse"}},"access":{{"read":true,"write":true,"mknod":false}}}}]}}"#)]
+    #[error(r#"--allowed-devices: {json} is not a device list in Mesos' format, for example {{"allowed_devices":[{{"device":{{"path":"/dev/fuse"}},"access":{{"read":true,"write":true,"mknod":false}}}}]}}"#)]
     Json { json: String },
     #[error("--allowed-devices: there is no device {path}")]
     Missing {
@@ -33,10 +33,10 @@ pub enum AllowedDevicesError {
     Node(#[source] NodeError),
 }
 
-/// Reads `PATH[:ACCESS],…`, or JSON as Mesos has it. A device is known by its numbers from here on.
+/// Parses `PATH[:ACCESS],…` or Mesos' JSON format, and resolves the paths to device numbers.
 ///
 /// # Errors
-/// When it cannot be read, or names what is no device now.
+/// Fails if the syntax is invalid or a path is not an existing device.
 pub fn allowed_devices(text: &str) -> Result<Vec<Device>, AllowedDevicesError> {
     let text = text.trim();
     if text.starts_with('{') {
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_forms_are_read() {
+    fn parses_list_and_json() {
         let null = |access| Device::character(1, 3, access);
         assert_eq!(allowed_devices("").unwrap(), []);
         let list = allowed_devices("/dev/null, /dev/zero:rwm").unwrap();
@@ -96,15 +96,15 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_device_is_told() {
+    fn rejects_invalid_devices() {
         for (text, told) in [
-            ("null", "'null' is no device; name it as PATH"),
-            ("/dev/null:x", "'x' is no access"),
-            ("/dev/null:", "'' is no access"),
+            ("null", "'null' is not a device path; use PATH"),
+            ("/dev/null:x", "invalid access 'x'"),
+            ("/dev/null:", "invalid access ''"),
             ("/dev/there-is-none", "there is no device /dev/there-is-none"),
             ("/tmp", "/tmp is not a device"),
-            ("{", "is no list of devices"),
-            (r#"{"allowed_devices":[{}]}"#, "is no list of devices"),
+            ("{", "is not a device list"),
+            (r#"{"allowed_devices":[{}]}"#, "is not a device list"),
         ] {
             let error = allowed_devices(text).expect_err(text).to_string();
             assert!(error.contains(told), "{text}: {error}");

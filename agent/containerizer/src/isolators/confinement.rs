@@ -1,21 +1,21 @@
-//! `confinement`: few capabilities, the kernel's settings to be read only, and nothing of the agent's or of other containers
-//! in sight.
+//! `confinement`: drops capabilities, makes kernel settings read-only, and hides the files of the agent and of other
+//! containers.
 
 use mezzo_proto::v1::capability_info::Capability;
 
 use super::{BoxError, Demand, Isolator, Plan};
 
-/// What Docker leaves to its containers.
+/// Docker's default capabilities.
 pub const DEFAULT_CAPABILITIES: &str = "AUDIT_WRITE,CHOWN,DAC_OVERRIDE,FOWNER,FSETID,KILL,MKNOD,NET_BIND_SERVICE,NET_RAW,\
                                         SETFCAP,SETGID,SETPCAP,SETUID,SYS_CHROOT";
 
-/// In Mesos' API, the number of a capability and this.
+/// Offset between the kernel's capability numbers and the values in Mesos' API.
 const API_OFFSET: i32 = 1000;
 
-/// Reads `NAME,…`, `ALL`, or JSON as Mesos has it: a set of capabilities, bit N for number N.
+/// Parses `NAME,…`, `ALL` or Mesos' JSON format into a set with bit N for capability N.
 ///
 /// # Errors
-/// It has a name that is none.
+/// Fails on an unknown capability name.
 pub fn capabilities(text: &str) -> Result<u64, String> {
     let text = text.trim();
     if text == "ALL" {
@@ -34,12 +34,12 @@ pub fn capabilities(text: &str) -> Result<u64, String> {
         let known = Capability::from_str_name(name.strip_prefix("CAP_").unwrap_or(name));
         match known.map(|known| known as i32 - API_OFFSET) {
             Some(number @ 0..64) => Ok(set | 1 << number),
-            _ => Err(format!("`{name}` is no capability, such as NET_ADMIN; ALL is all of them")),
+            _ => Err(format!("unknown capability `{name}`; use a name such as NET_ADMIN, or ALL")),
         }
     })
 }
 
-/// See the module.
+/// Restricts a container's capabilities and its view of the host's files.
 #[derive(Debug)]
 pub struct ConfinementIsolator {
     capabilities: u64,
@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn capabilities_are_named_as_anybody_does() {
+    fn parses_common_capability_spellings() {
         assert_eq!(capabilities("CHOWN, CAP_KILL"), Ok(1 | 1 << 5));
         assert_eq!(capabilities(r#"{"capabilities": ["SYS_ADMIN"]}"#), Ok(1 << 21));
         assert_eq!(capabilities(""), Ok(0));

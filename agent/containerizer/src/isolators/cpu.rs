@@ -1,4 +1,4 @@
-//! `cpu`: a weight against others, and a hard share that holds even on an idle machine.
+//! `cpu`: a relative weight, and a quota that applies even on an idle machine.
 
 use async_trait::async_trait;
 
@@ -13,7 +13,7 @@ pub struct CpuIsolator {
 }
 
 impl CpuIsolator {
-    /// With `hard` off only tasks that give a limit of their own are held to one.
+    /// Without `hard`, only tasks with an explicit CPU limit get a quota.
     pub fn new(hard: bool) -> Self {
         CpuIsolator { hard }
     }

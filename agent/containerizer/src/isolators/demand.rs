@@ -1,4 +1,4 @@
-//! What one container may use: its resources and the limits beyond them.
+//! Resource requests and limits of a container.
 
 use std::collections::BTreeMap;
 
@@ -7,19 +7,18 @@ use mezzo_types::{Resources, Scalar};
 
 use super::SystemCalls;
 
-/// How far a container may go beyond what it asked for.
+/// Upper limit on the use of one resource.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Limit {
-    /// Not at all.
+    /// The limit equals the request.
     #[default]
     Request,
     At(Scalar),
-    /// As far as the machine goes.
+    /// No limit.
     Infinite,
 }
 
-/// Resources of a container (a task's, for a command task) and its limits, which GPUs are its own, and what it may ask of the
-/// kernel.
+/// Resources, limits, assigned GPUs and seccomp setting of a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Demand {
     pub resources: Resources,
@@ -34,10 +33,11 @@ pub struct Demand {
 pub enum DemandError {
     #[error("limit '{name}' is {value}, but a limit must be a positive number or Infinity")]
     BadLimit { name: String, value: String },
-    #[error("its 'gpus' are {0}, but GPUs are given out whole; ask for a whole number")]
+    #[error("'gpus' is {0}, but must be a whole number")]
     FractionOfGpu(Scalar),
     #[error(
-        "it asks for {wanted} GPUs but has {assigned}: the others of this agent are in use; try again, or on another agent"
+        "the task asks for {wanted} GPUs but has {assigned}: this agent's other GPUs are in use; try again or use \
+         another agent"
     )]
     TooFewGpus { wanted: usize, assigned: usize },
     #[error("limit '{name}' is {value}, less than the {request} that the task asks for")]
@@ -55,7 +55,7 @@ impl Demand {
         Ok(Demand { resources, cpus, mem, ..Demand::default() })
     }
 
-    /// With the GPUs that were assigned, which are as many as were asked for.
+    /// Adds the assigned GPUs. Fails unless their number matches the request.
     pub fn with_gpus(self, gpu_ids: Vec<String>) -> Result<Self, DemandError> {
         let asked = self.resources.gpus();
         let fraction = || DemandError::FractionOfGpu(asked);
@@ -70,17 +70,17 @@ impl Demand {
         Ok(Demand { gpu_ids, ..self })
     }
 
-    /// Thousandths of a processor asked for.
+    /// Returns the CPU request in thousandths of a CPU.
     pub(super) fn cpu_millis(&self) -> u64 {
         u64::try_from(self.resources.cpus().thousandths()).unwrap_or(0)
     }
 
-    /// Memory asked for, in bytes.
+    /// Returns the memory request in bytes.
     pub(super) fn memory_bytes(&self) -> u64 {
         memory_bytes(self.resources.mem_mb())
     }
 
-    /// The most thousandths of a processor; `None` without a limit.
+    /// Returns the CPU limit in thousandths of a CPU, or `None` if unlimited.
     pub(super) fn cpu_limit_millis(&self) -> Option<u64> {
         match self.cpus {
             Limit::Request => Some(self.cpu_millis()),
@@ -89,7 +89,7 @@ impl Demand {
         }
     }
 
-    /// The most memory, in bytes; `None` without a limit.
+    /// Returns the memory limit in bytes, or `None` if unlimited.
     pub(super) fn memory_limit_bytes(&self) -> Option<u64> {
         match self.mem {
             Limit::Request => Some(self.memory_bytes()),

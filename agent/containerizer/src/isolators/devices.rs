@@ -1,4 +1,4 @@
-//! `devices`: a container uses the devices that every program may need, those that the operator allows, and no others.
+//! `devices`: restricts a container to the standard devices and those that the operator allows.
 
 use mezzo_agent_accounting::Device;
 
@@ -11,7 +11,7 @@ pub struct DevicesIsolator {
 }
 
 impl DevicesIsolator {
-    /// `allowed`: for every container, beside what is harmless.
+    /// Every container may use `allowed` in addition to the standard devices.
     pub fn new(allowed: Vec<Device>) -> Self {
         DevicesIsolator { allowed }
     }

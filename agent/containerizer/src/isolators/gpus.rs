@@ -1,11 +1,11 @@
-//! `gpus`: whole GPUs, each for one container at a time; its device and nothing else of the kind.
+//! `gpus`: gives a container exclusive access to its assigned GPUs.
 
 use mezzo_agent_accounting::Device;
 
 use super::{BoxError, Demand, Isolator, Plan};
 use crate::gpus::{Gpu, Gpus, Maker, control_devices};
 
-/// Adds a container's own GPUs to its plan: their devices, and variables that tell of them.
+/// Adds the devices and environment variables of a container's GPUs to its plan.
 #[derive(Debug)]
 pub struct GpusIsolator {
     gpus: Gpus,
@@ -23,7 +23,7 @@ impl Isolator for GpusIsolator {
     }
 
     fn prepare(&self, demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
-        // One that a record names but the machine has not any more is told of when the record is read.
+        // Skip recorded GPUs that no longer exist; recovery has logged them.
         let gpus: Vec<&Gpu> = demand.gpu_ids.iter().filter_map(|id| self.gpus.find(id)).collect();
         if gpus.is_empty() {
             return Ok(());
@@ -38,8 +38,8 @@ impl Isolator for GpusIsolator {
     }
 }
 
-/// What a task is told: ids and nodes of its GPUs, separated by commas; of NVIDIA's also as CUDA (`CUDA_VISIBLE_DEVICES`) and
-/// NVIDIA's container tools (`NVIDIA_VISIBLE_DEVICES`) want to hear it.
+/// Returns variables with the comma-separated ids and device nodes of the GPUs. NVIDIA GPUs also appear in
+/// `CUDA_VISIBLE_DEVICES` and `NVIDIA_VISIBLE_DEVICES`.
 fn variables(gpus: &[&Gpu]) -> Vec<(String, String)> {
     let list =
         |of: fn(&Gpu) -> String| gpus.iter().map(|gpu| of(gpu)).collect::<Vec<_>>().join(",");

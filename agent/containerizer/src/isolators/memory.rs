@@ -1,4 +1,4 @@
-//! `memory`: a soft limit at what was asked for, a hard one where the kernel kills; a kill ends the container.
+//! `memory`: a soft limit at the request, and a hard limit. An OOM kill ends the container.
 
 use std::sync::LazyLock;
 
@@ -14,7 +14,7 @@ use crate::host::memory::memory_mb;
 #[derive(Debug, Default)]
 pub struct MemoryIsolator;
 
-/// What a container may use beyond what is in use when its limit is lowered.
+/// Headroom above the current usage when a limit is lowered.
 const SPARE_BYTES: u64 = 16 << 20;
 
 impl MemoryIsolator {
@@ -36,7 +36,7 @@ impl Isolator for MemoryIsolator {
         &[Controller::Memory]
     }
 
-    /// A container that may use more than was booked for it is killed before others: the memory may be promised to them.
+    /// Raises the OOM score of a container that may exceed its request, as that memory may be allocated to other tasks.
     fn prepare(&self, demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
         let booked = demand.memory_bytes();
         if Self::limits(demand).hard_bytes.is_none_or(|limit| limit > booked) {
@@ -68,8 +68,8 @@ impl Isolator for MemoryIsolator {
         Ok(Some(limitation(&report)))
     }
 
-    /// The hard limit follows what is booked, but stays above what is in use: an executor may not have given back yet what its last
-    /// task needed. Until then it is killed before others, because that memory may be promised to them.
+    /// Moves the hard limit towards the request, but keeps it above the current usage: an executor may not have freed
+    /// its last task's memory yet. Until then its OOM score is raised, as that memory may be allocated to other tasks.
     async fn update(&self, container: &Container) -> Result<(), BoxError> {
         let Container { demand, cgroup, .. } = container;
         let mut limits = Self::limits(demand);
@@ -84,7 +84,7 @@ impl Isolator for MemoryIsolator {
         };
         let set = cgroup.set_memory(&limits);
         if set.is_err() && limits.hard_bytes < now {
-            // The container has taken more meanwhile, and the kernel refuses a limit below.
+            // Usage has grown meanwhile, and the kernel rejects a limit below the usage.
             limits.hard_bytes = now;
             cgroup.set_memory(&limits)?;
         } else {
@@ -93,12 +93,12 @@ impl Isolator for MemoryIsolator {
         let booked = demand.memory_bytes().max(MIN_MEMORY_BYTES);
         let exceeds = limits.hard_bytes.is_none_or(|limit| limit > booked);
         let score = if exceeds { oom_score_adj(booked, machine_bytes()) } else { 0 };
-        // Nobody loses a task for this.
+        // This is not worth failing a task for.
         if let Err(error) = cgroup.set_oom_score(score) {
             tracing::warn!(
                 container = cgroup.id(),
                 %error,
-                "cannot tell the kernel whether to kill an executor before others"
+                "could not set the OOM score of an executor"
             );
         }
         Ok(())
@@ -109,7 +109,7 @@ impl Isolator for MemoryIsolator {
     }
 }
 
-/// Returns the memory of this machine, or nothing where the kernel does not say.
+/// Returns the machine's memory in bytes, or 0 if unknown.
 fn machine_bytes() -> u64 {
     static BYTES: LazyLock<u64> = LazyLock::new(|| {
         let mb = std::fs::read_to_string("/proc/meminfo").ok();
@@ -118,9 +118,8 @@ fn machine_bytes() -> u64 {
     *BYTES
 }
 
-/// The less was booked, the earlier the kernel kills. Mesos and Kubernetes have the same formula
-/// (`MemorySubsystemProcess`, "burstable" pods); their limits keep a distance from processes that must never be killed, and
-/// from those that were given up.
+/// Returns a higher score for a smaller request, by the formula of Mesos (`MemorySubsystemProcess`) and Kubernetes
+/// ("burstable" pods). The bounds keep it between the scores of protected and best-effort processes.
 fn oom_score_adj(booked_bytes: u64, machine_bytes: u64) -> u32 {
     let part = booked_bytes.saturating_mul(1000) / machine_bytes.max(1);
     u32::try_from(1000_u64.saturating_sub(part)).unwrap_or(0).clamp(2, 999)
@@ -149,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn containers_that_may_exceed_what_was_booked_are_killed_first() {
+    fn raises_oom_score_of_burstable_containers() {
         let score = |resources: &str, limit: Option<f64>| {
             let limits = limit.map(|value| ("mem".to_owned(), v1::value::Scalar { value }));
             let resources = Resources::parse(resources, "*").expect("valid");
@@ -160,7 +159,7 @@ mod tests {
         };
         assert_eq!(score("cpus:1;mem:64", None), 0);
         assert!(score("cpus:1;mem:64", Some(f64::INFINITY)) > 900);
-        // It gets the least that a container needs.
+        // The container gets the minimum amount of memory.
         assert_eq!(score("disk:1", None), 999);
         assert_eq!(oom_score_adj(1 << 30, 4 << 30), 750);
         assert_eq!(oom_score_adj(8 << 30, 4 << 30), 2);

@@ -1,10 +1,10 @@
-//! `namespaces`: own process numbers, mounts, System V objects and host name.
+//! `namespaces`: private pid, mount, IPC and UTS namespaces.
 
 use mezzo_agent_container::Namespaces;
 
 use super::{BoxError, Demand, Isolator, Plan};
 
-/// Asks the launcher for namespaces. The mount namespace comes with the pid one in any case: `/proc` has to match it.
+/// Requests namespaces from the launcher. A pid namespace implies a mount namespace, for its `/proc`.
 #[derive(Debug)]
 pub struct NamespacesIsolator {
     set: Namespaces,

@@ -16,7 +16,7 @@ pub struct PidsIsolator {
 }
 
 impl PidsIsolator {
-    /// `None`: counted, not limited.
+    /// With `None`, processes are counted but not limited.
     pub fn new(limit: Option<u64>) -> Self {
         PidsIsolator { limit }
     }

@@ -19,7 +19,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Has the container's devices guarded, and allows it these beside those that others allowed.
+    /// Restricts device access, and adds `devices` to those that other isolators allowed.
     pub(crate) fn allow_devices(&mut self, devices: &[Device]) {
         let mut all = match std::mem::take(&mut self.grant.devices) {
             Devices::Only(granted) => granted,

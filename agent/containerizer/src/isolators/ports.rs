@@ -1,4 +1,4 @@
-//! `ports`: a container binds the ports that it was given, and no others.
+//! `ports`: restricts a container to binding its allocated ports.
 
 use mezzo_agent_accounting::{PortPolicy, PortRule};
 
@@ -25,7 +25,7 @@ impl Isolator for PortsIsolator {
 
     fn prepare(&self, demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
         let ports = demand.resources.ports();
-        // What is above the last port there is, nobody can bind.
+        // Numbers above 65535 cannot be bound.
         let port = |number: u64| u16::try_from(number).ok();
         let range =
             |(first, last): (u64, u64)| Some((port(first)?, port(last).unwrap_or(u16::MAX)));

@@ -1,4 +1,4 @@
-//! `seccomp`: system calls that hardly any program needs, and through which machines were taken over, fail.
+//! `seccomp`: blocks rarely needed system calls that have been used in exploits.
 
 use std::fs;
 use std::io;
@@ -9,22 +9,22 @@ use mezzo_proto::v1;
 use super::{BoxError, Demand, Isolator, Plan};
 use crate::seccomp::{Filter, ProfileError};
 
-/// Which system calls a container can make.
+/// The system calls that a container may make.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum SystemCalls {
-    /// As the agent's other containers.
+    /// The agent's default profile.
     #[default]
     Usual,
-    /// All that the agent itself can make.
+    /// No additional filter.
     All,
     /// All except new user namespaces. Root could lift the limits of its own control groups there.
     AllOfRoot,
-    /// By the profile of this name.
+    /// The named profile.
     Profile(String),
 }
 
 impl SystemCalls {
-    /// That a container asks for; `None` if it asks for two things at once.
+    /// Returns the container's setting, or `None` if it both names a profile and asks to be unconfined.
     pub fn of(container: Option<&v1::ContainerInfo>) -> Option<SystemCalls> {
         let linux = container.and_then(|container| container.linux_info.as_ref());
         let Some(asked) = linux.and_then(|linux| linux.seccomp.as_ref()) else {
@@ -39,21 +39,21 @@ impl SystemCalls {
     }
 }
 
-/// Where profiles are.
+/// Configuration of seccomp profiles.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Profiles {
-    /// A file for each, named as it is.
+    /// Directory with one file per profile. The file name is the profile name.
     pub directory: Option<PathBuf>,
-    /// Of containers that do not name another; without one, that of this program.
+    /// Name of the default profile. `None` selects the built-in profile.
     pub usual: Option<String>,
 }
 
-/// Why there is no filter by a profile.
+/// Failure to load a seccomp profile.
 #[derive(Debug, thiserror::Error)]
 pub enum SeccompError {
     #[error("profile '{0}' is named, but there is no --seccomp-config-dir to look it up in")]
     NoDirectory(String),
-    #[error("'{0}' is no file's name")]
+    #[error("'{0}' is not a valid file name")]
     Name(String),
     #[error("could not read {}", path.display())]
     Read {
@@ -80,7 +80,7 @@ impl Profiles {
     }
 }
 
-/// See the module.
+/// Selects the seccomp filter of each container.
 #[derive(Debug)]
 pub struct SeccompIsolator {
     profiles: Profiles,
@@ -90,7 +90,7 @@ pub struct SeccompIsolator {
 }
 
 impl SeccompIsolator {
-    /// For containers that can have these `capabilities`. Reads a file if one is named.
+    /// Creates the isolator for containers with these `capabilities`. Reads the default profile if it is a file.
     pub fn new(profiles: Profiles, capabilities: u64) -> Result<SeccompIsolator, SeccompError> {
         let usual = match &profiles.usual {
             Some(name) => profiles.filter(name, capabilities)?,

@@ -12,37 +12,37 @@ use super::{
 };
 use crate::gpus::Gpus;
 
-/// What an agent isolates unless told otherwise.
+/// Default value of `--isolation`.
 pub const DEFAULT_ISOLATION: &str = "cpu,memory,pids,namespaces,ports,devices,confinement,seccomp";
 
-/// Names as Mezzo calls them, each with the names that Mesos users know.
+/// Isolator names, with their Mesos aliases.
 const KNOWN: &str = "cpu (cgroups/cpu), memory (cgroups/mem), pids (cgroups/pids), ports (network/ports), \
                      devices (cgroups/devices), namespaces, namespaces/pid, namespaces/ipc, namespaces/uts, namespaces/mount, \
                      gpus (gpu/nvidia), confinement (linux/capabilities), seccomp (linux/seccomp)";
 
-/// The names of the isolator that bounds what containers can do.
+/// Names of the confinement isolator.
 const CONFINEMENT: [&str; 2] = ["confinement", "linux/capabilities"];
 
-/// Settings of the isolators that have any.
+/// Settings of the isolators.
 #[derive(Clone, Debug)]
 pub struct IsolationOptions {
     /// Hold each task to its `cpus` even while processors are idle.
     pub hard_cpu: bool,
     /// Processes and threads per container; `None` for no limit.
     pub pids_limit: Option<u64>,
-    /// What happens when a container binds a port that is not among its resources.
+    /// Action when a container binds a port that is not among its resources.
     pub ports_policy: PortPolicy,
-    /// Whether containers may have ports that the kernel chooses.
+    /// Allow ephemeral ports, which the kernel chooses.
     pub ports_ephemeral: bool,
-    /// Devices for every container, beside what is harmless.
+    /// Devices that every container may use in addition to the standard devices.
     pub allowed_devices: Vec<Device>,
-    /// Those that containers are given.
+    /// GPUs available to containers.
     pub gpus: Gpus,
-    /// That confined containers can have: bit N for number N.
+    /// Capability bounding set of confined containers: bit N for capability N.
     pub capabilities: u64,
     /// Let confined containers gain privileges by programs such as `sudo`.
     pub allow_privilege_escalation: bool,
-    /// Of system calls.
+    /// Seccomp profiles.
     pub profiles: Profiles,
     /// Isolators that are defined outside this module. They act after the isolators that `--isolation` names.
     pub additional: Vec<Arc<dyn Isolator>>,
@@ -80,10 +80,10 @@ pub enum IsolationError {
     )]
     GpusWithoutDevices,
     #[error(
-        "--isolation names 'confinement', which needs 'namespaces/pid' to keep things out of sight; name both"
+        "--isolation names 'confinement', which needs 'namespaces/pid' to hide other processes; name both"
     )]
     ConfinementWithoutNamespaces,
-    #[error("could not tell which system calls tasks can make")]
+    #[error("could not load the seccomp profile")]
     Seccomp(#[source] SeccompError),
 }
 
@@ -154,7 +154,7 @@ impl Isolators {
         Ok(Isolators::new(isolators))
     }
 
-    /// Whether a list names the isolator of GPUs, for which they have to be found first.
+    /// Returns whether the list includes the GPU isolator, which needs GPU discovery first.
     pub fn with_gpus(list: &str) -> bool {
         list.split(',').any(|name| matches!(name.trim(), "gpus" | "gpu/nvidia"))
     }

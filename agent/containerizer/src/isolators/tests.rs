@@ -62,7 +62,7 @@ fn isolation_lists_are_read() {
 }
 
 #[test]
-fn a_container_gets_the_gpus_that_are_its_own() {
+fn plans_only_assigned_gpus() {
     use crate::gpus::{Gpu, Gpus, Inventory, Maker};
     let gpu = |id: &str, maker, major, minor| Gpu {
         id: id.to_owned(),
@@ -88,7 +88,7 @@ fn a_container_gets_the_gpus_that_are_its_own() {
     assert_eq!(none.environment, []);
     let one = plan("devices,gpus", &["GPU-2"]);
     let Devices::Only(devices) = &one.grant.devices else { panic!("unguarded") };
-    // Both ways to have it add up. Beside it there is what NVIDIA's driver has for all, if this machine has any.
+    // Both grants of the device are merged. NVIDIA's control devices follow, if this machine has any.
     assert_eq!(devices[0], Device::character(240, 1, Access::ALL));
     assert_eq!(devices[1..], crate::gpus::control_devices());
     let variable = |name: &str, value: &str| (name.to_owned(), value.to_owned());
@@ -101,7 +101,7 @@ fn a_container_gets_the_gpus_that_are_its_own() {
             variable("NVIDIA_VISIBLE_DEVICES", "GPU-2"),
         ]
     );
-    // Whatever the order; and whose id means nothing to CUDA, CUDA is not told.
+    // The order of isolators is irrelevant. Only NVIDIA GPUs appear in CUDA's variables.
     let named = plan("gpus,devices", &["/dev/dri", "gone"]);
     let render = Device::character(226, 128, Access::READ_WRITE);
     let expected = vec![render, options.allowed_devices[0]];
@@ -113,7 +113,7 @@ fn a_container_gets_the_gpus_that_are_its_own() {
 }
 
 #[test]
-fn gpus_are_whole_and_all_there() {
+fn rejects_fractional_or_missing_gpus() {
     let with = |gpus: f64, ids: &[&str]| {
         let resource = v1::Resource {
             name: "gpus".to_owned(),
@@ -128,7 +128,10 @@ fn gpus_are_whole_and_all_there() {
     };
     assert_eq!(with(2.0, &["a", "b"]), Ok(2));
     let refused = with(2.0, &[]).expect_err("too few");
-    assert!(refused.starts_with("it asks for 2 GPUs but has 0: the others of"), "{refused}");
+    assert!(
+        refused.starts_with("the task asks for 2 GPUs but has 0: this agent's other"),
+        "{refused}"
+    );
 }
 
 #[test]
@@ -139,7 +142,7 @@ fn namespaces_are_planned() {
     };
     assert_eq!(plan("cpu"), Namespaces::default());
     assert_eq!(plan("namespaces"), Namespaces { pid: true, mount: true, ipc: true, uts: true });
-    // Own process numbers need a /proc of their own, hence own mounts.
+    // A pid namespace needs its own /proc, and therefore a mount namespace.
     assert_eq!(
         plan("namespaces/pid"),
         Namespaces { pid: true, mount: true, ..Namespaces::default() }

@@ -1,4 +1,4 @@
-//! Checks run beside the command that they are about.
+//! Checks that run inside a task's container.
 
 use super::*;
 
@@ -36,7 +36,7 @@ impl Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_check_runs_in_the_world_of_the_command() {
+async fn check_runs_in_context_of_command() {
     let mut f = Fixture::new().await;
     let line = "trap 'exit 0' TERM; while :; do sleep 1000 & wait; done";
     let mut task = with_task(spec("c1", line), |task| {
@@ -65,7 +65,7 @@ async fn a_check_runs_in_the_world_of_the_command() {
         CheckOutcome::Failed("the command was terminated by signal Killed".to_owned())
     );
 
-    // An agent that starts again knows no more than the kernel does.
+    // Checks also work after a restart of the agent.
     let record = f.record("c1", pid, ticks);
     let (mut f, observed) = f.restart(vec![record]).await;
     assert!(matches!(observed["c1"], Observed::Running { .. }));
@@ -139,7 +139,7 @@ async fn checks_go_on_after_the_launcher_was_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_check_that_takes_too_long_ends_with_all_that_descends_from_it() {
+async fn timeout_kills_check_and_descendants() {
     let mut f = Fixture::new().await;
     f.containers.launch(spec("c1", "exec sleep 1000"));
     f.started().await;

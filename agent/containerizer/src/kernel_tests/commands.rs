@@ -1,9 +1,9 @@
-//! Commands in containers of their own: how they begin, are signalled, and end.
+//! Launching, signalling and ending command tasks.
 
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_command_runs_in_its_own_world_and_its_status_is_told() {
+async fn runs_isolated_command_and_reports_status() {
     let mut f = Fixture::new().await;
     let line = "echo $$ $MESOS_TASK_ID $(pwd); hostname inside 2>/dev/null; whoami >&2; exit 7";
     let mut task = spec("c1", line);
@@ -28,7 +28,7 @@ async fn a_command_runs_in_its_own_world_and_its_status_is_told() {
 async fn signals_reach_the_command_and_destruction_ends_all_of_it() {
     let mut f = Fixture::new().await;
     f.containers.launch(spec("plain", "sleep 1000"));
-    // Before it has started: kept until it has.
+    // A signal is deferred until the command has started.
     f.containers.signal(&"plain".into(), nix::libc::SIGTERM);
     f.started().await;
     assert_eq!(f.exited().await, Ending::Status(nix::libc::SIGTERM));
@@ -51,7 +51,7 @@ async fn signals_reach_the_command_and_destruction_ends_all_of_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_launched_says_why() {
+async fn failed_launch_reports_reason() {
     let mut f = Fixture::new().await;
     let mut cases = Vec::new();
     let mut unknown = spec("user", "true");
@@ -134,12 +134,12 @@ async fn a_gpu_is_waited_for_until_its_last_container_is_gone() {
     assert_eq!(assign(&f, &first), it);
     f.containers.launch(first);
     f.started().await;
-    // As long as nobody ends it there is none for others.
+    // The GPU is unavailable until its container is being destroyed.
     let early = with_gpu("early", "true");
     assert_eq!(assign(&f, &early), None);
     f.containers.launch(early);
     let ContainerEvent::LaunchFailed { message, .. } = f.event().await else { panic!("fails") };
-    assert!(message.starts_with("it asks for 1 GPUs but has 0"), "{message}");
+    assert!(message.starts_with("the task asks for 1 GPUs but has 0"), "{message}");
     f.containers.destroy(&"early".into());
     f.destroyed("early").await;
 
@@ -148,7 +148,7 @@ async fn a_gpu_is_waited_for_until_its_last_container_is_gone() {
     assert_eq!(assign(&f, &next), it);
     f.containers.launch(next);
     assert_eq!(f.exited().await, Ending::Status(nix::libc::SIGKILL));
-    // Nothing of the next one is prepared before.
+    // The next launch waits until the first container is destroyed.
     assert_eq!(f.event().await, ContainerEvent::Destroyed { container: "first".into() });
     assert!(f.events.try_recv().is_err());
     f.containers.forget(&"first".into());
@@ -156,7 +156,7 @@ async fn a_gpu_is_waited_for_until_its_last_container_is_gone() {
     assert_eq!(f.exited().await, Ending::Status(0));
     assert_eq!(f.output("next", "stdout"), "/dev/full\n");
 
-    // Whoever is ended while it waits ends at once.
+    // A waiting container is destroyed immediately.
     f.containers.destroy(&"next".into());
     let last = with_gpu("last", "true");
     assert_eq!(assign(&f, &last), it);
@@ -274,7 +274,7 @@ async fn slow_downloads_delay_only_their_own_framework() {
     f.exited().await;
     f.containers.destroy(&"other".into());
     f.destroyed("other").await;
-    // The ninth waits for its turn. It can be ended like the others.
+    // The ninth launch is still queued, and can be destroyed too.
     for id in slow.iter().rev() {
         f.containers.destroy(&id.as_str().into());
         f.destroyed(id).await;

@@ -1,10 +1,10 @@
-//! What a task finds of others that run as the same user, and what it leaves to them.
+//! Isolation between tasks that run as the same user.
 
 use super::executors::executor;
 use super::*;
 
 impl Fixture {
-    /// Runs a line as nobody to its end, and returns its output.
+    /// Runs a shell command as user `nobody` and returns its output.
     async fn run_as_nobody(&mut self, id: &str, line: &str, resources: &[v1::Resource]) -> String {
         let mut task = spec(id, line);
         task.user = "nobody".to_owned();
@@ -17,7 +17,7 @@ impl Fixture {
         self.output(id, "stdout")
     }
 
-    /// Makes a volume with a file that only nobody can read.
+    /// Creates a volume with a file that only user `nobody` can read.
     fn make_volume(&self, role: &str) -> PathBuf {
         // Tasks have to get there.
         let open = std::os::unix::fs::PermissionsExt::from_mode(0o755);
@@ -76,7 +76,7 @@ async fn executor_sees_volumes_when_it_gets_them() {
     f.containers.launch(spec);
     f.started().await;
     f.until("it looks", |f| f.sandbox("e1").join("ready").exists()).await;
-    // It keeps what it has when it gets more.
+    // Existing volumes stay mounted across updates.
     for grant in [1, 2] {
         f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), given.clone(), grant);
         let updated = ContainerEvent::Updated { container: "e1".into(), grant, result: Ok(()) };
@@ -124,7 +124,7 @@ async fn shared_memory_goes_with_its_task() {
     f.finish().await;
 }
 
-/// The attack: a program of the machine that runs as root has a fault. Here it is one that says as whom it runs.
+/// The attack: a task exploits a set-uid root program. This test's program prints its user.
 #[tokio::test(flavor = "multi_thread")]
 async fn set_uid_program_runs_as_the_task() {
     for (allow_privilege_escalation, uid) in [(false, "65534"), (true, "0")] {

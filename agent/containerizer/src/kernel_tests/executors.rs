@@ -22,7 +22,7 @@ async fn an_executors_container_grows_and_shrinks_while_it_runs() {
     let mut f = Fixture::new().await;
     let line = "trap 'exit 3' TERM; env; while :; do sleep 0.05; done";
     f.containers.launch(executor("e1", line));
-    // While it is being made: it is answered after the start was asked for.
+    // An update during the launch is deferred until the start was requested.
     f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), resources(1.0, 64.0), 1);
     let (mut started, mut updated) = (false, false);
     while !(started && updated) {
@@ -74,9 +74,9 @@ async fn an_executors_container_grows_and_shrinks_while_it_runs() {
     f.finish().await;
 }
 
-/// An executor once kept the limit of a task that had ended, while the memory was offered to others.
+/// Regression test: an executor kept the limit of a finished task while that memory was offered again.
 #[tokio::test(flavor = "multi_thread")]
-async fn memory_that_an_executor_does_not_give_back_makes_it_the_first_to_be_killed() {
+async fn raises_oom_score_of_executor_that_keeps_memory() {
     let mut f = Fixture::new().await;
     let line = "until [ -e go ]; do sleep 0.05; done; \
         held=$(head -c 60000000 /dev/zero | tr '\\0' x); echo held; \
@@ -108,7 +108,7 @@ async fn memory_that_an_executor_does_not_give_back_makes_it_the_first_to_be_kil
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_that_cannot_be_made_is_told() {
+async fn reports_failed_update() {
     let mut f = Fixture::new().await;
     f.containers.launch(executor("e1", "sleep 1000"));
     f.started().await;

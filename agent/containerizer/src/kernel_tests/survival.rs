@@ -47,7 +47,7 @@ async fn containers_outlive_the_agent() {
     f.finish().await;
 }
 
-/// The launcher's process, by its own group. Beside it may be the zygote.
+/// Finds launcher processes in their cgroup, which may also contain the zygote.
 fn launcher_pids(root: &str) -> Vec<i32> {
     let name = |pid: &i32| fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
     let all = hierarchies().flat_map(|dir| pids_in(&dir.join(root).join("launcher")));
@@ -78,7 +78,7 @@ async fn containers_outlive_the_launcher() {
     f.started().await;
     let first = f.kill_launcher().await;
 
-    // A new launcher serves new containers; the old one's end is told by the kernel and its exit file.
+    // A new launcher serves new containers. The old container's exit is detected by pidfd and exit file.
     f.containers.launch(spec("new", "exit 5"));
     let mut endings = BTreeMap::new();
     f.started().await;
@@ -106,7 +106,7 @@ async fn a_new_agent_brings_its_build_of_the_launcher() {
     }
     let pids = launcher_pids(&f.root);
     let [pid] = pids.as_slice() else { panic!("one launcher: {pids:?}") };
-    // Made by another process: what this one has open for writing cannot be executed.
+    // Copy in a subprocess: a file that this process has open for writing cannot be executed.
     let next = f.home.path().join("mezzo-launcher");
     let mut shell = Command::new("sh");
     shell.args(["-c", "cp \"$1\" \"$2\" && printf later >>\"$2\"", "sh"]);
@@ -190,7 +190,7 @@ async fn a_launch_is_cancelled_while_it_fetches() {
     f.finish().await;
 }
 
-/// Never left behind by a failing test.
+/// A child that is cleaned up even if the test fails.
 struct Reaped(Child);
 
 impl Drop for Reaped {
@@ -201,7 +201,7 @@ impl Drop for Reaped {
 }
 
 #[test]
-fn a_pid_of_another_process_is_not_mistaken() {
+fn detects_reused_pid() {
     let child = Reaped(Command::new("sleep").arg("1000").spawn().expect("sleep"));
     let pid = i32::try_from(child.0.id()).expect("pid");
     let other = super::process::Process { pid, start_time_ticks: 1 };

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 
 use mezzo_proto::v1;
 
-/// What to execute.
+/// A program and its arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CommandLine {
     pub(crate) program: OsString,
@@ -20,7 +20,7 @@ pub(crate) enum CommandError {
         "command.value is missing; with command.shell true it is the line for /bin/sh, with false the program to execute"
     )]
     NoValue,
-    #[error("{field} holds a zero byte, which no command line can")]
+    #[error("{field} must not contain a zero byte")]
     ZeroByte { field: String },
 }
 
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_command_is_refused() {
+    fn rejects_invalid_commands() {
         assert_eq!(CommandLine::of(None), Err(CommandError::Missing));
         assert_eq!(CommandLine::of(Some(&command(None, None, &[]))), Err(CommandError::NoValue));
         assert_eq!(
@@ -104,7 +104,7 @@ mod tests {
         let refused = CommandLine::of(Some(&command(Some(false), Some("a"), &["a", "b\0"])));
         assert_eq!(
             refused.expect_err("must be refused").to_string(),
-            "command.arguments[1] holds a zero byte, which no command line can"
+            "command.arguments[1] must not contain a zero byte"
         );
     }
 }

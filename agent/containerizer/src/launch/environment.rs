@@ -1,4 +1,4 @@
-//! The environment of a task: all of it, for nothing is inherited from the agent.
+//! Builds the complete environment of a task. Nothing is inherited from the agent.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -14,10 +14,10 @@ use super::user::User;
 use crate::ContainerizerConfig;
 use crate::secrets::{Recipient, SecretError, Secrets};
 
-/// Where programs are looked up unless the task says otherwise.
+/// `PATH` for tasks that do not set it.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// Ports that are told by variables; a task may hold tens of thousands, more than an environment can.
+/// Maximum number of port variables. A task may have more ports than fit into an environment.
 const MAX_PORT_VARIABLES: usize = 512;
 
 #[derive(Debug, thiserror::Error)]
@@ -57,8 +57,8 @@ const VARIABLE_BYTES_MAX: usize = (128 << 10) - 1;
 /// Limit for the memory of variables and arguments together, whatever the limit of the stack.
 const ALL_BYTES_MAX: usize = 6 << 20;
 
-/// Variables from weak to strong: defaults of the machine and the operator, those that say where the task runs and what it was
-/// given, the command's own.
+/// Builds the environment. In increasing precedence: defaults of the machine and the operator, the task's location and
+/// resources, and the command's own variables.
 pub(super) fn environment(
     spec: &ContainerSpec,
     user: &User,
@@ -127,7 +127,7 @@ pub(super) fn environment(
     Ok(variables.into_iter().map(|(name, value)| (name.into(), value)).collect())
 }
 
-/// Checks what the kernel checks when it executes the command, and then only says that something is too long.
+/// Checks the kernel's size limits in advance, to give a clearer error than `E2BIG`.
 fn check_size(variables: &BTreeMap<String, OsString>) -> Result<(), EnvironmentError> {
     // With `=` and the zero byte at the end.
     let size = |(name, value): (&String, &OsString)| name.len() + value.len() + 2;
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_knows_where_it_is() {
+    fn environment_describes_task_location() {
         let own =
             vec![variable("A", None, Some("1")), variable("HOME", Some(Type::Value), Some("/h"))];
         let got = of(own, &[(31000, 31001), (31005, 31005)]).expect("environment");

@@ -1,4 +1,4 @@
-//! What an executor is told by its environment (Mesos 1.11: `executorEnvironment` in `src/slave/slave.cpp`).
+//! The environment of an executor (Mesos 1.11: `executorEnvironment` in `src/slave/slave.cpp`).
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -8,20 +8,20 @@ use mezzo_agent_container::ContainerSpec;
 use mezzo_proto::v1;
 use mezzo_types::format_duration;
 
-/// How executors are told to behave.
+/// Settings that are passed to executors.
 #[derive(Clone, Debug)]
 pub struct ExecutorSettings {
     /// Variables that every executor gets unless its command sets them (`--executor-environment-variables`).
     pub variables: Vec<(String, String)>,
-    /// How long one may take to end, where it does not say so itself.
+    /// Shutdown grace period for executors that do not set their own.
     pub shutdown_grace: Duration,
-    /// How long one waits for an agent that is away before it ends by itself.
+    /// Time that an executor waits for a disconnected agent before it exits.
     pub recovery_timeout: Duration,
-    /// Longest pause between its attempts to subscribe.
+    /// Maximum pause between an executor's attempts to subscribe.
     pub backoff_max: Duration,
-    /// Where containers are reached, and libmesos is to listen; `None` if that is not known.
+    /// Address of containers, on which libmesos listens; `None` if unknown.
     pub ip: Option<IpAddr>,
-    /// Mints what they have to show to the agent, if they have to.
+    /// Issues the executors' tokens, if they must authenticate.
     pub tokens: Option<ExecutorTokens>,
 }
 
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn an_executor_is_told_what_mesos_tells_it() {
+    fn executor_environment_matches_mesos() {
         let settings =
             ExecutorSettings { ip: Some([10, 0, 0, 2].into()), ..ExecutorSettings::default() };
         let told = of(v1::ExecutorInfo::default(), &settings);

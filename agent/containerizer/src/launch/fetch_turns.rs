@@ -1,9 +1,9 @@
-//! Limits the launches that wait for a server that files are fetched from, or for a resolver of secrets.
+//! Limits the number of launches that wait for a download or a secret resolver.
 //!
-//! Such a wait can last for hours, and a framework can cause many of them. So a framework without a place gets its first one at
-//! once, even if the others have taken all shared places. The shared places go to the frameworks that have the fewest.
+//! Such a wait can last hours, and a framework can cause many. A framework therefore gets its first slot even if all
+//! shared slots are taken. Shared slots go to the frameworks that have the fewest.
 //!
-//! A principal can register many frameworks. So the last places are only for principals that have none.
+//! A principal can register many frameworks, so the last slots are reserved for principals without a slot.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,14 +11,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use mezzo_types::FrameworkId;
 use tokio::sync::oneshot;
 
-/// Places that any framework may take.
-const SHARED_PLACES: usize = 8;
-/// Places for the first launch of each framework, including the shared ones.
-const FRAMEWORK_PLACES: usize = 64;
-/// All places, including the first one of each principal. Each occupies a thread.
-const PLACES: usize = 128;
+/// Slots that any framework may take.
+const SHARED_SLOTS: usize = 8;
+/// Slots for the first launch of each framework, including the shared slots.
+const FRAMEWORK_SLOTS: usize = 64;
+/// Total slots, including those for the first launch of each principal. Each slot occupies a thread.
+const SLOTS: usize = 128;
 
-/// A launch that has a place or waits for one. Later launches have greater ones.
+/// Identifies a running or queued launch. Tickets increase.
 type Ticket = u64;
 
 /// The launches of one framework.
@@ -30,15 +30,15 @@ struct Launches {
     waiting: BTreeSet<Ticket>,
 }
 
-/// Decides which launch is next. As large as the number of launches that have a place or wait for one.
+/// Chooses the next launch. Its size is proportional to the number of running and queued launches.
 #[derive(Debug, Default)]
 struct Queue {
-    /// Frameworks that have such launches.
+    /// Frameworks with running or queued launches.
     frameworks: BTreeMap<FrameworkId, Launches>,
-    /// Frameworks with launches that wait, the one that got a place last at the end.
+    /// Frameworks with queued launches, least recently served first.
     order: VecDeque<FrameworkId>,
     running: usize,
-    /// Number of places of each principal that has any.
+    /// Number of slots of each principal that has any.
     principals: BTreeMap<Option<String>, usize>,
 }
 
@@ -55,7 +55,7 @@ impl Queue {
         launches.waiting.insert(ticket);
     }
 
-    /// Removes a launch, whether it waits or has a place.
+    /// Removes a launch, whether it waits or has a slot.
     fn leave(&mut self, framework: &FrameworkId, ticket: Ticket) {
         let Some(launches) = self.frameworks.get_mut(framework) else { return };
         if !launches.waiting.remove(&ticket) {
@@ -75,7 +75,7 @@ impl Queue {
         }
     }
 
-    /// Gives a place to the next launch, if there is one for it. To be called until it returns `None`.
+    /// Gives a slot to the next eligible launch. Call it until it returns `None`.
     fn poll_start(&mut self) -> Option<Ticket> {
         let running = |framework: &FrameworkId| {
             let launches = self.frameworks.get(framework)?;
@@ -84,12 +84,12 @@ impl Queue {
         let waiting = self.order.iter().enumerate();
         let ((principal_runs, running), index) =
             waiting.filter_map(|(index, framework)| Some((running(framework)?, index))).min()?;
-        let places = match (principal_runs, running) {
-            (false, _) => PLACES,
-            (true, 0) => FRAMEWORK_PLACES,
-            (true, _) => SHARED_PLACES,
+        let slots = match (principal_runs, running) {
+            (false, _) => SLOTS,
+            (true, 0) => FRAMEWORK_SLOTS,
+            (true, _) => SHARED_SLOTS,
         };
-        if self.running >= places {
+        if self.running >= slots {
             return None;
         }
         let framework = self.order.remove(index)?;
@@ -105,7 +105,7 @@ impl Queue {
     }
 }
 
-/// The places, and the launches that wait for them. Cheap to clone.
+/// The slots, and the launches that wait for them. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(super) struct FetchTurns(Arc<Mutex<State>>);
 
@@ -119,13 +119,13 @@ struct State {
 impl State {
     fn start(&mut self) {
         while let Some(ticket) = self.queue.poll_start() {
-            // A launch that was given up has a `Turn` as well, which gives the place back.
+            // A cancelled launch also has a `Turn`, which releases the slot.
             let _ = self.waiting.remove(&ticket).map(|waiting| waiting.send(()));
         }
     }
 }
 
-/// A launch's place in the queue, and then among those that run. It is given back on drop.
+/// A queued or running launch. Dropping it releases the slot.
 #[derive(Debug)]
 pub(super) struct Turn {
     turns: FetchTurns,
@@ -134,7 +134,7 @@ pub(super) struct Turn {
 }
 
 impl FetchTurns {
-    /// Waits for a place. Cancel-safe.
+    /// Waits for a slot. Cancel-safe.
     pub(super) async fn acquire(&self, framework: &FrameworkId, principal: Option<&str>) -> Turn {
         let (start, started) = oneshot::channel();
         let turn = {
@@ -182,7 +182,7 @@ mod tests {
     }
 
     fn step() -> impl Strategy<Value = Step> {
-        // More frameworks and principals than places, and one framework that asks for most.
+        // More frameworks and principals than slots, and one framework that asks for most.
         prop_oneof![
             3 => Just(Step::Enter(0)),
             3 => any::<u8>().prop_map(Step::Enter),
@@ -192,12 +192,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn places_are_bounded_and_no_framework_or_principal_waits_for_another(
+        fn slots_are_bounded_and_no_framework_or_principal_waits_for_another(
             steps in prop::collection::vec(step(), 1..600)
         ) {
             let principal = |framework: u8| framework / 2;
             let mut queue = Queue::default();
-            // Ticket, framework, whether it has a place.
+            // Ticket, framework, whether it has a slot.
             let mut launches: Vec<(Ticket, u8, bool)> = Vec::new();
             for (ticket, step) in (0..).zip(steps) {
                 match step {
@@ -225,22 +225,22 @@ mod tests {
                     let own = now_running.clone().filter(|(_, of, _)| *of == framework);
                     let own_principal =
                         now_running.filter(|(_, of, _)| principal(*of) == principal(framework));
-                    prop_assert!(running < SHARED_PLACES || own.count() == 1);
-                    prop_assert!(running < FRAMEWORK_PLACES || own_principal.count() == 1);
+                    prop_assert!(running < SHARED_SLOTS || own.count() == 1);
+                    prop_assert!(running < FRAMEWORK_SLOTS || own_principal.count() == 1);
                 }
                 let running: Vec<u8> =
                     launches.iter().filter(|(.., runs)| *runs).map(|of| of.1).collect();
                 let frameworks = BTreeSet::from_iter(running.iter().copied());
                 let principals = BTreeSet::from_iter(running.iter().copied().map(principal));
                 let running = running.len();
-                prop_assert!(running <= PLACES);
+                prop_assert!(running <= SLOTS);
                 prop_assert_eq!(running, queue.running);
                 for (_, framework, _) in launches.iter().filter(|(.., runs)| !*runs) {
-                    prop_assert!(running >= SHARED_PLACES, "a place is free");
+                    prop_assert!(running >= SHARED_SLOTS, "a slot is free");
                     let has_place = frameworks.contains(framework);
-                    prop_assert!(has_place || running >= FRAMEWORK_PLACES, "waits for frameworks");
+                    prop_assert!(has_place || running >= FRAMEWORK_SLOTS, "waits for frameworks");
                     let has_place = principals.contains(&principal(*framework));
-                    prop_assert!(has_place || running == PLACES, "waits for other principals");
+                    prop_assert!(has_place || running == SLOTS, "waits for other principals");
                 }
                 if launches.is_empty() {
                     prop_assert!(queue.frameworks.is_empty() && queue.order.is_empty());
@@ -254,7 +254,7 @@ mod tests {
         tokio::time::timeout(Duration::from_millis(20), turns.acquire(framework, None)).await
     }
 
-    /// The attack: a principal takes all places of frameworks with downloads that never end.
+    /// The attack: a principal takes all slots of frameworks with downloads that never end.
     #[tokio::test]
     async fn a_principal_with_many_frameworks_does_not_delay_another_principal() {
         let turns = FetchTurns::default();
@@ -264,29 +264,29 @@ mod tests {
             tokio::time::timeout(wait, turns.acquire(&framework, Some(principal))).await
         };
         let mut held = Vec::new();
-        for number in 0..FRAMEWORK_PLACES {
+        for number in 0..FRAMEWORK_SLOTS {
             held.push(turns.acquire(&framework(number), Some("slow")).await);
         }
-        soon(FRAMEWORK_PLACES, "slow").await.expect_err("the principal has its places");
-        soon(FRAMEWORK_PLACES + 1, "other").await.expect("the first place of a principal");
+        soon(FRAMEWORK_SLOTS, "slow").await.expect_err("the principal has its slots");
+        soon(FRAMEWORK_SLOTS + 1, "other").await.expect("the first slot of a principal");
     }
 
-    /// The attack: a framework takes all places with downloads that never end.
+    /// The attack: a framework takes all slots with downloads that never end.
     #[tokio::test]
     async fn a_framework_with_slow_downloads_delays_only_itself() {
         let turns = FetchTurns::default();
         let (slow, other) = (FrameworkId::from("slow"), FrameworkId::from("other"));
         let mut held = Vec::new();
-        for _ in 0..SHARED_PLACES {
+        for _ in 0..SHARED_SLOTS {
             held.push(turns.acquire(&slow, None).await);
         }
-        soon(&turns, &slow).await.expect_err("all places are taken");
-        let first = soon(&turns, &other).await.expect("its first place");
-        soon(&turns, &other).await.expect_err("its second place has to wait");
+        soon(&turns, &slow).await.expect_err("all slots are taken");
+        let first = soon(&turns, &other).await.expect("its first slot");
+        soon(&turns, &other).await.expect_err("its second slot has to wait");
         drop(first);
-        soon(&turns, &other).await.expect("the place was given back");
+        soon(&turns, &other).await.expect("the slot was given back");
         held.pop();
-        soon(&turns, &slow).await.expect("a launch that was given up does not keep its place");
+        soon(&turns, &slow).await.expect("a launch that was given up does not keep its slot");
         drop(held);
         assert!(turns.state().queue.frameworks.is_empty() && turns.state().waiting.is_empty());
     }

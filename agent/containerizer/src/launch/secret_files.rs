@@ -12,13 +12,13 @@ use crate::sandbox::{Owner, Sandbox};
 use crate::secrets::{Recipient, SecretError, Secrets};
 use crate::volumes::put_link;
 
-/// Of all files together: what goes to the launcher has 1 MiB.
+/// Maximum total size of a container's secret files.
 const ALL_BYTES: usize = 512 << 10;
 
-/// Why a container does not get its secrets.
+/// Failure to provide a container's secret files.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SecretFileError {
-    #[error("the secret at '{path}' cannot be had")]
+    #[error("could not resolve the secret at '{path}'")]
     Secret {
         path: String,
         #[source]
@@ -26,9 +26,9 @@ pub(super) enum SecretFileError {
     },
     #[error("the container path '{path}' of a secret {rule}")]
     Path { path: String, rule: &'static str },
-    #[error("with the secret at '{path}' there are more than {ALL_BYTES} bytes of them")]
+    #[error("the secret at '{path}' exceeds the total limit of {ALL_BYTES} bytes")]
     Many { path: String },
-    #[error("the secret cannot be put at '{path}' of the sandbox")]
+    #[error("could not link the secret at '{path}' in the sandbox")]
     Link {
         path: String,
         #[source]
@@ -36,7 +36,7 @@ pub(super) enum SecretFileError {
     },
 }
 
-/// The contents of all files, whose links are made. Blocks for a moment.
+/// Creates the links and returns the contents of all secret files. Blocks briefly.
 pub(super) fn place(
     spec: &ContainerSpec,
     secrets: &Secrets,

@@ -1,4 +1,4 @@
-//! What a task may ask of its container. What this agent cannot give is refused by name, never left out silently.
+//! Validates a task's `ContainerInfo`. Unsupported fields are rejected by name, never ignored.
 
 use mezzo_agent_container::{Namespaces, ProcessSpec};
 use mezzo_proto::v1;
@@ -13,7 +13,7 @@ pub(super) struct Unsupported {
     rule: &'static str,
 }
 
-/// Which system calls it can make.
+/// Returns the container's seccomp setting.
 pub(super) fn system_calls(
     container: Option<&v1::ContainerInfo>,
 ) -> Result<SystemCalls, Unsupported> {
@@ -21,7 +21,7 @@ pub(super) fn system_calls(
     SystemCalls::of(container).ok_or(Unsupported { field: "container.linux_info.seccomp", rule })
 }
 
-/// Namespaces and host name, as the isolators planned them and the task asks.
+/// Combines the isolators' plan and the task's request into namespaces and a host name.
 pub(super) fn container(
     container: Option<&v1::ContainerInfo>,
     plan: &ProcessSpec,
@@ -78,7 +78,7 @@ pub(super) fn container(
             if plan.confinement.is_some() {
                 return refuse(
                     "container.linux_info.share_pid_namespace",
-                    "tasks see no processes of others; it needs an agent without `confinement` in --isolation",
+                    "sharing the pid namespace needs an agent without `confinement` in --isolation",
                 );
             }
             namespaces.pid = false;
@@ -87,8 +87,7 @@ pub(super) fn container(
             if plan.confinement.is_some() {
                 return refuse(
                     "container.linux_info.ipc_mode",
-                    "tasks share no memory with the agent's machine, where it would outlive them; SHARE_PARENT needs an agent \
-                     without `confinement` in --isolation",
+                    "SHARE_PARENT needs an agent without `confinement` in --isolation, because shared memory would outlive the task",
                 );
             }
             namespaces.ipc = false;
@@ -110,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_given_is_named() {
+    fn rejects_unsupported_fields_by_name() {
         let all = Namespaces { pid: true, mount: true, ipc: true, uts: true };
         let mut plan = ProcessSpec::default();
         plan.set_namespaces(all);

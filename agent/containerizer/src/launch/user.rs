@@ -1,11 +1,11 @@
-//! Users by name, looked up by the agent: the launcher knows numbers only.
+//! Resolves user names, because the launcher accepts only numeric ids.
 
 use std::ffi::CString;
 
 use nix::errno::Errno;
 use nix::unistd::{Gid, Uid, getgrouplist};
 
-/// Whom a task runs as.
+/// The user that a task runs as.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
     pub name: String,
@@ -13,7 +13,7 @@ pub struct User {
     pub gid: u32,
     /// All of the user's groups, `gid` among them.
     pub groups: Vec<u32>,
-    /// "/" when the user has none.
+    /// Home directory, or "/" if unset.
     pub home: String,
 }
 
@@ -30,9 +30,7 @@ pub enum UserError {
          CommandInfo.user or FrameworkInfo.user"
     )]
     RunsMaster { name: String },
-    #[error(
-        "user '{name}' has the user id 0, which is root's: name it root, which the masters have to allow"
-    )]
+    #[error("user '{name}' has the user id 0; use the name root, which the masters must allow")]
     OtherRoot { name: String },
     #[error("user '{name}' could not be looked up")]
     Lookup {
@@ -43,7 +41,7 @@ pub enum UserError {
 }
 
 impl User {
-    /// Finds a user that tasks may run as: not the one that runs the master, which could give orders to the agent.
+    /// Looks up a task's user. Rejects the master's user, who could control the agent.
     pub fn of_task(name: &str, master_user: Option<u32>) -> Result<Self, UserError> {
         Self::find(name)?.for_task(master_user)
     }
@@ -54,7 +52,7 @@ impl User {
         if user.uid == 0 && user.name != "root" {
             return Err(UserError::OtherRoot { name: user.name });
         }
-        // A master of root is protected by --root-submissions.
+        // A master that runs as root is protected by --root-submissions.
         if user.uid != 0 && Some(user.uid) == master_user {
             return Err(UserError::RunsMaster { name: user.name });
         }
@@ -100,7 +98,7 @@ mod tests {
     fn refuses_other_names_of_root() {
         let toor = User { name: "toor".to_owned(), ..User::find("root").expect("exists") };
         let refused = toor.for_task(None).expect_err("it is root");
-        assert!(refused.to_string().contains("name it root"), "{refused}");
+        assert!(refused.to_string().contains("use the name root"), "{refused}");
     }
 
     #[test]

@@ -27,22 +27,22 @@ pub(crate) enum Message {
     LauncherLost,
 }
 
-/// Orders that wait for one container. It gets a handful of events from the launcher in its life; a framework may
-/// message as many signals as it likes.
+/// Capacity of a mailbox. The launcher sends only a few events per container, but a framework can cause any number of
+/// signals.
 const MAILBOX_SIZE: usize = 64;
-/// ContainerPaths that signals do not take: the rest is what a container cannot do without.
+/// Capacity that signals and checks may not use, so that essential messages fit.
 const RESERVED_FOR_EVENTS: usize = 32;
 
-/// Where the messages of each container go.
+/// The mailboxes of all containers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Mailboxes(Arc<Mutex<Table>>);
 
 #[derive(Debug, Default)]
 struct Table {
     known: HashMap<ContainerId, mpsc::Sender<Message>>,
-    /// Until recovery is over, what the launcher tells of containers that were not taken up yet.
+    /// Launcher events for containers that recovery has not registered yet.
     early: HashMap<ContainerId, Vec<Message>>,
-    /// The launcher was lost meanwhile: those that are taken up later have to hear of it, too.
+    /// The launcher was lost during recovery. Containers that are registered later must be notified too.
     lost: bool,
     settled: bool,
 }
@@ -65,7 +65,7 @@ impl Mailboxes {
         Some(receiver)
     }
 
-    /// All containers of before are taken up: events about others are nobody's.
+    /// Ends recovery. Events for unknown containers are dropped from now on.
     pub(crate) fn settle(&self) {
         let mut table = self.lock();
         table.settled = true;
@@ -76,7 +76,7 @@ impl Mailboxes {
         self.lock().known.remove(id);
     }
 
-    /// `false` if there is no such container, or it is being forgotten.
+    /// Returns `false` if the container is unknown or does not accept the message.
     pub(crate) fn send(&self, id: &str, message: Message) -> bool {
         match self.lock().known.get(id) {
             Some(mailbox) => push(mailbox, message),
@@ -84,11 +84,11 @@ impl Mailboxes {
         }
     }
 
-    /// As `send`, but keeps the message for a container that recovery is about to take up.
+    /// Like `send`, but buffers the message for a container that recovery has not registered yet.
     fn tell(&self, id: String, message: Message) {
         let mut table = self.lock();
         match table.known.get(id.as_str()) {
-            // A container that does not listen any more has ended.
+            // A closed mailbox means that the container has ended.
             Some(mailbox) => {
                 push(mailbox, message);
             }
@@ -126,13 +126,13 @@ impl Mailboxes {
     }
 }
 
-/// `false` if the container does not listen any more. Signals beyond what waits already are dropped: it has enough to do.
+/// Queues a message. Returns `false` if the mailbox is closed or a check is rejected. Excess signals are dropped.
 fn push(mailbox: &mpsc::Sender<Message>, message: Message) -> bool {
     if matches!(message, Message::Signal(_)) && mailbox.capacity() <= RESERVED_FOR_EVENTS {
         tracing::warn!(?message, "a container does not keep up with its signals");
         return !mailbox.is_closed();
     }
-    // Nobody waits for a look that was not ordered.
+    // Reject the check, so that the caller does not wait for a result.
     if matches!(message, Message::Check(_)) && mailbox.capacity() <= RESERVED_FOR_EVENTS {
         return false;
     }
@@ -140,7 +140,7 @@ fn push(mailbox: &mpsc::Sender<Message>, message: Message) -> bool {
         Ok(()) => true,
         Err(mpsc::error::TrySendError::Closed(_)) => false,
         Err(mpsc::error::TrySendError::Full(message)) => {
-            tracing::error!(?message, "a container does not take its messages");
+            tracing::error!(?message, "the mailbox of a container is full");
             true
         }
     }

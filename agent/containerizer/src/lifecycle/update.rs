@@ -57,7 +57,7 @@ impl Update {
     }
 }
 
-/// Puts volumes that came with a task into the sandbox; those that are there stay. The sandbox belongs to the executor's user.
+/// Links a new task's volumes into the sandbox, which the executor's user owns. Existing links stay.
 fn link_volumes(shared: &Shared, sandbox: &Path, resources: &Resources) -> Result<(), String> {
     let failed = |e: &dyn std::error::Error| format!("could not open {}: {e}", sandbox.display());
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
@@ -74,7 +74,7 @@ fn show_volumes(
     resources: &Resources,
 ) -> Result<(), String> {
     let failed = |error: std::io::Error| format!("could not mount a persistent volume: {error}");
-    // An ending is told by itself.
+    // The exit is reported separately.
     let Some(process) = process.map(Process::open).transpose().map_err(failed)?.flatten() else {
         return Ok(());
     };

@@ -161,7 +161,7 @@ fn reports_health_like_mesos() {
     }
     assert_eq!(
         world.latest("t").message(),
-        "The health check failed 2 times in a row: no connection came about"
+        "The health check failed 2 times in a row: the TCP connection failed"
     );
     next(&mut world, &container, CheckOutcome::Unavailable("no launcher".into()));
     assert_eq!(reported(&mut world), []);
