@@ -1,13 +1,13 @@
-//! The dependency law: which crate may know which.
+//! Checks the dependency rules between crates.
 //!
 //! 1. *Pure*: the cores, the allocator, types and status updates do no I/O, so nothing that could
-//!    is among their dependencies, however deep.
+//!    is among their transitive dependencies.
 //! 2. *Wall*: master and agent meet only in shared crates, the command line tool, tests and
 //!    benches.
 //! 3. *One importer*: RocksDB is opened by the store, raft run by the replicated log, and so on.
-//!    Simulated agents have none: they are a program beside the product.
+//!    No crate may depend on the simulated agents.
 //! 4. *Thin xtask*: it depends on no product crate.
-//! 5. *Lints*: every crate takes the workspace's, or is listed here with the reason.
+//! 5. *Lints*: every crate inherits the workspace's lints, or is listed here with the reason.
 //! 6. *Layers*: the parts of the agent depend on each other only as [`AGENT_LAYERS`] allows.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,8 +27,7 @@ const PURE: &[&str] = &[
     "mezzo-agent-core",
 ];
 
-/// I/O, clocks, randomness, threads. A name stands for every crate whose name it is, or begins
-/// with it and a dash (`tokio` also bans `tokio-util`).
+/// Crates for I/O, clocks, randomness and threads. A name also matches as a prefix: `tokio` bans `tokio-util`.
 const IMPURE: &[&str] = &[
     "tokio",
     "async-io",
@@ -58,7 +57,7 @@ const IMPURE: &[&str] = &[
     "tracing-subscriber",
 ];
 
-/// Crate, and who alone may depend on it.
+/// Pairs of a dependency and the only crate that may use it.
 const ONE_IMPORTER: &[(&str, &str)] = &[
     ("rocksdb", "mezzo-store"),
     ("raft", "mezzo-replicated-log"),
@@ -82,10 +81,10 @@ const AGENT_LAYERS: &[(&str, &[&str])] = &[
     ("mezzo-agent-accounting", &["ebpf-common", "sys"]),
 ];
 
-/// Programs beside the product: no crate is built on them.
+/// Standalone tools that no crate may depend on.
 const APART: &[&str] = &["mezzo-agent-simulated"];
 
-/// Where both sides of the wall may be used.
+/// Crates that may depend on both master and agent.
 const MEETING_PLACES: &[&str] = &["mezzo", "mezzo-tests", "mezzo-tests-sim", "mezzo-benches"];
 
 /// Crates with lint tables of their own.
@@ -97,7 +96,7 @@ const OWN_LINTS: &[(&str, &str)] = &[
 /// `cargo xtask law`.
 ///
 /// # Errors
-/// When the law is broken, with every breach; when cargo cannot say what depends on what.
+/// Fails with a list of all violations, or if cargo cannot report the dependencies.
 pub fn run() -> Result<()> {
     let workspace = Workspace::read()?;
     let breaches = workspace.breaches();
@@ -109,11 +108,11 @@ pub fn run() -> Result<()> {
     Ok(())
 }
 
-/// What the law looks at.
+/// The dependency graph of the workspace.
 #[derive(Default)]
 struct Workspace {
     members: BTreeMap<String, Member>,
-    /// All that a pure crate depends on, however deep.
+    /// Transitive dependencies of each pure crate.
     deep: BTreeMap<String, BTreeSet<String>>,
 }
 
@@ -148,7 +147,7 @@ impl Workspace {
             workspace.members.insert(name.to_owned(), member);
         }
         for name in PURE {
-            // Not from `metadata`, which unites the features that all members ask for.
+            // `cargo metadata` would unify the features of all members.
             let arguments = ["tree", "--package", name, "--edges", "normal", "--prefix", "none"];
             let tree = cargo::read(cargo::command(arguments))?;
             let all = tree.lines().filter_map(|line| line.split_whitespace().next());
@@ -184,15 +183,13 @@ impl Workspace {
             && own != Some(other)
             && !meets
         {
-            return Some(format!(
-                "{name} is not of the {other}'s side, but depends on {dependency}"
-            ));
+            return Some(format!("{name} is not part of the {other}, but depends on {dependency}"));
         }
         if name == "xtask" && self.members.contains_key(dependency) {
             return Some(format!("xtask links no product crate, but depends on {dependency}"));
         }
         if APART.contains(&dependency) {
-            return Some(format!("{dependency} is no part of anything, but {name} depends on it"));
+            return Some(format!("{dependency} is a standalone tool, but {name} depends on it"));
         }
         if sides == (Some("agent"), Some("agent")) && !is_lower_layer(name, dependency) {
             return Some(format!(
@@ -205,7 +202,7 @@ impl Workspace {
     }
 }
 
-/// The side of the wall that a crate is on.
+/// Returns whether a crate belongs to the master or the agent.
 fn side(name: &str) -> Option<&'static str> {
     ["master", "agent"].into_iter().find(|side| {
         let of_side = name.strip_prefix("mezzo-").and_then(|rest| rest.strip_prefix(side));
@@ -244,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_as_designed_passes() {
+    fn accepts_allowed_dependencies() {
         let mut lawful = workspace(&[
             ("mezzo", &["mezzo-master", "mezzo-agent", "tokio"]),
             ("mezzo-master", &["mezzo-master-core", "mezzo-types", "tokio"]),
@@ -260,11 +257,11 @@ mod tests {
     }
 
     #[test]
-    fn each_breach_is_named() {
+    fn reports_each_violation() {
         let cases: &[(&str, &str, &str)] = &[
-            ("mezzo-master", "mezzo-agent-core", "agent's side"),
-            ("mezzo-agent", "mezzo-master", "master's side"),
-            ("mezzo-types", "mezzo-master-core", "master's side"),
+            ("mezzo-master", "mezzo-agent-core", "not part of the agent"),
+            ("mezzo-agent", "mezzo-master", "not part of the master"),
+            ("mezzo-types", "mezzo-master-core", "not part of the master"),
             ("mezzo-master", "rocksdb", "for mezzo-store only"),
             ("mezzo-agent", "raft", "for mezzo-replicated-log only"),
             ("mezzo-agent", "cgroups-rs", "for mezzo-agent-containerizer only"),
@@ -272,7 +269,7 @@ mod tests {
             ("mezzo-agent-containerizer", "mezzo-agent-core", "AGENT_LAYERS"),
             ("mezzo-agent-container", "mezzo-agent-sys", "AGENT_LAYERS"),
             ("xtask", "mezzo-types", "links no product crate"),
-            ("mezzo", "mezzo-agent-simulated", "no part of anything"),
+            ("mezzo", "mezzo-agent-simulated", "is a standalone tool"),
         ];
         for (name, dependency, expected) in cases {
             let broken = workspace(&[(name, &[dependency]), ("mezzo-types", &[])]);
@@ -287,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn impurity_is_found_however_deep() {
+    fn finds_transitive_impure_dependencies() {
         let mut broken = workspace(&[("mezzo-master-core", &["mezzo-types"])]);
         let deep = ["mezzo-types", "tokio-util", "raft-proto"].map(str::to_owned);
         broken.deep.insert("mezzo-master-core".to_owned(), deep.into());
