@@ -202,7 +202,7 @@ impl Records {
 
     /// Returns the shortage if the disk is too full to accept new work.
     pub(crate) fn shortage(&self) -> Option<Shortage> {
-        self.store.check_room().err()
+        self.store.check_disk_space().err()
     }
 
     /// The store itself, for its metrics.

@@ -413,7 +413,9 @@ impl Running {
         let shortage = self.agent.records.shortage();
         if shortage.is_some() || self.short {
             self.short = shortage.is_some();
-            self.input(Input::Room { shortage: shortage.map(|shortage| shortage.to_string()) });
+            self.input(Input::DiskSpace {
+                shortage: shortage.map(|shortage| shortage.to_string()),
+            });
         }
     }
 

@@ -518,7 +518,7 @@ impl Flags {
     }
 
     /// Returns the flags that are set, for GET_FLAGS. `master` is the redacted value of `--master`.
-    pub(crate) fn told(&self, master: &str) -> Vec<v1::Flag> {
+    pub(crate) fn flag_values(&self, master: &str) -> Vec<v1::Flag> {
         let policy = match self.reconfiguration_policy {
             ReconfigurationPolicy::Equal => "equal",
             ReconfigurationPolicy::Additive => "additive",
@@ -589,9 +589,9 @@ impl Flags {
         let flag = |(name, value): (&str, Option<String>)| {
             value.map(|value| v1::Flag { name: name.to_owned(), value: Some(value) })
         };
-        let named = self.identity.told().chain(self.pages.told());
+        let named = self.identity.flag_values().chain(self.pages.flag_values());
         let named = named.map(|(name, value)| (name, Some(value)));
-        set.into_iter().chain(named).chain(self.access.told()).filter_map(flag).collect()
+        set.into_iter().chain(named).chain(self.access.flag_values()).filter_map(flag).collect()
     }
 }
 

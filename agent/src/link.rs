@@ -13,7 +13,7 @@ use mezzo_agent_core::LinkId;
 use mezzo_proto::internal::v1::agent_link_client::AgentLinkClient;
 use mezzo_proto::internal::v1::{AgentToMaster, MasterToAgent, agent_to_master};
 use mezzo_replicated_log_election::{
-    Address, Detector, Hunt, LEADER_METADATA, Locator, LocatorError, Pauses,
+    Address, Detector, LEADER_METADATA, LeaderSearch, Locator, LocatorError, Pauses,
 };
 use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
@@ -180,7 +180,7 @@ pub(crate) async fn keep(
     events: mpsc::Sender<LinkEvent>,
     host: watch::Sender<String>,
 ) {
-    let mut hunt = masters.detector.hunt(PAUSES);
+    let mut leader_search = masters.detector.leader_search(PAUSES);
     let mut reports = Reports::new(masters.shown());
     let (all, detector) = (local.clone(), masters.detector.clone());
     tokio::spawn(async move { all.protect_all(&detector).await });
@@ -188,7 +188,7 @@ pub(crate) async fn keep(
         let link = LinkId(number);
         let next = tokio::select! {
             // Cancellation is harmless: the search is not resumed.
-            next = hunt.next() => next,
+            next = leader_search.next() => next,
             () = events.closed() => return,
         };
         let address = match next {
@@ -203,22 +203,22 @@ pub(crate) async fn keep(
         match open(&masters, &local, &address).await {
             Ok((handle, stream)) => {
                 let began = tokio::time::Instant::now();
-                hunt.established();
+                leader_search.established();
                 reports = Reports::new(masters.shown());
                 host.send_if_modified(|host| {
                     std::mem::replace(host, address.host().to_owned()) != address.host()
                 });
-                let successor = successor(&masters, &local, &hunt);
+                let successor = successor(&masters, &local, &leader_search);
                 let Ok(leader) = forward(link, handle, stream, &events, successor).await else {
                     return;
                 };
-                hunt.lost(began.elapsed() >= GOOD_LINK);
-                hunt.refused(leader.as_deref());
+                leader_search.lost(began.elapsed() >= GOOD_LINK);
+                leader_search.refused(leader.as_deref());
             }
             Err(error) => {
-                hunt.refused(error.leader());
+                leader_search.refused(error.leader());
                 match &error {
-                    DialError::Connect { source, .. } if source.is_distrust() => {
+                    DialError::Connect { source, .. } if source.is_untrusted_peer() => {
                         reports.distrusted(&error);
                     }
                     DialError::Open { status, .. } if is_refusal(status) => reports.refused(&error),
@@ -350,10 +350,14 @@ struct LoopGone;
 
 /// Waits until ZooKeeper announces another leader and that master accepts a stream. The announcement alone may be
 /// wrong, so it is no reason to leave the current master.
-async fn successor(masters: &Masters, local: &LocalMasters, hunt: &Hunt) -> Address {
+async fn successor(
+    masters: &Masters,
+    local: &LocalMasters,
+    leader_search: &LeaderSearch,
+) -> Address {
     let mut is_logged = false;
     loop {
-        let address = hunt.moved().await;
+        let address = leader_search.moved().await;
         match open(masters, local, &address).await {
             Ok(_) => return address,
             Err(error) => {

@@ -81,7 +81,7 @@ impl Features {
     }
 
     /// Lists the features that are off, for API responses.
-    pub(crate) fn told(&self) -> Vec<FeatureOff> {
+    pub(crate) fn disabled(&self) -> Vec<FeatureOff> {
         let off = |(feature, reason): (&Feature, &String)| FeatureOff {
             name: feature.name().to_owned(),
             reason: reason.clone(),

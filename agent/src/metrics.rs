@@ -73,7 +73,7 @@ pub(crate) fn register_store(metrics: &Metrics, store: &Store) {
         readings.counter("slave/store_writes", counts.writes);
         readings.counter("slave/store_syncs", counts.syncs);
         readings.gauge("slave/store_held", counts.held as f64);
-        let refusing = store.check_room().is_err();
+        let refusing = store.check_disk_space().is_err();
         readings.gauge("slave/store_refusing", f64::from(u8::from(refusing)));
         let slow = store.slowness().is_some();
         readings.gauge("slave/store_slow", f64::from(u8::from(slow)));
@@ -85,7 +85,7 @@ pub(crate) fn register_device_guard(metrics: &Metrics, containers: Containerizer
     metrics.source(move |readings| {
         let Some(guard) = containers.device_guard() else { return };
         let shown = |is: bool| f64::from(u8::from(is));
-        readings.gauge("slave/devices_guarded", shown(guard != DeviceGuard::Nobody));
+        readings.gauge("slave/devices_guarded", shown(guard != DeviceGuard::Unguarded));
         readings.gauge("slave/devices_guarded_by_ebpf", shown(guard == DeviceGuard::Ebpf));
     });
 }
@@ -105,33 +105,33 @@ pub(crate) fn register_containers(metrics: &Metrics, destroy_errors: Counter, fe
 }
 
 /// Registers the metrics for HTTP connections.
-pub(crate) fn register_port(metrics: &Metrics, gate: ConnectionLimiter) {
+pub(crate) fn register_port(metrics: &Metrics, limiter: ConnectionLimiter) {
     metrics.source(move |readings| {
-        readings.gauge("slave/http_connections", gate.open() as f64);
-        readings.counter("slave/http_connections_refused", gate.refused());
-        readings.counter("slave/http_connections_displaced", gate.displaced());
-        readings.counter("slave/http_connections_overdue", gate.overdue());
+        readings.gauge("slave/http_connections", limiter.open() as f64);
+        readings.counter("slave/http_connections_refused", limiter.refused());
+        readings.counter("slave/http_connections_displaced", limiter.displaced());
+        readings.counter("slave/http_connections_overdue", limiter.overdue());
     });
 }
 
 fn read_view(view: &View, readings: &mut Readings) {
-    let census = view.census();
-    readings.gauge("slave/registered", f64::from(u8::from(census.registered)));
-    readings.gauge("slave/frameworks_active", census.frameworks as f64);
+    let counts = view.counts();
+    readings.gauge("slave/registered", f64::from(u8::from(counts.registered)));
+    readings.gauge("slave/frameworks_active", counts.frameworks as f64);
     let mut count = |name: &str, state: &[TaskState]| {
-        let tasks = state.iter().filter_map(|state| census.tasks.get(state)).sum::<usize>();
+        let tasks = state.iter().filter_map(|state| counts.tasks.get(state)).sum::<usize>();
         readings.gauge(name, tasks as f64);
     };
     for (state, name) in NOW {
         count(name, &[state]);
     }
-    let executors = &census.executors;
+    let executors = &counts.executors;
     readings.gauge("slave/executors_registering", executors.registering as f64);
     readings.gauge("slave/executors_running", executors.running as f64);
     readings.gauge("slave/executors_terminating", executors.terminating as f64);
     for name in &RESOURCES {
         let of = |quantities: &Quantities| quantities.get(name).to_f64();
-        let (total, used) = (of(&census.total), of(&census.used));
+        let (total, used) = (of(&counts.total), of(&counts.used));
         readings.gauge(format!("slave/{name}_total"), total);
         readings.gauge(format!("slave/{name}_used"), used);
         let percent = if total > 0.0 { used / total } else { 0.0 };

@@ -1,5 +1,5 @@
-//! Agent startup. Each stage consumes the previous stage, so the types enforce the order: [`Ground`] (flags, records,
-//! port) → [`Contained`] (containerizer and recovered containers) → [`Recovered`] (the core) → serving.
+//! Agent startup. Each stage consumes the previous stage, so the types enforce the order: [`Prepared`] (flags, records,
+//! port) → [`WithContainers`] (containerizer and recovered containers) → [`Recovered`] (the core) → serving.
 
 pub(crate) mod machine;
 mod port;
@@ -56,7 +56,7 @@ use crate::start::machine::ResourcesError;
 use crate::view::View;
 
 /// Timeout for GPU discovery. A working driver needs a few seconds per GPU.
-const GPUS_FOUND: Duration = Duration::from_secs(120);
+const GPU_DISCOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A fatal error of the agent.
 #[derive(Debug, thiserror::Error)]
@@ -160,14 +160,14 @@ pub async fn run(
 ) -> Result<(), AgentError> {
     // Do this first: it saves the original limit, which containers get.
     raise_open_files();
-    let ground = Ground::lay(&flags).await?;
-    let contained = ground.contain(&flags).await?;
-    let recovered = contained.recover(&flags)?;
+    let prepared = Prepared::new(&flags).await?;
+    let with_containers = prepared.recover_containers(&flags).await?;
+    let recovered = with_containers.recover(&flags)?;
     recovered.serve(&flags, heartbeat, ready, shutdown).await
 }
 
 /// First stage: everything that does not touch containers.
-struct Ground {
+struct Prepared {
     clock: Clock,
     access: Access,
     masters: Masters,
@@ -183,8 +183,8 @@ struct Ground {
     gpus: Gpus,
 }
 
-impl Ground {
-    async fn lay(flags: &Flags) -> Result<Ground, AgentError> {
+impl Prepared {
+    async fn new(flags: &Flags) -> Result<Prepared, AgentError> {
         if !nix::unistd::geteuid().is_root() {
             return Err(AgentError::NotRoot);
         }
@@ -228,9 +228,9 @@ impl Ground {
         marker::check(&runtime_dir, &work_dir, id).map_err(AgentError::Marker)?;
         let inventory = match gpus {
             None => None,
-            Some(found) => match timeout(GPUS_FOUND, found).await {
+            Some(found) => match timeout(GPU_DISCOVERY_TIMEOUT, found).await {
                 Ok(found) => Some(found.unwrap_or_else(|_| Ok(Inventory::default()))),
-                Err(_) => Some(Err(DiscoverError::Stuck(GPUS_FOUND.as_secs()))),
+                Err(_) => Some(Err(DiscoverError::Stuck(GPU_DISCOVERY_TIMEOUT.as_secs()))),
             },
         };
         let inventory = inventory.transpose().map_err(AgentError::Gpus)?;
@@ -253,7 +253,7 @@ impl Ground {
             ..v1::AgentInfo::default()
         };
         tracing::info!(%resources, %attributes, work_dir = %work_dir.display(), "starting");
-        Ok(Ground {
+        Ok(Prepared {
             clock,
             access,
             masters,
@@ -270,7 +270,7 @@ impl Ground {
         })
     }
 
-    async fn contain(self, flags: &Flags) -> Result<Contained, AgentError> {
+    async fn recover_containers(self, flags: &Flags) -> Result<WithContainers, AgentError> {
         let resources = Resources::from_proto(&self.info.resources).unwrap_or_default();
         let own_files = [store_path(&self.work_dir), self.work_dir.join(EXECUTOR_KEY)];
         let config = ContainerizerConfig {
@@ -302,34 +302,34 @@ impl Ground {
             .await
             .map_err(AgentError::Containers)?;
         mezzo_fault_points::hit!("agent.start.containers_listed");
-        Ok(Contained { ground: self, containers, events, observed })
+        Ok(WithContainers { prepared: self, containers, events, observed })
     }
 }
 
 /// Second stage: the containerizer runs and has recovered the existing containers.
-struct Contained {
-    ground: Ground,
+struct WithContainers {
+    prepared: Prepared,
     containers: Containerizer,
     events: mpsc::Receiver<ContainerEvent>,
     observed: BTreeMap<ContainerId, Observed>,
 }
 
-impl Contained {
+impl WithContainers {
     fn recover(self, flags: &Flags) -> Result<Recovered, AgentError> {
-        let Contained { mut ground, containers, events, observed } = self;
+        let WithContainers { mut prepared, containers, events, observed } = self;
         let mut seed = seed().map_err(AgentError::Seed)?;
         let ip = reachable_ip(flags.ip).to_string();
-        let config = core_config(flags, ground.info.clone(), containers.boot_id(), &ip);
-        let checkpoint = std::mem::take(&mut ground.checkpoint);
+        let config = core_config(flags, prepared.info.clone(), containers.boot_id(), &ip);
+        let checkpoint = std::mem::take(&mut prepared.checkpoint);
         let tasks = checkpoint.tasks.len();
         let ids = [seed.next_u64(), seed.next_u64()];
-        let now = ground.clock.now();
+        let now = prepared.clock.now();
         let core =
             Core::recover(now, config, checkpoint, &observed, ids).map_err(AgentError::Recover)?;
         containers.account();
         mezzo_fault_points::hit!("agent.start.recovered");
         tracing::info!(tasks, containers = observed.len(), "recovered tasks and containers");
-        Ok(Recovered { ground, containers, events, core })
+        Ok(Recovered { prepared, containers, events, core })
     }
 }
 
@@ -348,7 +348,7 @@ fn core_config(flags: &Flags, info: v1::AgentInfo, boot_id: &str, ip: &str) -> C
 
 /// Third stage: the core has recovered its state and queued the resulting effects.
 struct Recovered {
-    ground: Ground,
+    prepared: Prepared,
     containers: Containerizer,
     events: mpsc::Receiver<ContainerEvent>,
     core: Core,
@@ -362,9 +362,10 @@ impl Recovered {
         ready: impl FnOnce(SocketAddr),
         shutdown: impl Future<Output = Shutdown> + Send + 'static,
     ) -> Result<(), AgentError> {
-        let Recovered { ground, containers, events, mut core } = self;
-        let Ground { clock, access, masters, work_dir, records, listener, address, .. } = ground;
-        let Access { doors, acceptor, tokens, agent_key } = access;
+        let Recovered { prepared, containers, events, mut core } = self;
+        let Prepared { clock, access, masters, work_dir, records, listener, address, .. } =
+            prepared;
+        let Access { authenticator, acceptor, tokens, agent_key } = access;
         // Fill the view before serving: clients would assume that a missing task has ended.
         let view = View::default();
         for change in core.take_views() {
@@ -385,8 +386,8 @@ impl Recovered {
         let store = records.store().clone();
         let connections = connections_beside(raise_open_files(), Share::Half);
         let limits = Limits { peer: flags.peer_timeout, ..Limits::new(connections) };
-        let gate = ConnectionLimiter::new(connections, flags.access.is_closed(&flags.identity));
-        metrics::register_port(&metrics, gate.clone());
+        let limiter = ConnectionLimiter::new(connections, flags.access.is_closed(&flags.identity));
+        metrics::register_port(&metrics, limiter.clone());
         metrics::register_device_guard(&metrics, containers.clone());
         metrics::register_containers(
             &metrics,
@@ -408,7 +409,7 @@ impl Recovered {
             tokens,
             store: store.clone(),
             master_hostname,
-            flags: flags.told(&shown),
+            flags: flags.flag_values(&shown),
             start_time: clock.now().unix_secs_f64(),
             limits,
             budget: budget.clone(),
@@ -416,8 +417,8 @@ impl Recovered {
         let router = api::router(context).await.map_err(AgentError::Api)?;
         let lists = mezzo_plugins::lists(flags.access.acls.as_ref());
         let router = Caller::before(router, lists, api::endpoint, api::GUARDED);
-        let router = match doors {
-            Some(doors) => doors.before(router),
+        let router = match authenticator {
+            Some(authenticator) => authenticator.before(router),
             None => router,
         };
 
@@ -445,7 +446,7 @@ impl Recovered {
         ready(address);
         let pages = flags.page_rules();
         let serving =
-            mezzo_http_server::serve(listener, router, limits, gate, budget, acceptor, pages);
+            mezzo_http_server::serve(listener, router, limits, limiter, budget, acceptor, pages);
         // The first branch to finish decides the outcome; no branch is polled again.
         let outcome = tokio::select! {
             outcome = &mut running => match outcome {
@@ -463,7 +464,7 @@ impl Recovered {
             }
             Ok(Outcome::Left(reason)) => {
                 marker::clear(&flags.runtime_dir);
-                containers.stop_for_good().await;
+                containers.stop_and_clean_up().await;
                 reason.map_or(Ok(()), |reason| Err(AgentError::Barred(reason)))
             }
             Err(error) => {

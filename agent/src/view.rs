@@ -103,10 +103,10 @@ pub(crate) struct Located {
 
 /// Counts of tasks, executors and resources, for metrics.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Census {
+pub(crate) struct Counts {
     pub(crate) registered: bool,
     pub(crate) frameworks: usize,
-    pub(crate) executors: ExecutorCensus,
+    pub(crate) executors: ExecutorCounts,
     /// Number of non-terminal tasks by latest state.
     pub(crate) tasks: BTreeMap<v1::TaskState, usize>,
     /// Resources of tasks that have not ended.
@@ -116,13 +116,13 @@ pub(crate) struct Census {
 
 /// Number of executors by phase. A command task counts as its own executor.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ExecutorCensus {
+pub(crate) struct ExecutorCounts {
     pub(crate) registering: usize,
     pub(crate) running: usize,
     pub(crate) terminating: usize,
 }
 
-impl ExecutorCensus {
+impl ExecutorCounts {
     fn count_task(&mut self, state: v1::TaskState) {
         match state {
             v1::TaskState::TaskStaging | v1::TaskState::TaskStarting => self.registering += 1,
@@ -299,32 +299,32 @@ impl View {
         }
     }
 
-    pub(crate) fn census(&self) -> Census {
+    pub(crate) fn counts(&self) -> Counts {
         let state = self.read();
-        let mut census = Census {
+        let mut counts = Counts {
             registered: state.registered.is_some(),
             frameworks: state.frameworks.len(),
-            ..Census::default()
+            ..Counts::default()
         };
         let quantities = |resources: &[v1::Resource]| {
             mezzo_types::Resources::from_proto(resources).unwrap_or_default().quantities()
         };
         if let Some(agent) = &state.agent {
-            census.total = quantities(&agent.resources);
+            counts.total = quantities(&agent.resources);
         }
         for entry in state.tasks.values().filter(|entry| entry.task.stage != TaskStage::Ended) {
             let newest = entry.task.status.as_ref().map(|status| status.state());
             let state = newest.unwrap_or(v1::TaskState::TaskStaging);
-            *census.tasks.entry(state).or_default() += 1;
+            *counts.tasks.entry(state).or_default() += 1;
             if entry.task.executor_id.is_none() {
-                census.executors.count_task(state);
+                counts.executors.count_task(state);
             }
         }
         for executor in state.executors.values() {
-            census.executors.count(executor.phase);
+            counts.executors.count(executor.phase);
         }
-        census.used = state.used().quantities();
-        census
+        counts.used = state.used().quantities();
+        counts
     }
 }
 
@@ -562,11 +562,11 @@ mod tests {
         assert_eq!(*located.stage.borrow(), TaskStage::Running);
         let tasks = view.tasks();
         assert_eq!(tasks.launched_tasks[0].statuses.len(), 2);
-        assert_eq!(view.census().tasks[&v1::TaskState::TaskRunning], 1);
+        assert_eq!(view.counts().tasks[&v1::TaskState::TaskRunning], 1);
         assert_eq!(view.metered(None).len(), 1);
         put(&view, "f", TaskStage::Ended, v1::TaskState::TaskFinished);
         assert_eq!(view.tasks().terminated_tasks.len(), 1);
-        assert!(view.census().tasks.is_empty() && view.metered(None).is_empty());
+        assert!(view.counts().tasks.is_empty() && view.metered(None).is_empty());
         view.apply(ViewChange::TaskGone("f".into(), "t".into()));
         assert_eq!(view.tasks().completed_tasks.len(), 1);
         assert_eq!(*located.stage.borrow(), TaskStage::Ended);

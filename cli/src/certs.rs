@@ -75,7 +75,8 @@ fn principal(text: &str) -> Result<String, String> {
 pub(crate) fn certs(arguments: &CertsArguments) -> Result<(), Failure> {
     let CertsArguments { principal, host, days, dir } = arguments;
     let made = issue(dir, principal, host, *days)?;
-    let flags = made.told().map(|(name, path)| format!("--{} {path}", name.replace('_', "-")));
+    let flags =
+        made.flag_values().map(|(name, path)| format!("--{} {path}", name.replace('_', "-")));
     print_text(&format!("{}\n", flags.collect::<Vec<_>>().join(" ")))
 }
 

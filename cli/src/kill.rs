@@ -33,7 +33,7 @@ pub(crate) async fn kill(global: &Global, arguments: KillArguments) -> Result<()
     // Try the argument as a full id first: that is the usual case, and needs no permission to list tasks.
     match master.kill_task(task_id, framework_id, arguments.grace).await {
         Err(OperatorError::Refused { code: 404, .. }) => {}
-        answer => return told(&arguments.task, answer?),
+        answer => return report_outcome(&arguments.task, answer?),
     }
     let tasks = master.tasks().await?;
     let task = find::task(&tasks, &arguments.task, framework.as_deref())?;
@@ -43,10 +43,10 @@ pub(crate) async fn kill(global: &Global, arguments: KillArguments) -> Result<()
     }
     let (task_id, framework_id) = (task.task_id.clone(), task.framework_id.clone());
     let answer = master.kill_task(task_id, Some(framework_id), arguments.grace).await?;
-    told(&task.task_id.value, answer)
+    report_outcome(&task.task_id.value, answer)
 }
 
-fn told(task: &str, answer: KillTaskResponse) -> Result<(), Failure> {
+fn report_outcome(task: &str, answer: KillTaskResponse) -> Result<(), Failure> {
     let agent = answer.agent_id.map(|id| format!(" on agent {}", id.value)).unwrap_or_default();
     note(&format!("ending task {task}{agent}"));
     Ok(())

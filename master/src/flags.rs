@@ -234,7 +234,7 @@ impl Flags {
     }
 
     /// Returns the flags that are set, for GET_FLAGS.
-    pub(crate) fn told(&self) -> Vec<v1::Flag> {
+    pub(crate) fn flag_values(&self) -> Vec<v1::Flag> {
         let rate = self.agent_removal_rate_limit;
         let rate = rate.map(|limit| format!("{}/{}", limit.permits, format_duration(limit.per)));
         let set = [
@@ -273,7 +273,7 @@ impl Flags {
                 "max_operator_event_stream_subscribers",
                 Some(self.max_operator_event_stream_subscribers.to_string()),
             ),
-            ("rate_limits", self.rate_limits.as_ref().map(crate::leader::rate_limits::told)),
+            ("rate_limits", self.rate_limits.as_ref().map(crate::leader::rate_limits::format_flag)),
             ("registry_gc_interval", Some(format_duration(self.registry_gc_interval))),
             ("registry_max_agent_age", Some(format_duration(self.registry_max_agent_age))),
             ("registry_max_agent_count", Some(self.registry_max_agent_count.to_string())),
@@ -281,9 +281,9 @@ impl Flags {
         let flag = |(name, value): (&str, Option<String>)| {
             value.map(|value| v1::Flag { name: name.to_owned(), value: Some(value) })
         };
-        let named = self.identity.told().chain(self.pages.told());
+        let named = self.identity.flag_values().chain(self.pages.flag_values());
         let named = named.map(|(name, value)| (name, Some(value)));
-        let groups = self.access.told().chain(self.allocation.told());
+        let groups = self.access.flag_values().chain(self.allocation.flag_values());
         set.into_iter().chain(named).filter_map(flag).chain(groups).collect()
     }
 }

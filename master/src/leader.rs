@@ -349,7 +349,7 @@ impl<L: Log> Leader<L> {
         let shortage = self.log.shortage();
         if shortage.is_some() || self.short {
             self.short = shortage.is_some();
-            self.core.handle(self.clock.now(), Input::Room { shortage });
+            self.core.handle(self.clock.now(), Input::DiskSpace { shortage });
         }
     }
 

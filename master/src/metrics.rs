@@ -84,7 +84,7 @@ pub(crate) fn register_store(metrics: &Metrics, store: &Store, syncs: &Timer) {
         readings.counter("master/store_writes", counts.writes);
         readings.counter("master/store_syncs", counts.syncs);
         readings.gauge("master/store_held", counts.held as f64);
-        let refusing = store.check_room().is_err();
+        let refusing = store.check_disk_space().is_err();
         readings.gauge("master/store_refusing", f64::from(u8::from(refusing)));
         let slow = store.slowness().is_some();
         readings.gauge("master/store_slow", f64::from(u8::from(slow)));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mezzo_access::{Identity, Introduced, is_distrust};
+use mezzo_access::{AuthChannel, Identity, is_untrusted_peer};
 
 use crate::error::{ConnectError, ServerKind};
 
@@ -31,7 +31,7 @@ impl Target {
     }
 
     /// Opens a connection now, so that a missing server is noticed here and not at the first call.
-    pub(crate) async fn connect(&self) -> Result<Introduced, ConnectError> {
+    pub(crate) async fn connect(&self) -> Result<AuthChannel, ConnectError> {
         let endpoint = self
             .identity
             .endpoint(self.server, &self.address)
@@ -55,7 +55,7 @@ impl Target {
         source: Box<dyn std::error::Error + Send + Sync>,
     ) -> ConnectError {
         let (server, address) = (self.server, self.address.clone());
-        match is_distrust(&*source) {
+        match is_untrusted_peer(&*source) {
             true => ConnectError::Untrusted { server, address, source },
             false => ConnectError::Unreachable { server, address, source },
         }

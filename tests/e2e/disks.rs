@@ -83,7 +83,7 @@ async fn full_master_disk_rejects_launches_and_frameworks_until_freed() {
 }
 
 /// Checks that a disk failure stops the agent with a clear message, and that its tasks survive and are recovered.
-async fn fails(break_it: fn(&Disk), mend: Option<fn(&Disk)>, sentence: &str) {
+async fn fails(break_it: fn(&Disk), repair: Option<fn(&Disk)>, sentence: &str) {
     let mut cluster = Cluster::prepare(Options::default()).expect("a cluster");
     let disk = Disk::mount(&cluster.agent_work_dir(), SMALL).expect("a disk");
     cluster.start_master().expect("starts");
@@ -104,12 +104,12 @@ async fn fails(break_it: fn(&Disk), mend: Option<fn(&Disk)>, sentence: &str) {
     // Without its disk, the agent must not start with empty state, which would kill the tasks.
     let error = cluster.start_agent().expect_err("must not start").to_string();
     assert!(error.contains("did not start"), "{error}");
-    let Some(mend) = mend else {
+    let Some(repair) = repair else {
         assert!(cluster.logs().contains("is mounted read-only; remount it"), "{}", cluster.logs());
         assert!(!cluster.container_cgroups().is_empty(), "the task lives on");
         return;
     };
-    mend(&disk);
+    repair(&disk);
     cluster.start_agent().expect("starts again");
     tell(&cluster);
     ends_well(&mut probe, "runs").await;

@@ -74,7 +74,7 @@ impl Wire {
     }
 
     /// Restores the link. Packets sent in the meantime are lost.
-    pub fn mend(&self) -> Result<()> {
+    pub fn restore(&self) -> Result<()> {
         self.far.run(|| ip("link set wire up"))
     }
 }

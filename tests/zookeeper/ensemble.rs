@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use mezzo_replicated_log_election::{Detector, NoticeBoard};
+use mezzo_replicated_log_election::{Announcer, Detector};
 use mezzo_tests::zookeeper::Ensemble;
 use nix::sys::signal::Signal;
 
 use crate::{address, announce, finds, leads, until};
 
-async fn announced(url: &str, session_timeout: Duration) -> (NoticeBoard, NoticeBoard, Detector) {
+async fn announced(url: &str, session_timeout: Duration) -> (Announcer, Announcer, Detector) {
     let leader = announce(url, 1, session_timeout);
     let follower = announce(url, 2, session_timeout);
     leader.lead();

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use mezzo_proto::v1;
 use mezzo_replicated_log_election::{
-    Address, BoardSettings, BoardStatus, Detector, NoticeBoard, ZooKeeperUrl,
+    Address, Announcer, AnnouncerSettings, AnnouncerStatus, Detector, ZooKeeperUrl,
 };
 use mezzo_tests::patience;
 use tokio::sync::watch;
@@ -47,21 +47,21 @@ fn address(number: u8) -> Address {
     Address::parse(&format!("10.0.0.{number}:5050"), 1).expect("an address")
 }
 
-fn settings(session_timeout: Duration) -> BoardSettings {
-    BoardSettings { session_timeout, seed: [1, 2] }
+fn settings(session_timeout: Duration) -> AnnouncerSettings {
+    AnnouncerSettings { session_timeout, seed: [1, 2] }
 }
 
-fn announce(url: &str, number: u8, session_timeout: Duration) -> NoticeBoard {
+fn announce(url: &str, number: u8, session_timeout: Duration) -> Announcer {
     let url = ZooKeeperUrl::parse(url).expect("a url");
-    NoticeBoard::start(url, &master(number), settings(session_timeout))
+    Announcer::start(url, &master(number), settings(session_timeout))
 }
 
 /// Waits until a master's announcement status matches `looks`.
 async fn until(
-    mut status: watch::Receiver<BoardStatus>,
+    mut status: watch::Receiver<AnnouncerStatus>,
     what: &str,
-    looks: impl Fn(&BoardStatus) -> bool,
-) -> BoardStatus {
+    looks: impl Fn(&AnnouncerStatus) -> bool,
+) -> AnnouncerStatus {
     let found = {
         let looking = status.wait_for(|seen| looks(seen));
         let waited = tokio::time::timeout(patience(30), looking).await;
@@ -71,17 +71,17 @@ async fn until(
 }
 
 /// Returns the masters' addresses in order.
-fn order(status: &BoardStatus) -> Option<Vec<Address>> {
+fn order(status: &AnnouncerStatus) -> Option<Vec<Address>> {
     let places = status.order.as_ref()?;
     places.iter().map(|place| place.address.clone()).collect()
 }
 
-fn is_order(numbers: &'static [u8]) -> impl Fn(&BoardStatus) -> bool {
+fn is_order(numbers: &'static [u8]) -> impl Fn(&AnnouncerStatus) -> bool {
     move |status| order(status) == Some(numbers.iter().map(|number| address(*number)).collect())
 }
 
 /// Matches if master `number` is the first of `of` masters, with the rest in any order.
-fn leads(number: u8, of: usize) -> impl Fn(&BoardStatus) -> bool {
+fn leads(number: u8, of: usize) -> impl Fn(&AnnouncerStatus) -> bool {
     move |status| {
         order(status).is_some_and(|order| order.len() == of && order[0] == address(number))
     }

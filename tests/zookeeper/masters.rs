@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use mezzo_proto::v1;
-use mezzo_replicated_log_election::{Address, Detector, NoticeBoard, ZooKeeperUrl};
+use mezzo_replicated_log_election::{Address, Announcer, Detector, ZooKeeperUrl};
 use mezzo_tests::zookeeper::Ensemble;
 use mezzo_tests::{Cluster, Daemon, Masters, Options, patience, python};
 use nix::sys::signal::Signal;
@@ -131,7 +131,7 @@ async fn agent_ignores_false_leader_in_zookeeper() {
         ..master(9)
     };
     let at = ZooKeeperUrl::parse(&url).expect("a url");
-    let impostor = NoticeBoard::start(at, &nobody, settings(Duration::from_secs(30)));
+    let impostor = Announcer::start(at, &nobody, settings(Duration::from_secs(30)));
     impostor.lead();
     let noticed = |cluster: &Cluster| {
         (cluster.logged(Daemon::Agent, "the master that ZooKeeper announces") > 0).then_some(())

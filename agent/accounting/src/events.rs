@@ -35,7 +35,7 @@ pub enum Denial {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Happening {
+pub enum EventKind {
     PortDenied {
         how: Denial,
         transport: Transport,
@@ -62,7 +62,7 @@ pub struct Event {
     pub process: u32,
     /// Command name of the process, at most 15 bytes.
     pub command: String,
-    pub what: Happening,
+    pub what: EventKind,
 }
 
 /// Number of events dropped because a ring buffer was full, since the maps were created.
@@ -130,7 +130,7 @@ impl Events {
 fn read(record: &record::Event) -> Option<Event> {
     let [first, second, third, fourth] = record.values;
     let what = match record.kind {
-        kind::PORT_DENIED => Happening::PortDenied {
+        kind::PORT_DENIED => EventKind::PortDenied {
             how: match first {
                 denial::BIND => Denial::Bind,
                 denial::BIND_EPHEMERAL => Denial::BindEphemeral,
@@ -146,7 +146,7 @@ fn read(record: &record::Event) -> Option<Event> {
             ipv6: fourth == nix::libc::AF_INET6 as u64,
             enforced: record.enforced == 1,
         },
-        kind::DEVICE_DENIED => Happening::DeviceDenied(Device {
+        kind::DEVICE_DENIED => EventKind::DeviceDenied(Device {
             kind: match u32::try_from(first).ok()? {
                 record::device_kind::BLOCK => DeviceKind::Block,
                 record::device_kind::CHARACTER => DeviceKind::Character,
@@ -161,9 +161,9 @@ fn read(record: &record::Event) -> Option<Event> {
             },
         }),
         kind::OOM_KILL => {
-            Happening::OomKill { anonymous: first, file: second, shared: third, total: fourth }
+            EventKind::OomKill { anonymous: first, file: second, shared: third, total: fourth }
         }
-        kind::FIRST_EXIT => Happening::FirstExit { status: i32::try_from(first).ok()? },
+        kind::FIRST_EXIT => EventKind::FirstExit { status: i32::try_from(first).ok()? },
         _ => return None,
     };
     let name = record.command.split(|byte| *byte == 0).next().unwrap_or_default();

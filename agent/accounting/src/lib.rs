@@ -29,7 +29,7 @@ mod usage;
 
 pub use accounting::{Accounting, Admission, CAPACITY, Options, discard, discard_orphans};
 pub use error::{AdmitError, OpenError, ReadError};
-pub use events::{Denial, Event, Events, Happening, Lost, Transport};
+pub use events::{Denial, Event, EventKind, Events, Lost, Transport};
 pub use feature::{Feature, State, Status, TakeOver};
 pub use grant::{Access, Device, DeviceKind, Devices, Grant, PortPolicy, PortRule, SAFE_DEVICES};
 pub use host::{TaskId, is_bpffs, mount_bpffs};

@@ -13,7 +13,7 @@ pub enum DeviceGuard {
     /// cgroup v1's controller, where eBPF does not work.
     Controller,
     /// No enforcement: only file permissions apply.
-    Nobody,
+    Unguarded,
 }
 
 impl Shared {
@@ -34,14 +34,14 @@ impl Shared {
                     tracing::warn!(
                         "devices are not guarded: there is no eBPF, and no devices controller of cgroup v1 either"
                     );
-                    DeviceGuard::Nobody
+                    DeviceGuard::Unguarded
                 }
                 Err(error) => {
                     tracing::warn!(
                         error = chain(&error),
                         "devices are not guarded: there is no eBPF, and cgroup v1's controller cannot be used"
                     );
-                    DeviceGuard::Nobody
+                    DeviceGuard::Unguarded
                 }
             }
         })

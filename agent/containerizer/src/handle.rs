@@ -18,11 +18,11 @@ use tokio::task::{self, JoinSet};
 use crate::accounts::Accounts;
 use crate::cgroups::Usage;
 use crate::fetcher::Fetches;
-use crate::gpus::TooFew;
+use crate::gpus::NotEnoughGpus;
 use crate::isolators::Demand;
 use crate::lifecycle::{ContainerTask, Message, State, Update};
 use crate::recover::{Found, recover};
-use crate::sandbox::{SandboxError, SandboxOf, Sandboxes, sandbox_path};
+use crate::sandbox::{SandboxError, SandboxId, Sandboxes, sandbox_path};
 use crate::shared::Shared;
 use crate::{ContainerPaths, ContainerizerConfig, DeviceGuard, StartError, blocking, chain};
 
@@ -62,7 +62,7 @@ impl Containerizer {
         executor: &ExecutorId,
         container: &ContainerId,
     ) -> Result<ContainerPaths, SandboxError> {
-        let of = SandboxOf {
+        let of = SandboxId {
             agent: agent.clone(),
             framework: framework.clone(),
             executor: executor.clone(),
@@ -81,7 +81,7 @@ impl Containerizer {
         &self,
         container: &ContainerId,
         resources: &Resources,
-    ) -> Result<Vec<String>, TooFew> {
+    ) -> Result<Vec<String>, NotEnoughGpus> {
         // Round down here; the launch rejects fractional GPUs.
         let wanted = usize::try_from(resources.gpus().thousandths() / 1000).unwrap_or(0);
         self.shared.gpus().assign(container, wanted)
@@ -324,7 +324,7 @@ impl Containerizer {
 
     /// Stops supervision, shuts down the launcher and removes the agent's empty cgroups. If containers are still
     /// running, they and the launcher stay.
-    pub async fn stop_for_good(&self) {
+    pub async fn stop_and_clean_up(&self) {
         // Detection may still be running just after startup, and would leave its cgroup behind.
         if let Some(found) = self.find_device_guard() {
             let _ = found.await;

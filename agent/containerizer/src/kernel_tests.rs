@@ -226,7 +226,7 @@ impl Fixture {
     /// Nothing may be left: no group, no launcher.
     async fn finish(self) {
         assert_eq!(groups(&self.root), [""; 0], "no container is left");
-        self.containers.stop_for_good().await;
+        self.containers.stop_and_clean_up().await;
         let left: Vec<PathBuf> = hierarchies().map(|dir| dir.join(&*self.root)).collect();
         let left: Vec<&PathBuf> = left.iter().filter(|dir| dir.exists()).collect();
         assert!(left.is_empty(), "{left:?}");

@@ -6,7 +6,7 @@
 mod command;
 mod environment;
 mod executor;
-mod fetch_turns;
+mod fetch_slots;
 mod prepare;
 mod secret_files;
 mod start;
@@ -30,7 +30,7 @@ use crate::{blocking, chain};
 pub(crate) use command::CommandLine;
 pub(crate) use environment::value_of;
 pub use executor::ExecutorSettings;
-use fetch_turns::FetchTurns;
+use fetch_slots::FetchSlots;
 pub use user::{User, UserError};
 pub(crate) use visibility::private_paths;
 
@@ -43,7 +43,7 @@ pub(crate) struct LaunchLimits {
     total: Semaphore,
     /// Bounds each framework's part of the queue for `total`, so that a thousand launches do not delay other frameworks.
     per_framework: FrameworkPermits,
-    fetches: FetchTurns,
+    fetches: FetchSlots,
 }
 
 impl Default for LaunchLimits {
@@ -51,7 +51,7 @@ impl Default for LaunchLimits {
         LaunchLimits {
             total: Semaphore::new(LAUNCHES_AT_ONCE),
             per_framework: FrameworkPermits::new(LAUNCHES_AT_ONCE),
-            fetches: FetchTurns::default(),
+            fetches: FetchSlots::default(),
         }
     }
 }

@@ -190,7 +190,7 @@ impl ContainerTask {
                 let shared = Arc::clone(&shared);
                 move || shared.link.client().ok()
             };
-            let outcome = shared.checks.look(target, probe, timeout, launcher).await;
+            let outcome = shared.checks.run_probe(target, probe, timeout, launcher).await;
             if let CheckOutcome::Unavailable(reason) = &outcome {
                 tracing::warn!(%container, ?kind, reason, "could not run a check");
             }

@@ -78,7 +78,7 @@ pub(crate) async fn recover(
     *shared.recovered_accounts.lock().unwrap_or_else(PoisonError::into_inner) = accounts;
     for found in &mut all {
         add_kernel_evidence(&shared, found);
-        shared.sandboxes.take_up(&found.id, &found.sandbox);
+        shared.sandboxes.adopt(&found.id, &found.sandbox);
     }
     Ok(all)
 }

@@ -45,7 +45,7 @@ const NAME_MAX: usize = 255;
 
 /// The ids that identify a sandbox.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct SandboxOf {
+pub struct SandboxId {
     pub agent: AgentId,
     pub framework: FrameworkId,
     pub executor: ExecutorId,
@@ -103,7 +103,7 @@ pub enum SandboxError {
 }
 
 /// Returns the path of a sandbox, which need not exist.
-pub fn sandbox_path(work_dir: &Path, of: &SandboxOf) -> Result<PathBuf, SandboxError> {
+pub fn sandbox_path(work_dir: &Path, of: &SandboxId) -> Result<PathBuf, SandboxError> {
     let mut path = work_dir.to_owned();
     for (group, what, id) in [
         ("slaves", "agent", of.agent.as_str()),
@@ -117,9 +117,9 @@ pub fn sandbox_path(work_dir: &Path, of: &SandboxOf) -> Result<PathBuf, SandboxE
     Ok(path)
 }
 
-impl SandboxOf {
+impl SandboxId {
     /// Parses a sandbox path. Returns `None` if `path` is not a sandbox under `work_dir`.
-    pub(crate) fn of_path(work_dir: &Path, path: &Path) -> Option<SandboxOf> {
+    pub(crate) fn of_path(work_dir: &Path, path: &Path) -> Option<SandboxId> {
         let below: Vec<&str> = path
             .strip_prefix(work_dir)
             .ok()?
@@ -136,7 +136,7 @@ impl SandboxOf {
                 executor,
                 "runs",
                 container,
-            ] => Some(SandboxOf {
+            ] => Some(SandboxId {
                 agent: (*agent).into(),
                 framework: (*framework).into(),
                 executor: (*executor).into(),
@@ -167,7 +167,7 @@ impl Sandbox {
     /// `None`).
     pub fn create(
         work_dir: &Path,
-        of: &SandboxOf,
+        of: &SandboxId,
         owner: Option<Owner>,
     ) -> Result<Self, SandboxError> {
         let path = sandbox_path(work_dir, of)?;
@@ -238,8 +238,8 @@ mod tests {
 
     use super::*;
 
-    fn of(container: &str) -> SandboxOf {
-        SandboxOf {
+    fn of(container: &str) -> SandboxId {
+        SandboxId {
             agent: "a-1".into(),
             framework: "f-1".into(),
             executor: "my task".into(),
@@ -262,8 +262,8 @@ mod tests {
         }
         let mode = fs::metadata(&first.path).expect("metadata").mode();
         assert_eq!(mode & 0o777, 0o700, "only its user reads it");
-        assert_eq!(SandboxOf::of_path(work.path(), &first.path), Some(of("c1")));
-        assert_eq!(SandboxOf::of_path(work.path(), &first.path.join("stdout")), None);
+        assert_eq!(SandboxId::of_path(work.path(), &first.path), Some(of("c1")));
+        assert_eq!(SandboxId::of_path(work.path(), &first.path.join("stdout")), None);
         let runs = first.path.parent().expect("parent");
         assert_eq!(fs::metadata(runs).expect("metadata").uid(), 0);
         assert_eq!(fs::read_link(runs.join("latest")).expect("link"), Path::new("c1"));

@@ -90,7 +90,7 @@ impl Core {
             Input::VolumesMade { operation, outcome } => {
                 self.volumes_made(now, operation, outcome);
             }
-            Input::Room { shortage } => self.shortage = shortage,
+            Input::DiskSpace { shortage } => self.shortage = shortage,
             Input::Leave => self.leave(now, None),
             Input::EndTasksAndLeave => self.end_tasks_and_leave(now),
         }

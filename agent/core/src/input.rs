@@ -51,7 +51,7 @@ pub enum Input {
         outcome: Result<(), String>,
     },
     /// Free disk space changed. While the disk is full, `shortage` is the message for rejected launches and operations.
-    Room {
+    DiskSpace {
         shortage: Option<String>,
     },
     /// Leaves the cluster permanently: the agent unregisters and ends every task.

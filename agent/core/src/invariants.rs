@@ -24,7 +24,7 @@ pub enum Violation {
     #[error("no-task-lost: executor {0:?} has not ended but has no container")]
     NoExecutorContainer(ExecutorKey),
     #[error("no-task-lost: executor {0:?} and task {1:?} do not refer to each other")]
-    Stranger(ExecutorKey, TaskKey),
+    TaskExecutorMismatch(ExecutorKey, TaskKey),
     #[error(
         "no-task-lost: task {1:?} has the wrong number of entries in the queue of executor {0:?}"
     )]

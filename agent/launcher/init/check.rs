@@ -17,7 +17,7 @@ const SIGKILL: i32 = 9;
 const LIST_SIZE: usize = 1024;
 
 /// Supervises the command, and exits when it and all its descendants are gone.
-pub fn attend(command: i32, signals: i32, mut output: Output) -> ! {
+pub fn supervise(command: i32, signals: i32, mut output: Output) -> ! {
     loop {
         let unwanted = output.copy_until(signals, STATUS_FD);
         while syscall::pending_signal() > 0 {}

@@ -71,7 +71,7 @@ impl<'o> Command<'o> {
         syscall::unblock_all_signals();
         // SAFETY: see `spawn`.
         unsafe {
-            (*command).output.take_over();
+            (*command).output.redirect();
             let errno = execute((*command).argv, (*command).environment);
             (&raw mut (*command).errno).write_volatile(errno);
         }

@@ -104,12 +104,12 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     };
     syscall::write(STATUS_FD, &protocol::record(KIND_STARTED, 0, 0, 0));
     // If the launcher has died, the write raised SIGPIPE. Forwarding that signal would kill the command.
-    syscall::take_back(SIGPIPE);
-    output.give_up_writing();
+    syscall::discard_signal(SIGPIPE);
+    output.close_writers();
     syscall::close(0);
     syscall::change_directory(c"/");
     if checks {
-        check::attend(command, signals, output);
+        check::supervise(command, signals, output);
     }
     syscall::close(STATUS_FD);
 

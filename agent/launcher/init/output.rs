@@ -27,13 +27,13 @@ impl Output {
     }
 
     /// Redirects stdout and stderr to the pipes. Called in the child that executes the command.
-    pub fn take_over(&self) {
+    pub fn redirect(&self) {
         syscall::duplicate(self.writers[0], 1);
         syscall::duplicate(self.writers[1], 2);
     }
 
     /// Closes this process' write ends.
-    pub fn give_up_writing(&self) {
+    pub fn close_writers(&self) {
         syscall::close(self.writers[0]);
         syscall::close(self.writers[1]);
     }

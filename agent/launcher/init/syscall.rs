@@ -252,7 +252,7 @@ pub fn read_file<'b, const N: usize>(
 }
 
 /// Discards a pending signal.
-pub fn take_back(signal: i32) {
+pub fn discard_signal(signal: i32) {
     let only = 1u64 << (signal - 1);
     let only = &raw const only;
     let now = [0u64; 2];

@@ -30,24 +30,24 @@ const UMASK: Mode = Mode::S_IWGRP.union(Mode::S_IWOTH);
 
 /// Launcher state that every child needs.
 #[derive(Debug)]
-pub(crate) struct Surroundings {
+pub(crate) struct ChildContext {
     /// `mezzo-init`, in memory.
     pub init: OwnedFd,
     /// Soft and hard limit of open files that the launcher itself was started with.
     pub open_files: (rlim_t, rlim_t),
     /// The launcher has a negative OOM score adjustment, which containers must not inherit.
-    pub spared: bool,
+    pub oom_protected: bool,
 }
 
 /// Forks the first process of a container. The process reports the outcome to `status`.
 pub(crate) fn start(
     plan: &Plan,
-    surroundings: &Surroundings,
+    child_context: &ChildContext,
     status: BorrowedFd<'_>,
 ) -> io::Result<i32> {
     let mut keep = plan.files.descriptors();
-    keep.extend([surroundings.init.as_fd(), status]);
-    let child = || run(plan, surroundings, status);
+    keep.extend([child_context.init.as_fd(), status]);
+    let child = || run(plan, child_context, status);
     fork(Parent::This, clone_flags(plan.spec.namespaces()), Keep::only(&keep), child)
 }
 
@@ -62,8 +62,8 @@ pub(crate) fn clone_flags(namespaces: Namespaces) -> CloneFlags {
 
 /// Runs in the forked child, whose namespaces are those of [`clone_flags`], and returns only where it fails. Failures go to
 /// `status`.
-pub(crate) fn run(plan: &Plan, surroundings: &Surroundings, status: BorrowedFd<'_>) -> i32 {
-    if let Err(failure) = prepare(plan, surroundings) {
+pub(crate) fn run(plan: &Plan, child_context: &ChildContext, status: BorrowedFd<'_>) -> i32 {
+    if let Err(failure) = prepare(plan, child_context) {
         report(status, failure);
         return 255;
     }
@@ -73,7 +73,7 @@ pub(crate) fn run(plan: &Plan, surroundings: &Surroundings, status: BorrowedFd<'
     let descriptors =
         [stdin.as_fd(), stdout.as_fd(), stderr.as_fd(), plan.files.exit_file.as_fd(), status];
     execute(
-        surroundings.init.as_fd(),
+        child_context.init.as_fd(),
         &plan.arguments,
         &plan.environment,
         &descriptors,
@@ -93,7 +93,7 @@ fn report(status: BorrowedFd<'_>, failure: Failure) {
 ///
 /// The order matters. Cgroups come first, so that all later work is charged and limited. Mounts need root. The ids come
 /// last, because each change gives up the privilege for the previous step.
-fn prepare(plan: &Plan, surroundings: &Surroundings) -> Result<(), Failure> {
+fn prepare(plan: &Plan, child_context: &ChildContext) -> Result<(), Failure> {
     let Plan { spec, files, confinement, .. } = plan;
     let at = |step| move |errno| Failure::new(step, errno);
     setsid().map_err(at(Step::Session))?;
@@ -111,7 +111,7 @@ fn prepare(plan: &Plan, surroundings: &Surroundings) -> Result<(), Failure> {
         secrets::put(&spec.secrets, spec.uid, spec.gid)
             .map_err(|error| Failure::new(Step::Secrets, errno_of(&error)))?;
     }
-    set_oom_score(surroundings, spec.oom_score_adj.min(1000))?;
+    set_oom_score(child_context, spec.oom_score_adj.min(1000))?;
     if spec.pid_namespace {
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
         mount(Some("proc"), "/proc", Some("proc"), flags, None::<&str>).map_err(at(Step::Proc))?;
@@ -128,7 +128,7 @@ fn prepare(plan: &Plan, surroundings: &Surroundings) -> Result<(), Failure> {
     if let Some(socket) = &files.pause {
         pause(socket).map_err(at(Step::Pause))?;
     }
-    limit(surroundings)?;
+    limit(child_context)?;
     filter(&spec.system_calls)?;
     become_user(spec.uid, spec.gid, &spec.groups)?;
     if let Some(file) = &files.late_limit {
@@ -167,16 +167,16 @@ fn join(cgroup_procs: &[OwnedFd]) -> Result<(), Failure> {
     Ok(())
 }
 
-fn set_oom_score(surroundings: &Surroundings, score: u32) -> Result<(), Failure> {
-    if !surroundings.spared && score == 0 {
+fn set_oom_score(child_context: &ChildContext, score: u32) -> Result<(), Failure> {
+    if !child_context.oom_protected && score == 0 {
         return Ok(());
     }
     std::fs::write("/proc/self/oom_score_adj", score.to_string())
         .map_err(|error| Failure::new(Step::OomScore, errno_of(&error)))
 }
 
-fn limit(surroundings: &Surroundings) -> Result<(), Failure> {
-    let (soft, hard) = surroundings.open_files;
+fn limit(child_context: &ChildContext) -> Result<(), Failure> {
+    let (soft, hard) = child_context.open_files;
     setrlimit(Resource::RLIMIT_NOFILE, soft, hard)
         .map_err(|errno| Failure::new(Step::Limits, errno))?;
     umask(UMASK);
@@ -215,10 +215,10 @@ pub(crate) fn errno_of(error: &io::Error) -> Errno {
 }
 
 /// Runs in a forked child: forks again inside the target's namespaces, then exits. Failures go to the report socket.
-pub(crate) fn enter(plan: &EnterPlan, surroundings: &Surroundings) -> i32 {
+pub(crate) fn enter(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
     let entered =
-        join(&plan.cgroup_procs).and_then(|()| set_oom_score(surroundings, 0)).and_then(|()| {
-            fork_beside(plan.pidfd.as_fd(), || beside(plan, surroundings))
+        join(&plan.cgroup_procs).and_then(|()| set_oom_score(child_context, 0)).and_then(|()| {
+            fork_beside(plan.pidfd.as_fd(), || beside(plan, child_context))
                 .map_err(|error| Failure::new(Step::Enter, errno_of(&error)))
         });
     match entered {
@@ -231,9 +231,9 @@ pub(crate) fn enter(plan: &EnterPlan, surroundings: &Surroundings) -> i32 {
 }
 
 /// Sets up and executes the command inside the target's namespaces.
-fn beside(plan: &EnterPlan, surroundings: &Surroundings) -> i32 {
+fn beside(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
     let prepared = || {
-        limit(surroundings)?;
+        limit(child_context)?;
         // Do this as root: the user may lack access to the parent directories.
         chdir(plan.directory.as_c_str()).map_err(|errno| Failure::new(Step::Directory, errno))?;
         bound_capabilities(plan.capabilities)
@@ -255,7 +255,7 @@ fn beside(plan: &EnterPlan, surroundings: &Surroundings) -> i32 {
     const _: () = assert!(EXIT_FD == 3 && STATUS_FD == 4);
     let descriptors = [stdin, output, output, stdin, plan.report.as_fd()];
     execute(
-        surroundings.init.as_fd(),
+        child_context.init.as_fd(),
         &plan.arguments,
         &plan.environment,
         &descriptors,

@@ -47,11 +47,11 @@ impl ConfinementPlan {
             Some(b'/') => text("a path of the confinement", bytes.clone()),
             _ => Err(format!("{:?} is not an absolute path", String::from_utf8_lossy(bytes))),
         };
-        if way_below(&spec.sandboxes, &spec.sandbox).is_none_or(<[u8]>::is_empty) {
+        if path_below(&spec.sandboxes, &spec.sandbox).is_none_or(<[u8]>::is_empty) {
             return Err("the sandbox is outside the sandbox directory".to_owned());
         }
         let is_hidden =
-            |volume: &Vec<u8>| spec.hidden.iter().any(|top| way_below(top, volume).is_some());
+            |volume: &Vec<u8>| spec.hidden.iter().any(|top| path_below(top, volume).is_some());
         if let Some(volume) = spec.volumes.iter().find(|volume| !is_hidden(volume)) {
             let volume = String::from_utf8_lossy(volume);
             return Err(format!("the volume {volume:?} is not in a hidden directory"));
@@ -69,10 +69,10 @@ impl ConfinementPlan {
     /// Applies the plan. Must run in the container's mount namespace, with the sandbox as working directory.
     pub fn apply(&self) -> io::Result<()> {
         for path in &self.read_only {
-            pass_over_missing(forbid(path, Forbidden::Writing))?;
+            ignore_missing(forbid(path, Forbidden::Writing))?;
         }
         for path in MACHINE {
-            pass_over_missing(bind(path, path).and_then(|()| forbid(path, Forbidden::Writing)))?;
+            ignore_missing(bind(path, path).and_then(|()| forbid(path, Forbidden::Writing)))?;
         }
         self.cover()?;
         bound_capabilities(self.capabilities)
@@ -88,7 +88,7 @@ impl ConfinementPlan {
         // ramfs is created twice as fast as tmpfs, and nothing written here needs a size limit.
         mount(Some(c"mezzo"), self.sandboxes.as_c_str(), Some(c"ramfs"), flags, NONE)?;
         let sandboxes = self.sandboxes.as_bytes();
-        make_way(sandboxes, way_below(sandboxes, self.sandbox.as_bytes()).unwrap_or_default())?;
+        create_dirs(sandboxes, path_below(sandboxes, self.sandbox.as_bytes()).unwrap_or_default())?;
         let empty = [sandboxes, EMPTY].concat();
         mkdir(empty.as_slice(), READABLE)?;
         let covers = (0..).zip(&self.hidden).map(|(number, path)| self.make_cover(number, path));
@@ -109,7 +109,7 @@ impl ConfinementPlan {
                 Err(Errno::ENOTDIR) => bind(c"/dev/null", path),
                 covered => covered.map_err(io::Error::from),
             };
-            pass_over_missing(covered)?;
+            ignore_missing(covered)?;
         }
         for (path, volume) in self.volumes.iter().zip(volumes) {
             attach_mount(volume.as_fd(), path)?;
@@ -123,25 +123,25 @@ impl ConfinementPlan {
     fn make_cover(&self, number: usize, hidden: &CStr) -> io::Result<Option<Vec<u8>>> {
         let ways = self.volumes.iter();
         let mut ways =
-            ways.filter_map(|path| way_below(hidden.to_bytes(), path.as_bytes())).peekable();
+            ways.filter_map(|path| path_below(hidden.to_bytes(), path.as_bytes())).peekable();
         if ways.peek().is_none() {
             return Ok(None);
         }
         let cover = format!("{}-{number}", String::from_utf8_lossy(EMPTY));
         let cover = [self.sandboxes.as_bytes(), cover.as_bytes()].concat();
         mkdir(cover.as_slice(), READABLE)?;
-        ways.try_for_each(|way| make_way(&cover, way))?;
+        ways.try_for_each(|way| create_dirs(&cover, way))?;
         Ok(Some(cover))
     }
 }
 
 /// Returns the suffix of `path` after `top`: empty for `top` itself, `None` for a path outside of `top`.
-fn way_below<'a>(top: &[u8], path: &'a [u8]) -> Option<&'a [u8]> {
+fn path_below<'a>(top: &[u8], path: &'a [u8]) -> Option<&'a [u8]> {
     path.strip_prefix(top).filter(|way| way.is_empty() || way.starts_with(b"/"))
 }
 
 /// Creates all directories of the path `way` below the existing directory `top`.
-fn make_way(top: &[u8], way: &[u8]) -> io::Result<()> {
+fn create_dirs(top: &[u8], way: &[u8]) -> io::Result<()> {
     let path = [top, way].concat();
     let ends = (top.len() + 1..path.len()).filter(|&end| path[end] == b'/');
     for end in ends.chain([path.len()]) {
@@ -164,7 +164,7 @@ fn bind(from: &CStr, to: &CStr) -> io::Result<()> {
 }
 
 /// Ignores `ENOENT`: the available paths depend on the kernel.
-fn pass_over_missing(done: io::Result<()>) -> io::Result<()> {
+fn ignore_missing(done: io::Result<()>) -> io::Result<()> {
     match done {
         Err(error) if error.raw_os_error() == Some(Errno::ENOENT as i32) => Ok(()),
         done => done,

@@ -15,10 +15,10 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::SigSet;
 use nix::unistd::{chdir, dup2_stderr, dup2_stdin, dup2_stdout, setsid};
 
-use crate::child::Surroundings;
-use crate::log::{Chain, say};
+use crate::child::ChildContext;
+use crate::log::{Chain, log_line};
 use crate::protocol;
-use crate::server::{Place, Server, go_back};
+use crate::server::{Endpoint, Server, roll_back};
 use crate::socket::listen_at;
 use crate::state::read_all;
 
@@ -96,12 +96,15 @@ pub fn serve(config: ServerConfig) -> Result<(), ServeError> {
 
     let foreground = config.foreground;
     let run = move || -> Result<(), ServeError> {
-        settle(log, foreground).map_err(ServeError::Daemon)?;
+        detach(log, foreground).map_err(ServeError::Daemon)?;
         let open_files = raise_open_files().map_err(ServeError::Daemon)?;
-        let place = Place { socket: config.socket, lock, listener };
-        let mut server = Server::new(place, Surroundings { init, open_files, spared: is_spared() })
-            .map_err(ServeError::Events)?;
-        say(format_args!("listening at {:?}", server.socket()));
+        let endpoint = Endpoint { socket: config.socket, lock, listener };
+        let mut server = Server::new(
+            endpoint,
+            ChildContext { init, open_files, oom_protected: is_oom_protected() },
+        )
+        .map_err(ServeError::Events)?;
+        log_line(format_args!("listening at {:?}", server.socket()));
         mezzo_fault_points::hit!("launcher.start.listening");
         server.run().map_err(ServeError::Events)
     };
@@ -111,7 +114,7 @@ pub fn serve(config: ServerConfig) -> Result<(), ServeError> {
     let child = || match run() {
         Ok(()) => 0,
         Err(error) => {
-            say(format_args!("ended: cannot {}", Chain(&error)));
+            log_line(format_args!("ended: cannot {}", Chain(&error)));
             1
         }
     };
@@ -136,10 +139,10 @@ pub fn resume(config: ResumeConfig) -> Result<(), ServeError> {
         .map_err(|error| Chain(&error).to_string())
         .and_then(|init| Server::resume(config.socket.clone(), init, &bytes, &mut inherited));
     match taken {
-        Ok((mut server, asker)) => {
+        Ok((mut server, requester)) => {
             // Close the remaining descriptors of the previous binary.
             drop((state, inherited));
-            server.resumed(asker, config.refused).map_err(ServeError::Events)?;
+            server.resumed(requester, config.refused).map_err(ServeError::Events)?;
             server.run().map_err(ServeError::Events)
         }
         // This is already a rollback; another rollback would loop.
@@ -151,8 +154,8 @@ pub fn resume(config: ResumeConfig) -> Result<(), ServeError> {
             })
         }
         Err(reason) => {
-            say(format_args!("rolling back to the previous binary: {reason}"));
-            let Err(source) = go_back(&config.socket, &bytes, state, inherited, &reason);
+            log_line(format_args!("rolling back to the previous binary: {reason}"));
+            let Err(source) = roll_back(&config.socket, &bytes, state, inherited, &reason);
             Err(ServeError::Resume { reason, source })
         }
     }
@@ -163,7 +166,7 @@ fn init() -> Result<std::os::fd::OwnedFd, ServeError> {
 }
 
 /// Returns whether this process has a negative OOM score adjustment.
-pub(crate) fn is_spared() -> bool {
+pub(crate) fn is_oom_protected() -> bool {
     let score = std::fs::read_to_string("/proc/self/oom_score_adj").unwrap_or_default();
     score.trim().parse().is_ok_and(|score: i32| score < 0)
 }
@@ -208,7 +211,7 @@ fn open_log(config: &ServerConfig) -> Result<Option<File>, ServeError> {
 }
 
 /// Detaches from the caller's session, directory and standard streams.
-fn settle(log: Option<File>, foreground: bool) -> io::Result<()> {
+fn detach(log: Option<File>, foreground: bool) -> io::Result<()> {
     SigSet::all().thread_set_mask()?;
     hide_memory()?;
     // Containers inherit signal dispositions.

@@ -41,7 +41,7 @@ impl LastOutput {
     ///
     /// # Errors
     /// A log file cannot be written.
-    pub fn write_down(self) -> std::io::Result<()> {
+    pub fn flush_to_logs(self) -> std::io::Result<()> {
         for (pipe, mut log) in self.0 {
             let mut rest = Vec::new();
             match pipe.take(PIPE_BYTES_MAX).read_to_end(&mut rest) {

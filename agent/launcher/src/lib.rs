@@ -33,7 +33,6 @@
 mod channel;
 mod child;
 mod client;
-mod complaints;
 mod confinement;
 mod connection;
 mod container;
@@ -50,6 +49,7 @@ mod launch_files;
 mod log;
 #[path = "../init/protocol.rs"]
 mod protocol;
+mod rate_limited_log;
 mod secrets;
 mod server;
 mod socket;

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 /// Writes a log line, ignoring errors.
-pub(crate) fn say(message: std::fmt::Arguments<'_>) {
+pub(crate) fn log_line(message: std::fmt::Arguments<'_>) {
     let _ = writeln!(io::stderr(), "mezzo-launcher[{}]: {message}", std::process::id());
 }
 

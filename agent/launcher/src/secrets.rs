@@ -21,20 +21,20 @@ pub(crate) fn put(secrets: &[Vec<u8>], uid: u32, gid: u32) -> io::Result<()> {
     let below = directory()?;
     mount(Some("secrets"), &path(&below), Some("ramfs"), flags, Some("mode=0500"))?;
     let inside = directory()?;
-    let place = path(&inside);
+    let endpoint = path(&inside);
     for (number, secret) in secrets.iter().enumerate() {
         let file = OpenOptions::new()
             .write(true)
             .create_new(true)
             .mode(0o400)
-            .open(place.join(number.to_string()));
+            .open(endpoint.join(number.to_string()));
         let mut file: File = file?;
         file.write_all(secret)?;
         fchown(&file, Some(uid), Some(gid))?;
     }
     fchown(&inside, Some(uid), Some(gid))?;
     let flags = flags | MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY;
-    Ok(mount(None::<&str>, &place, None::<&str>, flags, None::<&str>)?)
+    Ok(mount(None::<&str>, &endpoint, None::<&str>, flags, None::<&str>)?)
 }
 
 fn directory() -> io::Result<OwnedFd> {

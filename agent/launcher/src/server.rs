@@ -25,8 +25,7 @@ use nix::unistd::{Pid, pipe2, read};
 use crate::channel::{
     PACKET_BUFFER, ReceiveError, inline_packet, is_inline, parse_packet, receive_whole,
 };
-use crate::child::{self, Surroundings, errno_of};
-use crate::complaints::Complaints;
+use crate::child::{self, ChildContext, errno_of};
 use crate::connection::{Connection, Lost};
 use crate::container::{Container, ContainerState};
 use crate::context::CommandContext;
@@ -34,16 +33,17 @@ use crate::enter::EnterPlan;
 use crate::failure::{Report, parse_report};
 use crate::features::{Features, UNKNOWN_REQUEST};
 use crate::launch::Plan;
-use crate::log::{Chain, say};
+use crate::log::{Chain, log_line};
 use crate::protocol;
+use crate::rate_limited_log::RateLimitedLog;
 use crate::state::FORMAT;
 use crate::table::Table;
 use crate::wire::{
     Body, Call, Done, EnterCall, Hello, Listing, Notice, Record, RefusalCode, Refused, Request,
 };
-use crate::zygote::{Bounds, NoProcess, Zygote};
+use crate::zygote::{Bounds, Zygote, ZygoteError};
 
-pub(crate) use upgrade::go_back;
+pub(crate) use upgrade::roll_back;
 
 /// Maximum requests read from one connection per loop iteration.
 const REQUESTS_PER_TURN: usize = 16;
@@ -91,7 +91,7 @@ impl From<(RefusalCode, String)> for Answer {
 }
 
 /// The listening socket and its lock, which both survive upgrades.
-pub(crate) struct Place {
+pub(crate) struct Endpoint {
     pub socket: PathBuf,
     /// Held for as long as the launcher lives.
     pub lock: File,
@@ -99,9 +99,9 @@ pub(crate) struct Place {
 }
 
 pub(crate) struct Server {
-    place: Place,
+    endpoint: Endpoint,
     watch: Watch,
-    surroundings: Surroundings,
+    child_context: ChildContext,
     /// Started by the first launch that can use it.
     zygote: Option<Zygote>,
     sources: BTreeMap<u64, Source>,
@@ -114,7 +114,7 @@ pub(crate) struct Server {
     buffer: Vec<u8>,
     /// Bytes in `buffer` of the request that is being answered.
     asked: usize,
-    complaints: Complaints,
+    rate_limited_log: RateLimitedLog,
     /// Accepting is paused because the process ran out of descriptors.
     pausing: bool,
     ending: bool,
@@ -142,12 +142,12 @@ impl Watch {
 }
 
 impl Server {
-    pub fn new(place: Place, surroundings: Surroundings) -> io::Result<Server> {
-        let watch = Watch::new(place.listener.as_fd())?;
+    pub fn new(endpoint: Endpoint, child_context: ChildContext) -> io::Result<Server> {
+        let watch = Watch::new(endpoint.listener.as_fd())?;
         Ok(Server {
-            place,
+            endpoint,
             watch,
-            surroundings,
+            child_context,
             zygote: None,
             sources: BTreeMap::new(),
             launching: BTreeMap::new(),
@@ -156,27 +156,27 @@ impl Server {
             table: Table::default(),
             buffer: vec![0; PACKET_BUFFER],
             asked: 0,
-            complaints: Complaints::default(),
+            rate_limited_log: RateLimitedLog::default(),
             pausing: false,
             ending: false,
         })
     }
 
     pub fn socket(&self) -> &Path {
-        &self.place.socket
+        &self.endpoint.socket
     }
 
     /// Serves until shutdown.
     pub fn run(&mut self) -> io::Result<()> {
-        let result = self.attend();
+        let result = self.event_loop();
         // The lock is still held, so this cannot remove a successor's socket.
-        if let Err(error) = std::fs::remove_file(&self.place.socket) {
-            say(format_args!("cannot remove {:?}: {error}", self.place.socket));
+        if let Err(error) = std::fs::remove_file(&self.endpoint.socket) {
+            log_line(format_args!("cannot remove {:?}: {error}", self.endpoint.socket));
         }
         result
     }
 
-    fn attend(&mut self) -> io::Result<()> {
+    fn event_loop(&mut self) -> io::Result<()> {
         let mut events = [EpollEvent::empty(); EVENTS_PER_TURN];
         while !self.ending {
             let count = match self.watch.epoll.wait(&mut events, self.accepting_timeout()) {
@@ -198,8 +198,8 @@ impl Server {
     }
 
     /// Logs a client error, subject to rate limiting.
-    fn complain(&mut self, message: std::fmt::Arguments<'_>) {
-        self.complaints.complain(Instant::now(), message);
+    fn log_limited(&mut self, message: std::fmt::Arguments<'_>) {
+        self.rate_limited_log.log_limited(Instant::now(), message);
     }
 
     fn next_token(&mut self) -> u64 {
@@ -215,7 +215,7 @@ impl Server {
                 if self.table.live() == 0 {
                     self.ending = true;
                 } else {
-                    say(format_args!(
+                    log_line(format_args!(
                         "ignoring a termination signal: {} containers are running",
                         self.table.live()
                     ));
@@ -303,7 +303,7 @@ impl Server {
                 }
                 Err(error) => {
                     // What follows on this connection cannot be trusted either.
-                    self.complain(format_args!("closed a connection: cannot {}", Chain(&error)));
+                    self.log_limited(format_args!("closed a connection: cannot {}", Chain(&error)));
                     return self.close(token);
                 }
             };
@@ -317,7 +317,7 @@ impl Server {
         }
     }
 
-    fn handle(&mut self, asker: u64, request: Request, descriptors: Vec<OwnedFd>) -> Answer {
+    fn handle(&mut self, requester: u64, request: Request, descriptors: Vec<OwnedFd>) -> Answer {
         let done = Answer::Done { pid: 0 };
         let call = request.call.map(Call::current);
         let unsupported = call.as_ref().map(Call::unsupported).unwrap_or_default();
@@ -329,7 +329,7 @@ impl Server {
             Some(Call::Enter(call)) => self.enter(call, descriptors),
             Some(Call::List(_)) => Answer::Listing,
             Some(Call::Hello(_)) => Answer::Hello,
-            Some(Call::Upgrade(_)) => self.upgrade(asker, request.sequence, descriptors),
+            Some(Call::Upgrade(_)) => self.upgrade(requester, request.sequence, descriptors),
             Some(Call::HoldPort(_)) => {
                 self.port = descriptors.into_iter().next();
                 done
@@ -383,8 +383,8 @@ impl Server {
             Err(message) => return Answer::from((RefusalCode::Invalid, message)),
         };
         let mut keep = plan.descriptors();
-        keep.push(self.surroundings.init.as_fd());
-        let child = || child::enter(&plan, &self.surroundings);
+        keep.push(self.child_context.init.as_fd());
+        let child = || child::enter(&plan, &self.child_context);
         match fork(Parent::This, CloneFlags::empty(), Keep::only(&keep), child) {
             Ok(pid) => Answer::Done { pid },
             Err(error) => {
@@ -404,7 +404,7 @@ impl Server {
             return refusal.into();
         }
         // Each container holds its exit file, and a status pipe until its command runs.
-        let (_, files) = self.surroundings.open_files;
+        let (_, files) = self.child_context.open_files;
         let held = self.table.live() + self.launching.len();
         if held as u64 + RESERVED_FILES >= files {
             let live = self.table.live();
@@ -436,7 +436,7 @@ impl Server {
         mezzo_fault_points::hit!("launcher.launch.forked");
         // The child's /proc entry exists until it is reaped.
         let start_time_ticks = start_time(pid).unwrap_or_else(|error| {
-            say(format_args!("cannot read when process {pid} started: {error}"));
+            log_line(format_args!("cannot read when process {pid} started: {error}"));
             0
         });
         let context = CommandContext::of(&plan);
@@ -463,22 +463,22 @@ impl Server {
         if let Some(bounds) = bounds.filter(|_| is_inline(request)) {
             if !self.zygote.as_ref().is_some_and(|zygote| zygote.has(&bounds)) {
                 // If the zygote fails to start, the container applies the restrictions itself and reports the error.
-                self.zygote = Zygote::start(bounds, &self.surroundings).ok();
+                self.zygote = Zygote::start(bounds, &self.child_context).ok();
             }
             let zygote = self.zygote.as_ref();
             match zygote.map(|zygote| zygote.launch(request, plan.files.descriptors(), status)) {
                 Some(Ok(pid)) => return Ok(pid),
-                Some(Err(NoProcess::Failed(errno))) => return Err(cannot(errno)),
-                Some(Err(NoProcess::Unknown)) => {
+                Some(Err(ZygoteError::Failed(errno))) => return Err(cannot(errno)),
+                Some(Err(ZygoteError::Unknown)) => {
                     self.zygote = None;
                     let message = "the zygote exited or timed out while creating the container";
                     return Err((RefusalCode::Uncertain, message.to_owned()).into());
                 }
-                Some(Err(NoProcess::Gone)) => self.zygote = None,
+                Some(Err(ZygoteError::Gone)) => self.zygote = None,
                 None => {}
             }
         }
-        child::start(plan, &self.surroundings, status).map_err(|error| cannot(errno_of(&error)))
+        child::start(plan, &self.child_context, status).map_err(|error| cannot(errno_of(&error)))
     }
 
     fn reply(&mut self, token: u64, sequence: u64, answer: Answer) {
@@ -546,7 +546,7 @@ impl Server {
     /// Closes a lost connection. Otherwise polls for writability while packets are queued.
     fn after_send(&mut self, token: u64, sent: Result<(), Lost>) {
         if let Err(Lost(reason)) = sent {
-            self.complain(format_args!("closed a connection: {reason}"));
+            self.log_limited(format_args!("closed a connection: {reason}"));
             return self.close(token);
         }
         let Some(Source::Connection(connection)) = self.sources.get(&token) else { return };
@@ -554,7 +554,7 @@ impl Server {
             if connection.is_waiting() { EpollFlags::EPOLLOUT } else { EpollFlags::empty() };
         let mut interest = EpollEvent::new(EpollFlags::EPOLLIN | writable, token);
         if let Err(errno) = self.watch.epoll.modify(connection, &mut interest) {
-            say(format_args!("closed a connection: cannot watch it: {errno}"));
+            log_line(format_args!("closed a connection: cannot watch it: {errno}"));
             self.close(token);
         }
     }
@@ -571,7 +571,7 @@ impl Server {
     /// hold a copy.
     fn unwatch(&self, fd: BorrowedFd<'_>) {
         if let Err(errno) = self.watch.epoll.delete(fd) {
-            say(format_args!("cannot stop watching a descriptor: {errno}"));
+            log_line(format_args!("cannot stop watching a descriptor: {errno}"));
         }
     }
 }

@@ -64,7 +64,7 @@ pub struct State {
     pub ended: Vec<Record>,
     /// Index in `connections` of the client that requested the upgrade.
     #[prost(uint32, tag = "10")]
-    pub asker: u32,
+    pub requester: u32,
     /// Sequence number of the upgrade request.
     #[prost(uint64, tag = "11")]
     pub sequence: u64,
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn the_envelope_is_read_from_states_of_other_formats() {
-        let state = State { format: 7, program: 9, asker: 3, sequence: 4, ..State::default() };
+        let state = State { format: 7, program: 9, requester: 3, sequence: 4, ..State::default() };
         let envelope = Envelope::decode(state.encode_to_vec().as_slice()).expect("decode");
         assert_eq!(envelope, Envelope { format: 7, program: 9 });
     }

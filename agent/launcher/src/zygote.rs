@@ -21,7 +21,7 @@ use nix::sys::socket::{AddressFamily, SockFlag, SockType, setsockopt, socketpair
 use nix::sys::time::TimeVal;
 
 use crate::channel::{PACKET_BUFFER, parse_packet, receive_whole};
-use crate::child::{self, Surroundings, errno_of};
+use crate::child::{self, ChildContext, errno_of};
 use crate::launch::Plan;
 use crate::wire::{Call, Request};
 
@@ -29,7 +29,7 @@ use crate::wire::{Call, Request};
 const ALL: u64 = u64::MAX;
 
 /// Reply timeout, so that a stopped zygote cannot block the launcher. A fork takes less than a millisecond.
-const PATIENCE: TimeVal = TimeVal::new(5, 0);
+const REPLY_TIMEOUT: TimeVal = TimeVal::new(5, 0);
 
 /// Capabilities and seccomp filter that all containers of a zygote share.
 #[derive(Debug, PartialEq, Eq)]
@@ -56,7 +56,7 @@ impl Bounds {
 
 /// Failure of a launch through the zygote.
 #[derive(Debug)]
-pub(crate) enum NoProcess {
+pub(crate) enum ZygoteError {
     /// The zygote had exited, so the request was not sent.
     Gone,
     Failed(Errno),
@@ -74,16 +74,16 @@ pub(crate) struct Zygote {
 
 impl Zygote {
     /// Forks the zygote and waits until it has applied `bounds`.
-    pub fn start(bounds: Bounds, surroundings: &Surroundings) -> io::Result<Zygote> {
+    pub fn start(bounds: Bounds, child_context: &ChildContext) -> io::Result<Zygote> {
         let flags = SockFlag::SOCK_CLOEXEC;
         let (socket, own) = socketpair(AddressFamily::Unix, SockType::SeqPacket, None, flags)?;
-        setsockopt(&socket, sockopt::ReceiveTimeout, &PATIENCE)?;
-        let keep = Keep::only(&[own.as_fd(), surroundings.init.as_fd()]);
-        let attend = || match bounds.keep().and_then(|()| attend(&own, surroundings)) {
+        setsockopt(&socket, sockopt::ReceiveTimeout, &REPLY_TIMEOUT)?;
+        let keep = Keep::only(&[own.as_fd(), child_context.init.as_fd()]);
+        let event_loop = || match bounds.keep().and_then(|()| event_loop(&own, child_context)) {
             Ok(()) => 0,
             Err(_) => 1,
         };
-        let process = PidFd::open(fork(Parent::This, CloneFlags::empty(), keep, attend)?)?;
+        let process = PidFd::open(fork(Parent::This, CloneFlags::empty(), keep, event_loop)?)?;
         drop(own);
         let zygote = Zygote { bounds, process, socket };
         match zygote.answer() {
@@ -102,13 +102,13 @@ impl Zygote {
         request: &[u8],
         mut descriptors: Vec<BorrowedFd<'a>>,
         status: BorrowedFd<'a>,
-    ) -> Result<i32, NoProcess> {
+    ) -> Result<i32, ZygoteError> {
         descriptors.push(status);
         send_packet(self.socket.as_fd(), request, &descriptors, true)
-            .map_err(|_| NoProcess::Gone)?;
-        match self.answer().ok_or(NoProcess::Unknown)? {
+            .map_err(|_| ZygoteError::Gone)?;
+        match self.answer().ok_or(ZygoteError::Unknown)? {
             pid @ 1.. => Ok(pid),
-            errno => Err(NoProcess::Failed(Errno::from_raw(-errno))),
+            errno => Err(ZygoteError::Failed(Errno::from_raw(-errno))),
         }
     }
 
@@ -127,7 +127,7 @@ impl Drop for Zygote {
 }
 
 /// Main loop of the zygote: forks containers until the launcher exits.
-fn attend(socket: &OwnedFd, surroundings: &Surroundings) -> io::Result<()> {
+fn event_loop(socket: &OwnedFd, child_context: &ChildContext) -> io::Result<()> {
     set_name(c"mezzo-zygote")?;
     let answer = |number: i32| send_packet(socket.as_fd(), &number.to_ne_bytes(), &[], true);
     answer(0)?;
@@ -139,9 +139,9 @@ fn attend(socket: &OwnedFd, surroundings: &Surroundings) -> io::Result<()> {
             return Ok(());
         }
         let mut keep: Vec<BorrowedFd<'_>> = descriptors.iter().map(AsFd::as_fd).collect();
-        keep.push(surroundings.init.as_fd());
+        keep.push(child_context.init.as_fd());
         let keep = Keep::only(&keep);
-        let child = || run(request, descriptors, surroundings).unwrap_or(255);
+        let child = || run(request, descriptors, child_context).unwrap_or(255);
         let made = fork(Parent::Ours, child::clone_flags(Namespaces::ALL), keep, child);
         mezzo_fault_points::hit!("launcher.zygote.made");
         answer(made.unwrap_or_else(|error| -(errno_of(&error) as i32)))?;
@@ -149,7 +149,7 @@ fn attend(socket: &OwnedFd, surroundings: &Surroundings) -> io::Result<()> {
 }
 
 /// Runs in a container's first process. Returns `None` for an invalid request, which the launcher never forwards.
-fn run(request: &[u8], descriptors: Vec<OwnedFd>, surroundings: &Surroundings) -> Option<i32> {
+fn run(request: &[u8], descriptors: Vec<OwnedFd>, child_context: &ChildContext) -> Option<i32> {
     let (request, mut descriptors) = parse_packet::<Request>(request, descriptors).ok()??;
     let status = descriptors.pop()?;
     let Call::Launch(mut call) = request.call?.current() else { return None };
@@ -159,5 +159,5 @@ fn run(request: &[u8], descriptors: Vec<OwnedFd>, surroundings: &Surroundings) -
         confinement.capabilities = ALL;
     }
     let plan = Plan::new(call, descriptors).ok()?;
-    Some(child::run(&plan, surroundings, status.as_fd()))
+    Some(child::run(&plan, child_context, status.as_fd()))
 }

@@ -5,9 +5,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mezzo_access::{Identity, Introduced, ServerKind};
+use mezzo_access::{AuthChannel, Identity, ServerKind};
 use mezzo_proto::internal::v1::agent_link_client::AgentLinkClient;
-use mezzo_replicated_log_election::{Address, Detector, Hunt, LEADER_METADATA, Pauses};
+use mezzo_replicated_log_election::{Address, Detector, LEADER_METADATA, LeaderSearch, Pauses};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
@@ -21,8 +21,8 @@ const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const KEEPALIVE: Duration = Duration::from_secs(10);
 
-type Client = AgentLinkClient<Introduced>;
-type Finding = Pin<Box<dyn Future<Output = (Hunt, Client)> + Send>>;
+type Client = AgentLinkClient<AuthChannel>;
+type Finding = Pin<Box<dyn Future<Output = (LeaderSearch, Client)> + Send>>;
 
 /// A shared connection to the leader.
 pub(crate) struct Route {
@@ -36,7 +36,7 @@ pub(crate) struct Route {
 enum State {
     Finding(Finding),
     Found {
-        hunt: Hunt,
+        leader_search: LeaderSearch,
         client: Client,
         /// Time of the first accepted stream, which proves that this master leads.
         leads: Option<Instant>,
@@ -48,7 +48,7 @@ enum State {
 impl Route {
     pub(crate) fn new(masters: &Detector, identity: &Identity, tally: Arc<Tally>) -> Route {
         let identity = identity.clone();
-        let finding = find(masters.hunt(PAUSES), identity.clone(), Arc::clone(&tally));
+        let finding = find(masters.leader_search(PAUSES), identity.clone(), Arc::clone(&tally));
         Route { identity, tally, number: 0, state: State::Finding(finding) }
     }
 
@@ -63,18 +63,18 @@ impl Route {
     /// Resolves when a new connection is established; stays pending while connected. Cancel-safe.
     pub(crate) async fn found(&mut self) {
         let State::Finding(finding) = &mut self.state else { return std::future::pending().await };
-        let (hunt, client) = finding.await;
+        let (leader_search, client) = finding.await;
         self.number += 1;
-        self.state = State::Found { hunt, client, leads: None };
+        self.state = State::Found { leader_search, client, leads: None };
     }
 
     /// Records that a stream was opened on connection `number`.
     pub(crate) fn opened(&mut self, number: u64) {
         if number == self.number
-            && let State::Found { hunt, leads, .. } = &mut self.state
+            && let State::Found { leader_search, leads, .. } = &mut self.state
             && leads.is_none()
         {
-            hunt.established();
+            leader_search.established();
             *leads = Some(Instant::now());
         }
     }
@@ -90,14 +90,17 @@ impl Route {
             return false;
         }
         match std::mem::replace(&mut self.state, State::Between) {
-            State::Found { mut hunt, leads, .. } => {
+            State::Found { mut leader_search, leads, .. } => {
                 if let Some(since) = leads {
-                    hunt.lost(since.elapsed() >= GOOD_LINK);
+                    leader_search.lost(since.elapsed() >= GOOD_LINK);
                 }
                 let leader = status.metadata().get(LEADER_METADATA);
-                hunt.refused(leader.and_then(|leader| leader.to_str().ok()));
-                self.state =
-                    State::Finding(find(hunt, self.identity.clone(), Arc::clone(&self.tally)));
+                leader_search.refused(leader.and_then(|leader| leader.to_str().ok()));
+                self.state = State::Finding(find(
+                    leader_search,
+                    self.identity.clone(),
+                    Arc::clone(&self.tally),
+                ));
             }
             other => self.state = other,
         }
@@ -105,12 +108,12 @@ impl Route {
     }
 }
 
-fn find(mut hunt: Hunt, identity: Identity, tally: Arc<Tally>) -> Finding {
+fn find(mut leader_search: LeaderSearch, identity: Identity, tally: Arc<Tally>) -> Finding {
     Box::pin(async move {
         loop {
-            let failure = match hunt.next().await {
+            let failure = match leader_search.next().await {
                 Ok(address) => match connect(&identity, &address).await {
-                    Ok(client) => return (hunt, client),
+                    Ok(client) => return (leader_search, client),
                     Err(error) => mezzo_telemetry::chain(&error).to_string(),
                 },
                 Err(error) => mezzo_telemetry::chain(&error).to_string(),

@@ -12,7 +12,7 @@ use mezzo_access::Caller;
 use mezzo_agent_containerizer::sandbox::beneath::{Refused, is_beneath};
 use mezzo_agent_containerizer::sandbox::changes::{Changes, Following};
 use mezzo_agent_containerizer::sandbox::log::LogLocks;
-use mezzo_agent_containerizer::sandbox::{SandboxOf, sandbox_path};
+use mezzo_agent_containerizer::sandbox::{SandboxId, sandbox_path};
 use mezzo_agent_core::TaskStage;
 use mezzo_authorization::Denied;
 use mezzo_proto::v1::agent::{FileChunk, ReadFileRequest};
@@ -192,7 +192,7 @@ impl Files {
         let earlier = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
         let earlier = earlier.map(|id| AgentId::from(id.as_str()));
         present.into_iter().chain(earlier).find_map(|agent| {
-            let of = |container| SandboxOf {
+            let of = |container| SandboxId {
                 agent: agent.clone(),
                 framework: framework.clone(),
                 executor: executor.clone(),

@@ -70,7 +70,7 @@ pub(super) async fn invoke(
     let mut response = OperatorResponse::default();
     match kind {
         Type::GetHealth => {
-            let healthy = context.store.check_room().is_ok();
+            let healthy = context.store.check_disk_space().is_ok();
             response.get_health = Some(GetHealth { healthy });
         }
         Type::GetFlags => {

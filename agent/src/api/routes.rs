@@ -118,7 +118,7 @@ async fn dispatch(State(context): State<Context>, request: Request) -> Response 
 /// Answers `/health`. The body reports a full or slow disk. The status is 200 even then, because a restart would not
 /// help.
 fn health(context: &Context) -> Response {
-    let shortage = context.store.check_room().err().map(|shortage| format!("{shortage}\n"));
+    let shortage = context.store.check_disk_space().err().map(|shortage| format!("{shortage}\n"));
     let slowness = context.store.slowness().map(|slowness| format!("{slowness}\n"));
     let body = Vec::from_iter(shortage.into_iter().chain(slowness)).concat();
     (StatusCode::OK, body).into_response()

@@ -107,7 +107,7 @@ pub(super) async fn of_tasks(
         denials: std::mem::take(&mut denials),
     };
     let tasks = tasks.into_iter().map(statistics).collect();
-    Ok(StatisticsResponse { tasks, features_off: features.told() })
+    Ok(StatisticsResponse { tasks, features_off: features.disabled() })
 }
 
 /// The query's container filter: by container, by framework, by executor, or empty.

@@ -91,7 +91,7 @@ pub struct AccessFlags {
 /// Authentication and TLS settings of the agent's port.
 #[derive(Debug, Default)]
 pub(crate) struct Access {
-    pub(crate) doors: Option<Authenticator>,
+    pub(crate) authenticator: Option<Authenticator>,
     pub(crate) acceptor: Option<Acceptor>,
     pub(crate) tokens: Option<ExecutorTokens>,
     /// Replaced at each registration.
@@ -143,14 +143,14 @@ impl AccessFlags {
         let readonly = self.authenticate_http_readonly.unwrap_or(default);
         let readwrite = self.authenticate_http_readwrite.unwrap_or(default);
         let realm_of = move |path: &str| realm(path, readonly, readwrite);
-        let doors = can_know.then(|| Authenticator::new(known, None, realm_of));
+        let authenticator = can_know.then(|| Authenticator::new(known, None, realm_of));
         let plaintext = match self.allow_plaintext {
             true => Plaintext::Everybody,
             // Third-party executors do not use TLS.
             false => Plaintext::Local,
         };
         let acceptor = acceptor.map(|acceptor| acceptor.allowing(plaintext));
-        Ok(Access { doors, acceptor, tokens, agent_key })
+        Ok(Access { authenticator, acceptor, tokens, agent_key })
     }
 
     fn key(&self, work_dir: &Path) -> Result<Vec<u8>, AccessError> {
@@ -169,7 +169,7 @@ impl AccessFlags {
     }
 
     /// Returns the name and value of each flag; the value is `None` if the flag is unset.
-    pub(crate) fn told(&self) -> impl Iterator<Item = (&'static str, Option<String>)> {
+    pub(crate) fn flag_values(&self) -> impl Iterator<Item = (&'static str, Option<String>)> {
         let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
         let is_on = |flag: Option<bool>| flag.map(|is_on| is_on.to_string());
         [

@@ -56,7 +56,7 @@ impl DialError {
     }
 
     /// Returns whether the peer may be an impostor.
-    pub(crate) fn is_distrust(&self) -> bool {
+    pub(crate) fn is_untrusted_peer(&self) -> bool {
         matches!(self, DialError::Untrusted { .. })
     }
 }

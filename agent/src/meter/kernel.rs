@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::UNIX_EPOCH;
 
 use mezzo_agent_accounting::{
-    Counters, DELAY_BUCKETS, Denial, DeviceKind, Feature, Flow, Flows, Happening, Transport, Usage,
+    Counters, DELAY_BUCKETS, Denial, DeviceKind, EventKind, Feature, Flow, Flows, Transport, Usage,
     delay_bound_ns,
 };
 use mezzo_agent_containerizer::accounts::Refusal;
@@ -141,7 +141,7 @@ fn block(counters: &Counters) -> blkio::Statistics {
 /// Converts a refusal to its API message. Returns `None` for other events.
 pub(super) fn denial(refusal: &Refusal) -> Option<told::Denial> {
     let (enforced, what) = match refusal.what {
-        Happening::PortDenied { how, transport, ipv6, port, enforced } => {
+        EventKind::PortDenied { how, transport, ipv6, port, enforced } => {
             let way = match how {
                 Denial::Bind => told::port_denial::Way::Bind,
                 Denial::BindEphemeral => told::port_denial::Way::BindEphemeral,
@@ -156,7 +156,7 @@ pub(super) fn denial(refusal: &Refusal) -> Option<told::Denial> {
                 told::PortDenial { way: way.into(), protocol, ipv6, port: u32::from(port) };
             (enforced, told::denial::What::Port(denial))
         }
-        Happening::DeviceDenied(device) => {
+        EventKind::DeviceDenied(device) => {
             let denial = told::DeviceDenial {
                 block: device.kind == DeviceKind::Block,
                 major: device.major,
@@ -167,7 +167,7 @@ pub(super) fn denial(refusal: &Refusal) -> Option<told::Denial> {
             };
             (true, told::denial::What::Device(denial))
         }
-        Happening::OomKill { .. } | Happening::FirstExit { .. } => return None,
+        EventKind::OomKill { .. } | EventKind::FirstExit { .. } => return None,
     };
     Some(told::Denial {
         timestamp: refusal.time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64(),
@@ -263,7 +263,7 @@ mod tests {
             command: "nginx".to_owned(),
             what,
         };
-        let port = Happening::PortDenied {
+        let port = EventKind::PortDenied {
             how: Denial::BindEphemeral,
             transport: Transport::Udp,
             ipv6: true,
@@ -280,7 +280,7 @@ mod tests {
             port: 40000,
         };
         assert_eq!(told.what, Some(told::denial::What::Port(expected)));
-        let device = Happening::DeviceDenied(Device::character(10, 200, Access::READ_WRITE));
+        let device = EventKind::DeviceDenied(Device::character(10, 200, Access::READ_WRITE));
         let told = denial(&refusal(device)).expect("a denial");
         assert!(told.enforced);
         let expected = told::DeviceDenial {
@@ -291,6 +291,6 @@ mod tests {
             ..told::DeviceDenial::default()
         };
         assert_eq!(told.what, Some(told::denial::What::Device(expected)));
-        assert_eq!(denial(&refusal(Happening::FirstExit { status: 0 })), None);
+        assert_eq!(denial(&refusal(EventKind::FirstExit { status: 0 })), None);
     }
 }

@@ -7,7 +7,7 @@ use mezzo_telemetry::{Families, Labels};
 
 /// The scope of a metric, which determines its name prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Whose {
+pub(super) enum MetricScope {
     /// `mezzo_task_…`.
     Task,
     /// `mezzo_tasks_…`.
@@ -28,10 +28,10 @@ macro_rules! name {
 }
 
 impl Name {
-    fn of(self, whose: Whose) -> &'static str {
+    fn of(self, whose: MetricScope) -> &'static str {
         match whose {
-            Whose::Task => self.task,
-            Whose::AllTasks => self.all,
+            MetricScope::Task => self.task,
+            MetricScope::AllTasks => self.all,
         }
     }
 }
@@ -112,7 +112,7 @@ const BUCKETS_IN_ONE: usize = 2;
 /// Adds the metrics of the features that are on.
 pub(super) fn add(
     families: &mut Families,
-    whose: Whose,
+    whose: MetricScope,
     labels: &Labels,
     usage: &Usage,
     on: &BTreeSet<Feature>,
@@ -170,7 +170,7 @@ mod tests {
 
     use super::*;
 
-    fn text(whose: Whose, labels: Labels, usage: Usage, on: BTreeSet<Feature>) -> String {
+    fn text(whose: MetricScope, labels: Labels, usage: Usage, on: BTreeSet<Feature>) -> String {
         let metrics = Metrics::new();
         metrics.family_source(move |families| add(families, whose, &labels, &usage, &on));
         metrics.render_prometheus()
@@ -189,7 +189,7 @@ mod tests {
         usage.delays.buckets[DELAY_BUCKETS - 1] = 4;
         let labels = Labels::new([("task", "web")]);
         let all = BTreeSet::from(Feature::ALL);
-        let rendered = text(Whose::Task, labels, usage, all.clone());
+        let rendered = text(MetricScope::Task, labels, usage, all.clone());
         for line in [
             r#"mezzo_task_network_bytes_total{task="web",family="ipv6",protocol="udp",direction="out"} 76.0"#,
             r#"mezzo_task_network_packets_total{task="web",family="ipv4",protocol="tcp",direction="in"} 0.0"#,
@@ -204,17 +204,17 @@ mod tests {
             assert!(rendered.lines().any(|held| held == line), "{line} is not in:\n{rendered}");
         }
         assert_eq!(rendered.matches("run_queue_delay_seconds_bucket").count(), DELAY_BUCKETS / 2);
-        let rendered = text(Whose::AllTasks, Labels::default(), usage, all);
+        let rendered = text(MetricScope::AllTasks, Labels::default(), usage, all);
         assert!(rendered.contains("\nmezzo_tasks_cpu_wait_seconds_total 2.0\n"), "{rendered}");
     }
 
     #[test]
     fn omits_disabled_features_and_empty_histograms() {
         let usage = Usage::default();
-        let nothing = text(Whose::Task, Labels::default(), usage, BTreeSet::new());
+        let nothing = text(MetricScope::Task, Labels::default(), usage, BTreeSet::new());
         assert_eq!(nothing.lines().count(), 1, "{nothing}");
         let scheduler =
-            text(Whose::Task, Labels::default(), usage, BTreeSet::from([Feature::Scheduler]));
+            text(MetricScope::Task, Labels::default(), usage, BTreeSet::from([Feature::Scheduler]));
         assert!(scheduler.contains("context_switches") && !scheduler.contains("bucket"));
         assert!(!scheduler.contains("network"), "{scheduler}");
     }

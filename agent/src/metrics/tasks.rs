@@ -4,7 +4,7 @@ use mezzo_agent_accounting::Feature;
 use mezzo_agent_containerizer::accounts::Totals;
 use mezzo_telemetry::{Families, Labels, Metrics};
 
-use super::kernel::{self, Whose};
+use super::kernel::{self, MetricScope};
 use crate::meter::{Features, Meter, Reading};
 
 /// Registers the usage of each running task, the totals including ended tasks, and the status of eBPF features.
@@ -22,11 +22,11 @@ pub(crate) fn register(metrics: &Metrics, meter: Meter) {
             ]);
             controllers(families, &labels, reading);
             if let Some(usage) = &reading.kernel {
-                kernel::add(families, Whose::Task, &labels, usage, on);
+                kernel::add(families, MetricScope::Task, &labels, usage, on);
             }
         }
         let none = Labels::default();
-        kernel::add(families, Whose::AllTasks, &none, &totals.usage, on);
+        kernel::add(families, MetricScope::AllTasks, &none, &totals.usage, on);
         accounts(families, &readings.features, &totals);
     });
 }

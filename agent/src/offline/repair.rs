@@ -39,7 +39,7 @@ pub fn repair(work_dir: &Path, replace: bool) -> Result<RepairReport, SalvageErr
     };
     let mut saved =
         FAMILIES.map(|family| salvage.family(family).map(std::mem::take).unwrap_or_default());
-    mend(&mut saved, &mut report);
+    repair_records(&mut saved, &mut report);
     for (family, records) in FAMILIES.into_iter().zip(saved) {
         if let Some(place) = salvage.family(family) {
             *place = records;
@@ -52,7 +52,7 @@ pub fn repair(work_dir: &Path, replace: bool) -> Result<RepairReport, SalvageErr
 }
 
 /// Drops invalid records and reconstructs missing data.
-fn mend(
+fn repair_records(
     [agent, tasks, containers, operations, executors, updates, descriptions]: &mut [Saved; 7],
     report: &mut RepairReport,
 ) {

@@ -301,7 +301,7 @@ fn welcome(
     // Only root can read the key.
     let whose = if user.tls_key.is_some() { ", as root" } else { "" };
     let elsewhere = (master.port() != 5050).then(|| ("master", master.to_string()));
-    let variables = elsewhere.into_iter().chain(user.told());
+    let variables = elsewhere.into_iter().chain(user.flag_values());
     let export = variables
         .map(|(name, value)| format!("  export MEZZO_{}='{value}'\n", name.to_uppercase()))
         .collect::<String>();

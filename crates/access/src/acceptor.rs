@@ -94,7 +94,7 @@ impl Identity {
     /// Returns the principal as which a server authenticates this process: the credential's principal if the
     /// server checks credentials (`knows_credentials`), otherwise the certificate's.
     pub fn principal(&self, knows_credentials: bool) -> Option<Principal> {
-        let credential = self.introduction().header().as_ref().and_then(Credential::shown);
+        let credential = self.auth_header().header().as_ref().and_then(Credential::shown);
         if let Some(credential) = credential.filter(|_| knows_credentials) {
             return Some(Principal(credential.principal.into()));
         }

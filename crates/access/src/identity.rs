@@ -17,7 +17,7 @@ use crate::dial::dial_for;
 use crate::local_server;
 use crate::secret_file::SecretFileError;
 use crate::tls::{Tls, TlsError};
-use crate::{Credential, Introduced, Introduction};
+use crate::{AuthChannel, AuthHeader, Credential};
 
 /// The name that `mezzo certs master` adds to a certificate's host names.
 pub const MASTER_NAME: &str = "master.mezzo";
@@ -65,7 +65,7 @@ pub struct IdentityFlags {
 
 impl IdentityFlags {
     /// Returns the names and values of the flags that are set.
-    pub fn told(&self) -> impl Iterator<Item = (&'static str, String)> {
+    pub fn flag_values(&self) -> impl Iterator<Item = (&'static str, String)> {
         let set = [
             ("credential", &self.credential),
             ("token", &self.token),
@@ -111,21 +111,21 @@ pub enum IdentityError {
 /// The credential, token and TLS settings of a process. The default is anonymous and unencrypted. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct Identity {
-    introduction: Introduction,
+    auth_header: AuthHeader,
     tls: Option<Tls>,
     allows_plaintext: bool,
 }
 
 /// Authenticates with a credential or token, without TLS.
-impl From<Introduction> for Identity {
-    fn from(introduction: Introduction) -> Self {
-        Self { introduction, ..Self::default() }
+impl From<AuthHeader> for Identity {
+    fn from(auth_header: AuthHeader) -> Self {
+        Self { auth_header, ..Self::default() }
     }
 }
 
 impl From<Credential> for Identity {
     fn from(credential: Credential) -> Self {
-        Introduction::new(Some(&credential)).into()
+        AuthHeader::new(Some(&credential)).into()
     }
 }
 
@@ -142,20 +142,20 @@ impl Identity {
             flags.tls_key.as_deref(),
             flags.tls_master_name.as_deref().unwrap_or(MASTER_NAME),
         )?;
-        let introduction = match &flags.token {
-            Some(path) => Introduction::token(path)?,
-            None => Introduction::new(credential.as_ref()),
+        let auth_header = match &flags.token {
+            Some(path) => AuthHeader::token(path)?,
+            None => AuthHeader::new(credential.as_ref()),
         };
-        Ok(Self { introduction, tls, allows_plaintext: false })
+        Ok(Self { auth_header, tls, allows_plaintext: false })
     }
 
-    pub fn introduction(&self) -> &Introduction {
-        &self.introduction
+    pub fn auth_header(&self) -> &AuthHeader {
+        &self.auth_header
     }
 
-    /// Returns an identity with the same certificates that authenticates with `introduction`.
-    pub fn with_introduction(&self, introduction: Introduction) -> Self {
-        Self { introduction, ..self.clone() }
+    /// Returns an identity with the same certificates that authenticates with `auth_header`.
+    pub fn with_auth_header(&self, auth_header: AuthHeader) -> Self {
+        Self { auth_header, ..self.clone() }
     }
 
     /// Also talks to masters that do not encrypt yet: see [`endpoint_at`](Self::endpoint_at).
@@ -206,19 +206,19 @@ impl Identity {
     }
 
     /// Connects to `endpoint`. Before a credential is sent unencrypted to a local server, the server must
-    /// belong to a trusted user. This is checked on every reconnect; [`is_distrust`](crate::is_distrust)
+    /// belong to a trusted user. This is checked on every reconnect; [`is_untrusted_peer`](crate::is_untrusted_peer)
     /// recognises the failure.
     ///
     /// # Errors
     /// The server is unreachable or not trusted.
     pub async fn connect(&self, endpoint: Endpoint) -> Result<Channel, tonic::transport::Error> {
-        let is_silent = self.introduction.is_empty();
+        let is_silent = self.auth_header.is_empty();
         connect(endpoint, if is_silent { Secrecy::Needless } else { Secrecy::Local }).await
     }
 
     /// Wraps a channel so that every call carries the credential or token.
-    pub fn on(&self, channel: Channel) -> Introduced {
-        self.introduction.on(channel)
+    pub fn on(&self, channel: Channel) -> AuthChannel {
+        self.auth_header.on(channel)
     }
 
     /// Prepares an HTTP/1.1 connection to `host:port` for sending credentials: performs the TLS handshake, or
@@ -232,7 +232,7 @@ impl Identity {
         address: &str,
         stream: TcpStream,
     ) -> io::Result<Either<TcpStream, Box<TlsStream<TcpStream>>>> {
-        if !self.is_encrypted() && !self.introduction.is_empty() {
+        if !self.is_encrypted() && !self.auth_header.is_empty() {
             local_server::check(&stream).await?;
         }
         match &self.tls {

@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `identity` | the credential, certificate and trusted CAs of a process |
 //! | `credential` | a principal and its secret |
-//! | `introduction` | the `Authorization` header of gRPC calls |
+//! | `auth_header` | the `Authorization` header of gRPC calls |
 //! | `tls` | certificates and keys, reloaded when they change |
 //! | `acceptor` | the server side of a TLS connection |
 //! | `secret_file` | reading private files with credentials, tokens or keys |
@@ -33,6 +33,7 @@ mod acceptor;
 mod agent_tokens;
 #[cfg(feature = "server")]
 mod audit;
+mod auth_header;
 #[cfg(feature = "server")]
 mod authenticated;
 #[cfg(feature = "server")]
@@ -52,7 +53,6 @@ mod flag;
 #[cfg(feature = "server")]
 mod guesses;
 mod identity;
-mod introduction;
 #[cfg(feature = "server")]
 mod lists;
 mod local_server;
@@ -68,6 +68,7 @@ pub use acceptor::{Accepted, Acceptor, Plaintext};
 pub use agent_tokens::{AgentKey, OwnAgentKey};
 #[cfg(feature = "server")]
 pub use audit::Audited;
+pub use auth_header::{AuthChannel, AuthHeader};
 #[cfg(feature = "server")]
 pub use authenticated::Authenticated;
 #[cfg(feature = "server")]
@@ -87,10 +88,9 @@ pub use flag::{AclsFlag, acls_flag, json_or_file, place_flag, plugin_socket};
 pub use identity::{
     Identity, IdentityError, IdentityFlags, MASTER_NAME, ServerKind, connect_to_peer,
 };
-pub use introduction::{Introduced, Introduction};
 #[cfg(feature = "server")]
 pub use lists::Lists;
-pub use local_server::is_distrust;
+pub use local_server::is_untrusted_peer;
 pub use secret_file::SecretFileError;
 pub use socket_owner::{Ends, Owner, TrustedUsers};
 pub use tls::TlsError;

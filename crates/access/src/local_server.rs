@@ -36,9 +36,10 @@ struct Untrusted {
 }
 
 /// Returns whether a connection failed because its server may be an impostor.
-pub fn is_distrust(error: &(dyn Error + 'static)) -> bool {
+pub fn is_untrusted_peer(error: &(dyn Error + 'static)) -> bool {
     let inner = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
-    inner.is_some_and(|inner| inner.is::<Untrusted>()) || error.source().is_some_and(is_distrust)
+    inner.is_some_and(|inner| inner.is::<Untrusted>())
+        || error.source().is_some_and(is_untrusted_peer)
 }
 
 /// Fails if the server is on this machine and no trusted user runs it.

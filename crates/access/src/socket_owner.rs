@@ -52,7 +52,7 @@ impl Ends {
         let deadline = Instant::now() + patience;
         let mut pause = PAUSE;
         loop {
-            let look = tokio::task::spawn_blocking(move || self.look());
+            let look = tokio::task::spawn_blocking(move || self.find_owner());
             match look.await.map_err(io::Error::other)?? {
                 Owner::Nobody if Instant::now() + pause < deadline => sleep(pause).await,
                 owner => return Ok(owner),
@@ -82,7 +82,7 @@ impl Ends {
         }
     }
 
-    fn look(self) -> io::Result<Owner> {
+    fn find_owner(self) -> io::Result<Owner> {
         let (own, peer) = (canonical(self.own), canonical(self.peer));
         let mut files = Vec::with_capacity(2);
         if let (IpAddr::V4(own_ip), IpAddr::V4(peer_ip)) = (own.ip(), peer.ip()) {
@@ -187,7 +187,7 @@ mod tests {
         let port = listener.local_addr().expect("an address").port();
         let client = TcpStream::connect((dial, port)).await.expect("connects");
         let ends = Ends::of(&client).expect("connected");
-        let before = ends.look().expect("reads");
+        let before = ends.find_owner().expect("reads");
         let (server, _) = listener.accept().await.expect("accepts");
         let after = ends.peer_owner(Duration::from_secs(60)).await.expect("reads");
         let seen_by_server = Ends::of(&server).expect("connected").peer_owner(Duration::ZERO).await;
@@ -212,7 +212,7 @@ mod tests {
         let (server, _) = listener.accept().await.expect("accepts");
         let ends = Ends::of(&server).expect("connected");
         drop(client);
-        assert_eq!(ends.look().expect("reads"), Owner::Nobody);
+        assert_eq!(ends.find_owner().expect("reads"), Owner::Nobody);
     }
 
     /// Regression test: a master waited four seconds for the owner of a server that had just exited.
@@ -236,7 +236,7 @@ mod tests {
             own: "192.0.2.1:5050".parse().expect("an address"),
             peer: "192.0.2.2:40000".parse().expect("an address"),
         };
-        assert_eq!(ends.look().expect("reads"), Owner::Remote);
+        assert_eq!(ends.find_owner().expect("reads"), Owner::Remote);
     }
 
     #[test]

@@ -41,7 +41,7 @@ impl PageFlags {
     }
 
     /// Returns the names and values of the flags, for reporting to clients.
-    pub fn told(&self) -> impl Iterator<Item = (&'static str, String)> {
+    pub fn flag_values(&self) -> impl Iterator<Item = (&'static str, String)> {
         let hosts = self.allowed_hosts.join(",");
         let hosts = (!hosts.is_empty()).then_some(("allowed_hosts", hosts));
         hosts.into_iter().chain([("jsonp", self.jsonp.to_string())])

@@ -141,7 +141,7 @@ pub enum MessageError {
 
     /// A response from a node that is not, or no longer, a member.
     #[error("node {from} is not a member of the group")]
-    Stranger { from: u64 },
+    NotMember { from: u64 },
 }
 
 /// Failure of a snapshot transfer. The sender retries.
@@ -170,7 +170,7 @@ pub enum StateError {
     NoFamilies,
 
     #[error("not enough disk space for the snapshot: {shortage}")]
-    NoRoom { shortage: Shortage },
+    NoSpace { shortage: Shortage },
 
     #[error("could not use {path}")]
     Spool {

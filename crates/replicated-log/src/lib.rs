@@ -13,7 +13,7 @@
 //!   `membership`, `envelope` (checks before decoding).
 //! - Snapshots: `source` (sending), `frame` (wire format), `spool` (receiving), `transfers` (tracking).
 //! - Storage: `storage` (raft's view of the store), `tail` (cache of recent entries), `records` (keys and
-//!   values), `mend` (repair), `survey` (offline inspection).
+//!   values), `repair` (repair), `survey` (offline inspection).
 //! - Support: `config`, `status`, `event`, `error`, `random`, `drain` (raft's logging).
 //! - Testing only: `fault` (crash points), `simulation`, `mistake` (deliberate bugs).
 
@@ -35,12 +35,12 @@ mod frame;
 pub mod grpc;
 mod log;
 mod membership;
-mod mend;
 mod node;
 mod pending;
 mod queue;
 mod random;
 mod records;
+mod repair;
 mod source;
 mod spool;
 mod status;
@@ -64,9 +64,9 @@ pub use event::{DropReason, LogEvent, StateHold};
 pub use events::Events;
 pub use log::Log;
 pub use membership::Change;
-pub use mend::{begin_after, mend, secede};
 pub use queue::{MAX_PAYLOAD_BYTES, MAX_QUEUED, MAX_QUEUED_BYTES};
 pub use records::FAMILIES;
+pub use repair::{begin_after, force_new_group, repair};
 pub use status::{Peer, Role, Standing, Status};
 pub use survey::{Content, Kept, Survey};
 pub use transport::{Inbox, StateInbox, StateSink, Transport};

@@ -66,7 +66,7 @@ impl Spool {
         if let Some(what) = fault_of(&header) {
             return Err(damaged(what));
         }
-        store.check_room().map_err(|shortage| StateError::NoRoom { shortage })?;
+        store.check_disk_space().map_err(|shortage| StateError::NoSpace { shortage })?;
         let path = store.dir().join(FILE);
         let file = OpenOptions::new()
             .read(true)

@@ -1,6 +1,6 @@
 //! Monitors free disk space, and keeps enough to finish accepted work when the disk fills up.
 //!
-//! - The *headroom* is a threshold. Below it, [`Store::check_room`](crate::Store::check_room) rejects new work,
+//! - The *headroom* is a threshold. Below it, [`Store::check_disk_space`](crate::Store::check_disk_space) rejects new work,
 //!   while task exits and acknowledgements are still written.
 //! - The *reserve* is a preallocated file that protects against other writers on the same file system. It is
 //!   deleted when the disk is full, and recreated when space is available.
@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use nix::fcntl::{FallocateFlags, fallocate};
 use nix::sys::statvfs::statvfs;
 
-use crate::error::Lack;
+use crate::error::OutOfSpace;
 
 const MIB: u64 = 1 << 20;
 
@@ -70,7 +70,7 @@ impl DiskSpace {
 }
 
 /// Returns whether the file system of `dir` is below the free space at which a store accepts new work again.
-pub fn lacks_room(dir: &Path) -> bool {
+pub fn is_low_on_space(dir: &Path) -> bool {
     DiskSpace::of(dir).is_some_and(|room| !room.is_comfortable())
 }
 
@@ -130,14 +130,14 @@ impl SpaceMonitor {
     pub fn new(dir: PathBuf) -> Self {
         let has_reserve = AtomicBool::new(dir.join(RESERVE_NAME).exists());
         let space_monitor = Self { dir, low: AtomicBool::new(false), has_reserve };
-        space_monitor.look();
+        space_monitor.maintain_reserve();
         space_monitor
     }
 
     /// Checks whether there is enough space for new work.
-    pub fn check(&self, lack: Option<Lack>) -> Result<(), Shortage> {
+    pub fn check(&self, out_of_space: Option<OutOfSpace>) -> Result<(), Shortage> {
         let Some(room) = DiskSpace::of(&self.dir) else { return Ok(()) };
-        let full = lack.is_some();
+        let full = out_of_space.is_some();
         let was_low = self.low.load(Ordering::Relaxed);
         let low = full || room.free < room.headroom() || was_low && !room.is_comfortable();
         let shortage = Shortage {
@@ -145,7 +145,7 @@ impl SpaceMonitor {
             free: room.free,
             headroom: room.headroom(),
             full,
-            quota: lack == Some(Lack::Quota),
+            quota: out_of_space == Some(OutOfSpace::Quota),
         };
         if low != was_low && self.low.swap(low, Ordering::Relaxed) != low {
             if low {
@@ -159,7 +159,7 @@ impl SpaceMonitor {
 
     /// Deletes the reserve if the disk is full, and recreates it once there is space. Call this periodically
     /// while writing.
-    pub fn look(&self) {
+    pub fn maintain_reserve(&self) {
         let Some(room) = DiskSpace::of(&self.dir) else { return };
         if self.has_reserve.load(Ordering::Relaxed) {
             if room.free < LAST_BYTES {

@@ -160,8 +160,8 @@ pub enum WriteError {
 
 impl WriteError {
     /// Classifies an out-of-space error, which is temporary. Returns `None` for other errors.
-    pub(crate) fn lack(error: &rocksdb::Error) -> Option<Lack> {
-        Lack::of(error.as_ref())
+    pub(crate) fn out_of_space(error: &rocksdb::Error) -> Option<OutOfSpace> {
+        OutOfSpace::of(error.as_ref())
     }
 
     pub(crate) fn from_engine(dir: PathBuf, error: rocksdb::Error) -> Self {
@@ -228,19 +228,21 @@ impl OpenError {
 
 /// The kind of an out-of-space error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Lack {
+pub(crate) enum OutOfSpace {
     /// The file system is full.
     Space,
     /// The quota of the user, project or subvolume is exceeded.
     Quota,
 }
 
-impl Lack {
+impl OutOfSpace {
     fn of(text: &str) -> Option<Self> {
         // `strerror` of ENOSPC and EDQUOT.
         let lacks =
             [("No space left on device", Self::Space), ("Disk quota exceeded", Self::Quota)];
-        lacks.into_iter().find_map(|(words, lack)| text.contains(words).then_some(lack))
+        lacks
+            .into_iter()
+            .find_map(|(words, out_of_space)| text.contains(words).then_some(out_of_space))
     }
 }
 
@@ -266,7 +268,7 @@ impl Cause {
             || has("While lock file") && has("temporarily unavailable")
         {
             Self::Locked
-        } else if Lack::of(text).is_some() {
+        } else if OutOfSpace::of(text).is_some() {
             Self::OutOfSpace
         } else if has("Permission denied") || has("Operation not permitted") {
             Self::Denied
@@ -288,11 +290,11 @@ mod tests {
     fn only_full_disk_and_exceeded_quota_are_temporary() {
         let of = |errno: nix::errno::Errno| {
             let error = std::io::Error::from(errno);
-            Lack::of(&format!("IO error: While appending to file: /data/000004.log: {error}"))
+            OutOfSpace::of(&format!("IO error: While appending to file: /data/000004.log: {error}"))
         };
         use nix::errno::Errno;
-        assert_eq!(of(Errno::ENOSPC), Some(Lack::Space));
-        assert_eq!(of(Errno::EDQUOT), Some(Lack::Quota));
+        assert_eq!(of(Errno::ENOSPC), Some(OutOfSpace::Space));
+        assert_eq!(of(Errno::EDQUOT), Some(OutOfSpace::Quota));
         for errno in [Errno::EIO, Errno::EROFS, Errno::ESTALE, Errno::EACCES] {
             assert_eq!(of(errno), None, "{errno}");
         }

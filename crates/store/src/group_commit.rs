@@ -20,7 +20,7 @@ use rocksdb::{DB, WriteBatch, WriteOptions};
 use crate::batch::{Batch, Change};
 use crate::directory::DirectoryIdentity;
 use crate::disk_space::{Shortage, SpaceMonitor};
-use crate::error::{Lack, WriteError};
+use crate::error::{OutOfSpace, WriteError};
 use crate::held::{Held, Notice};
 use crate::layout::{SYNCED_KEY, synced_value};
 use crate::preallocation;
@@ -75,7 +75,7 @@ pub(crate) struct GroupCommit {
 enum Synced {
     /// The sequence number of the last durable write.
     To(u64),
-    Lacks(Lack),
+    Lacks(OutOfSpace),
 }
 
 #[derive(Default)]
@@ -89,7 +89,7 @@ struct State {
     /// The time at which the disk became full, while it is full.
     full_since: Option<Instant>,
     /// The kind of the current out-of-space error.
-    lack: Option<Lack>,
+    out_of_space: Option<OutOfSpace>,
     latency: SyncLatency,
     /// Sequence numbers of the last durable write, and of the last sync marker in the WAL.
     synced_sequence: u64,
@@ -136,11 +136,11 @@ impl GroupCommit {
         let _ = self.observer.set(observer);
     }
 
-    pub fn check_room(&self) -> Result<(), Shortage> {
+    pub fn check_disk_space(&self) -> Result<(), Shortage> {
         let state = self.state();
-        let lack = state.full_since.and(state.lack);
+        let out_of_space = state.full_since.and(state.out_of_space);
         drop(state);
-        self.space_monitor.check(lack)
+        self.space_monitor.check(out_of_space)
     }
 
     /// Returns details if the disk is slow, and logs a rate-limited warning.
@@ -152,7 +152,7 @@ impl GroupCommit {
         let now = Instant::now();
         let (sync, under_way) = state.latency.slowness(now)?;
         let slow = Slowness { dir: self.dir.clone(), sync, under_way };
-        if state.latency.is_news(now) {
+        if state.latency.should_warn(now) {
             tracing::warn!("{slow}");
         }
         Some(slow)
@@ -192,9 +192,9 @@ impl GroupCommit {
                 self.hold(self.state(), batch, notice)
             }
             Err(error) => {
-                let lack = self.lack(error)?;
+                let out_of_space = self.out_of_space(error)?;
                 let mut state = self.state();
-                self.enter_full(&mut state, lack);
+                self.enter_full(&mut state, out_of_space);
                 self.hold(state, batch, notice)
             }
         }
@@ -250,35 +250,35 @@ impl GroupCommit {
     }
 
     /// Classifies a temporary out-of-space error. Any other error is recorded as fatal and returned.
-    fn lack(&self, error: rocksdb::Error) -> Result<Lack, WriteError> {
-        if let Some(lack) = WriteError::lack(&error) {
-            return Ok(lack);
+    fn out_of_space(&self, error: rocksdb::Error) -> Result<OutOfSpace, WriteError> {
+        if let Some(out_of_space) = WriteError::out_of_space(&error) {
+            return Ok(out_of_space);
         }
         // A concurrent writer only learns that the file failed earlier. A probe write gets the cause from RocksDB.
         let mark = self.state().synced_sequence;
         let probe = self.put(&Batch::new(), Some(mark), &WriteOptions::default());
-        if let Some(lack) = probe.err().and_then(|cause| WriteError::lack(&cause)) {
-            return Ok(lack);
+        if let Some(out_of_space) = probe.err().and_then(|cause| WriteError::out_of_space(&cause)) {
+            return Ok(out_of_space);
         }
         let error = WriteError::from_engine(self.dir.clone(), error);
         Err(self.remember(&mut self.state(), error))
     }
 
-    fn enter_full(&self, state: &mut State, lack: Lack) {
-        if state.lack != Some(Lack::Quota) {
-            state.lack = Some(lack);
+    fn enter_full(&self, state: &mut State, out_of_space: OutOfSpace) {
+        if state.out_of_space != Some(OutOfSpace::Quota) {
+            state.out_of_space = Some(out_of_space);
         }
         if state.full_since.is_some() {
             return;
         }
         state.full_since = Some(Instant::now());
-        let what = match lack {
-            Lack::Space => {
+        let what = match out_of_space {
+            OutOfSpace::Space => {
                 self.space_monitor.release_reserve();
                 "no space left on the file system of the store"
             }
             // Keep the reserve for reopening the store.
-            Lack::Quota => "the quota of the store is used up",
+            OutOfSpace::Quota => "the quota of the store is used up",
         };
         tracing::error!(store = %self.dir.display(),
             "{what}: writes are waiting in memory; free some space, no restart is needed");
@@ -355,9 +355,9 @@ impl GroupCommit {
                         state.synced_sequence = state.synced_sequence.max(sequence);
                         Ok(())
                     }
-                    Ok(Synced::Lacks(lack)) => {
+                    Ok(Synced::Lacks(out_of_space)) => {
                         // Requeue the waiters ahead of any that joined during the sync.
-                        self.enter_full(&mut state, lack);
+                        self.enter_full(&mut state, out_of_space);
                         state.dirty_since.get_or_insert(began);
                         state.waiting.splice(0..0, waiting);
                         drop(state);
@@ -385,17 +385,17 @@ impl GroupCommit {
         if let Err(error) = flushed {
             // A quota error at sync time, as on a network file system, is fatal: an unknown part of the WAL is
             // lost.
-            if WriteError::lack(&error) == Some(Lack::Quota) {
+            if WriteError::out_of_space(&error) == Some(OutOfSpace::Quota) {
                 return Err(WriteError::from_engine(self.dir.clone(), error));
             }
-            return Ok(Synced::Lacks(self.lack(error)?));
+            return Ok(Synced::Lacks(self.out_of_space(error)?));
         }
         if looks {
             // Syncing deleted or unmounted files succeeds, so check the path.
             if self.directory.is_gone() {
                 return Err(WriteError::Gone { dir: self.dir.clone() });
             }
-            self.space_monitor.look();
+            self.space_monitor.maintain_reserve();
             // A failure only makes syncs slower.
             if let Err(error) = preallocation::extend(&self.dir) {
                 tracing::debug!(store = %self.dir.display(), %error, "could not extend the write-ahead log file");
@@ -470,9 +470,9 @@ impl GroupCommit {
     /// request a reopen once the quota has space.
     fn try_again(&self) {
         let state = self.state();
-        let (lack, mark) = (state.lack, state.synced_sequence);
+        let (out_of_space, mark) = (state.out_of_space, state.synced_sequence);
         drop(state);
-        if lack == Some(Lack::Quota) {
+        if out_of_space == Some(OutOfSpace::Quota) {
             if self.space_monitor.has_quota() {
                 let error = WriteError::Reopen { dir: self.dir.clone() };
                 self.remember(&mut self.state(), error);
@@ -483,7 +483,7 @@ impl GroupCommit {
             Ok(()) => {
                 let mut state = self.state();
                 let since = state.full_since.take();
-                state.lack = None;
+                state.out_of_space = None;
                 let (held, waiting) = (state.held.len(), state.waiting.len());
                 state.dirty_since.get_or_insert_with(Instant::now);
                 drop(state);
@@ -493,8 +493,8 @@ impl GroupCommit {
             // Record errors other than out-of-space as fatal; the main loop handles them.
             Err(error) => {
                 let mut state = self.state();
-                match WriteError::lack(&error) {
-                    Some(lack) => state.lack = Some(lack),
+                match WriteError::out_of_space(&error) {
+                    Some(out_of_space) => state.out_of_space = Some(out_of_space),
                     None => {
                         let error = WriteError::from_engine(self.dir.clone(), error);
                         self.remember(&mut state, error);
@@ -518,12 +518,12 @@ impl GroupCommit {
             match self.put(&batch, mark, &WriteOptions::default()) {
                 Ok(()) => self.logged(notice),
                 Err(error) => {
-                    let outcome = self.lack(error);
+                    let outcome = self.out_of_space(error);
                     let mut state = self.state();
                     state.held.unpop(batch, notice);
                     state.draining = false;
-                    if let Ok(lack) = outcome {
-                        self.enter_full(&mut state, lack);
+                    if let Ok(out_of_space) = outcome {
+                        self.enter_full(&mut state, out_of_space);
                     }
                     return;
                 }

@@ -16,7 +16,7 @@
 //! state on disk is unknown, so the store rejects all later writes ([`WriteError::Refusing`]).
 //!
 //! # Full disks
-//! On a full disk, writes wait in a bounded queue in memory. Call [`Store::check_room`] before accepting new
+//! On a full disk, writes wait in a bounded queue in memory. Call [`Store::check_disk_space`] before accepting new
 //! work: it returns a [`Shortage`] while there is still space to finish existing work. An exceeded quota is
 //! handled the same way, but the store must be reopened afterwards ([`WriteError::Reopen`]).
 //!
@@ -53,7 +53,7 @@ mod wal;
 mod tests;
 
 pub use batch::Batch;
-pub use disk_space::{Shortage, lacks_room};
+pub use disk_space::{Shortage, is_low_on_space};
 pub use error::{EngineError, OpenError, ReadError, WriteError};
 pub use group_commit::{Counts, FLUSH_INTERVAL};
 pub use layout::Layout;

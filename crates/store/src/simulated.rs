@@ -84,7 +84,7 @@ impl Disk {
     }
 
     /// Clears all injected faults.
-    pub fn mend(&self) {
+    pub fn clear_faults(&self) {
         let mut state = self.state();
         (state.full, state.failing, state.death) = (false, false, None);
     }
@@ -162,7 +162,7 @@ impl Disk {
         }
     }
 
-    pub(crate) fn check_room(&self) -> Result<(), Shortage> {
+    pub(crate) fn check_disk_space(&self) -> Result<(), Shortage> {
         let full = self.state().full;
         let shortage =
             Shortage { dir: self.dir.to_path_buf(), free: 0, headroom: 0, full, quota: false };

@@ -197,9 +197,9 @@ impl Store {
 
     /// Checks that there is enough disk space to accept and finish new work. Costs one system call. Writes do
     /// not depend on this check.
-    pub fn check_room(&self) -> Result<(), Shortage> {
-        simulated!(self, disk => disk.check_room());
-        self.group().check_room()
+    pub fn check_disk_space(&self) -> Result<(), Shortage> {
+        simulated!(self, disk => disk.check_disk_space());
+        self.group().check_disk_space()
     }
 
     /// Returns details if a running or the latest sync took a second or more. A slow disk causes no rejections.

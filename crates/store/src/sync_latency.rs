@@ -80,7 +80,7 @@ impl SyncLatency {
     }
 
     /// Returns whether to log a slow-disk warning now.
-    pub fn is_news(&mut self, now: Instant) -> bool {
+    pub fn should_warn(&mut self, now: Instant) -> bool {
         let lately =
             self.warned.is_some_and(|warned| now.saturating_duration_since(warned) < MEMORY);
         if lately || self.slowness(now).is_none() {
@@ -105,10 +105,10 @@ mod tests {
         let (mut latency, zero) = (SyncLatency::default(), Instant::now());
         latency.begin(zero);
         assert_eq!(latency.slowness(at(zero, 0.9)), None);
-        assert!(!latency.is_news(at(zero, 0.9)));
+        assert!(!latency.should_warn(at(zero, 0.9)));
         assert_eq!(latency.slowness(at(zero, 3.0)), Some((Duration::from_secs(3), true)));
-        assert!(latency.is_news(at(zero, 3.0)));
-        assert!(!latency.is_news(at(zero, 4.0)), "said lately");
+        assert!(latency.should_warn(at(zero, 3.0)));
+        assert!(!latency.should_warn(at(zero, 4.0)), "said lately");
         assert!(!latency.end(zero, at(zero, 5.0)), "it was slow to its end");
         assert_eq!(latency.slowness(at(zero, 6.0)), Some((Duration::from_secs(5), false)));
         latency.begin(at(zero, 6.0));
@@ -123,11 +123,11 @@ mod tests {
         let (mut latency, zero) = (SyncLatency::default(), Instant::now());
         latency.begin(zero);
         latency.end(zero, at(zero, 2.0));
-        assert!(latency.is_news(at(zero, 2.0)));
+        assert!(latency.should_warn(at(zero, 2.0)));
         assert!(latency.slowness(at(zero, 61.9)).is_some());
         assert_eq!(latency.slowness(at(zero, 62.1)), None);
         latency.begin(at(zero, 70.0));
-        assert!(latency.is_news(at(zero, 72.0)));
+        assert!(latency.should_warn(at(zero, 72.0)));
     }
 
     #[test]

@@ -93,9 +93,9 @@ mod child {
         let store = store().expect("opens");
         let filler = store.dir().with_file_name("filler");
         store.write_and_sync(Batch::new().put(SYNCED, "kept", "x")).expect("there is room");
-        store.check_room().expect("there is room");
+        store.check_disk_space().expect("there is room");
         fill(&filler);
-        say(store.check_room().expect_err("no room for promises"));
+        say(store.check_disk_space().expect_err("no room for promises"));
         let (tell, told) = std::sync::mpsc::channel();
         let held = write_until_held(&store, &tell);
         // All further writes are held in order, without blocking the caller.
@@ -109,14 +109,14 @@ mod child {
         assert!(store.get(SYNCED, "kept").expect("reads go on").is_some());
         assert_eq!(store.get(SYNCED, "late").expect("reads go on"), None);
         assert_eq!(store.counts().held, 4);
-        say(store.check_room().expect_err("full"));
+        say(store.check_disk_space().expect_err("full"));
         fs::remove_file(&filler).expect("removes");
         ticket.wait().expect("is written, without a restart");
         unsynced.wait().expect("is written, too");
         assert_eq!(told.recv(), Ok(held));
         store.write_and_sync(Batch::new().put(SYNCED, "last", "x")).expect("as ever");
         assert!(store.get(SYNCED, "late").expect("reads").is_some());
-        store.check_room().expect("there is room again");
+        store.check_disk_space().expect("there is room again");
         let dir = store.dir().to_owned();
         drop(store);
         let store = Store::open(dir, &layout()).expect("opens again");
@@ -151,7 +151,7 @@ mod child {
             .expect("waits");
         assert!(store.get(SYNCED, "kept").expect("reads go on").is_some());
         assert_eq!(store.counts().held, 2);
-        say(store.check_room().expect_err("used up"));
+        say(store.check_disk_space().expect_err("used up"));
         fs::remove_file(&filler).expect("removes");
         for _ in 0..2 {
             let outcome = told.recv().expect("is told");
@@ -168,7 +168,7 @@ mod child {
         assert_eq!(found, (0..found.len() as u64).collect::<Vec<_>>(), "no hole");
         assert!(store.get(SYNCED, "kept").expect("reads").is_some());
         store.write_and_sync(Batch::new().put(SYNCED, "last", "x")).expect("as ever");
-        store.check_room().expect("there is room again");
+        store.check_disk_space().expect("there is room again");
         say("done");
     }
 

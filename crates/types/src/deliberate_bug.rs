@@ -35,7 +35,7 @@ pub enum Bug {
     /// Agent: does not recover pending updates after a restart.
     AgentForgetsUpdates,
     /// Agent: treats running containers as orphans after a restart.
-    AgentDestroysStrangers,
+    AgentDestroysOrphans,
     /// Agent: launches a task before checkpointing it.
     AgentLaunchesUnwritten,
     /// Agent: deletes a volume's data before checkpointing its destruction.

@@ -25,7 +25,7 @@ pub struct Explanation {
     /// Number of further claims that were omitted to bound the work in a large cluster.
     pub left_out: u64,
     /// Quotas of the claims' top-level roles.
-    pub quotas: BTreeMap<Arc<str>, QuotaBook>,
+    pub quotas: BTreeMap<Arc<str>, QuotaUsage>,
     /// Free resources of the agent; empty if the subject is not an agent.
     pub free: Resources,
     /// Number of agents that are not offered because they are deactivated, draining or disconnected.
@@ -70,7 +70,7 @@ pub struct Verdict {
 
 /// A quota and its current consumption.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct QuotaBook {
+pub struct QuotaUsage {
     pub quota: Quota,
     pub consumed: Quantities,
 }

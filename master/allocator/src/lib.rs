@@ -37,5 +37,5 @@ pub use allocator::{
     MAXIMUM_REFUSAL, Quota, Sorter, Violation,
 };
 pub use constraints::{ConstraintError, Constraints, ExpressionMemory};
-pub use explain::{Claim, ClaimStanding, Explanation, Obstacle, QuotaBook, Subject, Verdict};
+pub use explain::{Claim, ClaimStanding, Explanation, Obstacle, QuotaUsage, Subject, Verdict};
 pub use hierarchical::HierarchicalAllocator;

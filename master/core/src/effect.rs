@@ -127,7 +127,7 @@ pub enum AgentState {
 
 /// A change to a task. It omits the unchanged fields, which can be large and which the view already has.
 #[derive(Debug, Clone, PartialEq)]
-pub struct TaskNews {
+pub struct TaskDelta {
     pub framework: FrameworkId,
     pub task: TaskId,
     pub state: v1::TaskState,
@@ -141,7 +141,7 @@ pub struct TaskNews {
 
 /// A new outstanding offer.
 #[derive(Debug, Clone, PartialEq)]
-pub struct OfferNews {
+pub struct NewOffer {
     pub id: OfferId,
     pub framework: FrameworkId,
     pub agent: AgentId,
@@ -189,11 +189,11 @@ pub enum ViewChange {
     /// A task was added, or its details became known.
     Task(v1::Task),
     /// A known task changed state or received a status.
-    TaskNews(TaskNews),
+    TaskDelta(TaskDelta),
     /// The task's terminal update was acknowledged; the task is completed.
     TaskCompleted(FrameworkId, TaskId),
     /// An offer was made.
-    Offer(OfferNews),
+    Offer(NewOffer),
     /// An offer was removed.
     OfferRemoved(OfferId),
     /// An inverse offer was made, asking a framework to vacate an agent.

@@ -44,7 +44,7 @@ pub enum Input {
     LinkClosed { link: LinkId },
     /// The disk space status changed. While space is short, `shortage` is the error message for requests that would add
     /// state.
-    Room { shortage: Option<String> },
+    DiskSpace { shortage: Option<String> },
     /// New ACLs (`--acls`). Everything is allowed until the first ACLs arrive.
     Acls(Arc<Acls>),
     /// An operator kills a task. Without `framework`, the task id must be unique. The caller, `principal`, needs

@@ -98,7 +98,7 @@ impl Master {
                 self.agent_message(now, link, principal, *message);
             }
             Input::LinkClosed { link } => self.link_closed(now, link),
-            Input::Room { shortage } => self.shortage = shortage,
+            Input::DiskSpace { shortage } => self.shortage = shortage,
             Input::Acls(acls) => self.acls = acls,
             Input::KillTask { request, principal, framework, task, policy } => {
                 let result = self.operator_kill(principal.as_deref(), framework, &task, policy);
@@ -264,7 +264,7 @@ impl Master {
     pub(crate) fn view_task(&mut self, framework: &FrameworkId, task: &TaskId) {
         let task = self.frameworks.task(framework, task);
         if let Some(task) = task {
-            let change = ViewChange::TaskNews(task.news(task.last_status.clone()));
+            let change = ViewChange::TaskDelta(task.news(task.last_status.clone()));
             self.output.view(change);
         }
     }

@@ -17,7 +17,7 @@ use prost::Message;
 pub(crate) use self::inverse::InverseOffers;
 pub(crate) use self::table::{Offer, OfferIds, Offers};
 use crate::agents::Agent;
-use crate::effect::{OfferNews, ViewChange};
+use crate::effect::{NewOffer, ViewChange};
 use crate::frameworks::has_capability;
 use crate::master::Master;
 use crate::timers::Timer;
@@ -100,7 +100,7 @@ impl Master {
             }
             let (after, batches) = by_framework.entry(allocation.framework.clone()).or_default();
             *after = agent.admitted.max(*after);
-            let news = OfferNews {
+            let news = NewOffer {
                 id: id.clone(),
                 framework: allocation.framework.clone(),
                 agent: allocation.agent.clone(),

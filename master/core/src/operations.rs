@@ -80,7 +80,7 @@ impl Master {
 
     /// Lists an operation with its agent and its framework.
     pub(crate) fn insert_operation(&mut self, operation: Operation) {
-        self.statistics.operations.came(operation.info.r#type(), operation.latest().state());
+        self.statistics.operations.count_new(operation.info.r#type(), operation.latest().state());
         self.operations.insert(&mut self.agents, &mut self.frameworks, operation);
     }
 

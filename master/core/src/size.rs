@@ -333,7 +333,7 @@ fn log_bytes(command: &OperatorCommand) -> usize {
         OperatorCommand::StartMaintenance(machines)
         | OperatorCommand::StopMaintenance(machines) => total(machines),
         OperatorCommand::AddMaster(master) => master.encoded_len() + FRAME,
-        OperatorCommand::IntroduceMasters(masters) => total(masters),
+        OperatorCommand::RecordMasterVersions(masters) => total(masters),
         OperatorCommand::Drain { .. }
         | OperatorCommand::Deactivate(_)
         | OperatorCommand::Reactivate(_)

@@ -72,7 +72,7 @@ fn response(now: Now, explanation: Explanation) -> ExplainResponse {
         consumed: amounts(book.consumed.iter()),
     });
     ExplainResponse {
-        claims: claims.into_iter().map(|claim| told(now, claim)).collect(),
+        claims: claims.into_iter().map(|claim| claim_to_wire(now, claim)).collect(),
         quotas: quotas.collect(),
         free: if free.is_empty() { String::new() } else { free.to_string() },
         inactive_agents,
@@ -80,7 +80,7 @@ fn response(now: Now, explanation: Explanation) -> ExplainResponse {
     }
 }
 
-fn told(now: Now, claim: Claim) -> wire::Claim {
+fn claim_to_wire(now: Now, claim: Claim) -> wire::Claim {
     let (standing, before) = match claim.standing {
         ClaimStanding::Waiting { before } => (Standing::Waiting, before),
         ClaimStanding::Suppressed => (Standing::Suppressed, 0),

@@ -84,7 +84,7 @@ impl Context {
     fn may_subscribe(&self, call: &Call) -> Result<(), Shortage> {
         let info = call.subscribe.as_ref().map(|subscribe| &subscribe.framework_info);
         match info.is_none_or(|info| info.id.is_none()) {
-            true => self.store.check_room(),
+            true => self.store.check_disk_space(),
             false => Ok(()),
         }
     }

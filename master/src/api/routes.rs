@@ -107,7 +107,7 @@ async fn dispatch(context: Context, request: Request) -> Response {
 /// Answers `/health`. The body reports a full or slow disk. The status is still 200, because a restart would
 /// not help.
 pub(super) fn health(store: &Store) -> Response {
-    let shortage = store.check_room().err().map(|shortage| format!("{shortage}\n"));
+    let shortage = store.check_disk_space().err().map(|shortage| format!("{shortage}\n"));
     let slowness = store.slowness().map(|slowness| format!("{slowness}\n"));
     let body = Vec::from_iter(shortage.into_iter().chain(slowness)).concat();
     (StatusCode::OK, body).into_response()

@@ -29,7 +29,7 @@ pub(crate) enum JoinError {
         "this master (number {node_id}) was removed from the cluster; delete its work directory \
          and join again"
     )]
-    Stranger { node_id: u64 },
+    NotMember { node_id: u64 },
     #[error(
         "the work directory holds the cluster '{found}', but these masters belong to \
          '{expected}'; use that cluster's work directory, or an empty one"
@@ -134,7 +134,7 @@ fn rejoin(
         return Err(JoinError::OtherCluster { found: cluster_id, expected: cluster.cluster_id });
     }
     match cluster.masters.iter().find(|master| master.node_id == node_id) {
-        None => Err(JoinError::Stranger { node_id }),
+        None => Err(JoinError::NotMember { node_id }),
         Some(known) if known.active && known.address != own => {
             Err(JoinError::Copy { node_id, address: known.address.clone() })
         }

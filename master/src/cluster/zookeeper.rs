@@ -6,7 +6,7 @@ use std::time::Duration;
 use mezzo_proto::v1::MasterInfo;
 use mezzo_replicated_log::{Role, Standing};
 use mezzo_replicated_log_election::{
-    BoardSettings, Contender, ContestSettings, NoticeBoard, RaftView, ZooKeeperUrl,
+    Announcer, AnnouncerSettings, Contender, ContestSettings, RaftView, ZooKeeperUrl,
 };
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -22,7 +22,7 @@ const CONTEST: ContestSettings =
 #[derive(Debug)]
 pub(crate) enum ZooKeeperRegistration {
     /// Raft elects the leader, whose znode is then moved to the front.
-    Announced(NoticeBoard),
+    Announced(Announcer),
     /// The master with the first znode campaigns. The znode exists until `end` is dropped.
     Competing { end: oneshot::Sender<()>, competing: JoinHandle<()> },
 }
@@ -37,10 +37,10 @@ impl ZooKeeperRegistration {
         membership: &MembershipRequests,
     ) -> Self {
         let seed = uuid::Uuid::new_v4().as_u64_pair();
-        let settings = BoardSettings { session_timeout, seed: [seed.0, seed.1] };
+        let settings = AnnouncerSettings { session_timeout, seed: [seed.0, seed.1] };
         match election {
             Election::Raft => {
-                let board = NoticeBoard::start(url, info, settings);
+                let board = Announcer::start(url, info, settings);
                 board.follow();
                 Self::Announced(board)
             }

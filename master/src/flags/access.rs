@@ -35,7 +35,7 @@ pub(crate) enum AccessError {
         "with authentication enabled, masters must authenticate to each other: give each master \
          a certificate, or a --credential listed in --credentials, for the same principal"
     )]
-    NotIntroduced,
+    NoPeerCredential,
 }
 
 /// Authentication and authorization flags of `mezzo master`.
@@ -134,14 +134,14 @@ impl AccessFlags {
             identity = identity.allowing_plaintext();
         }
         if !self.can_know() && acceptor.is_none() {
-            return match self.told().any(|flag| flag.value.as_deref() == Some("true")) {
+            return match self.flag_values().any(|flag| flag.value.as_deref() == Some("true")) {
                 true => Err(AccessError::NobodyKnown),
                 false => Ok(Access { identity, ..Access::default() }),
             };
         }
         let principal = identity.principal(self.credentials.is_some());
         if has_peers && principal.is_none() {
-            return Err(AccessError::NotIntroduced);
+            return Err(AccessError::NoPeerCredential);
         }
         let known = Known::read(self.credentials.as_deref(), self.jwt_keys.as_deref())?;
         let closed = Closed::of(self);
@@ -150,7 +150,7 @@ impl AccessFlags {
     }
 
     /// Every flag that is set.
-    pub(crate) fn told(&self) -> impl Iterator<Item = v1::Flag> {
+    pub(crate) fn flag_values(&self) -> impl Iterator<Item = v1::Flag> {
         let is_on = |flag: Option<bool>| flag.map(|is_on| is_on.to_string());
         let set = [
             ("credentials", self.credentials.as_ref().map(|path| path.display().to_string())),
@@ -273,7 +273,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(file.path(), json).expect("written");
         for text in [json, &format!("file://{}", file.path().display())] {
-            let told = Vec::from_iter(flags(&["--acls", text]).told());
+            let told = Vec::from_iter(flags(&["--acls", text]).flag_values());
             assert_eq!((told[0].name.as_str(), told[0].value.as_deref()), ("acls", Some(json)));
         }
         assert!(acls_flag("/none").expect_err("no file").contains("cannot read the file '/none'"));

@@ -92,7 +92,7 @@ impl AllocationFlags {
     }
 
     /// Returns the flags for GET_FLAGS.
-    pub(crate) fn told(&self) -> Vec<v1::Flag> {
+    pub(crate) fn flag_values(&self) -> Vec<v1::Flag> {
         let alternatives = self.min_allocatable_resources.0.iter();
         let alternatives = alternatives.map(|least| least.to_string().replace("; ", ";"));
         let order = |order: SortOrder| format!("{order:?}").to_lowercase();

@@ -86,7 +86,7 @@ impl Leadership {
         metrics::register_queues(&metrics, handle.queues());
         let meters = Meters::new(&metrics);
         metrics::register_port(&metrics, shared.limiter.clone());
-        let told = Arc::new(flags.told());
+        let told = Arc::new(flags.flag_values());
         let elected_time = clock.now().unix_secs_f64();
         let (masters, introducing) = (replica.masters().clone(), handle.clone());
         let context = Context {

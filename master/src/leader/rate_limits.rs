@@ -32,7 +32,7 @@ pub(crate) fn rate_limits(text: &str) -> Result<CallRates, String> {
 }
 
 /// Formats the flag's value for GET_FLAGS.
-pub(crate) fn told(rates: &CallRates) -> String {
+pub(crate) fn format_flag(rates: &CallRates) -> String {
     let mut limits = Vec::new();
     for (principal, rate) in &rates.by_principal {
         let mut limit = serde_json::json!({ "principal": principal });
@@ -102,7 +102,7 @@ mod tests {
         assert_eq!(rates.by_principal["bar"], rate(300.0, None));
         assert_eq!(rates.by_principal["baz"], None);
         assert_eq!(rates.others, rate(333.0, Some(1_000_000)));
-        assert_eq!(parse(&told(&rates)), Ok(rates));
+        assert_eq!(parse(&format_flag(&rates)), Ok(rates));
         assert_eq!(parse("{}"), Ok(CallRates::default()));
         assert_eq!(parse(r#"{"aggregate_default_capacity":1}"#), Ok(CallRates::default()));
     }

@@ -85,12 +85,12 @@ impl Size {
             state.since = Some(Instant::now());
             state.reading = true;
             let this = self.clone();
-            runtime.spawn_blocking(move || this.look());
+            runtime.spawn_blocking(move || this.refresh());
         }
         state.bytes
     }
 
-    fn look(&self) {
+    fn refresh(&self) {
         let found = self.store.size();
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.reading = false;

@@ -85,7 +85,7 @@ impl Rig {
             }
             std::thread::sleep(Duration::from_millis(1));
             self.core.handle_timeout(self.clock.now());
-            self.input(Input::Room { shortage: None });
+            self.input(Input::DiskSpace { shortage: None });
         }
     }
 

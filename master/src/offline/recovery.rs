@@ -7,7 +7,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use mezzo_proto::storage::v1::Counters;
-use mezzo_replicated_log::{FAMILIES, Survey, secede};
+use mezzo_replicated_log::{FAMILIES, Survey, force_new_group};
 use mezzo_store::{RepairReport, SalvageError};
 use prost::Message;
 
@@ -85,7 +85,7 @@ pub fn recover_from_minority(
         fresh_ids.skip(&mut counters);
         meta.insert(COUNTERS_KEY.to_vec(), counters.encode_to_vec());
         let mut state = state;
-        secede(&mut state, &entries, group.node_id, fresh_ids.term(log.term));
+        force_new_group(&mut state, &entries, group.node_id, fresh_ids.term(log.term));
         if let Some(masters) = salvage.family(MASTERS) {
             masters.retain(|key, _| *key == group.node_id.to_be_bytes());
         }

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use mezzo_replicated_log::Survey;
 use mezzo_store::{Records, RepairReport, Salvage, SalvageError};
 
-use self::registry::{mend_masters, mend_operations_and_settings, mend_registry};
+use self::registry::{repair_masters, repair_operations_and_settings, repair_registry};
 use crate::offline::peers::StoredMembership;
 use crate::registry::store::{APPLIED_KEY, layout, store_path};
 
@@ -70,10 +70,10 @@ impl RepairedStore {
         ] = saved.as_mut_slice()
         {
             let found = StoredMembership::of(&Survey::of(state, entries, 0), masters);
-            mend_masters(masters, &mut report);
-            mend_registry(agents, frameworks, placements, masters, meta, &mut report);
-            mend_operations_and_settings(operations, weights, quotas, meta, &mut report);
-            mend_log(meta, state, entries, found.node_id, &mut report);
+            repair_masters(masters, &mut report);
+            repair_registry(agents, frameworks, placements, masters, meta, &mut report);
+            repair_operations_and_settings(operations, weights, quotas, meta, &mut report);
+            repair_log(meta, state, entries, found.node_id, &mut report);
             report.kept = vec![
                 ("agents", agents.len()),
                 ("frameworks", frameworks.len()),
@@ -93,7 +93,7 @@ impl RepairedStore {
     }
 }
 
-fn mend_log(
+fn repair_log(
     meta: &mut Records,
     state: &mut Records,
     entries: &mut Records,
@@ -107,7 +107,7 @@ fn mend_log(
     let applied = meta.get(APPLIED_KEY).and_then(|value| value.as_slice().try_into().ok());
     // Before the first entry is applied there is no index.
     let applied = applied.map(u64::from_be_bytes).or(meta.is_empty().then_some(0));
-    let (applied, lost) = mezzo_replicated_log::mend(state, entries, node_id, applied);
+    let (applied, lost) = mezzo_replicated_log::repair(state, entries, node_id, applied);
     if applied > 0 {
         meta.insert(APPLIED_KEY.to_vec(), applied.to_be_bytes().to_vec());
     }

@@ -116,7 +116,7 @@ impl leader::Log for ReplicatedLog {
     }
 
     fn shortage(&self) -> Option<String> {
-        self.store.check_room().err().map(|shortage| shortage.to_string())
+        self.store.check_disk_space().err().map(|shortage| shortage.to_string())
     }
 }
 
@@ -139,7 +139,7 @@ impl Replica {
             founders: node.founders(),
             state: Some(StateFamilies { families, applied: (META, APPLIED_KEY) }),
             about: node.record().encode_to_vec(),
-            authorization: identity.introduction().header(),
+            authorization: identity.auth_header().header(),
             ..Config::new(node.node_id)
         };
         let runtime = tokio::runtime::Handle::current();

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use mezzo_master_core::OfferNews;
+use mezzo_master_core::NewOffer;
 use mezzo_proto::json::{self, JsonMessage};
 use mezzo_proto::v1;
 use mezzo_proto::v1::master::response::get_executors;
@@ -13,7 +13,7 @@ use mezzo_legacy_json as legacy;
 
 /// An outstanding offer, stored encoded like a task.
 #[derive(Debug)]
-pub(super) struct OfferEntry(pub(super) OfferNews);
+pub(super) struct OfferEntry(pub(super) NewOffer);
 
 impl OfferEntry {
     fn decode(&self) -> v1::Offer {

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use bytes::Bytes;
-use mezzo_master_core::{STATUS_BYTES_MAX, TaskNews, beginning};
+use mezzo_master_core::{STATUS_BYTES_MAX, TaskDelta, beginning};
 use mezzo_proto::json;
 use mezzo_proto::v1;
 use mezzo_types::{Resources, is_terminal};
@@ -83,7 +83,7 @@ impl TaskEntry {
     }
 
     /// Applies an update without decoding the task. The result equals that of [`new`](Self::new).
-    pub(super) fn after(&self, news: &TaskNews) -> TaskEntry {
+    pub(super) fn after(&self, news: &TaskDelta) -> TaskEntry {
         let status = news.status.as_deref().map(kept);
         let status_len = status.as_ref().map_or(0, |status| status.encoded_len());
         let room = self.bytes.len() + status_len + 64;
@@ -278,7 +278,7 @@ mod tests {
             ..task(TaskState::TaskStaging, 0.0)
         };
         let mut whole = TaskEntry::new(first.clone(), None);
-        let mut by_news = whole.clone();
+        let mut by_delta = whole.clone();
         for (at, state) in states.into_iter().enumerate() {
             let mut seen = first.clone();
             seen.state = state as i32;
@@ -287,7 +287,7 @@ mod tests {
             seen.statuses = task(state, at as f64).statuses;
             // A command task's status has an executor id, although the task has no executor.
             seen.statuses[0].executor_id = Some(v1::ExecutorId { value: "t".into() });
-            let news = TaskNews {
+            let news = TaskDelta {
                 framework: "f".into(),
                 task: "t".into(),
                 state,
@@ -296,10 +296,10 @@ mod tests {
                 status_update_uuid: seen.status_update_uuid.clone(),
             };
             whole = TaskEntry::new(seen, Some(&whole));
-            by_news = by_news.after(&news);
-            assert_eq!(by_news.decode(), whole.decode());
+            by_delta = by_delta.after(&news);
+            assert_eq!(by_delta.decode(), whole.decode());
         }
-        let silent = TaskNews {
+        let silent = TaskDelta {
             framework: "f".into(),
             task: "t".into(),
             state: TaskState::TaskFailed,
@@ -307,7 +307,7 @@ mod tests {
             status_update_state: None,
             status_update_uuid: None,
         };
-        let after = by_news.after(&silent).decode();
+        let after = by_delta.after(&silent).decode();
         let executor_id = after.executor_id.clone();
         assert_eq!(executor_id.map(|id| id.value).as_deref(), Some("e"), "it is not forgotten");
         assert_eq!((after.state(), after.statuses.len()), (TaskState::TaskFailed, 4));

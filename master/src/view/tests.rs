@@ -9,7 +9,7 @@ mod visibility;
 
 use std::sync::Arc;
 
-use mezzo_master_core::{AgentState, OfferNews, ViewChange};
+use mezzo_master_core::{AgentState, NewOffer, ViewChange};
 use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::master::Response;
@@ -99,8 +99,8 @@ fn offer(id: &str, framework: &str, agent: &str) -> v1::Offer {
 }
 
 /// Converts an offer to the form that the core emits.
-fn news(offer: v1::Offer) -> OfferNews {
-    OfferNews {
+fn news(offer: v1::Offer) -> NewOffer {
+    NewOffer {
         id: (&offer.id).into(),
         framework: (&offer.framework_id).into(),
         agent: (&offer.agent_id).into(),

@@ -9,7 +9,7 @@ use crate::v1;
 use crate::v1::executor::connect_response::Message;
 use crate::v1::executor::executor_client::ExecutorClient;
 use crate::v1::executor::{Call, ConnectRequest, ConnectResponse, Event, call, event};
-use mezzo_access::Introduced;
+use mezzo_access::AuthChannel;
 
 pub(crate) struct Api;
 
@@ -46,7 +46,7 @@ impl link::Api for Api {
         })
     }
 
-    fn connect(channel: Introduced, requests: link::Requests<Self>) -> link::Connecting<Self> {
+    fn connect(channel: AuthChannel, requests: link::Requests<Self>) -> link::Connecting<Self> {
         let mut client = ExecutorClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
         Box::pin(async move { client.connect(requests).await.map(tonic::Response::into_inner) })
     }

@@ -15,7 +15,7 @@ mod ledger;
 use std::time::Duration;
 
 use http::HeaderValue;
-use mezzo_access::Introduction;
+use mezzo_access::AuthHeader;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
@@ -99,7 +99,7 @@ impl Executor {
             problem: "the executor's token is not a valid HTTP header value".to_owned(),
         })?;
         let mut finder = Finder::new(
-            detector.with_identity(Introduction::from(authorization).into()),
+            detector.with_identity(AuthHeader::from(authorization).into()),
             self.transport,
         );
         let identity = Identity { framework_id, executor_id };

@@ -61,7 +61,7 @@ impl Peer {
         }
         headers.insert(header::CONTENT_TYPE, mime.clone());
         headers.insert(header::ACCEPT, mime);
-        if let Some(authorization) = self.target.identity.introduction().header() {
+        if let Some(authorization) = self.target.identity.auth_header().header() {
             headers.insert(header::AUTHORIZATION, authorization);
         }
         request

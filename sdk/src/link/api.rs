@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use mezzo_access::Introduced;
+use mezzo_access::AuthChannel;
 use mezzo_proto::json::JsonMessage;
 use prost::Message;
 use tokio_stream::Stream;
@@ -48,7 +48,7 @@ pub(crate) trait Api: Send + Sync + Sized + 'static {
 
     fn request(sequence: u64, call: Self::Call) -> Self::Request;
     fn received(response: Self::Response) -> Option<Received<Self>>;
-    fn connect(channel: Introduced, requests: Requests<Self>) -> Connecting<Self>;
+    fn connect(channel: AuthChannel, requests: Requests<Self>) -> Connecting<Self>;
     fn liveness(event: &Self::Event) -> Liveness;
     fn note(call: &Self::Call) -> Option<Self::Note>;
 }

@@ -8,7 +8,7 @@ use crate::link::{self, Liveness, Outcome, Received};
 use crate::v1::scheduler::connect_response::Message;
 use crate::v1::scheduler::scheduler_client::SchedulerClient;
 use crate::v1::scheduler::{Call, ConnectRequest, ConnectResponse, Event, call, event};
-use mezzo_access::Introduced;
+use mezzo_access::AuthChannel;
 
 pub(crate) struct Api;
 
@@ -48,7 +48,7 @@ impl link::Api for Api {
         })
     }
 
-    fn connect(channel: Introduced, requests: link::Requests<Self>) -> link::Connecting<Self> {
+    fn connect(channel: AuthChannel, requests: link::Requests<Self>) -> link::Connecting<Self> {
         let mut client = SchedulerClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
         Box::pin(async move { client.connect(requests).await.map(tonic::Response::into_inner) })
     }

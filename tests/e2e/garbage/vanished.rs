@@ -101,7 +101,7 @@ fn vanished_clients_time_out_and_can_reconnect() {
         baseline.check_memory(64 << 20);
         drop(probe);
 
-        wire.mend().expect("mended");
+        wire.restore().expect("mended");
         let (_again, same) = wire.far.run(|| subscribe(master, Some(&id)));
         assert_eq!(same, id);
         drop((stream, readers));
@@ -145,7 +145,7 @@ fn master_and_agent_detect_vanished_peer() {
         };
         cluster.wait("the agent to notice", noticed).expect("it does");
 
-        wire.mend().expect("mended");
+        wire.restore().expect("mended");
         let status = probe.until_state("waits", TaskState::TaskRunning).await;
         assert_eq!(status.reason(), Reason::AgentReregistered);
         assert_eq!(read_pid(&mut cluster, &pid), before, "the same process");

@@ -14,7 +14,7 @@ use mezzo_types::{ContainerId, Now, Position};
 use crate::agent_outbox::Outbox;
 use crate::describe;
 use crate::fact::Fact;
-use crate::faults::room;
+use crate::faults::agent_disk_space;
 use crate::host::{Behaviour, Command, Container, Host, limitation};
 use crate::network::{ConnId, End, Near};
 use crate::rng::Rng;
@@ -115,7 +115,7 @@ impl World {
             Err(error) => return self.watch.fail("recovery", error.to_string()),
         };
         if self.agents[number].full {
-            core.handle(now, room(true));
+            core.handle(now, agent_disk_space(true));
         }
         self.note(format_args!("agent {number} starts, {} containers", observed.len()));
         let process = Box::new(AgentProcess {

@@ -149,15 +149,15 @@ impl World {
             Kind::AgentDiskFails => self.agents[agent].disk_fails = true,
             Kind::AgentDiskFull => {
                 self.agents[agent].full = true;
-                self.agent_input(agent, room(true));
-                self.queue.push(self.now_ns + long, SimEvent::AgentRoom { agent });
+                self.agent_input(agent, agent_disk_space(true));
+                self.queue.push(self.now_ns + long, SimEvent::AgentDiskFreed { agent });
             }
             Kind::MasterDiskFull => {
                 self.full = true;
                 if let Some(leader) = self.leader {
-                    self.master_input(leader, master_room(true));
+                    self.master_input(leader, master_disk_space(true));
                 }
-                self.queue.push(self.now_ns + long, SimEvent::MasterRoom);
+                self.queue.push(self.now_ns + long, SimEvent::MasterDiskFreed);
             }
             Kind::AgentGrows => {
                 if self.agents[agent].process.is_some() {
@@ -216,15 +216,15 @@ impl World {
     }
 
     /// Tells the agent that it has disk space again.
-    pub(crate) fn agent_has_room(&mut self, agent: usize) {
+    pub(crate) fn free_agent_disk(&mut self, agent: usize) {
         self.agents[agent].full = false;
-        self.agent_input(agent, room(false));
+        self.agent_input(agent, agent_disk_space(false));
     }
 
-    pub(crate) fn master_has_room(&mut self) {
+    pub(crate) fn free_master_disk(&mut self) {
         self.full = false;
         if let Some(leader) = self.leader {
-            self.master_input(leader, master_room(false));
+            self.master_input(leader, master_disk_space(false));
         }
     }
 
@@ -254,8 +254,8 @@ impl World {
             self.frameworks[framework].doomed = true;
         }
         self.log.stalled_until = 0;
-        self.master_has_room();
-        (0..self.agents.len()).for_each(|agent| self.agent_has_room(agent));
+        self.free_master_disk();
+        (0..self.agents.len()).for_each(|agent| self.free_agent_disk(agent));
         if self.leader.is_none() {
             self.queue.push(self.now_ns + MS, SimEvent::StartMaster);
         }
@@ -281,10 +281,10 @@ impl World {
 
 const SHORTAGE: &str = "the disk is full";
 
-pub(crate) fn room(full: bool) -> Input {
-    Input::Room { shortage: full.then(|| SHORTAGE.to_owned()) }
+pub(crate) fn agent_disk_space(full: bool) -> Input {
+    Input::DiskSpace { shortage: full.then(|| SHORTAGE.to_owned()) }
 }
 
-pub(crate) fn master_room(full: bool) -> mezzo_master_core::Input {
-    mezzo_master_core::Input::Room { shortage: full.then(|| SHORTAGE.to_owned()) }
+pub(crate) fn master_disk_space(full: bool) -> mezzo_master_core::Input {
+    mezzo_master_core::Input::DiskSpace { shortage: full.then(|| SHORTAGE.to_owned()) }
 }

@@ -12,7 +12,7 @@ use mezzo_types::{Now, Position};
 
 use crate::describe;
 use crate::fact::Fact;
-use crate::faults::master_room;
+use crate::faults::master_disk_space;
 use crate::network::{ConnId, End, Near};
 use crate::outbox::{Destination, Outbox};
 use crate::rng::Rng;
@@ -99,7 +99,7 @@ impl World {
         self.leader = Some(number);
         self.settle_master(process);
         if self.full {
-            self.master_input(number, master_room(true));
+            self.master_input(number, master_disk_space(true));
         }
     }
 

@@ -134,10 +134,10 @@ pub(crate) enum SimEvent {
         framework: usize,
     },
     /// The agent has disk space again.
-    AgentRoom {
+    AgentDiskFreed {
         agent: usize,
     },
-    MasterRoom,
+    MasterDiskFreed,
     Fault,
 }
 
@@ -308,8 +308,8 @@ impl World {
                 }
             }
             SimEvent::TearDown { framework } => self.tear_down(framework),
-            SimEvent::AgentRoom { agent } => self.agent_has_room(agent),
-            SimEvent::MasterRoom => self.master_has_room(),
+            SimEvent::AgentDiskFreed { agent } => self.free_agent_disk(agent),
+            SimEvent::MasterDiskFreed => self.free_master_disk(),
             SimEvent::Fault => self.fault(),
         }
     }

@@ -43,7 +43,7 @@ found! {
     master_leaves_orphans: MasterLeavesOrphans,
     master_subscribes_early: MasterSubscribesEarly,
     agent_forgets_updates: AgentForgetsUpdates,
-    agent_destroys_strangers: AgentDestroysStrangers,
+    agent_destroys_orphans: AgentDestroysOrphans,
     agent_launches_unwritten: AgentLaunchesUnwritten,
     agent_removes_early: AgentRemovesEarly,
     agent_ignores_reboots: AgentIgnoresReboots,

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use mezzo_agent_accounting::{Access, Device, DeviceKind, Devices, Grant, Happening};
+use mezzo_agent_accounting::{Access, Device, DeviceKind, Devices, EventKind, Grant};
 use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 
 use crate::rig::{Rig, eventually, python};
@@ -55,12 +55,12 @@ fn allows_only_granted_devices_under_any_name() {
     assert_eq!(none.usage(&accounting).counters.device_denials, 4);
     assert_eq!(some.usage(&accounting).counters.device_denials, 3);
     let event = eventually("an event", || {
-        events.take().filter(|event| matches!(event.what, Happening::DeviceDenied(_)))
+        events.take().filter(|event| matches!(event.what, EventKind::DeviceDenied(_)))
     });
     assert_eq!(event.task, none.id);
-    assert_eq!(event.what, Happening::DeviceDenied(granted));
+    assert_eq!(event.what, EventKind::DeviceDenied(granted));
     let disk = eventually("the disk's", || match events.take()?.what {
-        Happening::DeviceDenied(device) if device.kind == DeviceKind::Block => Some(device),
+        EventKind::DeviceDenied(device) if device.kind == DeviceKind::Block => Some(device),
         _ => None,
     });
     assert_eq!((disk.major, disk.minor), (7, Some(0)));

@@ -1,6 +1,6 @@
 //! Tests of port access control.
 
-use mezzo_agent_accounting::{Accounting, Denial, Happening, PortPolicy, Transport};
+use mezzo_agent_accounting::{Accounting, Denial, EventKind, PortPolicy, Transport};
 
 use crate::rig::{Rig, eventually, ports, python};
 
@@ -38,11 +38,11 @@ fn only_owner_can_bind_port() {
     assert_eq!(two.usage(&accounting).counters.port_denials, 8);
 
     let denied = std::iter::from_fn(|| events.take())
-        .filter(|event| matches!(event.what, Happening::PortDenied { .. }));
+        .filter(|event| matches!(event.what, EventKind::PortDenied { .. }));
     let denied = Vec::from_iter(denied);
     assert_eq!(denied.len(), 12);
     assert!(denied.iter().all(|event| event.process != 0 && python().ends_with(&event.command)));
-    let first = Happening::PortDenied {
+    let first = EventKind::PortDenied {
         how: Denial::Bind,
         transport: Transport::Tcp,
         ipv6: false,
@@ -51,7 +51,7 @@ fn only_owner_can_bind_port() {
     };
     assert_eq!((denied[0].task, denied[0].what), (one.id, first));
     let udp6 = denied.iter().filter(|event| {
-        matches!(event.what, Happening::PortDenied { transport: Transport::Udp, ipv6: true, .. })
+        matches!(event.what, EventKind::PortDenied { transport: Transport::Udp, ipv6: true, .. })
     });
     assert_eq!(udp6.count(), 3);
 }
@@ -74,10 +74,10 @@ fn ports_that_the_kernel_chooses_are_guarded_unless_granted() {
     let denials = |task: &crate::rig::Task| task.usage(&accounting).counters.port_denials;
     assert_eq!([&strict, &lenient, &seen, &off].map(denials), [4, 4, 8, 0]);
     let reported = std::iter::from_fn(|| events.take())
-        .filter(|event| matches!(event.what, Happening::PortDenied { .. }));
+        .filter(|event| matches!(event.what, EventKind::PortDenied { .. }));
     let reported = Vec::from_iter(reported);
     let of = |how, task| {
-        let is = |event: &&mezzo_agent_accounting::Event| matches!(event.what, Happening::PortDenied { how: found, .. } if found == how);
+        let is = |event: &&mezzo_agent_accounting::Event| matches!(event.what, EventKind::PortDenied { how: found, .. } if found == how);
         reported.iter().filter(|event| event.task == task).filter(is).count()
     };
     assert_eq!(of(Denial::BindEphemeral, strict.id), 4);
@@ -86,7 +86,7 @@ fn ports_that_the_kernel_chooses_are_guarded_unless_granted() {
         reported
             .iter()
             .filter(|event| event.task == seen.id)
-            .all(|event| { matches!(event.what, Happening::PortDenied { enforced: false, .. }) })
+            .all(|event| { matches!(event.what, EventKind::PortDenied { enforced: false, .. }) })
     );
 }
 
@@ -179,9 +179,9 @@ fn nothing_arrives_at_a_listener_that_never_called_bind() {
     trying.wait().expect("waits");
     assert_eq!(lenient.usage(&accounting).counters.listen_drops, 0);
     let event = eventually("an event", || {
-        events.take().filter(|event| matches!(event.what, Happening::PortDenied { .. }))
+        events.take().filter(|event| matches!(event.what, EventKind::PortDenied { .. }))
     });
-    let Happening::PortDenied { how, port, .. } = event.what else { panic!("{event:?}") };
+    let EventKind::PortDenied { how, port, .. } = event.what else { panic!("{event:?}") };
     assert_eq!((event.task, how, port), (strict.id, Denial::Listen, 0));
     // IP_BIND_ADDRESS_NO_PORT does not bypass the check either.
     let late = "import socket\ns = socket.socket()\n\

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use mezzo_agent_accounting::{Event, Events, Happening};
+use mezzo_agent_accounting::{Event, EventKind, Events};
 
 use crate::rig::{Rig, Task, eventually, python};
 
@@ -40,14 +40,14 @@ fn counts_forks_execs_and_exits_and_reports_first_process_exit() {
 
     let event = next(&mut events);
     assert_eq!((event.task, event.process, &event.command), (task.id, process, &command()));
-    assert_eq!(event.what, Happening::FirstExit { status: 7 << 8 });
+    assert_eq!(event.what, EventKind::FirstExit { status: 7 << 8 });
     assert_eq!(events.take(), None, "only the first process is reported");
 
     let task = rig.counted(&accounting, "killed");
     let mut sleeping = task.serve("import time; print('up'); time.sleep(600)");
     sleeping.child.kill().expect("kills");
     let event = next(&mut events);
-    assert_eq!((event.task, event.what), (task.id, Happening::FirstExit { status: 9 }));
+    assert_eq!((event.task, event.what), (task.id, EventKind::FirstExit { status: 9 }));
     assert_eq!(accounting.lost().expect("reads"), Default::default());
 }
 
@@ -118,9 +118,9 @@ fn an_out_of_memory_kill_names_its_victim_and_its_size() {
     { child }.wait().expect("waits");
     let event = next(&mut events);
     assert_eq!((event.task, event.process, &event.command), (task.id, victim, &command()));
-    let Happening::OomKill { anonymous, total, .. } = event.what else { panic!("{event:?}") };
+    let EventKind::OomKill { anonymous, total, .. } = event.what else { panic!("{event:?}") };
     assert!((LIMIT / 2..=LIMIT).contains(&(anonymous * 4096)), "{anonymous} pages");
     assert!(total * 4096 > 256 << 20, "{total} pages");
     assert_eq!((task.usage(&accounting).counters.oom_kills, limited.kills(&task)), (1, 1));
-    assert_eq!(next(&mut events).what, Happening::FirstExit { status: 9 });
+    assert_eq!(next(&mut events).what, EventKind::FirstExit { status: 9 });
 }

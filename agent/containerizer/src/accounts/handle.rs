@@ -12,8 +12,8 @@ use mezzo_agent_accounting::{
 use mezzo_types::ContainerId;
 use tokio::sync::watch;
 
-use super::book::Book;
 use super::keeper;
+use super::table::AccountTable;
 use super::{AccountsOptions, Holder, Refusal};
 use crate::cgroups::{Cgroups, ContainerCgroup};
 
@@ -29,7 +29,7 @@ pub(super) struct Shared {
     pub(super) settings: Option<Options>,
     stage: Mutex<Stage>,
     settled: Condvar,
-    pub(super) book: Mutex<Book>,
+    pub(super) table: Mutex<AccountTable>,
     /// Becomes true once opening has succeeded or failed.
     opened: watch::Sender<bool>,
     pub(super) end: keeper::End,
@@ -100,7 +100,7 @@ impl Accounts {
             settings,
             stage: Mutex::new(stage),
             settled: Condvar::new(),
-            book: Mutex::default(),
+            table: Mutex::default(),
             opened,
             end: keeper::End::default(),
             daemon_ports: Mutex::default(),
@@ -132,15 +132,15 @@ impl Accounts {
         }
         drop(stage);
         let mut running = Vec::new();
-        let mut book = self.shared.book();
+        let mut table = self.shared.table();
         for (holder, cgroup, grant) in there {
             // A group that is being removed has nothing to count any more.
             if let Ok(number) = number(&cgroup) {
-                book.enter(holder, number);
+                table.enter(holder, number);
                 running.push((number, grant));
             }
         }
-        drop(book);
+        drop(table);
         keeper::start(Arc::clone(&self.shared), running);
     }
 
@@ -186,9 +186,9 @@ impl Accounts {
         let Some(accounting) = accounting else { return Ok(()) };
         let number = number(cgroup)?;
         let container = holder.container.clone();
-        self.shared.book().enter(holder, number);
+        self.shared.table().enter(holder, number);
         accounting.admit(number, grant).map_err(|error| {
-            self.shared.book().leave(&container);
+            self.shared.table().leave(&container);
             AdmitFailed::Admit(error)
         })
     }
@@ -199,13 +199,13 @@ impl Accounts {
         self.shared.drain();
         // If opening is still in progress, `settle` removes the map entries that are not in the book.
         let stage = self.shared.stage();
-        let Some((holder, number)) = self.shared.book().leave(container) else { return };
+        let Some((holder, number)) = self.shared.table().leave(container) else { return };
         let Some(accounting) = stage.open() else { return };
         drop(stage);
         match accounting.remove(number) {
             Ok(usage) => {
                 let usage = usage.unwrap_or_default();
-                self.shared.book().depart(&usage);
+                self.shared.table().depart(&usage);
                 let counters = usage.counters;
                 tracing::debug!(
                     framework = %holder.framework,
@@ -230,7 +230,7 @@ impl Accounts {
     /// Returns a container's usage so far, or `None` if the container is not accounted.
     pub fn usage(&self, container: &ContainerId) -> Option<Usage> {
         let accounting = self.now()?;
-        let number = self.shared.book().number(container)?;
+        let number = self.shared.table().number(container)?;
         let usage = accounting.usage(number).ok()??;
         Some(Usage { delays: self.delays(usage.delays), ..usage })
     }
@@ -242,10 +242,10 @@ impl Accounts {
             return BTreeMap::new();
         };
         let delays = BTreeMap::from_iter(delays);
-        let book = self.shared.book();
+        let table = self.shared.table();
         let usage = |(number, counters): (Number, _)| {
             let delays = self.delays(delays.get(&number).copied().unwrap_or_default());
-            Some((book.container(number)?.clone(), Usage { counters, delays }))
+            Some((table.container(number)?.clone(), Usage { counters, delays }))
         };
         counters.into_iter().filter_map(usage).collect()
     }
@@ -258,7 +258,7 @@ impl Accounts {
     /// Returns a container's recent refusals, oldest first.
     pub fn refusals(&self, container: &ContainerId) -> Vec<Refusal> {
         self.shared.drain();
-        self.shared.book().refusals(container)
+        self.shared.table().refusals(container)
     }
 
     /// Returns the wait status that the kernel reported for a container's first process. Used if init recorded no
@@ -266,7 +266,7 @@ impl Accounts {
     pub(crate) fn ended(&self, container: &ContainerId) -> Option<i32> {
         self.wait()?;
         self.shared.drain();
-        self.shared.book().ended(container)
+        self.shared.table().ended(container)
     }
 
     /// Returns the status of each eBPF feature on this machine, with the reason if it is off.
@@ -292,8 +292,8 @@ impl Accounts {
     pub fn survey(&self) -> (BTreeMap<ContainerId, Usage>, Totals) {
         // Read before the maps: a container that is removed meanwhile is missed once, but never counted twice.
         let (departed, departures) = {
-            let book = self.shared.book();
-            (book.departed, book.departures)
+            let table = self.shared.table();
+            (table.departed, table.departures)
         };
         let usages = self.usages();
         let mut totals = Totals { usage: departed, departures, ..Totals::default() };
@@ -304,9 +304,9 @@ impl Accounts {
             totals.capacity = u64::from(open.capacity());
             totals.lost = open.lost().unwrap_or_default();
         }
-        let mut book = self.shared.book();
-        totals.entries = book.len() as u64;
-        totals.usage = book.raise(&totals.usage);
+        let mut table = self.shared.table();
+        totals.entries = table.len() as u64;
+        totals.usage = table.raise(&totals.usage);
         (usages, totals)
     }
 
@@ -351,8 +351,8 @@ impl Shared {
         self.stage.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn book(&self) -> MutexGuard<'_, Book> {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn table(&self) -> MutexGuard<'_, AccountTable> {
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn daemon_ports(&self) -> MutexGuard<'_, Vec<u16>> {
@@ -368,9 +368,9 @@ impl Shared {
             Ok(accounting) => {
                 let accounting = Arc::new(accounting);
                 refuse_to_all(&accounting, &std::mem::take(&mut *self.daemon_ports()));
-                let book = self.book();
+                let table = self.table();
                 let unknown = accounting.tasks().map(|mut there| {
-                    there.retain(|number| !book.knows(*number));
+                    there.retain(|number| !table.knows(*number));
                     there
                 });
                 stale = Some((Arc::clone(&accounting), unknown));
@@ -393,7 +393,7 @@ impl Shared {
     fn remove_stale(&self, accounting: &Accounting, stale: &[Number]) -> Result<(), ReadError> {
         for number in stale {
             if let Some(usage) = accounting.remove(*number)? {
-                self.book().depart(&usage);
+                self.table().depart(&usage);
             }
         }
         Ok(())

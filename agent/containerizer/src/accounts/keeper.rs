@@ -4,15 +4,15 @@ use std::os::fd::AsFd;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Instant;
 
-use mezzo_agent_accounting::{Accounting, Event, Events, Happening, OpenError, discard_orphans};
+use mezzo_agent_accounting::{Accounting, Event, EventKind, Events, OpenError, discard_orphans};
 use mezzo_telemetry::chain;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 
-use super::book::{Holder, Noted};
 use super::handle::{Running, Shared};
 use super::place::ensure_bpffs;
+use super::table::{Holder, NotableEvent};
 
 /// The thread's stop signal and event stream.
 #[derive(Debug, Default)]
@@ -137,10 +137,10 @@ impl Shared {
         let mut events = self.end.events.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(Listening(events)) = &mut *events else { return };
         while let Some(event) = events.take() {
-            let noted = self.book().note(&event);
+            let noted = self.table().note(&event);
             match noted {
-                Some(Noted::Refused(holder, _)) => log_refusal(&holder, &event),
-                Some(Noted::OutOfMemory(holder)) => log_oom_kill(&holder, &event),
+                Some(NotableEvent::Refused(holder, _)) => log_refusal(&holder, &event),
+                Some(NotableEvent::OutOfMemory(holder)) => log_oom_kill(&holder, &event),
                 None => {}
             }
         }
@@ -151,11 +151,11 @@ fn log_refusal(holder: &Holder, event: &Event) {
     let Holder { framework, task, container } = holder;
     let Event { process, command, .. } = event;
     match &event.what {
-        Happening::PortDenied { how, transport, port, ipv6, enforced } => tracing::warn!(
+        EventKind::PortDenied { how, transport, port, ipv6, enforced } => tracing::warn!(
             %framework, %task, %container, process, command, port, ?transport, ipv6, ?how, enforced,
             "a task tried to use a port that it was not allocated"
         ),
-        Happening::DeviceDenied(device) => tracing::warn!(
+        EventKind::DeviceDenied(device) => tracing::warn!(
             %framework, %task, %container, process, command, ?device,
             "a task was refused a device"
         ),
@@ -166,7 +166,7 @@ fn log_refusal(holder: &Holder, event: &Event) {
 fn log_oom_kill(holder: &Holder, event: &Event) {
     let Holder { framework, task, container } = holder;
     let Event { process, command, .. } = event;
-    if let Happening::OomKill { anonymous, file, shared, total } = event.what {
+    if let EventKind::OomKill { anonymous, file, shared, total } = event.what {
         tracing::info!(
             %framework, %task, %container, process, command, anonymous, file, shared, total,
             "the kernel killed a process: out of memory"

@@ -7,13 +7,13 @@
 //! is unavailable, the agent logs the reason and runs containers without it; [`Accounts::features`] reports the missing
 //! features.
 
-mod book;
 mod handle;
 mod keeper;
 mod place;
 mod refusal;
+mod table;
 
-pub use book::Holder;
 pub use handle::{Accounts, AdmitFailed, Totals};
 pub use place::AccountsOptions;
 pub use refusal::Refusal;
+pub use table::Holder;

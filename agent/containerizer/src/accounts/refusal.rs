@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use mezzo_agent_accounting::{Event, Happening};
+use mezzo_agent_accounting::{Event, EventKind};
 
 /// An attempt to use a port or device that the container was not granted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -12,15 +12,15 @@ pub struct Refusal {
     pub process: u32,
     /// Command name of the process, at most 15 bytes.
     pub command: String,
-    /// [`Happening::PortDenied`] or [`Happening::DeviceDenied`].
-    pub what: Happening,
+    /// [`EventKind::PortDenied`] or [`EventKind::DeviceDenied`].
+    pub what: EventKind,
 }
 
 impl Refusal {
     /// Returns `None` if the event is not a refusal.
     pub(super) fn of(event: &Event) -> Option<Self> {
         let refused =
-            matches!(event.what, Happening::PortDenied { .. } | Happening::DeviceDenied(_));
+            matches!(event.what, EventKind::PortDenied { .. } | EventKind::DeviceDenied(_));
         refused.then(|| Refusal {
             time: time_of(event),
             process: event.process,

@@ -12,7 +12,7 @@ use mezzo_agent_sys::PidFd;
 use nix::libc;
 use tokio::io::Interest;
 
-use super::tree::Plane;
+use super::tree::CgroupDir;
 use super::{
     CgroupError, Controller, CpuLimits, CpuQuota, MemoryLimits, OomReport, OomWatch, Usage,
     Version, devices, files, limits, oom, usage,
@@ -29,16 +29,16 @@ const REMOVE_PAUSES_MS: [u64; 9] = [0, 1, 1, 2, 4, 8, 16, 64, 256];
 #[derive(Clone, Debug)]
 pub struct ContainerCgroup {
     id: String,
-    planes: Arc<[Plane]>,
+    cgroup_dirs: Arc<[CgroupDir]>,
 }
 
 impl ContainerCgroup {
-    pub(super) fn new(id: &str, planes: Vec<Plane>) -> Self {
-        ContainerCgroup { id: id.to_owned(), planes: planes.into() }
+    pub(super) fn new(id: &str, cgroup_dirs: Vec<CgroupDir>) -> Self {
+        ContainerCgroup { id: id.to_owned(), cgroup_dirs: cgroup_dirs.into() }
     }
 
-    pub(super) fn planes(&self) -> &[Plane] {
-        &self.planes
+    pub(super) fn cgroup_dirs(&self) -> &[CgroupDir] {
+        &self.cgroup_dirs
     }
 
     pub fn id(&self) -> &str {
@@ -47,41 +47,41 @@ impl ContainerCgroup {
 
     /// The container's directories, one per hierarchy.
     pub fn directories(&self) -> impl Iterator<Item = &Path> {
-        self.planes.iter().map(|plane| plane.dir.as_path())
+        self.cgroup_dirs.iter().map(|cgroup_dir| cgroup_dir.dir.as_path())
     }
 
-    fn plane(&self, controller: Controller) -> Result<&Plane, CgroupError> {
-        self.planes
+    fn cgroup_dir(&self, controller: Controller) -> Result<&CgroupDir, CgroupError> {
+        self.cgroup_dirs
             .iter()
-            .find(|plane| plane.controllers.contains(&controller))
+            .find(|cgroup_dir| cgroup_dir.controllers.contains(&controller))
             .ok_or(CgroupError::MissingController { controller })
     }
 
     /// Returns the container's directory in the v2 tree.
     pub fn unified(&self) -> Option<&Path> {
-        self.unified_plane().map(|plane| plane.dir.as_path())
+        self.unified_dir().map(|cgroup_dir| cgroup_dir.dir.as_path())
     }
 
-    fn unified_plane(&self) -> Option<&Plane> {
-        self.planes.iter().find(|plane| plane.version == Version::V2)
+    fn unified_dir(&self) -> Option<&CgroupDir> {
+        self.cgroup_dirs.iter().find(|cgroup_dir| cgroup_dir.version == Version::V2)
     }
 
     pub fn set_cpu(&self, limits: &CpuLimits) -> Result<(), CgroupError> {
-        let plane = self.plane(Controller::Cpu)?;
-        limits::set_cpu(&plane.dir, plane.version, limits)
+        let cgroup_dir = self.cgroup_dir(Controller::Cpu)?;
+        limits::set_cpu(&cgroup_dir.dir, cgroup_dir.version, limits)
     }
 
     /// Sets only the CPU weight, not the quota.
     pub fn set_cpu_share(&self, limits: &CpuLimits) -> Result<(), CgroupError> {
-        let plane = self.plane(Controller::Cpu)?;
-        limits::set_cpu_share(&plane.dir, plane.version, limits)
+        let cgroup_dir = self.cgroup_dir(Controller::Cpu)?;
+        limits::set_cpu_share(&cgroup_dir.dir, cgroup_dir.version, limits)
     }
 
     /// Opens the CPU quota file of a new cgroup, and returns it with the value to write when the command starts. If the
     /// quota were set earlier, container setup would use up many periods.
     pub fn open_cpu_quota(&self, quota: CpuQuota) -> Result<(OwnedFd, String), CgroupError> {
-        let plane = self.plane(Controller::Cpu)?;
-        let (path, value) = limits::cpu_quota(&plane.dir, plane.version, quota);
+        let cgroup_dir = self.cgroup_dir(Controller::Cpu)?;
+        let (path, value) = limits::cpu_quota(&cgroup_dir.dir, cgroup_dir.version, quota);
         match fs::OpenOptions::new().write(true).open(&path) {
             Ok(file) => Ok((file.into(), value)),
             Err(source) => Err(CgroupError::Write { path, value, source: source.into() }),
@@ -89,29 +89,29 @@ impl ContainerCgroup {
     }
 
     pub fn set_memory(&self, limits: &MemoryLimits) -> Result<(), CgroupError> {
-        let plane = self.plane(Controller::Memory)?;
-        limits::set_memory(&plane.dir, plane.version, limits)
+        let cgroup_dir = self.cgroup_dir(Controller::Memory)?;
+        limits::set_memory(&cgroup_dir.dir, cgroup_dir.version, limits)
     }
 
     /// Returns the current hard limit in bytes; `None` if unlimited.
     pub fn memory_limit(&self) -> Result<Option<u64>, CgroupError> {
-        let plane = self.plane(Controller::Memory)?;
-        let file = match plane.version {
+        let cgroup_dir = self.cgroup_dir(Controller::Memory)?;
+        let file = match cgroup_dir.version {
             Version::V1 => "memory.limit_in_bytes",
             Version::V2 => "memory.max",
         };
-        let bytes = files::read_number(&plane.dir.join(file))?;
+        let bytes = files::read_number(&cgroup_dir.dir.join(file))?;
         Ok((bytes < 1 << 62).then_some(bytes))
     }
 
     /// Number of bytes that count towards the hard limit now.
     pub fn memory_in_use(&self) -> Result<u64, CgroupError> {
-        let plane = self.plane(Controller::Memory)?;
-        let file = match plane.version {
+        let cgroup_dir = self.cgroup_dir(Controller::Memory)?;
+        let file = match cgroup_dir.version {
             Version::V1 => "memory.usage_in_bytes",
             Version::V2 => "memory.current",
         };
-        files::read_number(&plane.dir.join(file))
+        files::read_number(&cgroup_dir.dir.join(file))
     }
 
     /// Sets `oom_score_adj` (at most 1000) for all processes. Higher scores are killed first when the machine runs out
@@ -122,8 +122,8 @@ impl ContainerCgroup {
 
     /// Sets the maximum number of processes and threads; `None` lifts the limit.
     pub fn set_pids(&self, limit: Option<u64>) -> Result<(), CgroupError> {
-        let plane = self.plane(Controller::Pids)?;
-        limits::set_pids(&plane.dir, plane.version, limit)
+        let cgroup_dir = self.cgroup_dir(Controller::Pids)?;
+        limits::set_pids(&cgroup_dir.dir, cgroup_dir.version, limit)
     }
 
     /// Denies all devices except the safe defaults and `allowed`. Call it before any process enters, and only if
@@ -131,15 +131,15 @@ impl ContainerCgroup {
     ///
     /// [`Cgroups::guard_devices`]: super::Cgroups::guard_devices
     pub fn set_devices(&self, allowed: &[Device]) -> Result<(), CgroupError> {
-        devices::set(&self.plane(Controller::Devices)?.dir, allowed)
+        devices::set(&self.cgroup_dir(Controller::Devices)?.dir, allowed)
     }
 
     /// Opens `cgroup.procs` of each hierarchy for writing. A process joins the cgroup by writing "0" to every file.
     pub fn procs_files(&self) -> Result<Vec<OwnedFd>, CgroupError> {
-        self.planes
+        self.cgroup_dirs
             .iter()
-            .map(|plane| {
-                let path = plane.dir.join("cgroup.procs");
+            .map(|cgroup_dir| {
+                let path = cgroup_dir.dir.join("cgroup.procs");
                 fs::OpenOptions::new()
                     .write(true)
                     .open(&path)
@@ -151,10 +151,10 @@ impl ContainerCgroup {
 
     /// Opens the cgroup's directory on v2-only machines, where a process can be cloned directly into it.
     pub fn unified_directory(&self) -> Result<Option<OwnedFd>, CgroupError> {
-        match &*self.planes {
-            [plane] if plane.version == Version::V2 => File::open(&plane.dir)
+        match &*self.cgroup_dirs {
+            [cgroup_dir] if cgroup_dir.version == Version::V2 => File::open(&cgroup_dir.dir)
                 .map(|file| Some(file.into()))
-                .map_err(|source| CgroupError::OpenProcs { path: plane.dir.clone(), source }),
+                .map_err(|source| CgroupError::OpenProcs { path: cgroup_dir.dir.clone(), source }),
             _ => Ok(None),
         }
     }
@@ -162,15 +162,17 @@ impl ContainerCgroup {
     /// Reads the usage from all controllers.
     pub fn usage(&self) -> Result<Usage, CgroupError> {
         let mut reading = Usage::default();
-        for plane in &*self.planes {
-            for controller in &plane.controllers {
+        for cgroup_dir in &*self.cgroup_dirs {
+            for controller in &cgroup_dir.controllers {
                 match controller {
-                    Controller::Cpu => usage::read_cpu(&plane.dir, plane.version, &mut reading)?,
-                    Controller::Cpuacct => usage::read_cpuacct(&plane.dir, &mut reading)?,
-                    Controller::Memory => {
-                        usage::read_memory(&plane.dir, plane.version, &mut reading)?;
+                    Controller::Cpu => {
+                        usage::read_cpu(&cgroup_dir.dir, cgroup_dir.version, &mut reading)?
                     }
-                    Controller::Pids => usage::read_pids(&plane.dir, &mut reading)?,
+                    Controller::Cpuacct => usage::read_cpuacct(&cgroup_dir.dir, &mut reading)?,
+                    Controller::Memory => {
+                        usage::read_memory(&cgroup_dir.dir, cgroup_dir.version, &mut reading)?;
+                    }
+                    Controller::Pids => usage::read_pids(&cgroup_dir.dir, &mut reading)?,
                     Controller::Devices => {}
                 }
             }
@@ -180,49 +182,49 @@ impl ContainerCgroup {
 
     /// Fills in the CPU usage.
     pub fn read_cpu(&self, reading: &mut Usage) -> Result<(), CgroupError> {
-        let plane = self.plane(Controller::Cpu)?;
-        usage::read_cpu(&plane.dir, plane.version, reading)?;
-        match plane.version {
-            Version::V1 => usage::read_cpuacct(&self.plane(Controller::Cpuacct)?.dir, reading),
+        let cgroup_dir = self.cgroup_dir(Controller::Cpu)?;
+        usage::read_cpu(&cgroup_dir.dir, cgroup_dir.version, reading)?;
+        match cgroup_dir.version {
+            Version::V1 => usage::read_cpuacct(&self.cgroup_dir(Controller::Cpuacct)?.dir, reading),
             Version::V2 => Ok(()),
         }
     }
 
     /// Fills in the memory usage.
     pub fn read_memory(&self, reading: &mut Usage) -> Result<(), CgroupError> {
-        let plane = self.plane(Controller::Memory)?;
-        usage::read_memory(&plane.dir, plane.version, reading)
+        let cgroup_dir = self.cgroup_dir(Controller::Memory)?;
+        usage::read_memory(&cgroup_dir.dir, cgroup_dir.version, reading)
     }
 
     /// Fills in the number of processes and threads.
     pub fn read_pids(&self, reading: &mut Usage) -> Result<(), CgroupError> {
-        usage::read_pids(&self.plane(Controller::Pids)?.dir, reading)
+        usage::read_pids(&self.cgroup_dir(Controller::Pids)?.dir, reading)
     }
 
     /// A watch on out-of-memory kills. Needs a tokio runtime.
     pub fn watch_oom(&self) -> Result<OomWatch, CgroupError> {
-        let plane = self.plane(Controller::Memory)?;
-        OomWatch::open(&plane.dir, plane.version)
+        let cgroup_dir = self.cgroup_dir(Controller::Memory)?;
+        OomWatch::open(&cgroup_dir.dir, cgroup_dir.version)
     }
 
     /// Out-of-memory kills so far.
     pub fn oom_kills(&self) -> Result<u64, CgroupError> {
-        let plane = self.plane(Controller::Memory)?;
-        oom::kills(&plane.dir, plane.version)
+        let cgroup_dir = self.cgroup_dir(Controller::Memory)?;
+        oom::kills(&cgroup_dir.dir, cgroup_dir.version)
     }
 
     pub fn oom_report(&self) -> Result<OomReport, CgroupError> {
-        let plane = self.plane(Controller::Memory)?;
-        OomReport::read(&plane.dir, plane.version, &self.id)
+        let cgroup_dir = self.cgroup_dir(Controller::Memory)?;
+        OomReport::read(&cgroup_dir.dir, cgroup_dir.version, &self.id)
     }
 
     /// Returns whether the cgroup has any process. Zombies do not count.
     pub fn populated(&self) -> Result<bool, CgroupError> {
-        match self.unified_plane() {
-            Some(plane) => match fs::read_to_string(plane.dir.join("cgroup.events")) {
+        match self.unified_dir() {
+            Some(cgroup_dir) => match fs::read_to_string(cgroup_dir.dir.join("cgroup.events")) {
                 Ok(events) => Ok(files::keyed(&events, "populated") != 0),
                 Err(e) if gone(&e) => Ok(false),
-                Err(source) => Err(CgroupError::Read { path: plane.dir.clone(), source }),
+                Err(source) => Err(CgroupError::Read { path: cgroup_dir.dir.clone(), source }),
             },
             None => Ok(!self.pids()?.is_empty()),
         }
@@ -231,9 +233,9 @@ impl ContainerCgroup {
     /// Lists the processes in all hierarchies, including child cgroups.
     pub fn pids(&self) -> Result<Vec<i32>, CgroupError> {
         let mut pids = Vec::new();
-        for plane in &*self.planes {
-            collect_pids(&plane.dir, &mut pids)
-                .map_err(|source| CgroupError::Read { path: plane.dir.clone(), source })?;
+        for cgroup_dir in &*self.cgroup_dirs {
+            collect_pids(&cgroup_dir.dir, &mut pids)
+                .map_err(|source| CgroupError::Read { path: cgroup_dir.dir.clone(), source })?;
         }
         pids.sort_unstable();
         pids.dedup();
@@ -243,8 +245,8 @@ impl ContainerCgroup {
     /// Sends SIGKILL to every process: atomically if `cgroup.kill` exists (Linux 5.14), otherwise one by one. The
     /// cgroup must not be reused.
     pub fn kill(&self) -> Result<(), CgroupError> {
-        if let Some(plane) = self.unified_plane() {
-            let path = plane.dir.join("cgroup.kill");
+        if let Some(cgroup_dir) = self.unified_dir() {
+            let path = cgroup_dir.dir.join("cgroup.kill");
             match files::write_io(&path, "1") {
                 Ok(()) => return self.kill_strays(),
                 Err(e) if gone(&e) => {}
@@ -256,10 +258,12 @@ impl ContainerCgroup {
 
     /// On hybrid machines a process can be in the v1 groups alone, if it left the v2 group or died while it entered.
     fn kill_strays(&self) -> Result<(), CgroupError> {
-        for plane in self.planes.iter().filter(|plane| plane.version == Version::V1) {
+        for cgroup_dir in
+            self.cgroup_dirs.iter().filter(|cgroup_dir| cgroup_dir.version == Version::V1)
+        {
             let mut pids = Vec::new();
-            collect_pids(&plane.dir, &mut pids)
-                .map_err(|source| CgroupError::Read { path: plane.dir.clone(), source })?;
+            collect_pids(&cgroup_dir.dir, &mut pids)
+                .map_err(|source| CgroupError::Read { path: cgroup_dir.dir.clone(), source })?;
             self.kill_listed(&pids)?;
         }
         Ok(())
@@ -273,7 +277,7 @@ impl ContainerCgroup {
             }
             match pidfd.signal(libc::SIGKILL) {
                 Err(source) if source.raw_os_error() != Some(libc::ESRCH) => {
-                    let path = self.planes[0].dir.clone();
+                    let path = self.cgroup_dirs[0].dir.clone();
                     return Err(CgroupError::Kill { path, source });
                 }
                 _ => {}
@@ -292,8 +296,8 @@ impl ContainerCgroup {
     }
 
     async fn until_empty(&self) -> Result<(), CgroupError> {
-        if let Some(plane) = self.unified_plane() {
-            let path = plane.dir.join("cgroup.events");
+        if let Some(cgroup_dir) = self.unified_dir() {
+            let path = cgroup_dir.dir.join("cgroup.events");
             let failed = |source: io::Error| CgroupError::Watch { path: path.clone(), source };
             match File::open(&path) {
                 Ok(file) => {
@@ -314,14 +318,14 @@ impl ContainerCgroup {
         }
         // v1 only, or strays in v1: wait for each process that is still listed.
         loop {
-            let pids = match self.unified_plane() {
+            let pids = match self.unified_dir() {
                 Some(_) => self.v1_pids()?,
                 None => self.pids()?,
             };
             let Some(pidfd) = pids.iter().find_map(|pid| PidFd::open(*pid).ok()) else {
                 return Ok(());
             };
-            let path = || self.planes[0].dir.clone();
+            let path = || self.cgroup_dirs[0].dir.clone();
             let process = files::watch(pidfd, Interest::READABLE)
                 .map_err(|source| CgroupError::Watch { path: path(), source })?;
             let _ = process
@@ -333,16 +337,18 @@ impl ContainerCgroup {
 
     fn v1_pids(&self) -> Result<Vec<i32>, CgroupError> {
         let mut pids = Vec::new();
-        for plane in self.planes.iter().filter(|plane| plane.version == Version::V1) {
-            collect_pids(&plane.dir, &mut pids)
-                .map_err(|source| CgroupError::Read { path: plane.dir.clone(), source })?;
+        for cgroup_dir in
+            self.cgroup_dirs.iter().filter(|cgroup_dir| cgroup_dir.version == Version::V1)
+        {
+            collect_pids(&cgroup_dir.dir, &mut pids)
+                .map_err(|source| CgroupError::Read { path: cgroup_dir.dir.clone(), source })?;
         }
         Ok(pids)
     }
 
     /// Removes the cgroup and its children from every hierarchy. The cgroup must have no processes.
     pub async fn remove(&self) -> Result<(), CgroupError> {
-        for plane in &*self.planes {
+        for cgroup_dir in &*self.cgroup_dirs {
             let mut last = None;
             for pause in REMOVE_PAUSES_MS {
                 if pause > 0 {
@@ -350,7 +356,7 @@ impl ContainerCgroup {
                     self.wait_empty(KILL_ROUND).await?;
                     tokio::time::sleep(Duration::from_millis(pause)).await;
                 }
-                match remove_tree(&plane.dir) {
+                match remove_tree(&cgroup_dir.dir) {
                     Ok(()) => {
                         last = None;
                         break;
@@ -362,7 +368,7 @@ impl ContainerCgroup {
                 }
             }
             if let Some(source) = last {
-                return Err(CgroupError::Remove { path: plane.dir.clone(), source });
+                return Err(CgroupError::Remove { path: cgroup_dir.dir.clone(), source });
             }
         }
         Ok(())
@@ -388,7 +394,7 @@ impl ContainerCgroup {
             }
         }
         Err(CgroupError::StillPopulated {
-            path: self.planes[0].dir.clone(),
+            path: self.cgroup_dirs[0].dir.clone(),
             pids: self.pids()?,
             waited_ms: u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX),
         })

@@ -18,7 +18,7 @@ const LAUNCHER: &str = "launcher";
 
 /// One directory of a group, in one hierarchy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Plane {
+pub(super) struct CgroupDir {
     pub(super) dir: PathBuf,
     pub(super) version: Version,
     pub(super) controllers: Vec<Controller>,
@@ -34,18 +34,18 @@ pub struct Cgroups {
 struct Inner {
     /// Normalized: parts joined by '/', without a leading one.
     root: String,
-    planes: Vec<Plane>,
-    /// The v1 devices hierarchy, unless `planes` already covers it.
+    cgroup_dirs: Vec<CgroupDir>,
+    /// The v1 devices hierarchy, unless `cgroup_dirs` already covers it.
     devices: Option<Hierarchy>,
     /// The root in the devices hierarchy, set on first use.
-    devices_plane: OnceLock<Plane>,
+    devices_dir: OnceLock<CgroupDir>,
     /// Held for as long as this agent uses the root; the kernel drops it when the agent ends, however it ends.
     _lock: Flock<File>,
 }
 
 impl Inner {
-    fn planes(&self) -> impl Iterator<Item = &Plane> {
-        self.planes.iter().chain(self.devices_plane.get())
+    fn cgroup_dirs(&self) -> impl Iterator<Item = &CgroupDir> {
+        self.cgroup_dirs.iter().chain(self.devices_dir.get())
     }
 }
 
@@ -83,7 +83,7 @@ impl Cgroups {
             }
         }
 
-        let mut planes = Vec::new();
+        let mut cgroup_dirs = Vec::new();
         for hierarchy in &facts.hierarchies {
             let mut controllers: Vec<Controller> = hierarchy
                 .controllers
@@ -97,29 +97,32 @@ impl Cgroups {
             if has_devices(hierarchy) && !controllers.contains(&Controller::Devices) {
                 controllers.push(Controller::Devices);
             }
-            planes.push(open_plane(hierarchy, &parts, controllers)?);
+            cgroup_dirs.push(open_cgroup_dir(hierarchy, &parts, controllers)?);
         }
         // There is at least one hierarchy, but it may have been skipped if `needed` is empty.
-        let first = planes
+        let first = cgroup_dirs
             .first()
             .ok_or(CgroupError::MissingController { controller: Controller::Memory })?;
         let lock = lock(&first.dir)?;
-        if let Some(plane) =
-            planes.iter().find(|plane| plane.controllers.contains(&Controller::Pids))
+        if let Some(cgroup_dir) =
+            cgroup_dirs.iter().find(|cgroup_dir| cgroup_dir.controllers.contains(&Controller::Pids))
         {
-            limit_all_pids(plane)?;
+            limit_all_pids(cgroup_dir)?;
         }
         let mut rest = facts.hierarchies.iter().filter(|hierarchy| has_devices(hierarchy));
-        let devices = rest
-            .find(|_| !planes.iter().any(|plane| plane.controllers.contains(&Controller::Devices)));
+        let devices = rest.find(|_| {
+            !cgroup_dirs
+                .iter()
+                .any(|cgroup_dir| cgroup_dir.controllers.contains(&Controller::Devices))
+        });
         let root = parts.join("/");
         // If an earlier run used the devices hierarchy, its containers have cgroups there too.
         let used = devices.is_some_and(|devices| devices.mount_point.join(&root).is_dir());
         let inner = Inner {
             root,
-            planes,
+            cgroup_dirs,
             devices: devices.cloned(),
-            devices_plane: OnceLock::new(),
+            devices_dir: OnceLock::new(),
             _lock: lock,
         };
         let cgroups = Cgroups { inner: Arc::new(inner) };
@@ -131,14 +134,18 @@ impl Cgroups {
 
     /// Adds future containers to the v1 devices hierarchy. Returns false if the machine lacks that controller.
     pub fn guard_devices(&self) -> Result<bool, CgroupError> {
-        if self.inner.planes().any(|plane| plane.controllers.contains(&Controller::Devices)) {
+        if self
+            .inner
+            .cgroup_dirs()
+            .any(|cgroup_dir| cgroup_dir.controllers.contains(&Controller::Devices))
+        {
             return Ok(true);
         }
         let Some(hierarchy) = &self.inner.devices else { return Ok(false) };
         let parts: Vec<&str> = self.inner.root.split('/').collect();
-        let plane = open_plane(hierarchy, &parts, vec![Controller::Devices])?;
+        let cgroup_dir = open_cgroup_dir(hierarchy, &parts, vec![Controller::Devices])?;
         // A concurrent caller would have set the same value.
-        let _ = self.inner.devices_plane.set(plane);
+        let _ = self.inner.devices_dir.set(cgroup_dir);
         Ok(true)
     }
 
@@ -146,18 +153,18 @@ impl Cgroups {
     pub fn create(&self, id: &str) -> Result<ContainerCgroup, CgroupError> {
         check_name(id)?;
         let group = self.group(id);
-        for (made, plane) in group.planes().iter().enumerate() {
-            let created = fs::create_dir(&plane.dir).map_err(|source| {
+        for (made, cgroup_dir) in group.cgroup_dirs().iter().enumerate() {
+            let created = fs::create_dir(&cgroup_dir.dir).map_err(|source| {
                 if source.kind() == io::ErrorKind::AlreadyExists {
-                    CgroupError::NotFresh { path: plane.dir.clone() }
+                    CgroupError::NotFresh { path: cgroup_dir.dir.clone() }
                 } else {
-                    CgroupError::Create { path: plane.dir.clone(), source }
+                    CgroupError::Create { path: cgroup_dir.dir.clone(), source }
                 }
             });
             if let Err(e) = created {
-                for plane in &group.planes()[..made] {
+                for cgroup_dir in &group.cgroup_dirs()[..made] {
                     // Made a moment ago and empty; if even this fails, recovery finds it as an orphan.
-                    let _ = fs::remove_dir(&plane.dir);
+                    let _ = fs::remove_dir(&cgroup_dir.dir);
                 }
                 return Err(e);
             }
@@ -170,15 +177,15 @@ impl Cgroups {
     pub fn find(&self, id: &str) -> Result<Option<ContainerCgroup>, CgroupError> {
         check_name(id)?;
         let group = self.group(id);
-        Ok(group.planes().iter().any(|plane| plane.dir.is_dir()).then_some(group))
+        Ok(group.cgroup_dirs().iter().any(|cgroup_dir| cgroup_dir.dir.is_dir()).then_some(group))
     }
 
     /// Ids of all containers that have a group in any hierarchy, sorted.
     pub fn list(&self) -> Result<Vec<String>, CgroupError> {
         let mut ids = BTreeSet::new();
-        for plane in self.inner.planes() {
-            let failed = |source| CgroupError::Read { path: plane.dir.clone(), source };
-            for entry in fs::read_dir(&plane.dir).map_err(failed)? {
+        for cgroup_dir in self.inner.cgroup_dirs() {
+            let failed = |source| CgroupError::Read { path: cgroup_dir.dir.clone(), source };
+            for entry in fs::read_dir(&cgroup_dir.dir).map_err(failed)? {
                 let entry = entry.map_err(failed)?;
                 if !entry.file_type().map_err(failed)?.is_dir() {
                     continue;
@@ -198,10 +205,10 @@ impl Cgroups {
     /// limits of its own and is never killed.
     pub fn launcher(&self) -> Result<ContainerCgroup, CgroupError> {
         let group = self.group(LAUNCHER);
-        for plane in group.planes() {
-            match fs::create_dir(&plane.dir) {
+        for cgroup_dir in group.cgroup_dirs() {
+            match fs::create_dir(&cgroup_dir.dir) {
                 Err(source) if source.kind() != io::ErrorKind::AlreadyExists => {
-                    return Err(CgroupError::Create { path: plane.dir.clone(), source });
+                    return Err(CgroupError::Create { path: cgroup_dir.dir.clone(), source });
                 }
                 _ => {}
             }
@@ -216,8 +223,10 @@ impl Cgroups {
 
     /// Returns the root in the v2 tree, or `None` if v2 is not mounted.
     pub fn unified_root(&self) -> Option<&Path> {
-        let mut planes = self.inner.planes.iter();
-        planes.find(|plane| plane.version == Version::V2).map(|plane| plane.dir.as_path())
+        let mut cgroup_dirs = self.inner.cgroup_dirs.iter();
+        cgroup_dirs
+            .find(|cgroup_dir| cgroup_dir.version == Version::V2)
+            .map(|cgroup_dir| cgroup_dir.dir.as_path())
     }
 
     /// Returns a container's cgroup path relative to the mount points, with a leading '/', as stored in its record.
@@ -227,28 +236,28 @@ impl Cgroups {
 
     /// Removes the root and the launcher's cgroup unless they are in use.
     pub fn remove_unused(&self) {
-        for plane in self.inner.planes() {
-            let _ = fs::remove_dir(plane.dir.join(LAUNCHER));
-            let _ = fs::remove_dir(&plane.dir);
+        for cgroup_dir in self.inner.cgroup_dirs() {
+            let _ = fs::remove_dir(cgroup_dir.dir.join(LAUNCHER));
+            let _ = fs::remove_dir(&cgroup_dir.dir);
         }
     }
 
     fn group(&self, id: &str) -> ContainerCgroup {
-        let planes = self
+        let cgroup_dirs = self
             .inner
-            .planes()
-            .map(|plane| Plane { dir: plane.dir.join(id), ..plane.clone() })
+            .cgroup_dirs()
+            .map(|cgroup_dir| CgroupDir { dir: cgroup_dir.dir.join(id), ..cgroup_dir.clone() })
             .collect();
-        ContainerCgroup::new(id, planes)
+        ContainerCgroup::new(id, cgroup_dirs)
     }
 }
 
 /// Makes the root in one hierarchy. On v2 each directory on the way must pass the controllers on to its children.
-fn open_plane(
+fn open_cgroup_dir(
     hierarchy: &Hierarchy,
     parts: &[&str],
     controllers: Vec<Controller>,
-) -> Result<Plane, CgroupError> {
+) -> Result<CgroupDir, CgroupError> {
     let mut dir = hierarchy.mount_point.clone();
     for part in parts {
         delegate(&dir, hierarchy.version, &controllers)?;
@@ -261,12 +270,12 @@ fn open_plane(
         }
     }
     delegate(&dir, hierarchy.version, &controllers)?;
-    Ok(Plane { dir, version: hierarchy.version, controllers })
+    Ok(CgroupDir { dir, version: hierarchy.version, controllers })
 }
 
 /// Limits the processes of all containers together. The launcher is counted, too: at the limit new containers fail,
 /// which could not start a process anyway.
-fn limit_all_pids(root: &Plane) -> Result<(), CgroupError> {
+fn limit_all_pids(root: &CgroupDir) -> Result<(), CgroupError> {
     let kernel = |name| files::read_number(&Path::new("/proc/sys/kernel").join(name));
     let limit = limits::pids_of_all(kernel("pid_max")?, kernel("threads-max")?);
     limits::set_pids(&root.dir, root.version, Some(limit))

@@ -34,7 +34,7 @@ impl From<io::Error> for StartError {
     }
 }
 
-pub(super) async fn look(
+pub(super) async fn run_probe(
     checks: Arc<Checks>,
     target: Target,
     command: v1::CommandInfo,

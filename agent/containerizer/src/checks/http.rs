@@ -35,7 +35,7 @@ struct ResponseHead {
 }
 
 /// Returns the final status code. Follows only redirects that lead back to the task; any other redirect is the result.
-pub(super) async fn look(
+pub(super) async fn run_probe(
     target: &Target,
     https: bool,
     ipv6: bool,

@@ -86,7 +86,7 @@ impl Checks {
 
     /// Runs one check, for at most `timeout`. `launcher` finds the launcher and may block. Dropping the future cancels
     /// the check.
-    pub(crate) async fn look(
+    pub(crate) async fn run_probe(
         self: &Arc<Self>,
         target: Target,
         probe: Probe,
@@ -102,7 +102,7 @@ impl Checks {
         };
         match probe {
             Probe::Command(command) => {
-                command::look(Arc::clone(self), target, command, timeout, launcher).await
+                command::run_probe(Arc::clone(self), target, command, timeout, launcher).await
             }
             Probe::Tcp { ipv6, port } => {
                 let connected = network::connect(&target, ipv6, port);
@@ -116,7 +116,7 @@ impl Checks {
                 .await
             }
             Probe::Http { https, ipv6, port, path } => {
-                within(timeout, http::look(&target, https, ipv6, port, path)).await
+                within(timeout, http::run_probe(&target, https, ipv6, port, path)).await
             }
         }
     }

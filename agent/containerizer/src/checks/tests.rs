@@ -70,13 +70,13 @@ impl Drop for Task {
     }
 }
 
-async fn look(task: &Task, probe: Probe) -> CheckOutcome {
+async fn run_probe(task: &Task, probe: Probe) -> CheckOutcome {
     look_for(task, probe, Duration::from_secs(60)).await
 }
 
 async fn look_for(task: &Task, probe: Probe, timeout: Duration) -> CheckOutcome {
     let checks = Arc::new(Checks::new().expect("null"));
-    checks.look(task.target(), probe, Some(timeout), || None).await
+    checks.run_probe(task.target(), probe, Some(timeout), || None).await
 }
 
 /// Answers every request by its path; returns the port.
@@ -108,9 +108,9 @@ async fn tcp_check_detects_open_and_closed_ports() {
         let listener = TcpListener::bind(address).await.expect("bind");
         let port = listener.local_addr().expect("address").port();
         let probe = Probe::Tcp { ipv6, port };
-        assert_eq!(look(&task, probe.clone()).await, CheckOutcome::Connected(true));
+        assert_eq!(run_probe(&task, probe.clone()).await, CheckOutcome::Connected(true));
         drop(listener);
-        assert_eq!(look(&task, probe).await, CheckOutcome::Connected(false));
+        assert_eq!(run_probe(&task, probe).await, CheckOutcome::Connected(false));
     }
 }
 
@@ -145,10 +145,10 @@ async fn reports_status_and_follows_only_local_redirects() {
         ("/unmodified", 304),
         ("/", 404),
     ] {
-        let outcome = look(&task, http(port, path)).await;
+        let outcome = run_probe(&task, http(port, path)).await;
         assert_eq!(outcome, CheckOutcome::Answered(status), "{path}");
     }
-    let outcome = look(&task, http(port, "/round")).await;
+    let outcome = run_probe(&task, http(port, "/round")).await;
     assert_eq!(outcome, CheckOutcome::Failed("more than 10 redirects".to_owned()));
 }
 
@@ -160,10 +160,10 @@ async fn fails_without_valid_http_response() {
         CheckOutcome::Failed(why) => why,
         other => panic!("{other:?}"),
     };
-    let why = failed(look(&task, http(port, "/")).await);
+    let why = failed(run_probe(&task, http(port, "/")).await);
     assert!(why.starts_with("no answer: "), "{why}");
     let port = server(|_| "HTTP/1.1 200 OK\r\n".to_owned() + &"X: y\r\n".repeat(100_000)).await;
-    let why = failed(look(&task, http(port, "/")).await);
+    let why = failed(run_probe(&task, http(port, "/")).await);
     assert!(why.starts_with("no answer: "), "{why}");
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let port = listener.local_addr().expect("address").port();
@@ -171,7 +171,7 @@ async fn fails_without_valid_http_response() {
     let why = failed(look_for(&task, http(port, "/"), Duration::from_millis(200)).await);
     assert_eq!(why, "timed out after 0.2 s (timeout_seconds)");
     drop(listener);
-    let why = failed(look(&task, http(port, "/")).await);
+    let why = failed(run_probe(&task, http(port, "/")).await);
     assert!(why.starts_with(&format!("no connection to port {port}: ")), "{why}");
 }
 
@@ -199,8 +199,8 @@ async fn https_check_accepts_any_certificate() {
     });
     let task = Task::here();
     let secure = Probe::Http { https: true, ipv6: false, port, path: "/".to_owned() };
-    assert_eq!(look(&task, secure).await, CheckOutcome::Answered(201));
-    let plain = look(&task, http(port, "/")).await;
+    assert_eq!(run_probe(&task, secure).await, CheckOutcome::Answered(201));
+    let plain = run_probe(&task, http(port, "/")).await;
     assert!(matches!(plain, CheckOutcome::Failed(_)), "{plain:?}");
 }
 
@@ -221,15 +221,15 @@ async fn connects_in_network_namespace_of_task() {
     BufReader::new(output).read_line(&mut line).expect("it listens");
     let port: u16 = line.trim().parse().expect("a port");
     assert_eq!(
-        look(&inside, Probe::Tcp { ipv6: false, port }).await,
+        run_probe(&inside, Probe::Tcp { ipv6: false, port }).await,
         CheckOutcome::Connected(true)
     );
-    assert_eq!(look(&inside, http(port, "/status")).await, CheckOutcome::Answered(200));
-    assert_eq!(look(&inside, http(port, "/no-such-file")).await, CheckOutcome::Answered(404));
+    assert_eq!(run_probe(&inside, http(port, "/status")).await, CheckOutcome::Answered(200));
+    assert_eq!(run_probe(&inside, http(port, "/no-such-file")).await, CheckOutcome::Answered(404));
     let here = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let port = here.local_addr().expect("address").port();
     assert_eq!(
-        look(&inside, Probe::Tcp { ipv6: false, port }).await,
+        run_probe(&inside, Probe::Tcp { ipv6: false, port }).await,
         CheckOutcome::Connected(false),
         "a host port must not be reachable from the task's namespace"
     );
@@ -254,6 +254,6 @@ async fn check_of_ended_task_is_unavailable() {
     task.0.kill().expect("kill");
     task.0.wait().expect("reap");
     let checks = Arc::new(Checks::new().expect("null"));
-    let outcome = checks.look(target, http(1, "/"), None, || None).await;
+    let outcome = checks.run_probe(target, http(1, "/"), None, || None).await;
     assert_eq!(outcome, CheckOutcome::Unavailable("the task has ended".to_owned()));
 }

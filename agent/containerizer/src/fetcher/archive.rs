@@ -13,7 +13,7 @@ use super::Context;
 use super::decoder::{self, Memory};
 use super::error::FetchFault;
 use super::sparse::SparseWriter;
-use super::tape::{Tape, What};
+use super::tape::{EntryKind, Tape};
 use super::tree::{Tree, confined};
 use super::zip_list;
 
@@ -96,12 +96,14 @@ fn unpack_tar(content: impl Read, tree: &Tree, context: &Context<'_>) -> Result<
             continue;
         }
         match entry.what {
-            What::Directory => tree.make_directory(&path, entry.mode)?,
-            What::Symlink { target } => {
+            EntryKind::Directory => tree.make_directory(&path, entry.mode)?,
+            EntryKind::Symlink { target } => {
                 tree.make_symlink(&path, &link_target(&entry.path, target)?)?
             }
-            What::HardLink { existing } => tree.make_hard_link(&path, &entry_path(&existing)?)?,
-            What::File => {
+            EntryKind::HardLink { existing } => {
+                tree.make_hard_link(&path, &entry_path(&existing)?)?
+            }
+            EntryKind::File => {
                 let file = tree.create_file(&path)?;
                 copy(&mut tape, &file, &path)?;
                 let modified =

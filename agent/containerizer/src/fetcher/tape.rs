@@ -31,10 +31,10 @@ pub(super) struct Entry {
     pub(super) mode: u32,
     /// Seconds since 1970.
     pub(super) modified: u64,
-    pub(super) what: What,
+    pub(super) what: EntryKind,
 }
 
-pub(super) enum What {
+pub(super) enum EntryKind {
     /// A regular file; read its content from the `Tape`.
     File,
     Directory,
@@ -105,11 +105,11 @@ impl<R: Read> Tape<R> {
         };
         let what = match (kind, link) {
             // The oldest format marks a directory by a slash.
-            (EntryType::Regular, _) if path.ends_with(b"/") => What::Directory,
-            (EntryType::Regular | EntryType::Continuous, _) => What::File,
-            (EntryType::Directory, _) => What::Directory,
-            (EntryType::Symlink, Some(target)) => What::Symlink { target },
-            (EntryType::Link, Some(existing)) => What::HardLink { existing },
+            (EntryType::Regular, _) if path.ends_with(b"/") => EntryKind::Directory,
+            (EntryType::Regular | EntryType::Continuous, _) => EntryKind::File,
+            (EntryType::Directory, _) => EntryKind::Directory,
+            (EntryType::Symlink, Some(target)) => EntryKind::Symlink { target },
+            (EntryType::Link, Some(existing)) => EntryKind::HardLink { existing },
             (EntryType::Symlink | EntryType::Link, None) => {
                 return refuse("is a link without a target");
             }
@@ -123,7 +123,7 @@ impl<R: Read> Tape<R> {
             _ => return refuse("has an unsupported type"),
         };
         // Only files have content; the sizes that some writers give links mean nothing.
-        if matches!(what, What::File) {
+        if matches!(what, EntryKind::File) {
             self.set_content(extensions.size.unwrap_or(size))?;
         }
         Ok(Entry {

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use mezzo_types::ContainerId;
 use tokio::sync::Notify;
 
-use super::holdings::Holdings;
-use super::{Gpu, Inventory, TooFew};
+use super::assignments::Assignments;
+use super::{Gpu, Inventory, NotEnoughGpus};
 
 /// The agent's GPUs and their assignment to containers. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -17,7 +17,7 @@ pub struct Gpus {
 #[derive(Debug, Default)]
 struct Inner {
     inventory: Inventory,
-    holdings: Mutex<Holdings>,
+    assignments: Mutex<Assignments>,
     /// Notified when a GPU is released.
     changed: Notify,
 }
@@ -26,20 +26,24 @@ impl Gpus {
     /// The first `offered` of the machine's GPUs are given to containers, in order.
     pub fn new(inventory: Inventory, offered: usize) -> Self {
         let ids = inventory.gpus().iter().take(offered).map(|gpu| gpu.id.clone());
-        let holdings = Mutex::new(Holdings::new(ids));
-        Gpus { inner: Arc::new(Inner { inventory, holdings, changed: Notify::new() }) }
+        let assignments = Mutex::new(Assignments::new(ids));
+        Gpus { inner: Arc::new(Inner { inventory, assignments, changed: Notify::new() }) }
     }
 
-    fn holdings(&self) -> MutexGuard<'_, Holdings> {
-        self.inner.holdings.lock().unwrap_or_else(PoisonError::into_inner)
+    fn assignments(&self) -> MutexGuard<'_, Assignments> {
+        self.inner.assignments.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Assigns `wanted` GPUs to a container and returns their ids. A container that already has GPUs keeps those. The
     /// assignment is exclusive until release, but other containers can queue for the GPUs once destruction begins.
-    pub fn assign(&self, container: &ContainerId, wanted: usize) -> Result<Vec<String>, TooFew> {
-        let mut holdings = self.holdings();
-        let new = holdings.of(container).is_empty();
-        let gpus = holdings.assign(container, wanted)?;
+    pub fn assign(
+        &self,
+        container: &ContainerId,
+        wanted: usize,
+    ) -> Result<Vec<String>, NotEnoughGpus> {
+        let mut assignments = self.assignments();
+        let new = assignments.of(container).is_empty();
+        let gpus = assignments.assign(container, wanted)?;
         if new && !gpus.is_empty() {
             tracing::info!(%container, gpus = gpus.join(","), "GPUs assigned");
         }
@@ -47,9 +51,13 @@ impl Gpus {
     }
 
     /// Changes the number of a running container's GPUs to `wanted`. On failure the container keeps its GPUs.
-    pub fn resize(&self, container: &ContainerId, wanted: usize) -> Result<Vec<String>, TooFew> {
+    pub fn resize(
+        &self,
+        container: &ContainerId,
+        wanted: usize,
+    ) -> Result<Vec<String>, NotEnoughGpus> {
         let before = self.of(container).len();
-        let gpus = self.holdings().resize(container, wanted)?;
+        let gpus = self.assignments().resize(container, wanted)?;
         if gpus.len() < before {
             self.inner.changed.notify_waiters();
         }
@@ -67,12 +75,12 @@ impl Gpus {
                 gpus.push(id.clone());
             }
         }
-        self.holdings().recover(container, &gpus, started);
+        self.assignments().recover(container, &gpus, started);
     }
 
     /// Ids of a container's GPUs.
     pub fn of(&self, container: &ContainerId) -> Vec<String> {
-        self.holdings().of(container)
+        self.assignments().of(container)
     }
 
     /// The GPU of this id, if the machine has it.
@@ -86,7 +94,7 @@ impl Gpus {
             let mut changed = std::pin::pin!(self.inner.changed.notified());
             // Enable before checking, so that no change is missed.
             changed.as_mut().enable();
-            if self.holdings().has_all(container) {
+            if self.assignments().has_all(container) {
                 return;
             }
             let gpus = self.of(container).join(",");
@@ -97,12 +105,12 @@ impl Gpus {
 
     /// Marks the container as being destroyed, so that other containers can queue for its GPUs.
     pub(crate) fn ending(&self, container: &ContainerId) {
-        self.holdings().end(container);
+        self.assignments().end(container);
     }
 
     /// Releases the GPUs once the container and its record are gone.
     pub(crate) fn release(&self, container: &ContainerId) {
-        if self.holdings().release(container) {
+        if self.assignments().release(container) {
             self.inner.changed.notify_waiters();
         }
     }

@@ -8,7 +8,7 @@ use crate::host::device_node::device_at;
 
 /// The GPU's vendor, as far as known. Determines the environment variables that announce the GPU to a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Maker {
+pub enum Vendor {
     /// NVML: the id is one that CUDA and NVIDIA's container tools understand.
     Nvidia,
     /// Listed in `--gpu-devices`; could be from any vendor.
@@ -23,7 +23,7 @@ pub struct Gpu {
     /// Device node, such as `/dev/nvidia0`.
     pub path: PathBuf,
     pub device: Device,
-    pub maker: Maker,
+    pub vendor: Vendor,
 }
 
 /// Major number of NVIDIA's GPUs (Linux, `Documentation/admin-guide/devices.txt`).
@@ -32,7 +32,7 @@ const NVIDIA_MAJOR: u32 = 195;
 impl Gpu {
     /// Returns whether the GPU uses NVIDIA's driver, however it was discovered.
     pub fn is_nvidia(&self) -> bool {
-        self.maker == Maker::Nvidia
+        self.vendor == Vendor::Nvidia
             || (self.device.kind == DeviceKind::Character && self.device.major == NVIDIA_MAJOR)
     }
 }

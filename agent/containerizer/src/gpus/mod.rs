@@ -5,10 +5,10 @@
 //!
 //! The `gpus` isolator gives containers access to their GPUs.
 
+mod assignments;
 mod control;
 mod discover;
 mod handle;
-mod holdings;
 mod inventory;
 mod named;
 mod nvml;
@@ -17,9 +17,9 @@ mod nvml;
 mod tests;
 
 pub use crate::host::device_node::NodeError;
+pub use assignments::NotEnoughGpus;
 pub use control::control_devices;
 pub use discover::{DiscoverError, GpuOptions, discover};
 pub use handle::Gpus;
-pub use holdings::TooFew;
-pub use inventory::{Gpu, Inventory, Maker};
+pub use inventory::{Gpu, Inventory, Vendor};
 pub use named::NamedError;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use mezzo_agent_accounting::Access;
 
-use super::{Gpu, Inventory, Maker};
+use super::{Gpu, Inventory, Vendor};
 use crate::host::device_node::{NodeError, device_at};
 
 /// Why `--gpu-devices` cannot be used.
@@ -31,5 +31,5 @@ fn gpu(path: &Path) -> Result<Gpu, NamedError> {
     let id = path.to_str().filter(|_| path.is_absolute());
     let id = id.ok_or_else(|| NamedError::Relative { path: path.to_owned() })?;
     let device = device_at(path, Access::READ_WRITE).map_err(NamedError::Node)?;
-    Ok(Gpu { id: id.to_owned(), path: path.to_owned(), device, maker: Maker::Unknown })
+    Ok(Gpu { id: id.to_owned(), path: path.to_owned(), device, vendor: Vendor::Unknown })
 }

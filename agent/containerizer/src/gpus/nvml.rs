@@ -8,7 +8,7 @@ use mezzo_agent_accounting::Access;
 use nvml_wrapper::Nvml;
 use nvml_wrapper::error::NvmlError;
 
-use super::{Gpu, Inventory, Maker};
+use super::{Gpu, Inventory, Vendor};
 use crate::host::device_node::device_at;
 
 /// The library's name, as installed by the driver packages.
@@ -67,7 +67,7 @@ fn gpu(library: &Nvml, index: u32, nodes: &Path) -> Result<Option<Gpu>, NvmlErro
     let (id, minor) = (device.uuid()?, device.minor_number()?);
     let path = nodes.join(format!("nvidia{minor}"));
     match device_at(&path, Access::READ_WRITE) {
-        Ok(device) => Ok(Some(Gpu { id, path, device, maker: Maker::Nvidia })),
+        Ok(device) => Ok(Some(Gpu { id, path, device, vendor: Vendor::Nvidia })),
         Err(error) => {
             let error = crate::chain(&error);
             tracing::warn!(

@@ -9,7 +9,7 @@ use mezzo_types::ContainerId;
 use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 use proptest::prelude::*;
 
-use super::holdings::Holdings;
+use super::assignments::Assignments;
 use super::nvml::{self, Answer};
 use super::*;
 
@@ -56,7 +56,7 @@ fn detects_only_gpus_with_device_nodes() {
         id: id.to_owned(),
         path: paths[minor as usize].clone(),
         device: Device::character(NVIDIA, minor, Access::READ_WRITE),
-        maker: Maker::Nvidia,
+        vendor: Vendor::Nvidia,
     };
     let first = of("GPU-8932f937-d72c-4106-c12f-20bd9faed9f6", 0);
     assert_eq!(found.gpus(), [first.clone(), of("GPU-02c7b2e0-3d4a-4f0b-9b67-5c2f6e1a7d11", 1)]);
@@ -118,14 +118,14 @@ fn named_nodes_are_gpus() {
     }
 }
 
-fn holdings(ids: &[&str]) -> Holdings {
-    Holdings::new(ids.iter().map(|id| (*id).to_owned()))
+fn assignments(ids: &[&str]) -> Assignments {
+    Assignments::new(ids.iter().map(|id| (*id).to_owned()))
 }
 
 #[test]
 fn gpu_is_exclusive_until_released() {
     let [one, two, three, four] = ["one", "two", "three", "four"].map(ContainerId::from);
-    let mut gpus = holdings(&["a", "b", "c"]);
+    let mut gpus = assignments(&["a", "b", "c"]);
     assert_eq!(gpus.resize(&one, 0), Ok(vec![]));
     assert_eq!(gpus.resize(&one, 1), Ok(vec!["a".to_owned()]));
     assert_eq!(gpus.resize(&one, 3), Ok(vec!["a".to_owned(), "b".to_owned(), "c".to_owned()]));
@@ -158,7 +158,7 @@ fn gpu_is_exclusive_until_released() {
 #[test]
 fn recovers_assignments_from_records() {
     let [runs, waited, new] = ["z-runs", "a-waited", "new"].map(ContainerId::from);
-    let mut gpus = holdings(&["a", "b"]);
+    let mut gpus = assignments(&["a", "b"]);
     // A started container comes first, regardless of the order of the records.
     gpus.recover(&waited, &["a".to_owned()], false);
     gpus.recover(&runs, &["a".to_owned(), "gone".to_owned()], true);
@@ -175,7 +175,7 @@ fn recovers_assignments_from_records() {
 async fn the_next_container_waits_for_its_turn() {
     let [one, two] = ["one", "two"].map(ContainerId::from);
     let device = Device::character(NVIDIA, 0, Access::READ_WRITE);
-    let gpu = Gpu { id: "a".into(), path: "/dev/a".into(), device, maker: Maker::Unknown };
+    let gpu = Gpu { id: "a".into(), path: "/dev/a".into(), device, vendor: Vendor::Unknown };
     let gpus = Gpus::new(Inventory::new(vec![gpu]).0, 1);
     gpus.assign(&one, 1).expect("is free");
     gpus.turn(&one).await;
@@ -191,7 +191,7 @@ proptest! {
     /// Live containers never share a GPU, and assignments are all or nothing, in any order of events.
     #[test]
     fn live_containers_never_share_gpu(steps in proptest::collection::vec((0..3, 0..6usize, 1..4usize), 1..60)) {
-        let mut gpus = holdings(&["a", "b", "c", "d"]);
+        let mut gpus = assignments(&["a", "b", "c", "d"]);
         let ids: Vec<ContainerId> = (0..6).map(|n| format!("c{n}").as_str().into()).collect();
         let mut ending = [false; 6];
         for (step, n, wanted) in steps {

@@ -3,7 +3,7 @@
 use mezzo_agent_accounting::Device;
 
 use super::{BoxError, Demand, Isolator, Plan};
-use crate::gpus::{Gpu, Gpus, Maker, control_devices};
+use crate::gpus::{Gpu, Gpus, Vendor, control_devices};
 
 /// Adds the devices and environment variables of a container's GPUs to its plan.
 #[derive(Debug)]
@@ -48,7 +48,7 @@ fn variables(gpus: &[&Gpu]) -> Vec<(String, String)> {
         ("MEZZO_GPUS", ids.clone()),
         ("MEZZO_GPU_DEVICES", list(|gpu| gpu.path.to_string_lossy().into_owned())),
     ];
-    if gpus.iter().all(|gpu| gpu.maker == Maker::Nvidia) {
+    if gpus.iter().all(|gpu| gpu.vendor == Vendor::Nvidia) {
         variables.push(("CUDA_VISIBLE_DEVICES", ids.clone()));
         variables.push(("NVIDIA_VISIBLE_DEVICES", ids));
     }

@@ -38,9 +38,9 @@ impl Isolator for MemoryIsolator {
 
     /// Raises the OOM score of a container that may exceed its request, as that memory may be allocated to other tasks.
     fn prepare(&self, demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
-        let booked = demand.memory_bytes();
-        if Self::limits(demand).hard_bytes.is_none_or(|limit| limit > booked) {
-            plan.process.oom_score_adj = oom_score_adj(booked, machine_bytes());
+        let requested = demand.memory_bytes();
+        if Self::limits(demand).hard_bytes.is_none_or(|limit| limit > requested) {
+            plan.process.oom_score_adj = oom_score_adj(requested, machine_bytes());
         }
         Ok(())
     }
@@ -90,9 +90,9 @@ impl Isolator for MemoryIsolator {
         } else {
             set?;
         }
-        let booked = demand.memory_bytes().max(MIN_MEMORY_BYTES);
-        let exceeds = limits.hard_bytes.is_none_or(|limit| limit > booked);
-        let score = if exceeds { oom_score_adj(booked, machine_bytes()) } else { 0 };
+        let requested = demand.memory_bytes().max(MIN_MEMORY_BYTES);
+        let exceeds = limits.hard_bytes.is_none_or(|limit| limit > requested);
+        let score = if exceeds { oom_score_adj(requested, machine_bytes()) } else { 0 };
         // This is not worth failing a task for.
         if let Err(error) = cgroup.set_oom_score(score) {
             tracing::warn!(
@@ -120,8 +120,8 @@ fn machine_bytes() -> u64 {
 
 /// Returns a higher score for a smaller request, by the formula of Mesos (`MemorySubsystemProcess`) and Kubernetes
 /// ("burstable" pods). The bounds keep it between the scores of protected and best-effort processes.
-fn oom_score_adj(booked_bytes: u64, machine_bytes: u64) -> u32 {
-    let part = booked_bytes.saturating_mul(1000) / machine_bytes.max(1);
+fn oom_score_adj(requested_bytes: u64, machine_bytes: u64) -> u32 {
+    let part = requested_bytes.saturating_mul(1000) / machine_bytes.max(1);
     u32::try_from(1000_u64.saturating_sub(part)).unwrap_or(0).clamp(2, 999)
 }
 

@@ -14,11 +14,11 @@ use crate::seccomp::{Filter, ProfileError};
 pub enum SystemCalls {
     /// The agent's default profile.
     #[default]
-    Usual,
+    Default,
     /// No additional filter.
     All,
     /// All except new user namespaces. Root could lift the limits of its own control groups there.
-    AllOfRoot,
+    AllButUserNamespaces,
     /// The named profile.
     Profile(String),
 }
@@ -28,10 +28,10 @@ impl SystemCalls {
     pub fn of(container: Option<&v1::ContainerInfo>) -> Option<SystemCalls> {
         let linux = container.and_then(|container| container.linux_info.as_ref());
         let Some(asked) = linux.and_then(|linux| linux.seccomp.as_ref()) else {
-            return Some(SystemCalls::Usual);
+            return Some(SystemCalls::Default);
         };
         match (&asked.profile_name, asked.unconfined()) {
-            (None, false) => Some(SystemCalls::Usual),
+            (None, false) => Some(SystemCalls::Default),
             (None, true) => Some(SystemCalls::All),
             (Some(name), false) => Some(SystemCalls::Profile(name.clone())),
             (Some(_), true) => None,
@@ -109,8 +109,8 @@ impl Isolator for SeccompIsolator {
     fn prepare(&self, demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
         let filter = match &demand.system_calls {
             SystemCalls::All => return Ok(()),
-            SystemCalls::Usual => &self.usual,
-            SystemCalls::AllOfRoot => &self.root,
+            SystemCalls::Default => &self.usual,
+            SystemCalls::AllButUserNamespaces => &self.root,
             SystemCalls::Profile(name) => &self.profiles.filter(name, self.capabilities)?,
         };
         plan.process.system_calls = filter.program().to_vec();

@@ -63,17 +63,17 @@ fn isolation_lists_are_read() {
 
 #[test]
 fn plans_only_assigned_gpus() {
-    use crate::gpus::{Gpu, Gpus, Inventory, Maker};
-    let gpu = |id: &str, maker, major, minor| Gpu {
+    use crate::gpus::{Gpu, Gpus, Inventory, Vendor};
+    let gpu = |id: &str, vendor, major, minor| Gpu {
         id: id.to_owned(),
         path: format!("/dev/of-{id}").into(),
         device: Device::character(major, minor, Access::READ_WRITE),
-        maker,
+        vendor,
     };
     let inventory = Inventory::new(vec![
-        gpu("GPU-1", Maker::Nvidia, 240, 0),
-        gpu("GPU-2", Maker::Nvidia, 240, 1),
-        gpu("/dev/dri", Maker::Unknown, 226, 128),
+        gpu("GPU-1", Vendor::Nvidia, 240, 0),
+        gpu("GPU-2", Vendor::Nvidia, 240, 1),
+        gpu("/dev/dri", Vendor::Unknown, 226, 128),
     ]);
     let gpus = Gpus::new(inventory.0, 3);
     let allowed = vec![Device::character(240, 1, Access { mknod: true, ..Access::READ })];

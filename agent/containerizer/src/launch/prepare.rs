@@ -8,7 +8,7 @@ use mezzo_agent_sys::FileAccess;
 use super::environment::environment;
 use super::{Cancellation, CommandLine, LaunchError, User, secret_files, support, visibility};
 use crate::isolators::{Demand, Plan, SystemCalls};
-use crate::sandbox::{Owner, Sandbox, SandboxOf};
+use crate::sandbox::{Owner, Sandbox, SandboxId};
 use crate::shared::Shared;
 use crate::volumes;
 
@@ -75,7 +75,7 @@ fn demand(shared: &Shared, spec: &ContainerSpec, user: &User) -> Result<Demand, 
         .map_err(invalid_task)?;
     demand.system_calls = support::system_calls(spec.container()).map_err(invalid_task)?;
     if user.uid == 0 && demand.system_calls == SystemCalls::All {
-        demand.system_calls = SystemCalls::AllOfRoot;
+        demand.system_calls = SystemCalls::AllButUserNamespaces;
     }
     Ok(demand)
 }
@@ -85,7 +85,7 @@ fn create_sandbox(
     spec: &ContainerSpec,
     owner: Owner,
 ) -> Result<Sandbox, LaunchError> {
-    let ids = SandboxOf {
+    let ids = SandboxId {
         agent: spec.agent_id.clone(),
         framework: spec.framework_id.clone(),
         executor: spec.executor_id.clone(),

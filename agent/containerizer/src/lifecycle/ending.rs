@@ -34,7 +34,7 @@ impl ContainerTask {
             known => known,
         };
         if let Some(output) = self.last_output.take()
-            && let Ok(Err(error)) = task::spawn_blocking(|| output.write_down()).await
+            && let Ok(Err(error)) = task::spawn_blocking(|| output.flush_to_logs()).await
         {
             tracing::warn!(container = %self.id, %error, "the last output of a container is lost");
         }

@@ -17,14 +17,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
 use mezzo_agent_sys::clear_protection;
-use mezzo_store::lacks_room;
+use mezzo_store::is_low_on_space;
 use mezzo_types::ContainerId;
 use nix::sys::statvfs::statvfs;
 use tokio::sync::{Notify, Semaphore};
 
 use super::removal::{RemovalError, remove_tree};
 use super::retention::{Collection, Retention};
-use super::{SandboxOf, sandbox_path};
+use super::{SandboxId, sandbox_path};
 use crate::host::clock::Clock;
 
 /// Maximum number of concurrent removals: a huge tree must not block the queue, but tasks need the disk too.
@@ -67,10 +67,10 @@ pub(super) struct Collector {
 #[derive(Debug, Default)]
 struct State {
     /// Containers that have not ended, with their sandboxes if those are known.
-    living: BTreeMap<ContainerId, Option<SandboxOf>>,
-    ended: Collection<SandboxOf>,
+    living: BTreeMap<ContainerId, Option<SandboxId>>,
+    ended: Collection<SandboxId>,
     /// Sandboxes that could not be moved. Retried after the next disk check, since an immediate retry rarely helps.
-    refused: Vec<SandboxOf>,
+    refused: Vec<SandboxId>,
     /// Entries of `removing/` that could not be fully deleted. Retried at each disk check.
     stuck: BTreeSet<String>,
     next: u64,
@@ -100,7 +100,7 @@ impl Collector {
     }
 
     /// Protects the sandbox of a container that is about to run or was found running.
-    pub(super) fn begin(&self, container: &ContainerId, sandbox: Option<SandboxOf>) {
+    pub(super) fn begin(&self, container: &ContainerId, sandbox: Option<SandboxId>) {
         self.state().living.insert(container.clone(), sandbox);
     }
 
@@ -113,7 +113,7 @@ impl Collector {
         }
     }
 
-    fn age_from_now(&self, sandbox: SandboxOf) {
+    fn age_from_now(&self, sandbox: SandboxId) {
         let Ok(path) = sandbox_path(&self.work_dir, &sandbox) else { return };
         match record_end_time(&path) {
             Ok(()) => {}
@@ -174,7 +174,7 @@ impl Collector {
     /// a small disk happens before the formula reaches zero.
     pub(super) fn allowed_age(&self) -> Duration {
         let disk = disk_of_sandboxes(&self.work_dir);
-        match lacks_room(&disk) {
+        match is_low_on_space(&disk) {
             true => Duration::ZERO,
             false => self.retention.allowed_age(disk_usage(&disk)),
         }
@@ -297,7 +297,7 @@ impl Collector {
     }
 
     /// Moves a sandbox to `removing/` and deletes its empty parents. Returns whether the sandbox existed.
-    fn move_to_trash(&self, sandbox: &SandboxOf, name: &str) -> io::Result<bool> {
+    fn move_to_trash(&self, sandbox: &SandboxId, name: &str) -> io::Result<bool> {
         let path = sandbox_path(&self.work_dir, sandbox).map_err(io::Error::other)?;
         make_private(&self.removing_dir)?;
         let to = self.removing_dir.join(name);
@@ -377,7 +377,7 @@ fn record_end_time(path: &Path) -> io::Result<()> {
 }
 
 /// Lists the sandboxes under all agent ids, with their modification times.
-fn sandboxes(work_dir: &Path) -> impl Iterator<Item = (SandboxOf, i64)> {
+fn sandboxes(work_dir: &Path) -> impl Iterator<Item = (SandboxId, i64)> {
     below(work_dir.join(SANDBOXES)).flat_map(|(agent, path)| {
         below(path.join("frameworks")).flat_map(move |(framework, path)| {
             let agent = agent.clone();
@@ -386,7 +386,7 @@ fn sandboxes(work_dir: &Path) -> impl Iterator<Item = (SandboxOf, i64)> {
                 below(path.join("runs")).filter_map(move |(container, path)| {
                     let facts = fs::symlink_metadata(path).ok()?;
                     let modified = facts.mtime().saturating_mul(1_000_000_000);
-                    let of = SandboxOf {
+                    let of = SandboxId {
                         agent: agent.as_str().into(),
                         framework: framework.as_str().into(),
                         executor: executor.as_str().into(),
@@ -419,8 +419,8 @@ mod tests {
     const AT_ONCE: Retention = Retention { delay: Duration::ZERO, headroom: 0.0 };
     const NEVER: Retention = Retention { delay: Duration::from_secs(1 << 32), headroom: 0.0 };
 
-    fn of(agent: &str, executor: &str, container: &str) -> SandboxOf {
-        SandboxOf {
+    fn of(agent: &str, executor: &str, container: &str) -> SandboxId {
+        SandboxId {
             agent: agent.into(),
             framework: "f".into(),
             executor: executor.into(),
@@ -447,7 +447,7 @@ mod tests {
                 Collector::new(self.work.path(), retention, Duration::from_millis(100));
         }
 
-        fn create(&self, of: &SandboxOf) -> PathBuf {
+        fn create(&self, of: &SandboxId) -> PathBuf {
             Sandbox::create(self.work.path(), of, None).expect("creates").path
         }
 

@@ -13,7 +13,7 @@ use super::collector::{Collector, Removals};
 use super::log::{LogLimits, LogLocks};
 use super::retention::Retention;
 use super::rotation::Rotation;
-use super::{Owner, Sandbox, SandboxError, SandboxOf};
+use super::{Owner, Sandbox, SandboxError, SandboxId};
 
 /// Retention and log rotation settings.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -72,7 +72,7 @@ impl Sandboxes {
     /// Creates the sandbox of a new run. Its retention period starts when the run has [`ended`](Self::ended).
     pub(crate) fn create(
         &self,
-        of: &SandboxOf,
+        of: &SandboxId,
         owner: Option<Owner>,
     ) -> Result<Sandbox, SandboxError> {
         self.collector.begin(&of.container, Some(of.clone()));
@@ -85,8 +85,8 @@ impl Sandboxes {
     }
 
     /// Adopts the sandbox of a recovered container. `sandbox` is empty if unknown. Blocks briefly.
-    pub(crate) fn take_up(&self, container: &ContainerId, sandbox: &Path) {
-        let of = SandboxOf::of_path(&self.work_dir, sandbox);
+    pub(crate) fn adopt(&self, container: &ContainerId, sandbox: &Path) {
+        let of = SandboxId::of_path(&self.work_dir, sandbox);
         if of.is_some() {
             self.rotation.watch_again(container, sandbox);
         }

@@ -289,7 +289,7 @@ impl Executor {
     ) -> Result<(), Violation> {
         for task in self.task_keys(key) {
             let Some(assignment) = tasks.live(&task).and_then(Task::assignment) else {
-                return Err(Violation::Stranger(key.clone(), task));
+                return Err(Violation::TaskExecutorMismatch(key.clone(), task));
             };
             let queued = self.queue.batches().flat_map(|batch| &batch.tasks);
             let queued = queued.filter(|id| **id == task.1).count();

@@ -102,7 +102,7 @@ impl Tasks {
             if let Some(owner) = task.executor_key(key)
                 && !executors.get(&owner).is_some_and(|executor| executor.has_task(&key.1))
             {
-                return Err(Violation::Stranger(owner, key.clone()));
+                return Err(Violation::TaskExecutorMismatch(owner, key.clone()));
             }
             if !task.container().is_some_and(|id| containers.contains(id)) {
                 return Err(Violation::NoContainer(key.clone()));

@@ -9,7 +9,7 @@ use crate::Input;
 const SHORTAGE: &str = "the file system of /data is full";
 
 fn set_shortage(world: &mut World, shortage: Option<&str>) {
-    world.handle(Input::Room { shortage: shortage.map(str::to_owned) });
+    world.handle(Input::DiskSpace { shortage: shortage.map(str::to_owned) });
 }
 
 #[test]

@@ -27,21 +27,21 @@ const ACCEPT_PAUSE_MS: u16 = 1000;
 
 impl Server {
     pub(super) fn accept(&mut self) {
-        self.hear_out();
+        self.drain_requests();
         for _ in 0..ACCEPTS_PER_TURN {
-            let socket = match self.place.listener.accept() {
+            let socket = match self.endpoint.listener.accept() {
                 Ok((stream, _)) => OwnedFd::from(stream),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
                 // accept(2) fails for lack of descriptors even if the backlog is empty.
-                Err(_) if !self.somebody_waits() => return,
-                Err(error) if self.make_room() => {
-                    self.complain(format_args!(
+                Err(_) if !self.has_backlog() => return,
+                Err(error) if self.evict_idle() => {
+                    self.log_limited(format_args!(
                         "closed a connection that sent no request: {error}"
                     ));
                     continue;
                 }
                 Err(error) => {
-                    self.complain(format_args!("cannot accept a connection for now: {error}"));
+                    self.log_limited(format_args!("cannot accept a connection for now: {error}"));
                     return self.pause();
                 }
             };
@@ -55,16 +55,16 @@ impl Server {
         if peer != Ok(geteuid().as_raw()) {
             let refused =
                 format_args!("refused a connection of user {peer:?}: not the launcher's user");
-            return self.complain(refused);
+            return self.log_limited(refused);
         }
         let connection = |source: &&Source| matches!(source, Source::Connection(_));
         let connections = self.sources.values().filter(connection).count();
         if connections >= MAX_CONNECTIONS {
-            if !self.make_room() {
+            if !self.evict_idle() {
                 let refused = format_args!("refused a connection: {MAX_CONNECTIONS} are in use");
-                return self.complain(refused);
+                return self.log_limited(refused);
             }
-            self.complain(format_args!(
+            self.log_limited(format_args!(
                 "closed a connection that sent no request: too many connections"
             ));
         }
@@ -73,18 +73,18 @@ impl Server {
             Ok(()) => {
                 self.sources.insert(token, Source::Connection(Connection::new(socket)));
             }
-            Err(errno) => self.complain(format_args!("cannot watch a connection: {errno}")),
+            Err(errno) => self.log_limited(format_args!("cannot watch a connection: {errno}")),
         }
     }
 
-    fn somebody_waits(&self) -> bool {
-        let mut listener = [PollFd::new(self.place.listener.as_fd(), PollFlags::POLLIN)];
+    fn has_backlog(&self) -> bool {
+        let mut listener = [PollFd::new(self.endpoint.listener.as_fd(), PollFlags::POLLIN)];
         poll(&mut listener, PollTimeout::ZERO) != Ok(0)
     }
 
     /// Closes the oldest connection that has sent no request; agents send a request immediately. Returns whether a
     /// connection was closed.
-    fn make_room(&mut self) -> bool {
+    fn evict_idle(&mut self) -> bool {
         let mut silent = self.sources.iter().filter(|(_, source)| {
             matches!(source, Source::Connection(connection) if !connection.has_asked())
         });
@@ -97,7 +97,7 @@ impl Server {
 
     /// Handles the pending requests of existing connections. A new client may be a restarted agent, which must see the
     /// effects of its predecessor's last requests.
-    fn hear_out(&mut self) {
+    fn drain_requests(&mut self) {
         let connection = |(token, source): (&u64, &Source)| {
             matches!(source, Source::Connection(_)).then_some(*token)
         };
@@ -125,6 +125,6 @@ impl Server {
     }
 
     fn listen_for(&self, events: EpollFlags) -> Result<(), Errno> {
-        self.watch.epoll.modify(&self.place.listener, &mut EpollEvent::new(events, LISTENER))
+        self.watch.epoll.modify(&self.endpoint.listener, &mut EpollEvent::new(events, LISTENER))
     }
 }

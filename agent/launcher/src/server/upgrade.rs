@@ -20,13 +20,13 @@ use nix::sys::epoll::{EpollEvent, EpollFlags};
 use nix::unistd::execveat;
 use prost::Message;
 
-use super::{Answer, FIRST_SOURCE, Place, Server, Source, Surroundings, Watch, failed};
+use super::{Answer, ChildContext, Endpoint, FIRST_SOURCE, Server, Source, Watch, failed};
 use crate::channel::PACKET_BUFFER;
-use crate::complaints::Complaints;
 use crate::connection::Connection;
 use crate::container::{Container, ContainerState, container_of, failure_of};
-use crate::daemon::is_spared;
-use crate::log::say;
+use crate::daemon::is_oom_protected;
+use crate::log::log_line;
+use crate::rate_limited_log::RateLimitedLog;
 use crate::state::{Envelope, FORMAT, LiveContainer, Peer, State, formats_line, parse_formats};
 use crate::table::{LiveEntry, Table};
 use crate::wire::{Body, Done, Record, RefusalCode, Refused};
@@ -36,7 +36,7 @@ type Inherited = BTreeMap<RawFd, OwnedFd>;
 
 /// The connection and request that asked for the upgrade.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Asker {
+pub(crate) struct Requester {
     token: u64,
     sequence: u64,
 }
@@ -45,7 +45,7 @@ impl Server {
     /// Executes another binary in this process. Returns only on failure, with the state unchanged.
     pub(super) fn upgrade(
         &mut self,
-        asker: u64,
+        requester: u64,
         sequence: u64,
         descriptors: Vec<OwnedFd>,
     ) -> Answer {
@@ -56,27 +56,27 @@ impl Server {
         if self.ending {
             return refuse("the launcher is shutting down");
         }
-        say(format_args!("upgrading in place"));
-        let Err(error) = self.give_over(asker, sequence, program.as_fd());
+        log_line(format_args!("upgrading in place"));
+        let Err(error) = self.give_over(requester, sequence, program.as_fd());
         let errno = error
             .raw_os_error()
             .map_or(nix::errno::Errno::UnknownErrno, nix::errno::Errno::from_raw);
-        say(format_args!("upgrade failed: {error}"));
+        log_line(format_args!("upgrade failed: {error}"));
         failed(errno, "execute the new launcher".to_owned())
     }
 
     fn give_over(
         &self,
-        asker: u64,
+        requester: u64,
         sequence: u64,
         program: BorrowedFd<'_>,
     ) -> io::Result<Infallible> {
         // This works even if the binary was replaced on disk.
         let own = File::open("/proc/self/exe")?;
-        let (state, mut kept) = self.state(asker, sequence, own.as_fd());
+        let (state, mut kept) = self.state(requester, sequence, own.as_fd());
         let memfd = sealed_memfd(c"mezzo-launcher-state", &state.encode_to_vec())?;
         kept.extend([own.as_fd(), memfd.as_fd()]);
-        let arguments = arguments(&self.place.socket, memfd.as_fd(), None)?;
+        let arguments = arguments(&self.endpoint.socket, memfd.as_fd(), None)?;
         let outcome = execute_keeping(program, &arguments, &kept);
         // The exec failed. Restore close-on-exec, so that no descriptor leaks into a container.
         for descriptor in kept {
@@ -88,12 +88,12 @@ impl Server {
     /// Returns the state for the next binary and the descriptors that it refers to.
     fn state<'a>(
         &'a self,
-        asker: u64,
+        requester: u64,
         sequence: u64,
         program: BorrowedFd<'_>,
     ) -> (State, Vec<BorrowedFd<'a>>) {
-        let listener = self.place.listener.as_fd();
-        let lock = self.place.lock.as_fd();
+        let listener = self.endpoint.listener.as_fd();
+        let lock = self.endpoint.lock.as_fd();
         let mut kept = vec![listener, lock];
         kept.extend(self.port.as_ref().map(AsFd::as_fd));
         let mut state = State {
@@ -101,16 +101,16 @@ impl Server {
             program: program.as_raw_fd(),
             listener: listener.as_raw_fd(),
             lock: lock.as_raw_fd(),
-            soft_files: self.surroundings.open_files.0,
-            hard_files: self.surroundings.open_files.1,
+            soft_files: self.child_context.open_files.0,
+            hard_files: self.child_context.open_files.1,
             sequence,
             port: self.port.as_ref().map(AsRawFd::as_raw_fd),
             ..State::default()
         };
         for (token, source) in &self.sources {
             let Source::Connection(connection) = source else { continue };
-            if *token == asker {
-                state.asker = u32::try_from(state.connections.len()).unwrap_or(u32::MAX);
+            if *token == requester {
+                state.requester = u32::try_from(state.connections.len()).unwrap_or(u32::MAX);
             }
             let socket = connection.as_fd();
             kept.push(socket);
@@ -147,7 +147,7 @@ impl Server {
         init: OwnedFd,
         state: &[u8],
         inherited: &mut Inherited,
-    ) -> Result<(Server, Asker), String> {
+    ) -> Result<(Server, Requester), String> {
         let envelope = Envelope::decode(state).map_err(|error| error.to_string())?;
         let formats = parse_formats(formats_line()).unwrap_or(FORMAT..=FORMAT);
         if !formats.contains(&envelope.format) {
@@ -159,21 +159,21 @@ impl Server {
             ));
         }
         let state = State::decode(state).map_err(|error| error.to_string())?;
-        let token = FIRST_SOURCE + u64::from(state.asker);
-        let asker = Asker { token, sequence: state.sequence };
-        Ok((Server::take_up(socket, init, state, inherited)?, asker))
+        let token = FIRST_SOURCE + u64::from(state.requester);
+        let requester = Requester { token, sequence: state.sequence };
+        Ok((Server::restore(socket, init, state, inherited)?, requester))
     }
 
     /// Replies to the upgrade request and reaps the children that exited meanwhile.
-    pub fn resumed(&mut self, asker: Asker, refused: Option<String>) -> io::Result<()> {
-        let Asker { token, sequence } = asker;
+    pub fn resumed(&mut self, requester: Requester, refused: Option<String>) -> io::Result<()> {
+        let Requester { token, sequence } = requester;
         match refused {
             None => {
-                say(format_args!("upgraded with {} live containers", self.table.live()));
+                log_line(format_args!("upgraded with {} live containers", self.table.live()));
                 self.send(token, Body::Done(Done { sequence, pid: 0 }));
             }
             Some(reason) => {
-                say(format_args!(
+                log_line(format_args!(
                     "rolled back with {} live containers: {reason}",
                     self.table.live()
                 ));
@@ -187,7 +187,7 @@ impl Server {
     }
 
     /// Runs all fallible steps with borrowed descriptors, then takes ownership of them.
-    fn take_up(
+    fn restore(
         socket: PathBuf,
         init: OwnedFd,
         state: State,
@@ -226,7 +226,7 @@ impl Server {
         let mut take = |number: RawFd| {
             inherited.remove(&number).ok_or_else(|| format!("descriptor {number} is gone"))
         };
-        let place = Place {
+        let endpoint = Endpoint {
             socket,
             lock: take(state.lock)?.into(),
             listener: UnixListener::from(take(state.listener)?),
@@ -256,9 +256,9 @@ impl Server {
         }
         let open_files = (state.soft_files, state.hard_files);
         let mut server = Server {
-            place,
+            endpoint,
             watch,
-            surroundings: Surroundings { init, open_files, spared: is_spared() },
+            child_context: ChildContext { init, open_files, oom_protected: is_oom_protected() },
             zygote: None,
             sources,
             launching,
@@ -267,7 +267,7 @@ impl Server {
             table,
             buffer: vec![0; PACKET_BUFFER],
             asked: 0,
-            complaints: Complaints::default(),
+            rate_limited_log: RateLimitedLog::default(),
             pausing: false,
             ending: false,
         };
@@ -279,7 +279,7 @@ impl Server {
 }
 
 /// Rolls back by executing the binary that wrote this state. Returns only on failure.
-pub(crate) fn go_back(
+pub(crate) fn roll_back(
     socket: &Path,
     state: &[u8],
     memfd: File,

@@ -156,7 +156,7 @@ fn output_of_a_killed_container_is_not_lost() {
     fixture.client().kill("killed").expect("kill");
     let exited = fixture.next_event();
     assert!(matches!(exited, Event::Exited { status: SIGKILL, .. }), "{exited:?}");
-    rest.write_down().expect("written");
+    rest.flush_to_logs().expect("written");
     assert_eq!(fs::read_to_string(&log).expect("log"), "last\n");
 }
 

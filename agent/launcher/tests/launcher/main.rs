@@ -2,18 +2,18 @@
 //!
 //! - `endings`: exits, signals, failed launches, orphans;
 //! - `isolation`: namespaces, ids, descriptors, cgroups, limits;
-//! - `beside`: commands that join a container;
+//! - `enter`: commands that join a container;
 //! - `survival`: agent and launcher die;
 //! - `garbage`: malformed, oversized, idle and slow clients;
 //! - `upgrade`: other builds take over in place;
 //! - `tracing`: tasks attack their init;
 //! - `zygote`: containers inherit the default restrictions;
-//! - `economy`: many launches, leaks, memory.
+//! - `footprint`: many launches, leaks, memory.
 
-mod beside;
-mod economy;
 mod endings;
+mod enter;
 mod fixture;
+mod footprint;
 mod garbage;
 mod isolation;
 mod survival;

@@ -32,7 +32,7 @@ pub fn successor(fixture: &Fixture, name: &str) -> PathBuf {
 }
 
 /// Creates a binary that supports only another state format.
-fn stranger(fixture: &Fixture) -> PathBuf {
+fn incompatible(fixture: &Fixture) -> PathBuf {
     build(fixture, "stranger", "sed -i 's/formats 1\\.\\.1/formats 2..2/' \"$2\"")
 }
 
@@ -207,18 +207,18 @@ fn upgrade_preserves_connections_and_queued_packets() {
 #[test]
 fn incompatible_binary_rolls_back() {
     let fixture = Fixture::new();
-    let stranger = stranger(&fixture);
+    let incompatible = incompatible(&fixture);
     let pid = fixture.launcher_pid();
     fixture.shell("live", "sleep 1000").launch();
     fixture.expect_started("live");
     let open = descriptors(pid);
-    match upgrade(&fixture, &stranger) {
+    match upgrade(&fixture, &incompatible) {
         Err(UpgradeError::Format { format: 1, .. }) => {}
         other => panic!("it says which formats it takes: {other:?}"),
     }
     // Now skip the compatibility check.
     for _ in 0..3 {
-        let program = File::open(&stranger).expect("open");
+        let program = File::open(&incompatible).expect("open");
         match fixture.client().upgrade(program.as_fd()) {
             Err(ClientError::Refused { code: RefusalCode::Failed, message, .. }) => {
                 assert!(message.contains("format 1, this binary supports 2 to 2"), "{message}");

@@ -58,7 +58,7 @@ const DISPUTE: Duration = Duration::from_secs(1);
 
 /// State kept between steps.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Board {
+pub(crate) struct Announcement {
     /// Set while our znode has to move to the end.
     steps_back: bool,
     /// End of the [`DISPUTE`] wait, during which this leader leaves other masters' znodes alone.
@@ -67,7 +67,7 @@ pub(crate) struct Board {
     was_first: bool,
 }
 
-impl Board {
+impl Announcement {
     /// Requests that our znode move to the end.
     pub fn step_back(&mut self) {
         self.steps_back = true;
@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn follower_keeps_one_node_and_deletes_it_on_leaving() {
-        let mut board = Board::default();
+        let mut board = Announcement::default();
         assert_eq!(board.step(at(0), DesiredState::Away, &others(&[1])), REST);
         assert_eq!(board.step(at(0), DesiredState::Listed, &others(&[1])), Step::Create);
         let mut nodes = others(&[1]);
@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     fn leader_deletes_earlier_nodes() {
-        let mut board = Board::default();
+        let mut board = Announcement::default();
         board.begin_to_lead();
         let mut nodes = others(&[1, 2]);
         nodes.push(node(3, Owner::Us));
@@ -182,7 +182,7 @@ mod tests {
 
     #[test]
     fn displaced_leader_waits_before_deleting_nodes() {
-        let mut board = Board::default();
+        let mut board = Announcement::default();
         board.begin_to_lead();
         assert_eq!(board.step(at(0), DesiredState::First, &[node(1, Owner::Us)]), REST);
         // A rival leader has deleted our znode.
@@ -207,7 +207,7 @@ mod tests {
 
     #[test]
     fn leader_does_not_wait_after_session_loss() {
-        let mut board = Board::default();
+        let mut board = Announcement::default();
         board.begin_to_lead();
         assert_eq!(board.step(at(0), DesiredState::First, &[node(1, Owner::Us)]), REST);
         board.begin_session();
@@ -218,7 +218,7 @@ mod tests {
 
     #[test]
     fn step_back_moves_node_once() {
-        let mut board = Board::default();
+        let mut board = Announcement::default();
         board.step_back();
         let nodes = [node(1, Owner::Us), node(2, Owner::Other)];
         assert!(deletes(&board.step(at(0), DesiredState::Listed, &nodes), 1));
@@ -229,7 +229,7 @@ mod tests {
 
     #[test]
     fn deletes_own_node_from_earlier_session() {
-        let mut board = Board::default();
+        let mut board = Announcement::default();
         let nodes = [node(1, Owner::FormerUs), node(2, Owner::Us)];
         assert!(deletes(&board.step(at(0), DesiredState::Listed, &nodes), 1));
     }
@@ -239,7 +239,7 @@ mod tests {
     struct Ensemble {
         nodes: Vec<(u32, usize)>,
         next: u32,
-        boards: Vec<Board>,
+        boards: Vec<Announcement>,
     }
 
     impl Ensemble {
@@ -270,7 +270,7 @@ mod tests {
             leader in 0usize..4,
         ) {
             let mut ensemble =
-                Ensemble { nodes: Vec::new(), next: 0, boards: vec![Board::default(); 4] };
+                Ensemble { nodes: Vec::new(), next: 0, boards: vec![Announcement::default(); 4] };
             let mut now = at(0);
             for (who, desired, expires) in acts {
                 now = now.advanced(Duration::from_millis(10));

@@ -15,7 +15,7 @@ use crate::error::DetectError;
 use crate::locator::{Locator, LocatorError};
 use crate::search::{Next, Search};
 #[cfg(feature = "zookeeper")]
-use crate::zookeeper::{Sighting, Sightings};
+use crate::zookeeper::{MasterList, MasterListWatcher};
 #[cfg(feature = "zookeeper")]
 use crate::zookeeper_url::ZooKeeperUrl;
 
@@ -66,7 +66,7 @@ struct Inner {
     resolver: crate::dns::Resolver,
     /// The watch on the most recently used ZooKeeper URL. An address file may name a different URL at any time.
     #[cfg(feature = "zookeeper")]
-    watched: Mutex<Option<(ZooKeeperUrl, Sightings)>>,
+    watched: Mutex<Option<(ZooKeeperUrl, MasterListWatcher)>>,
     /// The last successful SRV result. DNS may fail at the same time as the leader.
     #[cfg(feature = "dns")]
     last_srv: Mutex<Vec<Address>>,
@@ -127,12 +127,12 @@ impl Detector {
         #[cfg(feature = "zookeeper")]
         {
             if let Locator::ZooKeeper(url) = &self.inner.locator {
-                return self.inner.sightings(url).await.leader_other_than(known).await;
+                return self.inner.master_lists(url).await.leader_other_than(known).await;
             }
             // A ZooKeeper URL from a file is watched only after the first query.
             let watched = self.inner.watched.lock().await.clone();
-            if let Some((_, mut sightings)) = watched {
-                return sightings.leader_other_than(known).await;
+            if let Some((_, mut master_lists)) = watched {
+                return master_lists.leader_other_than(known).await;
             }
         }
         #[cfg(not(feature = "zookeeper"))]
@@ -162,8 +162,8 @@ impl Detector {
     }
 
     /// Starts a search for the leader, with its own backoff.
-    pub fn hunt(&self, pauses: Pauses) -> Hunt {
-        Hunt {
+    pub fn leader_search(&self, pauses: Pauses) -> LeaderSearch {
+        LeaderSearch {
             detector: self.clone(),
             search: Search::new(pauses, entropy()),
             first: None,
@@ -219,27 +219,27 @@ impl Inner {
             servers: url.servers_text(),
             problem: problem.to_owned(),
         };
-        let mut sightings = self.sightings(url).await;
-        let Ok(sighting) = tokio::time::timeout(FIRST_LOOK, sightings.first()).await else {
+        let mut master_lists = self.master_lists(url).await;
+        let Ok(master_list) = tokio::time::timeout(FIRST_LOOK, master_lists.first()).await else {
             return Err(silent("no server answers"));
         };
-        match sighting {
-            Sighting { masters, .. } if !masters.is_empty() => Ok(masters),
-            Sighting { problem: Some(problem), .. } => Err(silent(&problem)),
+        match master_list {
+            MasterList { masters, .. } if !masters.is_empty() => Ok(masters),
+            MasterList { problem: Some(problem), .. } => Err(silent(&problem)),
             _ => Err(DetectError::NobodyAnnounced { url: url.to_string() }),
         }
     }
 
     #[cfg(feature = "zookeeper")]
-    async fn sightings(&self, url: &ZooKeeperUrl) -> Sightings {
+    async fn master_lists(&self, url: &ZooKeeperUrl) -> MasterListWatcher {
         let mut watched = self.watched.lock().await;
         match &*watched {
-            Some((known, sightings)) if known == url => sightings.clone(),
+            Some((known, master_lists)) if known == url => master_lists.clone(),
             _ => {
                 let timeout = self.settings.session_timeout;
-                let sightings = Sightings::start(url.clone(), timeout, entropy());
-                *watched = Some((url.clone(), sightings.clone()));
-                sightings
+                let master_lists = MasterListWatcher::start(url.clone(), timeout, entropy());
+                *watched = Some((url.clone(), master_lists.clone()));
+                master_lists
             }
         }
     }
@@ -247,7 +247,7 @@ impl Inner {
 
 /// A client's search for the leader. Drives a [`Search`] with a clock and the detector's candidates.
 #[derive(Debug)]
-pub struct Hunt {
+pub struct LeaderSearch {
     detector: Detector,
     search: Search,
     /// The first candidate of this round.
@@ -258,7 +258,7 @@ pub struct Hunt {
     doubted: Option<Address>,
 }
 
-impl Hunt {
+impl LeaderSearch {
     /// Returns the next master to try. Backs off between rounds, unless ZooKeeper names a new leader.
     /// Cancel-safe: at worst a round starts earlier or later.
     ///
@@ -364,20 +364,24 @@ mod tests {
     async fn search_cycles_through_candidates_and_follows_hints() {
         let detector = Detector::parse("a:1,b:2").expect("a list");
         let pauses = Pauses { first: Duration::from_millis(4), longest: Duration::from_secs(1) };
-        let mut hunt = detector.hunt(pauses);
+        let mut leader_search = detector.leader_search(pauses);
         let began = tokio::time::Instant::now();
-        assert_eq!(hunt.next().await.expect("one").as_str(), "a:1");
-        hunt.refused(Some("c:3"));
-        assert_eq!(hunt.next().await.expect("one").as_str(), "c:3");
-        hunt.refused(Some("not an address"));
-        assert_eq!(hunt.next().await.expect("one").as_str(), "b:2");
+        assert_eq!(leader_search.next().await.expect("one").as_str(), "a:1");
+        leader_search.refused(Some("c:3"));
+        assert_eq!(leader_search.next().await.expect("one").as_str(), "c:3");
+        leader_search.refused(Some("not an address"));
+        assert_eq!(leader_search.next().await.expect("one").as_str(), "b:2");
         assert_eq!(began.elapsed(), Duration::ZERO, "within a round nothing waits");
-        hunt.refused(None);
-        assert_eq!(hunt.next().await.expect("one").as_str(), "a:1");
+        leader_search.refused(None);
+        assert_eq!(leader_search.next().await.expect("one").as_str(), "a:1");
         assert!((2..=5).contains(&began.elapsed().as_millis()), "{:?}", began.elapsed());
-        hunt.established();
-        hunt.lost(true);
-        assert_eq!(hunt.next().await.expect("one").as_str(), "b:2", "the others first, at once");
+        leader_search.established();
+        leader_search.lost(true);
+        assert_eq!(
+            leader_search.next().await.expect("one").as_str(),
+            "b:2",
+            "the others first, at once"
+        );
     }
 
     #[cfg(not(feature = "zookeeper"))]

@@ -1,10 +1,10 @@
 //! Leader discovery: masters announce themselves, and clients find the leader.
 //!
 //! For clients (agents, frameworks, the CLI), a [`Detector`] resolves the value of `--master` (a [`Locator`])
-//! to candidate masters. A [`Hunt`] chooses the next candidate: first the target of a redirect, then the rest
+//! to candidate masters. A [`LeaderSearch`] chooses the next candidate: first the target of a redirect, then the rest
 //! in turn. After losing the leader it tries the remaining masters immediately.
 //!
-//! For masters, a [`NoticeBoard`] maintains a ZooKeeper node (znode) through which Mesos clients find the raft
+//! For masters, a [`Announcer`] maintains a ZooKeeper node (znode) through which Mesos clients find the raft
 //! leader. A [`Contender`] uses the order of these znodes to decide which master campaigns. Only raft's quorum
 //! elects a leader, and a leader with a quorum keeps working without ZooKeeper.
 //!
@@ -38,10 +38,10 @@ pub use address::{Address, BadAddress, LEADER_METADATA, MASTER_PORT};
 pub use backoff::Pauses;
 #[cfg(feature = "zookeeper")]
 pub use contest::{ContestSettings, Place, RaftView};
-pub use detector::{Detector, DetectorSettings, Hunt};
+pub use detector::{Detector, DetectorSettings, LeaderSearch};
 pub use error::DetectError;
 pub use locator::{Locator, LocatorError};
 pub use search::{Next, Search};
 #[cfg(feature = "zookeeper")]
-pub use zookeeper::{BoardSettings, BoardStatus, Contender, NoticeBoard};
+pub use zookeeper::{Announcer, AnnouncerSettings, AnnouncerStatus, Contender};
 pub use zookeeper_url::{BadZooKeeperUrl, ZooKeeperFlagError, ZooKeeperUrl};

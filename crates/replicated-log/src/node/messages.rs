@@ -69,7 +69,7 @@ impl Node {
         let stepped = self.raw.step(message);
         self.stepped(from);
         match stepped {
-            Err(raft::Error::StepPeerNotFound) => Err(MessageError::Stranger { from }),
+            Err(raft::Error::StepPeerNotFound) => Err(MessageError::NotMember { from }),
             // Other errors need no further handling.
             _ => Ok(()),
         }

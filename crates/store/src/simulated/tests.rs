@@ -173,5 +173,5 @@ fn crashes_before_during_or_after_write() {
     disk.fail();
     assert!(store.write_derived(batch).is_err());
     disk.set_full(true);
-    assert!(store.check_room().is_err());
+    assert!(store.check_disk_space().is_err());
 }

@@ -8,7 +8,7 @@ use mezzo_types::{Quantities, Resources};
 use super::HierarchicalAllocator;
 use super::agents::{Agent, AgentNo};
 use super::roles::{Client, NodeId, ROOT};
-use crate::{Claim, ClaimStanding, Explanation, Obstacle, QuotaBook, Subject, Verdict};
+use crate::{Claim, ClaimStanding, Explanation, Obstacle, QuotaUsage, Subject, Verdict};
 
 /// Maximum agent-framework checks per explanation. They take tens of milliseconds, during which no offers are made.
 /// Clients at the end of the allocation order are omitted.
@@ -39,7 +39,7 @@ impl HierarchicalAllocator {
             if let Some(quota) = self.quotas.get(who.top) {
                 let consumed =
                     self.quotas.consumed(who.top).map(Quantities::from).unwrap_or_default();
-                let book = QuotaBook { quota: quota.clone(), consumed };
+                let book = QuotaUsage { quota: quota.clone(), consumed };
                 explanation.quotas.insert(self.tree.path(who.top).into(), book);
             }
             let before = turns.get(&client).copied().unwrap_or_default();

@@ -159,7 +159,7 @@ impl Master {
         self.statistics.task_ended(framework_id, &status);
         status.unreachable_time = aware.then(|| time_info(now.unix_ns));
         let seen = unseen.then(|| ViewChange::Task(task.to_view(None)));
-        let news = ViewChange::TaskNews(task.news(Some(Arc::new(status.clone()))));
+        let news = ViewChange::TaskDelta(task.news(Some(Arc::new(status.clone()))));
         for change in seen.into_iter().chain([news]) {
             self.output.view(change);
         }

@@ -13,7 +13,7 @@ use mezzo_types::deliberate_bug::{Bug, is_on};
 use mezzo_types::{FrameworkId, Now, Position};
 
 use super::Framework;
-use crate::effect::{TaskNews, ViewChange};
+use crate::effect::{TaskDelta, ViewChange};
 use crate::master::Master;
 use crate::tasks::from_master;
 use crate::timers::Timer;
@@ -54,8 +54,8 @@ impl Master {
             if let Some(status) = &status {
                 self.statistics.task_ended(id, status);
             }
-            let news = TaskNews { state: last, ..task.news(status) };
-            self.output.view(ViewChange::TaskNews(news));
+            let news = TaskDelta { state: last, ..task.news(status) };
+            self.output.view(ViewChange::TaskDelta(news));
             agents.insert(task.agent.clone());
             self.agents.remove_task(&task.agent, &(id.clone(), task.id.clone()));
         }

@@ -123,7 +123,7 @@ impl Master {
         if let Some((state, _)) = told.filter(|(state, _)| is_terminal(*state)) {
             let operations = uuids.iter().filter_map(|uuid| self.operations.get(uuid));
             for operation in operations.filter(|operation| !operation.ended()) {
-                self.statistics.operations.came(operation.info.r#type(), state);
+                self.statistics.operations.count_new(operation.info.r#type(), state);
             }
         }
         match told {

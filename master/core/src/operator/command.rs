@@ -43,7 +43,7 @@ pub enum OperatorCommand {
     /// Permanently removes the master with this node id.
     RemoveMaster(u64),
     /// Records the `release` and `format` that masters report, by `node_id`.
-    IntroduceMasters(Vec<MasterRecord>),
+    RecordMasterVersions(Vec<MasterRecord>),
 }
 
 impl Master {
@@ -71,7 +71,7 @@ impl Master {
             OperatorCommand::Deactivate(agent) => self.deactivate_agent(now, &agent),
             OperatorCommand::Reactivate(agent) => self.reactivate_agent(now, &agent),
             OperatorCommand::RemoveMaster(node_id) => self.remove_master(node_id),
-            OperatorCommand::IntroduceMasters(said) => self.introduce_masters(said),
+            OperatorCommand::RecordMasterVersions(said) => self.record_master_versions(said),
             OperatorCommand::AddMaster(newcomer) => {
                 self.add_master(newcomer).map(|(node_id, committed)| {
                     answer = Answer::Master { node_id };

@@ -70,7 +70,7 @@ impl Master {
         let highest = self.masters.by_node.keys().next_back().copied().unwrap_or_default();
         let node_id = self.next_master_id(highest);
         let known = MasterRecord { node_id, address, release, format };
-        let written = match self.may(Feature::Introductions) {
+        let written = match self.may(Feature::MasterVersions) {
             true => known.clone(),
             false => MasterRecord { release: String::new(), format: 0, ..known.clone() },
         };
@@ -94,6 +94,6 @@ impl Master {
         self.masters.by_node.remove(&node_id);
         self.output.persist(CommandKind::RemoveMaster(RemoveMaster { node_id }));
         // The removed master may have been holding back the format.
-        self.introduce_masters(Vec::new())
+        self.record_master_versions(Vec::new())
     }
 }

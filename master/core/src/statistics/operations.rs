@@ -24,7 +24,7 @@ impl OperationCounts {
     }
 
     /// Counts a new operation.
-    pub(crate) fn came(&self, kind: Type, state: OperationState) {
+    pub(crate) fn count_new(&self, kind: Type, state: OperationState) {
         self.add(kind, state, 1);
     }
 

@@ -20,7 +20,7 @@ const SHORTAGE: &str = "the file system of /data is full";
 const FILTER: Duration = Duration::from_secs(6);
 
 fn room(cluster: &mut Cluster, shortage: Option<&str>) {
-    cluster.input(Input::Room { shortage: shortage.map(str::to_owned) });
+    cluster.input(Input::DiskSpace { shortage: shortage.map(str::to_owned) });
 }
 
 /// The launches that an agent was sent.

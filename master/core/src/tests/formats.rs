@@ -9,7 +9,7 @@ use crate::{Answer, NEWEST_FORMAT, OperatorCommand, TooNew, check_known};
 
 fn says(node_id: u64, release: &str, format: u32) -> OperatorCommand {
     let release = release.to_owned();
-    OperatorCommand::IntroduceMasters(vec![MasterRecord {
+    OperatorCommand::RecordMasterVersions(vec![MasterRecord {
         node_id,
         release,
         format,

@@ -77,7 +77,7 @@ impl Rig {
     }
 
     /// Takes the new operation statuses.
-    fn told(&mut self) -> Vec<v1::OperationStatus> {
+    fn take_statuses(&mut self) -> Vec<v1::OperationStatus> {
         let events = self.events().into_iter();
         events.filter_map(|event| Some(event.update_operation_status?.status)).collect()
     }
@@ -131,7 +131,7 @@ impl Rig {
             call.reconcile_operations = Some(call::ReconcileOperations { operations });
         });
         assert_eq!(result, Ok(Answer::Accepted));
-        self.told()
+        self.take_statuses()
     }
 
     /// Fails over to a new master and resubscribes the framework.
@@ -266,7 +266,7 @@ fn operation_results_are_usable_in_same_accept() {
     assert_eq!(operations.operations[1].launch_sequence, 2);
     let left = rig.next_offer();
     assert_eq!(left.to_string(), "cpus:3; disk:800; disk(dynamic web):100; mem:1024");
-    assert!(rig.told().is_empty(), "no id, no feedback");
+    assert!(rig.take_statuses().is_empty(), "no id, no feedback");
 }
 
 #[test]
@@ -327,8 +327,8 @@ fn invalid_operations_with_id_get_specific_errors() {
     for (operation, sentence) in cases {
         let mut rig = Rig::new();
         rig.accept(vec![with_id(operation.clone(), "op")]);
-        let told = rig.told();
-        let [status] = told.as_slice() else { panic!("{operation:?}: {told:?}") };
+        let statuses = rig.take_statuses();
+        let [status] = statuses.as_slice() else { panic!("{operation:?}: {statuses:?}") };
         assert_eq!(status.state(), OperationState::OperationError, "{status:?}");
         assert!(status.message().contains(sentence), "{:?} lacks {sentence}", status.message());
         assert_eq!(status.uuid, None, "the status needs no acknowledgement");
@@ -362,11 +362,12 @@ fn rejects_destroying_used_volume_and_duplicate_ids() {
         with_id(reserve("cpus:1"), "twice"),
         with_id(reserve("cpus:1"), "twice"),
     ]);
-    let told: Vec<_> = rig.told().into_iter().map(|s| s.message.unwrap_or_default()).collect();
-    assert_eq!(told.len(), 3, "{told:?}");
-    assert!(told[0].contains("a task uses the persistent volume"), "{}", told[0]);
-    assert!(told[1].contains("the persistence id 'v' is in use"), "{}", told[1]);
-    assert!(told[2].contains("operation id 'twice' is in use"), "{}", told[2]);
+    let statuses: Vec<_> =
+        rig.take_statuses().into_iter().map(|s| s.message.unwrap_or_default()).collect();
+    assert_eq!(statuses.len(), 3, "{statuses:?}");
+    assert!(statuses[0].contains("a task uses the persistent volume"), "{}", statuses[0]);
+    assert!(statuses[1].contains("the persistence id 'v' is in use"), "{}", statuses[1]);
+    assert!(statuses[2].contains("operation id 'twice' is in use"), "{}", statuses[2]);
     // A shared volume in use is still offered, as a single copy.
     let offer = rig.next_offer();
     assert!(offer.to_string().contains("[volume v]<shared>:100"), "{offer}");
@@ -375,7 +376,7 @@ fn rejects_destroying_used_volume_and_duplicate_ids() {
         rig.cluster.update(rig.link, &rig.id.clone(), task, TaskState::TaskFinished, 1);
     }
     rig.accept(vec![with_id(destroy(shared("v", 100)), "unused")]);
-    assert!(rig.told().is_empty());
+    assert!(rig.take_statuses().is_empty());
     let offer = rig.next_offer();
     assert_eq!(
         offer.to_string(),
@@ -390,15 +391,15 @@ fn feedback_is_held_until_it_is_acknowledged() {
     let sent = rig.sent();
     assert_eq!(sent[0].info.as_ref().and_then(|i| i.id.clone()).expect("an id").value, "op");
     rig.finish(&sent[0], 7);
-    let told = rig.told();
-    assert_eq!(told[0].state(), OperationState::OperationFinished);
-    assert_eq!(told[0].operation_id.clone().expect("an id").value, "op");
+    let statuses = rig.take_statuses();
+    assert_eq!(statuses[0].state(), OperationState::OperationFinished);
+    assert_eq!(statuses[0].operation_id.clone().expect("an id").value, "op");
     assert!(rig.cluster.take_messages(rig.link).is_empty(), "not acknowledged yet");
     // The status is resent when the framework resubscribes.
     let info = v1::FrameworkInfo { id: Some(rig.id.clone()), ..capable() };
     rig.stream = rig.cluster.subscribe(info);
-    let told = rig.told();
-    assert_eq!(told.len(), 1, "{told:?}");
+    let statuses = rig.take_statuses();
+    assert_eq!(statuses.len(), 1, "{statuses:?}");
     rig.acknowledge("op", 8);
     assert_eq!(rig.cluster.registry.operations.len(), 1, "a wrong uuid acknowledges nothing");
     rig.acknowledge("op", 7);
@@ -411,7 +412,7 @@ fn feedback_is_held_until_it_is_acknowledged() {
     assert_eq!(after.0, rig.cluster.log.len() as u64, "forgotten before the agent may");
     // The acknowledgement was lost: the agent asks again.
     rig.finish(&sent[0], 7);
-    assert!(rig.told().is_empty());
+    assert!(rig.take_statuses().is_empty());
     let again = rig.cluster.take_messages(rig.link);
     assert!(matches!(again.as_slice(), [ToAgent::AcknowledgeOperation(_)]), "{again:?}");
 }
@@ -423,7 +424,7 @@ fn master_acknowledges_operations_without_id() {
     let sent = rig.sent();
     assert_eq!(rig.cluster.registry.operations.len(), 1);
     rig.finish(&sent[0], 7);
-    assert!(rig.told().is_empty());
+    assert!(rig.take_statuses().is_empty());
     assert!(rig.cluster.registry.operations.is_empty());
     let messages = rig.cluster.take_messages(rig.link);
     assert!(matches!(messages.as_slice(), [ToAgent::AcknowledgeOperation(_)]), "{messages:?}");
@@ -444,8 +445,8 @@ fn failed_operation_rolls_back_agent_total() {
     let sent = rig.sent();
     let failed = OperationState::OperationFailed;
     rig.cluster.operation_update(rig.link, &sent[0].operation_uuid, failed, 1);
-    let told = rig.told();
-    assert_eq!(told[0].state(), failed);
+    let statuses = rig.take_statuses();
+    assert_eq!(statuses[0].state(), failed);
     let dropped = OperationState::OperationDropped;
     rig.cluster.operation_update(rig.link, &sent[1].operation_uuid, dropped, 2);
     // The task's reservation does not exist. That resource is not offered until the agent reports the task's end.
@@ -459,8 +460,8 @@ fn reconciliation_reports_operation_states() {
     let mut rig = Rig::new();
     let agent = rig.agent.clone();
     rig.accept(vec![with_id(reserve("cpus:1"), "op"), reserve("cpus:1")]);
-    let states = |told: Vec<v1::OperationStatus>| -> Vec<String> {
-        told.iter().map(|s| s.state().as_str_name().replace("OPERATION_", "")).collect()
+    let states = |statuses: Vec<v1::OperationStatus>| -> Vec<String> {
+        statuses.iter().map(|s| s.state().as_str_name().replace("OPERATION_", "")).collect()
     };
     assert_eq!(states(rig.reconcile(&[])), ["PENDING"], "those with an id");
     let asked = [("op", None), ("no", Some(agent.as_str())), ("no", None), ("no", Some("c-S99"))];
@@ -509,8 +510,8 @@ fn an_operation_that_never_arrived_is_dropped_once() {
         total,
     );
     rig.link = link;
-    let told = rig.told();
-    let dropped: Vec<_> = told
+    let statuses = rig.take_statuses();
+    let dropped: Vec<_> = statuses
         .iter()
         .map(|s| (s.operation_id.clone().unwrap_or_default().value, s.state()))
         .collect();
@@ -520,7 +521,7 @@ fn an_operation_that_never_arrived_is_dropped_once() {
     let offer = rig.next_offer();
     assert_eq!(offer.to_string(), "cpus:3; cpus(dynamic web):1; disk:1000; mem:1024");
     rig.finish(&sent[0], 1);
-    assert_eq!(rig.told().len(), 1);
+    assert_eq!(rig.take_statuses().len(), 1);
     rig.acknowledge("arrived", 1);
     assert!(rig.cluster.registry.operations.is_empty());
 }
@@ -552,7 +553,7 @@ fn maintenance_ends_the_operations_of_its_agents() {
     rig.accept(vec![with_id(reserve("cpus:1"), "op")]);
     done(&mut rig.cluster, schedule(&["host"], 100));
     done(&mut rig.cluster, crate::OperatorCommand::StartMaintenance(vec![machine("host")]));
-    let states = Vec::from_iter(rig.told().iter().map(|status| status.state()));
+    let states = Vec::from_iter(rig.take_statuses().iter().map(|status| status.state()));
     assert_eq!(states, [OperationState::OperationUnknown]);
     assert!(rig.cluster.registry.operations.is_empty());
 }
@@ -564,9 +565,9 @@ fn marking_agent_gone_ends_its_operations() {
     let request = crate::RequestId(9_999);
     let agent = rig.agent.as_str().into();
     rig.cluster.input(crate::Input::MarkAgentGone { request, agent });
-    let told = rig.told();
-    assert_eq!(told.len(), 1);
-    assert_eq!(told[0].state(), OperationState::OperationGoneByOperator);
+    let statuses = rig.take_statuses();
+    assert_eq!(statuses.len(), 1);
+    assert_eq!(statuses[0].state(), OperationState::OperationGoneByOperator);
     assert!(rig.cluster.registry.operations.is_empty());
 }
 

@@ -623,7 +623,7 @@ fn forwards_framework_updates_to_agents() {
 #[test]
 fn full_disk_rejects_operator_commands() {
     let mut cluster = Cluster::new();
-    cluster.input(Input::Room { shortage: Some("the disk is full".to_owned()) });
+    cluster.input(Input::DiskSpace { shortage: Some("the disk is full".to_owned()) });
     let refusal = order(&mut cluster, OperatorCommand::UpdateWeights(vec![weight("eng", 2.0)]));
     assert_eq!(refusal, Err(Refusal::Unavailable("the disk is full".to_owned())));
 }

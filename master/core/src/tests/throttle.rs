@@ -83,7 +83,7 @@ fn late_timer_catches_up() {
     let late = cluster.now.advanced(ms(10));
     cluster.now = late;
     cluster.master.handle_timeout(late);
-    cluster.input(Input::Room { shortage: None });
+    cluster.input(Input::DiskSpace { shortage: None });
     assert_eq!(answered(&cluster, 0..20).len(), 11);
 }
 

@@ -13,7 +13,7 @@ pub(super) fn answer(context: &Context, kind: Type) -> Result<Response, CallErro
     let empty = Response::default();
     let response = match kind {
         Type::GetHealth => {
-            let healthy = context.store.check_room().is_ok();
+            let healthy = context.store.check_disk_space().is_ok();
             Response { get_health: Some(GetHealth { healthy }), ..empty }
         }
         Type::GetVersion => Response { get_version: Some(version()), ..empty },

@@ -18,7 +18,7 @@ use crate::registry::store::{
 /// Number of ids to skip beyond the highest known id if the counters are lost.
 const IDS_SKIPPED: u64 = 1000;
 
-pub(super) fn mend_registry(
+pub(super) fn repair_registry(
     agents: &mut Records,
     frameworks: &mut Records,
     placements: &mut Records,
@@ -84,7 +84,7 @@ pub(super) fn mend_registry(
 }
 
 /// Repairs pending operations, weights, quotas and the maintenance schedule.
-pub(super) fn mend_operations_and_settings(
+pub(super) fn repair_operations_and_settings(
     operations: &mut Records,
     weights: &mut Records,
     quotas: &mut Records,
@@ -115,7 +115,7 @@ pub(super) fn mend_operations_and_settings(
 }
 
 /// Repairs the masters' records.
-pub(super) fn mend_masters(masters: &mut Records, report: &mut RepairReport) {
+pub(super) fn repair_masters(masters: &mut Records, report: &mut RepairReport) {
     if retain(masters, MASTERS, report) {
         report.consequences.push(
             "a master whose record is lost is still a member; use `mezzo masters` to see which \

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use mezzo_master_core::OfferNews;
+use mezzo_master_core::NewOffer;
 use mezzo_proto::v1;
 use mezzo_types::{FrameworkId, OfferId};
 
@@ -11,7 +11,7 @@ use crate::view::role::Direction;
 use crate::view::small::OfferEntry;
 
 impl State {
-    pub(super) fn put_offer(&mut self, offer: OfferNews) {
+    pub(super) fn put_offer(&mut self, offer: NewOffer) {
         self.remove_offer(&offer.id);
         let entry = Arc::new(OfferEntry(offer));
         let OfferEntry(offer) = &*entry;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use mezzo_master_core::TaskNews;
+use mezzo_master_core::TaskDelta;
 use mezzo_proto::v1;
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_types::{AgentId, FrameworkId, Resources, TaskId};
@@ -62,7 +62,7 @@ impl State {
     }
 
     /// Applies an update to a task. Ignores unknown tasks.
-    pub(super) fn take_news(&mut self, news: &TaskNews) {
+    pub(super) fn apply_delta(&mut self, news: &TaskDelta) {
         let change = Change {
             framework: &news.framework,
             id: &news.task,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_master_core::TaskNews;
+use mezzo_master_core::TaskDelta;
 use mezzo_proto::v1::master::response::{get_agents, get_frameworks};
 use mezzo_types::{FrameworkId, OfferId, TaskId};
 use proptest::prelude::*;
@@ -135,7 +135,7 @@ fn apply(view: &View, model: &mut Model, act: &Act) {
             // Send half of the changes to known tasks as incremental updates.
             view.apply(match known {
                 Some((on, _)) if *on == agent && (id.len() + state as usize).is_multiple_of(2) => {
-                    ViewChange::TaskNews(TaskNews {
+                    ViewChange::TaskDelta(TaskDelta {
                         framework: framework.into(),
                         task: id.as_str().into(),
                         state,

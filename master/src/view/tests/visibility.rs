@@ -1,7 +1,7 @@
 //! Tests of responses and events for callers with restricted permissions.
 
 use mezzo_access::Caller;
-use mezzo_master_core::TaskNews;
+use mezzo_master_core::TaskDelta;
 
 use super::*;
 use crate::access::callers::caller_by;
@@ -85,7 +85,7 @@ async fn events_omit_hidden_objects() {
     ops.subscribed();
     fill(&view);
     for name in ["ann", "bob"] {
-        view.apply(ViewChange::TaskNews(TaskNews {
+        view.apply(ViewChange::TaskDelta(TaskDelta {
             framework: name.into(),
             task: format!("task-{name}").as_str().into(),
             state: TaskState::TaskFinished,

@@ -15,7 +15,7 @@ use crate::v1::agent::operator_client::OperatorClient;
 use crate::v1::agent::{
     Call, ReadFileRequest, Response, StatisticsRequest, StatisticsResponse, call,
 };
-use mezzo_access::{Identity, Introduced};
+use mezzo_access::{AuthChannel, Identity};
 
 /// A connection to an agent, for the calls of the v1 operator API. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -27,7 +27,7 @@ pub struct Agent {
 
 #[derive(Debug, Clone)]
 enum Backend {
-    Grpc(OperatorClient<Introduced>),
+    Grpc(OperatorClient<AuthChannel>),
     Http(Client),
 }
 
@@ -179,7 +179,7 @@ impl Agent {
         })
     }
 
-    fn grpc(&self, call: &'static str) -> Result<OperatorClient<Introduced>, OperatorError> {
+    fn grpc(&self, call: &'static str) -> Result<OperatorClient<AuthChannel>, OperatorError> {
         match &self.backend {
             Backend::Grpc(client) => Ok(client.clone()),
             Backend::Http(_) => Err(OperatorError::NeedsGrpc { call, transport: self.transport }),

@@ -1,7 +1,7 @@
 //! Connections to the agents of a cluster.
 
 use http::HeaderValue;
-use mezzo_access::{Introduced, Introduction};
+use mezzo_access::{AuthChannel, AuthHeader};
 use tonic::Code;
 
 use super::{Backend, Master};
@@ -25,11 +25,11 @@ impl Master {
     /// # Errors
     /// [`OperatorError`]; `is_not_found` if the agent is not connected to the leading master.
     pub async fn agent(&self, agent: &get_agents::Agent) -> Result<Agent, OperatorError> {
-        let identity = match self.identity.introduction().header() {
+        let identity = match self.identity.auth_header().header() {
             Some(_) => {
                 let id = agent.agent_info.id.clone().unwrap_or_default();
                 let token = self.agent_token(id).await?;
-                self.identity.with_introduction(Introduction::from(token))
+                self.identity.with_auth_header(AuthHeader::from(token))
             }
             // A certificate does not reveal its key, so it is safe to present to the agent.
             None => self.identity.clone(),
@@ -47,7 +47,7 @@ impl Master {
             return Err(OperatorError::NeedsGrpc { call: CALL, transport: self.transport });
         };
         let request = IssueAgentTokenRequest { agent_id: Some(agent_id) };
-        let ask = |mut client: OperatorClient<Introduced>| {
+        let ask = |mut client: OperatorClient<AuthChannel>| {
             let request = request.clone();
             async move { client.issue_agent_token(request).await }
         };

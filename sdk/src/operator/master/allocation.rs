@@ -1,6 +1,6 @@
 //! Explanations of allocation decisions. A Mezzo extension that requires gRPC.
 
-use mezzo_access::Introduced;
+use mezzo_access::AuthChannel;
 use tonic::Response;
 
 use super::{Backend, Master};
@@ -19,7 +19,7 @@ impl Master {
             return Err(OperatorError::NeedsGrpc { call: "Explain", transport: self.transport });
         };
         let request = ExplainRequest { subject: Some(subject) };
-        let ask = |channel: Introduced| {
+        let ask = |channel: AuthChannel| {
             let request = request.clone();
             async move { AllocationClient::new(channel).explain(request).await }
         };

@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use mezzo_access::Introduced;
+use mezzo_access::AuthChannel;
 use mezzo_replicated_log_election::{Next, Pauses, Search};
 use tonic::{Code, Status};
 
@@ -22,7 +22,7 @@ const NO_PAUSES: Pauses =
 #[derive(Debug, Clone)]
 pub(super) struct Leader {
     detector: Detector,
-    channel: Arc<Mutex<Introduced>>,
+    channel: Arc<Mutex<AuthChannel>>,
 }
 
 impl Leader {
@@ -35,7 +35,7 @@ impl Leader {
     /// Makes a call of the operator API; see [`Leader::ask_over`].
     pub async fn ask<T, A: Future<Output = Result<T, Status>>>(
         &self,
-        call: impl Fn(OperatorClient<Introduced>) -> A,
+        call: impl Fn(OperatorClient<AuthChannel>) -> A,
     ) -> Result<T, Status> {
         self.ask_over(|channel| {
             call(OperatorClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES))
@@ -47,7 +47,7 @@ impl Leader {
     /// is then retried at the leader that the master names, or at the other masters in turn.
     pub async fn ask_over<T, A: Future<Output = Result<T, Status>>>(
         &self,
-        call: impl Fn(Introduced) -> A,
+        call: impl Fn(AuthChannel) -> A,
     ) -> Result<T, Status> {
         let channel = self.channel.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let mut refusal = match call(channel).await {

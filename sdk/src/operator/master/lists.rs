@@ -1,6 +1,6 @@
 //! List calls. Over gRPC the response is streamed in chunks, which bounds the message size.
 
-use mezzo_access::Introduced;
+use mezzo_access::AuthChannel;
 use tonic::{Code, Response as Answer, Status};
 
 use super::{Backend, Master};
@@ -14,7 +14,7 @@ impl Master {
     pub(super) async fn list(&self, query: call::Type) -> Result<Response, OperatorError> {
         let Backend::Grpc(leader) = &self.backend else { return self.ask(query).await };
         let call = Call { r#type: Some(query as i32), ..Default::default() };
-        let ask = |mut client: OperatorClient<Introduced>| {
+        let ask = |mut client: OperatorClient<AuthChannel>| {
             let call = call.clone();
             async move {
                 let mut pieces = client.list(call).await?.into_inner();

@@ -1,6 +1,6 @@
 //! Membership, leadership transfer and backups. Mezzo extensions that require gRPC.
 
-use mezzo_access::Introduced;
+use mezzo_access::AuthChannel;
 use tonic::{Response, Status, Streaming};
 
 use super::{Backend, Master};
@@ -18,7 +18,7 @@ impl Master {
     /// Returns all masters of the cluster, as the leader sees them.
     pub async fn masters(&self) -> Result<ListMastersResponse, OperatorError> {
         let ask =
-            async |mut client: MastersClient<Introduced>| client.list(ListMastersRequest {}).await;
+            async |mut client: MastersClient<AuthChannel>| client.list(ListMastersRequest {}).await;
         self.ask_of_masters("ListMasters", ask).await
     }
 
@@ -26,7 +26,7 @@ impl Master {
     /// changes shortly afterwards.
     pub async fn remove_master(&self, node_id: u64) -> Result<(), OperatorError> {
         let request = RemoveMasterRequest { node_id };
-        let ask = move |mut client: MastersClient<Introduced>| async move {
+        let ask = move |mut client: MastersClient<AuthChannel>| async move {
             client.remove(request).await
         };
         self.ask_of_masters("RemoveMaster", ask).await.map(drop)
@@ -37,7 +37,7 @@ impl Master {
     pub async fn hand_over(&self, node_id: Option<u64>) -> Result<(), OperatorError> {
         let node_id = node_id.unwrap_or_default();
         let request = HandOverRequest { node_id };
-        let ask = move |mut client: MastersClient<Introduced>| async move {
+        let ask = move |mut client: MastersClient<AuthChannel>| async move {
             client.hand_over(request).await
         };
         self.ask_of_masters("HandOver", ask).await.map(drop)
@@ -46,7 +46,7 @@ impl Master {
     /// Streams a snapshot of the registry, in the format that `mezzo log restore` reads.
     pub async fn backup(&self) -> Result<BackupReader, OperatorError> {
         let ask =
-            async |mut client: MastersClient<Introduced>| client.backup(BackupRequest {}).await;
+            async |mut client: MastersClient<AuthChannel>| client.backup(BackupRequest {}).await;
         let pieces = self.ask_of_masters("Backup", ask).await?;
         Ok(BackupReader { address: self.address.clone(), pieces })
     }
@@ -54,7 +54,7 @@ impl Master {
     async fn ask_of_masters<T, A: Future<Output = Result<Response<T>, Status>>>(
         &self,
         name: &'static str,
-        call: impl Fn(MastersClient<Introduced>) -> A,
+        call: impl Fn(MastersClient<AuthChannel>) -> A,
     ) -> Result<T, OperatorError> {
         let Backend::Grpc(leader) = &self.backend else {
             return Err(OperatorError::NeedsGrpc { call: name, transport: self.transport });

@@ -26,7 +26,7 @@ use crate::v1::master::operator_client::OperatorClient;
 use crate::v1::master::{
     Call, KillTaskRequest, KillTaskResponse, Response, SubscribeRequest, call,
 };
-use mezzo_access::{Identity, Introduced};
+use mezzo_access::{AuthChannel, Identity};
 
 /// A connection to a master, for the calls of the v1 operator API. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -113,7 +113,7 @@ impl Master {
         match &self.backend {
             Backend::Grpc(leader) => {
                 let answer = leader
-                    .ask(|mut client: OperatorClient<Introduced>| {
+                    .ask(|mut client: OperatorClient<AuthChannel>| {
                         let call = call.clone();
                         async move { client.invoke(call).await }
                     })
@@ -144,7 +144,7 @@ impl Master {
             task_id: Some(task_id),
             kill_policy: grace.map(kill_policy),
         };
-        let ask = |mut client: OperatorClient<Introduced>| {
+        let ask = |mut client: OperatorClient<AuthChannel>| {
             let request = request.clone();
             async move { client.kill_task(request).await }
         };
@@ -160,7 +160,7 @@ impl Master {
     pub async fn subscribe(&self) -> Result<ClusterEvents, OperatorError> {
         match &self.backend {
             Backend::Grpc(leader) => {
-                let ask = |mut client: OperatorClient<Introduced>| async move {
+                let ask = |mut client: OperatorClient<AuthChannel>| async move {
                     client.subscribe(SubscribeRequest {}).await
                 };
                 let answer = leader.ask(ask).await;

@@ -93,7 +93,7 @@ impl Books {
                     self.tasks.insert(key, Claim { agent, resources: plain(&task.resources) });
                 }
             }
-            ViewChange::TaskNews(news) if is_terminal(news.state) => {
+            ViewChange::TaskDelta(news) if is_terminal(news.state) => {
                 self.tasks.remove(&(news.framework.to_string(), news.task.to_string()));
             }
             ViewChange::TaskCompleted(framework, task) => {

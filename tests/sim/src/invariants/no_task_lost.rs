@@ -41,7 +41,7 @@ impl Invariant for NoTaskLost {
                 let key = (task.framework_id.value.clone(), task.task_id.value.clone());
                 self.states.insert((*master, key), task.state());
             }
-            Fact::View { master, change: ViewChange::TaskNews(news) } => {
+            Fact::View { master, change: ViewChange::TaskDelta(news) } => {
                 let key = (news.framework.to_string(), news.task.to_string());
                 self.states.insert((*master, key), news.state);
             }

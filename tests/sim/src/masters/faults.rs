@@ -140,7 +140,7 @@ impl World {
                 member.stalled_until = until;
                 if let Some(disk) = member.disk.simulated().filter(|_| kind == Kind::DiskFull) {
                     disk.set_full(true);
-                    self.queue.push(until, SimEvent::Room { member: one });
+                    self.queue.push(until, SimEvent::DiskSpaceFreed { member: one });
                 }
             }
             Kind::CutOff => {

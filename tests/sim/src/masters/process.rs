@@ -167,7 +167,7 @@ impl Process {
 
 impl Consumer {
     fn hear(&mut self, event: LogEvent, watch: &mut Watch) {
-        watch.told(self.id, self.delivered, &event);
+        watch.check_event(self.id, self.delivered, &event);
         match event {
             LogEvent::Committed { index, .. } => self.delivered = index,
             LogEvent::Restored { index } => self.delivered = index,

@@ -85,7 +85,7 @@ impl World {
             member.tick_ns = Member::TICK_NS;
             member.process.iter_mut().for_each(|process| process.dies_at_effect = None);
             if let Some(disk) = member.disk.simulated() {
-                disk.mend();
+                disk.clear_faults();
             }
             self.queue.push(self.now_ns, SimEvent::Start { member: *id });
         }

@@ -33,7 +33,7 @@ impl Watch {
     }
 
     /// Checks a log event. `before` is the index of the previous entry that the member received.
-    pub(crate) fn told(&mut self, member: u64, before: u64, event: &LogEvent) {
+    pub(crate) fn check_event(&mut self, member: u64, before: u64, event: &LogEvent) {
         let answered = match event {
             LogEvent::Committed { index, term, payload, token } => {
                 let is_new = *index > self.log.last();

@@ -68,7 +68,7 @@ pub(crate) enum SimEvent {
     Client,
     Fault,
     /// The disk is not full any more.
-    Room {
+    DiskSpaceFreed {
         member: u64,
     },
     Heal {
@@ -210,7 +210,7 @@ impl World {
             }
             SimEvent::Client => self.client(),
             SimEvent::Fault => self.fault(),
-            SimEvent::Room { member } => {
+            SimEvent::DiskSpaceFreed { member } => {
                 self.members[&member]
                     .disk
                     .simulated()

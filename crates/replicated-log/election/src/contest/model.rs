@@ -3,7 +3,7 @@
 //!
 //! Raft is reduced to the parts that elections depend on: terms, the last (term, index) of each log, votes, and
 //! the leader's lease (check-quorum and pre-vote). Nodes see ZooKeeper's order with a delay, and run the real
-//! [`Contest`] and [`Board`].
+//! [`Contest`] and [`Announcement`].
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use mezzo_types::{IdSource, Now};
 
 use super::{Contest, ContestSettings, Effect, Input, Place, RaftView};
 use crate::announcement::NodeName;
-use crate::board::{Board, DesiredState, Node as BoardNode, Owner, Step};
+use crate::board::{Announcement, DesiredState, Node as AnnouncementNode, Owner, Step};
 
 const STEP: Duration = Duration::from_millis(50);
 const ELECTION_TIMEOUT_STEPS: u64 = 20;
@@ -30,7 +30,7 @@ type LogEnd = (u64, u64);
 
 struct Node {
     contest: Contest,
-    board: Board,
+    board: Announcement,
     is_up: bool,
     log: LogEnd,
     term: u64,
@@ -71,7 +71,7 @@ impl World {
         let size = if random.next_u64().is_multiple_of(2) { 3 } else { 5 };
         let node = |number: u64| Node {
             contest: Contest::new(SETTINGS, [seed, number]),
-            board: Board::default(),
+            board: Announcement::default(),
             is_up: true,
             log: (0, 0),
             term: 0,
@@ -231,7 +231,7 @@ impl World {
         let nodes = Vec::from_iter(
             self.order
                 .iter()
-                .map(|(number, of)| BoardNode { name: name(*number), owner: owner(*of) }),
+                .map(|(number, of)| AnnouncementNode { name: name(*number), owner: owner(*of) }),
         );
         match self.nodes[who].board.step(now, DesiredState::Listed, &nodes) {
             Step::Create => {
@@ -293,7 +293,7 @@ impl World {
         node.is_up = false;
         node.is_leading = false;
         node.heard = None;
-        node.board = Board::default();
+        node.board = Announcement::default();
         node.contest = Contest::new(SETTINGS, [seed, 0]);
         node.seen = None;
     }

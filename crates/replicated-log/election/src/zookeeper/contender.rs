@@ -8,7 +8,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::notice_board::{BoardSettings, BoardStatus, NoticeBoard};
+use super::announcer::{Announcer, AnnouncerSettings, AnnouncerStatus};
 use crate::contest::{Contest, ContestSettings, Effect, Input, RaftView};
 use crate::zookeeper_url::ZooKeeperUrl;
 
@@ -20,7 +20,7 @@ use crate::zookeeper_url::ZooKeeperUrl;
 pub struct Contender {
     raft: watch::Sender<RaftReport>,
     turns: mpsc::Receiver<()>,
-    status: watch::Receiver<BoardStatus>,
+    status: watch::Receiver<AnnouncerStatus>,
     task: JoinHandle<()>,
 }
 
@@ -36,11 +36,11 @@ impl Contender {
     pub fn start(
         url: ZooKeeperUrl,
         info: &MasterInfo,
-        board: BoardSettings,
+        board: AnnouncerSettings,
         contest: ContestSettings,
     ) -> Self {
         let contest = Contest::new(contest, board.seed);
-        let board = NoticeBoard::start(url, info, board);
+        let board = Announcer::start(url, info, board);
         board.follow();
         let status = board.status();
         let (raft, views) = watch::channel(RaftReport::default());
@@ -67,7 +67,7 @@ impl Contender {
     }
 
     /// Returns a watch on the order of the znodes.
-    pub fn status(&self) -> watch::Receiver<BoardStatus> {
+    pub fn status(&self) -> watch::Receiver<AnnouncerStatus> {
         self.status.clone()
     }
 
@@ -81,7 +81,7 @@ impl Contender {
 
 async fn compete(
     mut contest: Contest,
-    board: NoticeBoard,
+    board: Announcer,
     mut views: watch::Receiver<RaftReport>,
     turns: mpsc::Sender<()>,
 ) {

@@ -7,11 +7,11 @@
 //!   contender        tells a master when to campaign
 //! ```
 
+mod announcer;
 mod contender;
-mod notice_board;
+mod master_list;
 mod session;
-mod sighting;
 
+pub use announcer::{Announcer, AnnouncerSettings, AnnouncerStatus};
 pub use contender::Contender;
-pub use notice_board::{BoardSettings, BoardStatus, NoticeBoard};
-pub(crate) use sighting::{Sighting, Sightings};
+pub(crate) use master_list::{MasterList, MasterListWatcher};

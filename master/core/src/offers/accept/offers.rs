@@ -82,7 +82,7 @@ impl Master {
             }
             if operation.launch.is_none() && operation.launch_group.is_none() {
                 let state = v1::OperationState::OperationError;
-                self.statistics.operations.came(operation.r#type(), state);
+                self.statistics.operations.count_new(operation.r#type(), state);
             }
             if let Some(id) = &operation.id {
                 self.send_operation_error(framework, None, id, message);

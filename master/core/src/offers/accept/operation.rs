@@ -24,7 +24,7 @@ impl Master {
         if let Err(sentence) = outcome {
             self.statistics.operations_refused += 1;
             let state = v1::OperationState::OperationError;
-            self.statistics.operations.came(message.r#type(), state);
+            self.statistics.operations.count_new(message.r#type(), state);
             let Some(id) = &message.id else { return };
             let name = message.r#type().as_str_name();
             let sentence = format!("{name} on agent '{}': {sentence}", transaction.agent);

@@ -8,7 +8,7 @@
 //! | format | what came with it |
 //! |---|---|
 //! | 1 | everything that is not named below |
-//! | 2 | the format itself ([`PutFormat`]), [`Feature::Introductions`], [`Feature::Digests`] |
+//! | 2 | the format itself ([`PutFormat`]), [`Feature::MasterVersions`], [`Feature::Digests`] |
 //!
 //! To add a command or field: extend this table, raise [`NEWEST_FORMAT`] (once per release), add a [`Feature`], and
 //! check [`Master::may`] before writing it. This includes new fields of existing commands, which older masters would
@@ -33,7 +33,7 @@ pub const FIRST_FORMAT: u32 = 1;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Feature {
     /// Master records include release and format, so that the next leader knows them even for masters that are down.
-    Introductions,
+    MasterVersions,
     /// Agents may reregister with a task digest instead of lists. Any master may be the leader by then.
     Digests,
 }
@@ -41,7 +41,7 @@ pub(super) enum Feature {
 impl Feature {
     const fn since(self) -> u32 {
         match self {
-            Self::Introductions | Self::Digests => 2,
+            Self::MasterVersions | Self::Digests => 2,
         }
     }
 }
@@ -112,7 +112,7 @@ impl Master {
     }
 
     /// Records the `release` and `format` of each listed `node_id`. Unlisted masters are unchanged.
-    pub(crate) fn introduce_masters(&mut self, said: Vec<MasterRecord>) -> Outcome {
+    pub(crate) fn record_master_versions(&mut self, said: Vec<MasterRecord>) -> Outcome {
         let mut changed = Vec::new();
         for MasterRecord { node_id, release, format, .. } in said {
             let Some(master) = self.masters.by_node.get_mut(&node_id) else { continue };
@@ -123,9 +123,9 @@ impl Master {
             }
         }
         // Older formats did not persist these fields, so write all records when the format is raised.
-        let were_written = self.may(Feature::Introductions);
+        let were_written = self.may(Feature::MasterVersions);
         self.raise_format();
-        if self.may(Feature::Introductions) {
+        if self.may(Feature::MasterVersions) {
             let is_news =
                 |master: &&MasterRecord| !were_written || changed.contains(&master.node_id);
             let masters: Vec<MasterRecord> =

@@ -9,7 +9,7 @@ use mezzo_types::{
     AgentId, ExecutorId, FrameworkId, HasSecrets, Now, Resources, TaskId, Uuid16, user_of,
 };
 
-use crate::effect::TaskNews;
+use crate::effect::TaskDelta;
 use crate::size;
 use crate::statistics::Statistics;
 use crate::tasks::from_master;
@@ -190,8 +190,8 @@ impl Task {
     }
 
     /// Returns a view update with the task's state and `status`.
-    pub(crate) fn news(&self, status: Option<Arc<TaskStatus>>) -> TaskNews {
-        TaskNews {
+    pub(crate) fn news(&self, status: Option<Arc<TaskStatus>>) -> TaskDelta {
+        TaskDelta {
             framework: self.framework.clone(),
             task: self.id.clone(),
             state: self.visible_state(),

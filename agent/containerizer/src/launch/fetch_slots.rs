@@ -107,7 +107,7 @@ impl Queue {
 
 /// The slots, and the launches that wait for them. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(super) struct FetchTurns(Arc<Mutex<State>>);
+pub(super) struct FetchSlots(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -119,7 +119,7 @@ struct State {
 impl State {
     fn start(&mut self) {
         while let Some(ticket) = self.queue.poll_start() {
-            // A cancelled launch also has a `Turn`, which releases the slot.
+            // A cancelled launch also has a `Slot`, which releases the slot.
             let _ = self.waiting.remove(&ticket).map(|waiting| waiting.send(()));
         }
     }
@@ -127,28 +127,28 @@ impl State {
 
 /// A queued or running launch. Dropping it releases the slot.
 #[derive(Debug)]
-pub(super) struct Turn {
-    turns: FetchTurns,
+pub(super) struct Slot {
+    slots: FetchSlots,
     framework: FrameworkId,
     ticket: Ticket,
 }
 
-impl FetchTurns {
+impl FetchSlots {
     /// Waits for a slot. Cancel-safe.
-    pub(super) async fn acquire(&self, framework: &FrameworkId, principal: Option<&str>) -> Turn {
+    pub(super) async fn acquire(&self, framework: &FrameworkId, principal: Option<&str>) -> Slot {
         let (start, started) = oneshot::channel();
-        let turn = {
+        let slot = {
             let mut state = self.state();
             let ticket = state.next;
             state.next += 1;
             state.waiting.insert(ticket, start);
             state.queue.enter(framework, principal, ticket);
             state.start();
-            Turn { turns: self.clone(), framework: framework.clone(), ticket }
+            Slot { slots: self.clone(), framework: framework.clone(), ticket }
         };
-        // The sender lives until it is used, or until `turn` is dropped.
+        // The sender lives until it is used, or until `slot` is dropped.
         let _ = started.await;
-        turn
+        slot
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -156,9 +156,9 @@ impl FetchTurns {
     }
 }
 
-impl Drop for Turn {
+impl Drop for Slot {
     fn drop(&mut self) {
-        let mut state = self.turns.state();
+        let mut state = self.slots.state();
         state.waiting.remove(&self.ticket);
         state.queue.leave(&self.framework, self.ticket);
         state.start();
@@ -250,22 +250,22 @@ mod tests {
         }
     }
 
-    async fn soon(turns: &FetchTurns, framework: &FrameworkId) -> Result<Turn, Elapsed> {
-        tokio::time::timeout(Duration::from_millis(20), turns.acquire(framework, None)).await
+    async fn soon(slots: &FetchSlots, framework: &FrameworkId) -> Result<Slot, Elapsed> {
+        tokio::time::timeout(Duration::from_millis(20), slots.acquire(framework, None)).await
     }
 
     /// The attack: a principal takes all slots of frameworks with downloads that never end.
     #[tokio::test]
     async fn a_principal_with_many_frameworks_does_not_delay_another_principal() {
-        let turns = FetchTurns::default();
+        let slots = FetchSlots::default();
         let framework = |number: usize| FrameworkId::new(number.to_string());
         let soon = async |number, principal| {
             let (framework, wait) = (framework(number), Duration::from_millis(20));
-            tokio::time::timeout(wait, turns.acquire(&framework, Some(principal))).await
+            tokio::time::timeout(wait, slots.acquire(&framework, Some(principal))).await
         };
         let mut held = Vec::new();
         for number in 0..FRAMEWORK_SLOTS {
-            held.push(turns.acquire(&framework(number), Some("slow")).await);
+            held.push(slots.acquire(&framework(number), Some("slow")).await);
         }
         soon(FRAMEWORK_SLOTS, "slow").await.expect_err("the principal has its slots");
         soon(FRAMEWORK_SLOTS + 1, "other").await.expect("the first slot of a principal");
@@ -274,20 +274,20 @@ mod tests {
     /// The attack: a framework takes all slots with downloads that never end.
     #[tokio::test]
     async fn a_framework_with_slow_downloads_delays_only_itself() {
-        let turns = FetchTurns::default();
+        let slots = FetchSlots::default();
         let (slow, other) = (FrameworkId::from("slow"), FrameworkId::from("other"));
         let mut held = Vec::new();
         for _ in 0..SHARED_SLOTS {
-            held.push(turns.acquire(&slow, None).await);
+            held.push(slots.acquire(&slow, None).await);
         }
-        soon(&turns, &slow).await.expect_err("all slots are taken");
-        let first = soon(&turns, &other).await.expect("its first slot");
-        soon(&turns, &other).await.expect_err("its second slot has to wait");
+        soon(&slots, &slow).await.expect_err("all slots are taken");
+        let first = soon(&slots, &other).await.expect("its first slot");
+        soon(&slots, &other).await.expect_err("its second slot has to wait");
         drop(first);
-        soon(&turns, &other).await.expect("the slot was given back");
+        soon(&slots, &other).await.expect("the slot was given back");
         held.pop();
-        soon(&turns, &slow).await.expect("a launch that was given up does not keep its slot");
+        soon(&slots, &slow).await.expect("a launch that was given up does not keep its slot");
         drop(held);
-        assert!(turns.state().queue.frameworks.is_empty() && turns.state().waiting.is_empty());
+        assert!(slots.state().queue.frameworks.is_empty() && slots.state().waiting.is_empty());
     }
 }

@@ -11,7 +11,7 @@ use mezzo_types::ContainerId;
 /// A container asks for more GPUs than are free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{wanted} GPUs were requested, but only {free} of {all} are free")]
-pub struct TooFew {
+pub struct NotEnoughGpus {
     pub wanted: usize,
     pub free: usize,
     pub all: usize,
@@ -29,17 +29,17 @@ struct Slot {
 
 /// The assignment of GPUs to containers.
 #[derive(Debug, Default)]
-pub(super) struct Holdings {
+pub(super) struct Assignments {
     slots: Vec<Slot>,
     /// Holders that are being destroyed.
     ending: BTreeSet<ContainerId>,
 }
 
-impl Holdings {
+impl Assignments {
     /// Starts with all GPUs free. They are assigned in the given order.
     pub(super) fn new(ids: impl IntoIterator<Item = String>) -> Self {
         let slot = |id| Slot { id, assignable: true, containers: VecDeque::new() };
-        Holdings { slots: ids.into_iter().map(slot).collect(), ending: BTreeSet::new() }
+        Assignments { slots: ids.into_iter().map(slot).collect(), ending: BTreeSet::new() }
     }
 
     /// Assigns exactly `wanted` GPUs, or fails. A container that already has GPUs keeps exactly those.
@@ -47,7 +47,7 @@ impl Holdings {
         &mut self,
         container: &ContainerId,
         wanted: usize,
-    ) -> Result<Vec<String>, TooFew> {
+    ) -> Result<Vec<String>, NotEnoughGpus> {
         let held = self.of(container);
         if wanted == 0 || !held.is_empty() {
             return Ok(held);
@@ -61,7 +61,7 @@ impl Holdings {
             .filter(|slot| slot.containers.iter().all(|other| ending.contains(other)))
             .collect();
         if free.len() < wanted {
-            return Err(TooFew { wanted, free: free.len(), all });
+            return Err(NotEnoughGpus { wanted, free: free.len(), all });
         }
         // Prefer short queues. The sort is stable, so ties keep their order.
         free.sort_by_key(|slot| slot.containers.len());
@@ -75,7 +75,7 @@ impl Holdings {
         &mut self,
         container: &ContainerId,
         wanted: usize,
-    ) -> Result<Vec<String>, TooFew> {
+    ) -> Result<Vec<String>, NotEnoughGpus> {
         let held = self.of(container);
         if wanted < held.len() {
             let last: Vec<String> = held.iter().skip(wanted).cloned().collect();
@@ -90,7 +90,7 @@ impl Holdings {
         let empty = |slot: &&mut Slot| slot.assignable && slot.containers.is_empty();
         let mut free: Vec<&mut Slot> = self.slots.iter_mut().filter(empty).collect();
         if free.len() < missing {
-            return Err(TooFew { wanted: missing, free: free.len(), all });
+            return Err(NotEnoughGpus { wanted: missing, free: free.len(), all });
         }
         for slot in free.iter_mut().take(missing) {
             slot.containers.push_back(container.clone());

@@ -14,11 +14,11 @@ use crate::Credential;
 use crate::secret_file::{self, SecretFileError};
 
 /// A channel that sends the caller's credential or token with every call.
-pub type Introduced = InterceptedService<Channel, Introduction>;
+pub type AuthChannel = InterceptedService<Channel, AuthHeader>;
 
 /// The source of a caller's `Authorization` header. The default sends no header.
 #[derive(Debug, Clone, Default)]
-pub struct Introduction {
+pub struct AuthHeader {
     shown: Option<HeaderValue>,
     token: Option<Arc<Token>>,
 }
@@ -32,13 +32,13 @@ struct Token {
 }
 
 /// Uses a fixed header, such as an executor's token.
-impl From<Option<HeaderValue>> for Introduction {
+impl From<Option<HeaderValue>> for AuthHeader {
     fn from(header: Option<HeaderValue>) -> Self {
         Self { shown: header, token: None }
     }
 }
 
-impl Introduction {
+impl AuthHeader {
     pub fn new(credential: Option<&Credential>) -> Self {
         credential.map(Credential::authorization).into()
     }
@@ -66,12 +66,12 @@ impl Introduction {
     }
 
     /// Wraps a channel so that every call carries the header.
-    pub(crate) fn on(&self, channel: Channel) -> Introduced {
+    pub(crate) fn on(&self, channel: Channel) -> AuthChannel {
         InterceptedService::new(channel, self.clone())
     }
 }
 
-impl Interceptor for Introduction {
+impl Interceptor for AuthHeader {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         if let Some(value) = self.header() {
             request.metadata_mut().as_mut().insert(AUTHORIZATION, value);
@@ -89,8 +89,8 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let file = directory.path().join("token");
         std::fs::write(&file, "first\n").expect("written");
-        let introduction = Introduction::token(&file).expect("a token");
-        let shown = || introduction.header().expect("a token");
+        let auth_header = AuthHeader::token(&file).expect("a token");
+        let shown = || auth_header.header().expect("a token");
         assert_eq!(shown(), "Bearer first");
         std::fs::write(&file, "second\n").expect("written");
         assert_eq!(shown(), "Bearer second");

@@ -21,7 +21,7 @@ const TERMS_SKIPPED: u64 = 1000;
 ///
 /// `applied` is the consumer's applied index; if it is unknown, all remaining entries are delivered again.
 /// Returns the applied index to start with and a description of each loss.
-pub fn mend(
+pub fn repair(
     state: &mut Records,
     entries: &mut Records,
     node_id: u64,
@@ -91,10 +91,10 @@ pub fn mend(
     (applied, lost)
 }
 
-/// Turns a member's log into the log of a new single-node group, which commits all its entries. Run [`mend`]
+/// Turns a member's log into the log of a new single-node group, which commits all its entries. Run [`repair`]
 /// first. The node will lead in a term above `term`, which must exceed any term that the old group may have
 /// reached.
-pub fn secede(state: &mut Records, entries: &Records, node_id: u64, term: u64) {
+pub fn force_new_group(state: &mut Records, entries: &Records, node_id: u64, term: u64) {
     let mut hard_state = take::<HardState>(state, HARD_STATE).unwrap_or_default();
     let base = take::<SnapshotMetadata>(state, BASE).unwrap_or_default();
     // The old vote belongs to the old group.
@@ -230,7 +230,7 @@ mod tests {
         let (mut state, mut entries) = member();
         let (group, founding) = (state.get(GROUP).cloned(), state.get(FOUNDING_TAG).cloned());
         state.remove(HARD_STATE).expect("it was there");
-        let (applied, lost) = mend(&mut state, &mut entries, 2, Some(1));
+        let (applied, lost) = repair(&mut state, &mut entries, 2, Some(1));
         assert_eq!(applied, 1);
         assert!(lost.iter().any(|lost| lost.contains("record of the terms")), "{lost:?}");
         assert!(state.get(GROUP).is_some_and(|new| group.as_ref() != Some(new)));
@@ -273,7 +273,7 @@ mod tests {
         let (mut state, entries) = member();
         let group = state.get(GROUP).cloned();
         state.insert([MET, &[1]].concat(), Vec::new());
-        secede(&mut state, &entries, 2, 5000);
+        force_new_group(&mut state, &entries, 2, 5000);
         assert!(state.get(GROUP).is_some_and(|new| group.as_ref() != Some(new)));
         assert!(!state.keys().any(|key| key.starts_with(MET)), "the old members are forgotten");
         let (payloads, term, status) = lead(state, entries, 1);
@@ -292,7 +292,7 @@ mod tests {
     fn leaves_intact_log_unchanged() {
         let (mut state, mut entries) = member();
         let before = (state.clone(), entries.clone());
-        assert_eq!(mend(&mut state, &mut entries, 2, Some(1)), (1, Vec::new()));
+        assert_eq!(repair(&mut state, &mut entries, 2, Some(1)), (1, Vec::new()));
         assert_eq!((state, entries), before);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
-use mezzo_agent_accounting::{Denial, Event, Happening, TaskId as Number, Usage};
+use mezzo_agent_accounting::{Denial, Event, EventKind, TaskId as Number, Usage};
 use mezzo_types::{ContainerId, FrameworkId, TaskId};
 
 use super::Refusal;
@@ -34,14 +34,14 @@ struct Entry {
 
 /// An event that deserves a line in the log.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Noted {
+pub(super) enum NotableEvent {
     /// A refusal that does not repeat a recent refusal.
     Refused(Holder, Refusal),
     OutOfMemory(Holder),
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Book {
+pub(super) struct AccountTable {
     entries: BTreeMap<ContainerId, Entry>,
     numbers: HashMap<Number, ContainerId>,
     /// Total usage of removed containers; `departures` counts them.
@@ -52,7 +52,7 @@ pub(super) struct Book {
     told: Usage,
 }
 
-impl Book {
+impl AccountTable {
     pub(super) fn enter(&mut self, holder: Holder, number: Number) {
         let container = holder.container.clone();
         self.numbers.insert(number, container.clone());
@@ -105,14 +105,14 @@ impl Book {
 
     /// Records an event and returns it if it should be logged. Repeated refusals, and refusals beyond the limit per
     /// minute, are not returned.
-    pub(super) fn note(&mut self, event: &Event) -> Option<Noted> {
+    pub(super) fn note(&mut self, event: &Event) -> Option<NotableEvent> {
         let entry = self.entries.get_mut(self.numbers.get(&event.task)?)?;
         match event.what {
-            Happening::FirstExit { status } => {
+            EventKind::FirstExit { status } => {
                 entry.ended = Some(status);
                 None
             }
-            Happening::OomKill { .. } => Some(Noted::OutOfMemory(entry.holder.clone())),
+            EventKind::OomKill { .. } => Some(NotableEvent::OutOfMemory(entry.holder.clone())),
             _ => {
                 let refusal = Refusal::of(event)?;
                 let known = entry.refusals.iter().any(|known| alike(&known.what, &refusal.what));
@@ -125,7 +125,7 @@ impl Book {
                 }
                 let tell = !known && entry.told < REFUSALS_MAX;
                 entry.told += usize::from(tell);
-                tell.then(|| Noted::Refused(entry.holder.clone(), refusal))
+                tell.then(|| NotableEvent::Refused(entry.holder.clone(), refusal))
             }
         }
     }
@@ -133,12 +133,12 @@ impl Book {
 
 /// Returns whether two refusals are duplicates. The port is ignored for ephemeral ports, which differ each time, and in
 /// observe mode, where the event does not say whether the port was ephemeral.
-fn alike(one: &Happening, other: &Happening) -> bool {
-    let without_port = |what: &Happening| match *what {
-        Happening::PortDenied { how, transport, ipv6, enforced, .. }
+fn alike(one: &EventKind, other: &EventKind) -> bool {
+    let without_port = |what: &EventKind| match *what {
+        EventKind::PortDenied { how, transport, ipv6, enforced, .. }
             if !enforced || how == Denial::BindEphemeral =>
         {
-            Happening::PortDenied { how, transport, ipv6, port: 0, enforced }
+            EventKind::PortDenied { how, transport, ipv6, port: 0, enforced }
         }
         what => what,
     };
@@ -155,72 +155,72 @@ mod tests {
         Holder { framework: "f".into(), task: "t".into(), container: container.into() }
     }
 
-    fn event(task: u64, what: Happening) -> Event {
+    fn event(task: u64, what: EventKind) -> Event {
         Event { task: Number(task), time_ns: 0, process: 7, command: "sh".to_owned(), what }
     }
 
     #[test]
     fn keeps_events_until_container_leaves() {
-        let mut book = Book::default();
-        book.enter(holder("c1"), Number(1));
-        assert_eq!(book.note(&event(1, Happening::FirstExit { status: 256 })), None);
-        assert_eq!(book.ended(&"c1".into()), Some(256));
-        let oom = Happening::OomKill { anonymous: 1, file: 0, shared: 0, total: 1 };
-        assert_eq!(book.note(&event(1, oom)), Some(Noted::OutOfMemory(holder("c1"))));
-        assert_eq!(book.leave(&"c1".into()), Some((holder("c1"), Number(1))));
-        assert!(!book.knows(Number(1)));
-        assert_eq!(book.note(&event(1, Happening::FirstExit { status: 0 })), None);
-        assert_eq!(book.ended(&"c1".into()), None);
+        let mut table = AccountTable::default();
+        table.enter(holder("c1"), Number(1));
+        assert_eq!(table.note(&event(1, EventKind::FirstExit { status: 256 })), None);
+        assert_eq!(table.ended(&"c1".into()), Some(256));
+        let oom = EventKind::OomKill { anonymous: 1, file: 0, shared: 0, total: 1 };
+        assert_eq!(table.note(&event(1, oom)), Some(NotableEvent::OutOfMemory(holder("c1"))));
+        assert_eq!(table.leave(&"c1".into()), Some((holder("c1"), Number(1))));
+        assert!(!table.knows(Number(1)));
+        assert_eq!(table.note(&event(1, EventKind::FirstExit { status: 0 })), None);
+        assert_eq!(table.ended(&"c1".into()), None);
     }
 
     #[test]
     fn sums_only_grow() {
-        let mut book = Book::default();
+        let mut table = AccountTable::default();
         let sum = |forks, execs| {
             let mut usage = Usage::default();
             (usage.counters.forks, usage.counters.execs) = (forks, execs);
             usage
         };
-        assert_eq!(book.raise(&sum(5, 2)), sum(5, 2));
-        assert_eq!(book.raise(&sum(3, 4)), sum(5, 4));
+        assert_eq!(table.raise(&sum(5, 2)), sum(5, 2));
+        assert_eq!(table.raise(&sum(3, 4)), sum(5, 4));
     }
 
     #[test]
     fn treats_ephemeral_ports_as_duplicates() {
-        let mut book = Book::default();
-        book.enter(holder("c1"), Number(1));
-        let told = |book: &mut Book, how, port, enforced| {
+        let mut table = AccountTable::default();
+        table.enter(holder("c1"), Number(1));
+        let told = |table: &mut AccountTable, how, port, enforced| {
             let (transport, ipv6) = (Transport::Tcp, false);
-            let what = Happening::PortDenied { how, transport, ipv6, port, enforced };
-            book.note(&event(1, what)).is_some()
+            let what = EventKind::PortDenied { how, transport, ipv6, port, enforced };
+            table.note(&event(1, what)).is_some()
         };
         for (how, enforced) in [(Denial::BindEphemeral, true), (Denial::Bind, false)] {
-            assert!(told(&mut book, how, 40001, enforced));
-            assert!(!told(&mut book, how, 40002, enforced));
+            assert!(told(&mut table, how, 40001, enforced));
+            assert!(!told(&mut table, how, 40002, enforced));
         }
-        assert!(told(&mut book, Denial::Bind, 80, true));
-        assert!(told(&mut book, Denial::Bind, 81, true));
+        assert!(told(&mut table, Denial::Bind, 80, true));
+        assert!(told(&mut table, Denial::Bind, 81, true));
     }
 
     #[test]
     fn bounds_refusals_and_logs_duplicates_once() {
-        let mut book = Book::default();
-        book.enter(holder("c1"), Number(1));
+        let mut table = AccountTable::default();
+        table.enter(holder("c1"), Number(1));
         let device =
-            |minor| Happening::DeviceDenied(Device::character(10, minor, Access::READ_WRITE));
+            |minor| EventKind::DeviceDenied(Device::character(10, minor, Access::READ_WRITE));
         let mut told = 0;
         for _ in 0..3 {
-            told += usize::from(book.note(&event(1, device(1))).is_some());
+            told += usize::from(table.note(&event(1, device(1))).is_some());
         }
-        assert_eq!((told, book.refusals(&"c1".into()).len()), (1, 3));
+        assert_eq!((told, table.refusals(&"c1".into()).len()), (1, 3));
         for minor in 2..100 {
-            told += usize::from(book.note(&event(1, device(minor))).is_some());
+            told += usize::from(table.note(&event(1, device(minor))).is_some());
         }
         assert_eq!(told, REFUSALS_MAX);
         let later = Event { time_ns: 2 * MINUTE_NS, ..event(1, device(1)) };
-        assert!(book.note(&later).is_some());
-        assert!(book.note(&event(1, device(99))).is_none());
-        let kept = book.refusals(&"c1".into());
+        assert!(table.note(&later).is_some());
+        assert!(table.note(&event(1, device(99))).is_none());
+        let kept = table.refusals(&"c1".into());
         assert_eq!((kept.len(), &kept[15].what), (REFUSALS_MAX, &device(99)));
     }
 }

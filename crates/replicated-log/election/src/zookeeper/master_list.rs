@@ -16,7 +16,7 @@ const MAX_NODES: usize = 16;
 
 /// The latest known list of masters.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Sighting {
+pub(crate) struct MasterList {
     /// The last non-empty list of masters, leader first. It is kept when all znodes disappear, because after a
     /// long ZooKeeper outage the znodes expire although the masters still run.
     pub masters: Vec<Address>,
@@ -30,29 +30,30 @@ pub(crate) struct Sighting {
 
 /// Handle of a task that watches the znodes until all clones are dropped.
 #[derive(Debug, Clone)]
-pub(crate) struct Sightings(watch::Receiver<Sighting>);
+pub(crate) struct MasterListWatcher(watch::Receiver<MasterList>);
 
-impl Sightings {
+impl MasterListWatcher {
     /// Starts watching.
     pub fn start(url: ZooKeeperUrl, session_timeout: Duration, seed: [u64; 2]) -> Self {
-        let (sender, receiver) = watch::channel(Sighting::default());
+        let (sender, receiver) = watch::channel(MasterList::default());
         let watcher = Watcher { url, session_timeout, sender };
         tokio::spawn(watcher.run(Backoff::new(session::PAUSES, seed)));
-        Sightings(receiver)
+        MasterListWatcher(receiver)
     }
 
     /// Waits for the first result or error, and returns the latest state. Cancel-safe.
-    pub async fn first(&mut self) -> Sighting {
-        let is_known = |sighting: &Sighting| sighting.has_looked || sighting.problem.is_some();
+    pub async fn first(&mut self) -> MasterList {
+        let is_known =
+            |master_list: &MasterList| master_list.has_looked || master_list.problem.is_some();
         self.wait_for(is_known).await
     }
 
     /// Waits for a leader other than `known`, and returns it. Cancel-safe.
     pub async fn leader_other_than(&mut self, known: Option<&Address>) -> Address {
         loop {
-            let is_other = |sighting: &Sighting| {
-                let leader = sighting.masters.first();
-                sighting.is_current && leader.is_some() && leader != known
+            let is_other = |master_list: &MasterList| {
+                let leader = master_list.masters.first();
+                master_list.is_current && leader.is_some() && leader != known
             };
             if let Some(leader) = self.wait_for(is_other).await.masters.into_iter().next() {
                 return leader;
@@ -60,10 +61,11 @@ impl Sightings {
         }
     }
 
-    async fn wait_for(&mut self, wanted: impl Fn(&Sighting) -> bool) -> Sighting {
-        let seen = self.0.wait_for(|sighting| wanted(sighting)).await.ok().map(|seen| seen.clone());
+    async fn wait_for(&mut self, wanted: impl Fn(&MasterList) -> bool) -> MasterList {
+        let seen =
+            self.0.wait_for(|master_list| wanted(master_list)).await.ok().map(|seen| seen.clone());
         match seen {
-            Some(sighting) => sighting,
+            Some(master_list) => master_list,
             // Unreachable in practice: the task outlives all receivers.
             None => std::future::pending().await,
         }
@@ -73,12 +75,12 @@ impl Sightings {
 struct Watcher {
     url: ZooKeeperUrl,
     session_timeout: Duration,
-    sender: watch::Sender<Sighting>,
+    sender: watch::Sender<MasterList>,
 }
 
 impl Watcher {
     async fn run(self, mut backoff: Backoff) {
-        let closed = async |sender: &watch::Sender<Sighting>| sender.closed().await;
+        let closed = async |sender: &watch::Sender<MasterList>| sender.closed().await;
         loop {
             let trouble = tokio::select! {
                 // Both arms are cancel-safe.
@@ -100,7 +102,7 @@ impl Watcher {
             Err(error) => return SessionError::of(&error, &self.url).sentence().to_owned(),
         };
         loop {
-            match self.look(&client).await {
+            match self.read_and_watch(&client).await {
                 Ok(()) => backoff.reset(),
                 Err(error) => match SessionError::of(&error, &self.url) {
                     SessionError::Over(sentence) => return sentence,
@@ -119,7 +121,7 @@ impl Watcher {
     }
 
     /// Reads the znodes and waits until they change.
-    async fn look(&self, client: &Client) -> Result<(), Error> {
+    async fn read_and_watch(&self, client: &Client) -> Result<(), Error> {
         let (names, changed) = match client.list_and_watch_children(self.url.path()).await {
             Ok(found) => found,
             Err(Error::NoNode) => {
@@ -155,32 +157,32 @@ impl Watcher {
     }
 
     fn saw(&self, masters: Vec<Address>) {
-        self.sender.send_if_modified(|sighting| {
-            let mut now = Sighting {
+        self.sender.send_if_modified(|master_list| {
+            let mut now = MasterList {
                 is_current: !masters.is_empty(),
                 has_looked: true,
                 problem: None,
                 masters,
             };
             if now.masters.is_empty() {
-                now.masters.clone_from(&sighting.masters);
+                now.masters.clone_from(&master_list.masters);
             }
-            if sighting.problem.is_some() {
+            if master_list.problem.is_some() {
                 tracing::info!(zookeeper = %self.url, "ZooKeeper is available again");
             }
-            std::mem::replace(sighting, now.clone()) != now
+            std::mem::replace(master_list, now.clone()) != now
         });
     }
 
     fn tell(&self, problem: String) {
-        self.sender.send_if_modified(|sighting| {
-            if sighting.problem.is_none() {
+        self.sender.send_if_modified(|master_list| {
+            if master_list.problem.is_none() {
                 tracing::warn!(
                     zookeeper = %self.url, problem,
                     "could not get the leader from ZooKeeper; using the last known leader meanwhile"
                 );
             }
-            let was = sighting.problem.replace(problem.clone());
+            let was = master_list.problem.replace(problem.clone());
             was.as_ref() != Some(&problem)
         });
     }

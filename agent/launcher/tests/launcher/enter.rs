@@ -17,23 +17,23 @@ use nix::unistd::Pid;
 use crate::fixture::{Fixture, PATIENCE, Setup, children, line, without};
 
 /// A command that entered a container.
-struct Beside {
+struct Entered {
     socket: Option<OwnedFd>,
 }
 
-impl Beside {
+impl Entered {
     /// Runs a shell script as user `nobody` in the container whose init is `pid`, in the fixture's directory.
-    fn run(fixture: &Fixture, pid: i32, script: &str) -> Beside {
-        Beside::with(fixture, pid, |enter| enter.arguments.push(script.into())).expect("entered")
+    fn run(fixture: &Fixture, pid: i32, script: &str) -> Entered {
+        Entered::with(fixture, pid, |enter| enter.arguments.push(script.into())).expect("entered")
     }
 
     fn with(
         fixture: &Fixture,
         pid: i32,
         change: impl FnOnce(&mut Enter<'_>),
-    ) -> Result<Beside, ClientError> {
+    ) -> Result<Entered, ClientError> {
         let pidfd = PidFd::open(pid).expect("it runs");
-        Beside::within(fixture, pidfd.as_fd(), &[], change)
+        Entered::within(fixture, pidfd.as_fd(), &[], change)
     }
 
     fn within(
@@ -41,7 +41,7 @@ impl Beside {
         pidfd: BorrowedFd<'_>,
         cgroup_procs: &[BorrowedFd<'_>],
         change: impl FnOnce(&mut Enter<'_>),
-    ) -> Result<Beside, ClientError> {
+    ) -> Result<Entered, ClientError> {
         let null = File::options().read(true).write(true).open("/dev/null").expect("/dev/null");
         let (socket, report) = check_socket().expect("socket");
         let mut enter = Enter {
@@ -58,7 +58,7 @@ impl Beside {
         };
         change(&mut enter);
         fixture.client().enter(&enter)?;
-        Ok(Beside { socket: Some(socket) })
+        Ok(Entered { socket: Some(socket) })
     }
 
     /// The next report; `None` at the end.
@@ -121,7 +121,7 @@ fn runs_in_namespaces_of_container() {
     let script = "id -u; id -G; pwd; umask; uname -n; echo $WHO $HOME; cat /proc/1/comm; \
                   pgrep -x sleep; env | grep -c .; ls /proc/self/fd | tr '\\n' ' '; echo; \
                   grep -E '^(Sig(Blk|Ign)|CapEff)' /proc/self/status | tr -d '\\n\\t'; exit 5";
-    let status = Beside::run(&fixture, pid, script).expect_ended();
+    let status = Entered::run(&fixture, pid, script).expect_ended();
     assert_eq!(status, 5 << 8);
     let directory = fixture.directory.path().display().to_string();
     let out = output(&fixture);
@@ -138,7 +138,7 @@ fn runs_in_namespaces_of_container() {
     );
     // The command shares every namespace with the container.
     for kind in ["pid", "mnt", "ipc", "uts", "net", "cgroup"] {
-        let status = Beside::run(
+        let status = Entered::run(
             &fixture,
             pid,
             &format!("test $(readlink /proc/self/ns/{kind}) = $(readlink /proc/2/ns/{kind})"),
@@ -151,7 +151,7 @@ fn runs_in_namespaces_of_container() {
 fn applies_requested_restrictions() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
-    let beside = Beside::with(&fixture, pid, |enter| {
+    let beside = Entered::with(&fixture, pid, |enter| {
         enter.run_as = RunAs::User {
             uid: 0,
             gid: 0,
@@ -178,7 +178,7 @@ fn runs_as_the_container_was_launched() {
     let (pid, _) = setup.launch();
     fixture.expect_started("d");
     let enter = |id: &str| {
-        Beside::with(&fixture, pid, |enter| {
+        Entered::with(&fixture, pid, |enter| {
             enter.run_as = RunAs::Container(id.to_owned());
             enter.environment.remove(0);
             let script = "id -u; id -G; echo $A $WHO; grep Seccomp: /proc/self/status";
@@ -203,17 +203,17 @@ fn runs_as_the_container_was_launched() {
 fn reports_command_that_cannot_run() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
-    let missing = Beside::with(&fixture, pid, |enter| enter.program = "no-such-program".into());
+    let missing = Entered::with(&fixture, pid, |enter| enter.program = "no-such-program".into());
     match missing.expect("entered").next() {
         Some(CheckReport::Failed(failure)) => assert_eq!(failure.step, Step::Exec),
         other => panic!("{other:?}"),
     }
-    let nowhere = Beside::with(&fixture, pid, |enter| enter.directory = "/no/such/place".into());
+    let nowhere = Entered::with(&fixture, pid, |enter| enter.directory = "/no/such/place".into());
     match nowhere.expect("entered").next() {
         Some(CheckReport::Failed(failure)) => assert_eq!(failure.step, Step::Directory),
         other => panic!("{other:?}"),
     }
-    let bad = Beside::with(&fixture, pid, |enter| enter.directory = "x".into());
+    let bad = Entered::with(&fixture, pid, |enter| enter.directory = "x".into());
     match bad.map(|_| ()) {
         Err(ClientError::Refused { code, .. }) => assert_eq!(code, RefusalCode::Invalid),
         other => panic!("{other:?}"),
@@ -222,7 +222,7 @@ fn reports_command_that_cannot_run() {
     let pidfd = PidFd::open(pid).expect("it runs");
     fixture.client().kill("c").expect("kill");
     fixture.next_event();
-    let late = Beside::within(&fixture, pidfd.as_fd(), &[], |enter| {
+    let late = Entered::within(&fixture, pidfd.as_fd(), &[], |enter| {
         enter.arguments.push("true".into());
     });
     match late.expect("asked").next() {
@@ -236,7 +236,7 @@ const STRAY: &str = "setsid sh -c 'sleep 1000 & exec sleep 1000' </dev/null >/de
                      (sleep 1000 & sleep 1000 &) ; sleep 1000 & ";
 
 /// Returns the container's processes other than its init and its command.
-fn strangers(pid: i32) -> Vec<i32> {
+fn extra_processes(pid: i32) -> Vec<i32> {
     let namespace = fs::read_link(format!("/proc/{pid}/ns/pid")).expect("namespace");
     let inside = |entry: fs::DirEntry| {
         let other: i32 = entry.file_name().to_str()?.parse().ok()?;
@@ -249,10 +249,10 @@ fn strangers(pid: i32) -> Vec<i32> {
 }
 
 /// Polls until no extra process is left. One snapshot is not enough, because the processes may fork.
-fn wait_without_strangers(pid: i32) {
+fn wait_for_no_extra_processes(pid: i32) {
     let end = std::time::Instant::now() + PATIENCE;
-    while !strangers(pid).is_empty() {
-        assert!(std::time::Instant::now() < end, "{:?}", strangers(pid));
+    while !extra_processes(pid).is_empty() {
+        assert!(std::time::Instant::now() < end, "{:?}", extra_processes(pid));
         std::thread::yield_now();
     }
 }
@@ -261,16 +261,16 @@ fn wait_without_strangers(pid: i32) {
 fn closing_socket_kills_all_descendants() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
-    let mut beside = Beside::run(&fixture, pid, &format!("{STRAY} echo ready >&2; wait"));
+    let mut beside = Entered::run(&fixture, pid, &format!("{STRAY} echo ready >&2; wait"));
     assert_eq!(beside.next(), Some(CheckReport::Started));
     let end = std::time::Instant::now() + PATIENCE;
     // The supervisor, the shell and five `sleep` processes.
-    while strangers(pid).len() < 7 || !output(&fixture).contains("ready") {
-        assert!(std::time::Instant::now() < end, "{:?}", strangers(pid));
+    while extra_processes(pid).len() < 7 || !output(&fixture).contains("ready") {
+        assert!(std::time::Instant::now() < end, "{:?}", extra_processes(pid));
         std::thread::yield_now();
     }
     beside.socket = None;
-    wait_without_strangers(pid);
+    wait_for_no_extra_processes(pid);
     kill(Pid::from_raw(pid), None).expect("the container goes on");
     assert!(fixture.state("c").is_some());
 }
@@ -279,10 +279,10 @@ fn closing_socket_kills_all_descendants() {
 fn exit_kills_remaining_descendants() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
-    let beside = Beside::run(&fixture, pid, STRAY);
+    let beside = Entered::run(&fixture, pid, STRAY);
     assert_eq!(beside.expect_ended(), 0);
     assert_eq!(beside.next(), None, "the keeper ends when all have");
-    wait_without_strangers(pid);
+    wait_for_no_extra_processes(pid);
 }
 
 #[test]
@@ -291,7 +291,7 @@ fn killed_supervisor_closes_socket_and_leaks_nothing() {
     let pid = container(&fixture);
     let launcher = fixture.launcher_pid();
     let before = (crate::fixture::descriptors(launcher), children(launcher));
-    let beside = Beside::run(&fixture, pid, "kill -KILL $PPID; exec sleep 1000");
+    let beside = Entered::run(&fixture, pid, "kill -KILL $PPID; exec sleep 1000");
     // The supervisor may be killed before it reports the start.
     let first = beside.next();
     assert!(matches!(first, None | Some(CheckReport::Started)), "{first:?}");
@@ -318,7 +318,7 @@ fn output_goes_only_where_the_user_may_write() {
             1 => fs::hard_link(&secret, &path).expect("link"),
             _ => nix::unistd::mkfifo(&path, nix::sys::stat::Mode::all()).expect("pipe"),
         }
-        assert_eq!(Beside::run(&fixture, pid, "echo lost").expect_ended(), 0, "{what}");
+        assert_eq!(Entered::run(&fixture, pid, "echo lost").expect_ended(), 0, "{what}");
         fs::remove_file(&path).expect("remove");
     }
     assert_eq!(fs::read_to_string(&secret).expect("read"), "untouched");
@@ -328,7 +328,7 @@ fn output_goes_only_where_the_user_may_write() {
 fn survives_launcher_upgrade() {
     let fixture = Fixture::new();
     let pid = container(&fixture);
-    let beside = Beside::run(&fixture, pid, "while test ! -e go; do sleep 0.05; done; exit 3");
+    let beside = Entered::run(&fixture, pid, "while test ! -e go; do sleep 0.05; done; exit 3");
     assert_eq!(beside.next(), Some(CheckReport::Started));
     let program = File::open(&fixture.launcher.program).expect("program");
     fixture.client().upgrade(program.as_fd()).expect("upgraded");
@@ -363,7 +363,7 @@ fn control_groups_are_joined() {
     nix::unistd::mkfifo(&pipe, mode).expect("pipe");
     fs::set_permissions(&pipe, fs::Permissions::from_mode(0o666)).expect("mode");
     let pidfd = PidFd::open(pid).expect("it runs");
-    let beside = Beside::within(&fixture, pidfd.as_fd(), &[procs.as_fd()], |enter| {
+    let beside = Entered::within(&fixture, pidfd.as_fd(), &[procs.as_fd()], |enter| {
         enter.arguments.push("read line < pipe".into());
     });
     let beside = beside.expect("entered");
@@ -389,7 +389,7 @@ fn lines_of_the_container_and_of_the_command_mix() {
     assert_eq!(line(&mut out), "up");
     fixture.expect_started("c");
     for number in 0..3 {
-        let beside = Beside::run(&fixture, pid, &format!("echo {number}"));
+        let beside = Entered::run(&fixture, pid, &format!("echo {number}"));
         assert_eq!(beside.expect_ended(), 0);
     }
     assert_eq!(output(&fixture), "0\n1\n2\n");

@@ -13,7 +13,7 @@ use super::session::{self, SessionError};
 use crate::address::Address;
 use crate::announcement::{self, NodeName, PREFIX};
 use crate::backoff::Backoff;
-use crate::board::{Board, DesiredState, Node, Owner, Step};
+use crate::board::{Announcement, DesiredState, Node, Owner, Step};
 use crate::contest::Place;
 use crate::zookeeper_url::ZooKeeperUrl;
 
@@ -29,7 +29,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Settings for a master's znode.
 #[derive(Debug, Clone)]
-pub struct BoardSettings {
+pub struct AnnouncerSettings {
     /// The value of `--zk_session_timeout`: a master that is silent for this long loses its znode. By default
     /// ZooKeeper clamps it to between 2 and 20 ticks.
     pub session_timeout: Duration,
@@ -39,7 +39,7 @@ pub struct BoardSettings {
 
 /// This master's view of the masters' znodes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct BoardStatus {
+pub struct AnnouncerStatus {
     /// The znodes in order, leader first; `None` while ZooKeeper is unreachable.
     pub order: Option<Vec<Place>>,
     /// The error that keeps this master's znode from its desired state.
@@ -60,18 +60,18 @@ struct Requests {
 ///
 /// Dropping this handle ends the session, which deletes the znode.
 #[derive(Debug)]
-pub struct NoticeBoard {
+pub struct Announcer {
     requests: watch::Sender<Requests>,
-    status: watch::Receiver<BoardStatus>,
+    status: watch::Receiver<AnnouncerStatus>,
     task: JoinHandle<()>,
 }
 
-impl NoticeBoard {
+impl Announcer {
     /// Opens a session. The master is announced only after [`lead`](Self::lead) or [`follow`](Self::follow).
     /// Requires a tokio runtime.
-    pub fn start(url: ZooKeeperUrl, info: &MasterInfo, settings: BoardSettings) -> Self {
+    pub fn start(url: ZooKeeperUrl, info: &MasterInfo, settings: AnnouncerSettings) -> Self {
         let (requests, noted) = watch::channel(Requests::default());
-        let (teller, status) = watch::channel(BoardStatus::default());
+        let (teller, status) = watch::channel(AnnouncerStatus::default());
         let keeper = Keeper {
             url,
             address: announcement::address(info),
@@ -79,13 +79,13 @@ impl NoticeBoard {
             session_timeout: settings.session_timeout,
             requests: noted,
             status: teller,
-            board: Board::default(),
+            board: Announcement::default(),
             noted: Requests::default(),
             zero: Instant::now(),
             backoff: Backoff::new(session::PAUSES, settings.seed),
         };
         let task = tokio::spawn(keeper.run());
-        NoticeBoard { requests, status, task }
+        Announcer { requests, status, task }
     }
 
     /// Announces this master as the leader by deleting the znodes ahead of its own.
@@ -116,13 +116,13 @@ impl NoticeBoard {
     }
 
     /// Returns a watch on the order of the znodes.
-    pub fn status(&self) -> watch::Receiver<BoardStatus> {
+    pub fn status(&self) -> watch::Receiver<AnnouncerStatus> {
         self.status.clone()
     }
 
     /// Deletes the znode and stops. Takes at most a second.
     pub async fn close(self) {
-        let NoticeBoard { requests, task, .. } = self;
+        let Announcer { requests, task, .. } = self;
         drop(requests);
         // After a timeout, the znode expires with the session.
         let _ = tokio::time::timeout(CLOSE_TIMEOUT, task).await;
@@ -135,15 +135,15 @@ struct Keeper {
     content: Vec<u8>,
     session_timeout: Duration,
     requests: watch::Receiver<Requests>,
-    status: watch::Sender<BoardStatus>,
-    board: Board,
+    status: watch::Sender<AnnouncerStatus>,
+    board: Announcement,
     /// The requests already passed to `board`.
     noted: Requests,
     zero: Instant,
     backoff: Backoff,
 }
 
-/// The [`NoticeBoard`] was dropped.
+/// The [`Announcer`] was dropped.
 struct HandleGone;
 
 impl Keeper {
@@ -212,15 +212,16 @@ impl Keeper {
             self.board.step_back();
         }
         self.noted = requests;
-        let Some((nodes, contents, changed)) = self.look(client, requests.desired).await? else {
+        let Some((nodes, contents, changed)) = self.read_znodes(client, requests.desired).await?
+        else {
             // The parent path does not exist and is not needed.
-            self.tell(BoardStatus { order: Some(Vec::new()), problem: None });
+            self.tell(AnnouncerStatus { order: Some(Vec::new()), problem: None });
             return match self.requests.changed().await {
                 Ok(()) => Ok(()),
                 Err(_) => Err(Interrupted::HandleGone),
             };
         };
-        self.tell(BoardStatus { order: Some(places(&nodes, contents)), problem: None });
+        self.tell(AnnouncerStatus { order: Some(places(&nodes, contents)), problem: None });
         let now = Now { mono_ns: self.mono_ns(), unix_ns: 0 };
         let step = self.board.step(now, requests.desired, &nodes);
         if matches!(step, Step::Rest { .. }) {
@@ -264,7 +265,7 @@ impl Keeper {
 
     /// Returns the sorted znodes, their addresses, and a watcher for changes. If the parent path is missing,
     /// creates it, or returns `None` if this master should not be announced.
-    async fn look(
+    async fn read_znodes(
         &self,
         client: &Client,
         desired: DesiredState,
@@ -305,7 +306,7 @@ impl Keeper {
 
     /// Deletes our znodes on shutdown, so that clients need not wait for the session timeout.
     async fn remove_ours(&mut self, client: &Client) {
-        if let Ok(Some((nodes, _, _))) = self.look(client, DesiredState::Away).await {
+        if let Ok(Some((nodes, _, _))) = self.read_znodes(client, DesiredState::Away).await {
             for node in nodes.iter().filter(|node| node.owner == Owner::Us) {
                 // On failure, the znode expires with the session.
                 let _ = client.delete(&self.path_of(&node.name), None).await;
@@ -343,11 +344,11 @@ impl Keeper {
             SessionError::Refused(_) => self.status.borrow().order.clone(),
             SessionError::Over(_) | SessionError::Cut(_) => None,
         };
-        self.tell(BoardStatus { order, problem: Some(trouble.sentence().to_owned()) });
+        self.tell(AnnouncerStatus { order, problem: Some(trouble.sentence().to_owned()) });
     }
 
     /// Publishes the status, and logs when a problem starts or ends.
-    fn tell(&self, status: BoardStatus) {
+    fn tell(&self, status: AnnouncerStatus) {
         self.status.send_if_modified(|known| {
             match (&known.problem, &status.problem) {
                 (None, Some(problem)) => tracing::warn!(
