@@ -1,7 +1,7 @@
-//! Block I/O of the task that asks for it.
+//! Block I/O, attributed to the submitting task.
 //!
-//! Reads and direct writes are exact. A buffered write is the task's if the task itself waits for it (`fsync`);
-//! what the kernel writes back later is nobody's. Each layer of stacked devices (LVM, dm-crypt, RAID) counts.
+//! Reads and direct writes are exact. Buffered writes count only if the task flushes them (`fsync`); background
+//! writeback is not attributed. Each layer of stacked devices (LVM, dm-crypt, RAID) counts.
 
 use aya_ebpf::macros::raw_tracepoint;
 use aya_ebpf::programs::RawTracePointContext;
@@ -19,7 +19,7 @@ pub fn bio_queue(ctx: RawTracePointContext) -> i32 {
     let Some(bio) = Pointer::new(ctx.arg(0)) else { return 0 };
     let Some(operation) = bio.read::<u32>(BIO_OPERATION.load()) else { return 0 };
     let Some(size) = bio.read::<u32>(BIO_SIZE.load()) else { return 0 };
-    // SAFETY: a value of a map.
+    // SAFETY: the pointer refers to a map value.
     unsafe {
         let (bytes, operations) = match operation & 0xff {
             READ => (&raw mut (*counters).read_bytes, &raw mut (*counters).read_operations),

@@ -1,4 +1,4 @@
-//! Which devices a task may open or make nodes of: none but those listed for it, or for every task.
+//! Restricts `open` and `mknod` to the devices that are allowed for the task or for all tasks.
 
 use aya_ebpf::macros::cgroup_device;
 use aya_ebpf::programs::DeviceContext;
@@ -40,7 +40,7 @@ pub fn device(ctx: DeviceContext) -> i32 {
     if let Some(counters) = scope::counters(task) {
         let values =
             [u64::from(device_kind), u64::from(major), u64::from(minor), u64::from(wanted)];
-        // SAFETY: a value of a map.
+        // SAFETY: the pointer refers to a map value.
         unsafe {
             scope::add(&raw mut (*counters).device_denials, 1);
             report::denial(task, counters, kind::DEVICE_DENIED, true, values);

@@ -1,4 +1,4 @@
-//! The kernel's own structures: where their fields lie, as the loader has found out.
+//! Access to kernel structures, with field offsets that the loader provides.
 
 use aya_ebpf::Global;
 use aya_ebpf::helpers::bpf_probe_read_kernel;
@@ -34,13 +34,13 @@ offsets! {
     BIO_OPERATION;
     BIO_SIZE;
     MM_TOTAL;
-    /// Of the first of the counters for file, anonymous, swapped and shared pages.
+    /// Offset of the first of the counters for file, anonymous, swapped and shared pages.
     MM_COUNTS;
-    /// From one of them to the next.
+    /// Distance between two of these counters.
     MM_COUNT_STRIDE;
 }
 
-/// A place in the kernel's memory.
+/// An address in kernel memory.
 #[derive(Clone, Copy)]
 pub struct Pointer(u64);
 
@@ -58,7 +58,7 @@ impl Pointer {
         unsafe { bpf_probe_read_kernel(address) }.ok()
     }
 
-    /// What the pointer at `offset` points to.
+    /// Reads the pointer at `offset`.
     #[inline(always)]
     pub fn follow(self, offset: u32) -> Option<Self> {
         self.read::<u64>(offset).and_then(Pointer::new)

@@ -1,4 +1,4 @@
-//! What the kernel runs for the agent.
+//! The agent's eBPF programs.
 //!
 //! - `maps`: all maps, pinned by name;
 //! - `scope`: which task something belongs to;
@@ -6,15 +6,14 @@
 //! - `ports`, `devices`: control;
 //! - `report`: events.
 //!
-//! Every program is attached once, at the agent's cgroup or at a tracepoint of the kernel, and finds the task by the
-//! id of the ancestor cgroup at the tasks' level. What is not under that cgroup, or not in the maps, is nobody's:
-//! it is neither counted nor restrained.
+//! Each program is attached once, to the agent's cgroup or to a tracepoint, and identifies the task by its ancestor
+//! cgroup at the tasks' level. Processes outside the agent's cgroup or missing from the maps are neither counted nor
+//! restricted.
 //!
-//! Where fields of the kernel's own structures lie is told by the loader, which reads it in the kernel's type
-//! information: rustc cannot emit such relocations.
+//! The loader reads field offsets from the kernel's BTF, because rustc cannot emit CO-RE relocations.
 #![no_std]
 #![no_main]
-// The target has no atomic addition in its library, only in its instruction set.
+// `core` has no atomic addition for this target, so it needs inline assembly.
 #![cfg_attr(target_arch = "bpf", feature(asm_experimental_arch))]
 
 mod block;
@@ -31,7 +30,7 @@ mod scope;
 
 #[panic_handler]
 fn panic(_info: &core::panic::PanicInfo) -> ! {
-    // The verifier lets no program in that could come here.
+    // The verifier rejects any program that can reach this loop.
     loop {}
 }
 

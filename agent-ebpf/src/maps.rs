@@ -9,7 +9,7 @@ use mezzo_agent_ebpf_common::{
     About, Counters, Delays, DeviceKey, PortSet, Ports, Running, Settings, Task,
 };
 
-/// Unless the loader says otherwise.
+/// Default capacity; the loader can override it.
 const TASKS_MAX: u32 = 4096;
 const DEVICES_MAX: u32 = 65_536;
 /// Reports of denials are dropped, and counted, when the agent does not fetch them in time. Power of two.
@@ -46,7 +46,7 @@ pub static SETTINGS: Array<Settings> = Array::pinned(1, 0);
 #[map]
 pub static RUNNING: PerCpuArray<Running> = PerCpuArray::pinned(1, 0);
 
-/// Events that found no room, by processor: of `DENIALS`, of `ENDINGS`.
+/// Per-CPU counts of events dropped from a full `DENIALS` (index 0) or `ENDINGS` (index 1).
 #[map]
 pub static LOST: PerCpuArray<u64> = PerCpuArray::pinned(2, 0);
 

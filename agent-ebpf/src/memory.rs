@@ -12,14 +12,13 @@ const FILE: u64 = 0;
 const ANONYMOUS: u64 = 1;
 const SHARED: u64 = 3;
 
-/// `(struct task_struct *, uid_t)`, since Linux 6.9; before, the tracepoint names a number only, and the loader
-/// leaves this program out.
+/// `(struct task_struct *, uid_t)` since Linux 6.9. Older kernels pass only a pid, so the loader skips this program.
 #[raw_tracepoint(tracepoint = "mark_victim")]
 pub fn mark_victim(ctx: RawTracePointContext) -> i32 {
     let Some(victim) = Pointer::new(ctx.arg(0)) else { return 0 };
     let task = scope::of_thread(victim).unwrap_or(0);
     let Some(counters) = scope::counters(task) else { return 0 };
-    // SAFETY: a value of a map.
+    // SAFETY: the pointer refers to a map value.
     unsafe { scope::add(&raw mut (*counters).oom_kills, 1) };
     let memory = victim.follow(TASK_MM.load());
     let pages = |counter: u64| {

@@ -74,21 +74,21 @@ pub fn egress(ctx: SkBuffContext) -> i32 {
 pub fn tcp_retransmit(ctx: RawTracePointContext) -> i32 {
     let task = Pointer::new(ctx.arg(0)).and_then(scope::of_socket).unwrap_or(0);
     if let Some(counters) = scope::counters(task) {
-        // SAFETY: a value of a map.
+        // SAFETY: the pointer refers to a map value.
         unsafe { scope::add(&raw mut (*counters).tcp_retransmits, 1) };
     }
     0
 }
 
-/// Whether a packet may arrive at this local port. Sockets that were bound are in order, or `bind` would have been
-/// refused; those that the kernel bound by itself are found here.
+/// Returns whether a packet may be delivered to this local port. Catches sockets that the kernel bound implicitly;
+/// explicit binds were checked already.
 ///
 /// # Safety
 /// `counters` is a value of a map.
 #[inline(always)]
 unsafe fn may_receive(task: u64, counters: *mut Counters, protocol: u32, port: u16) -> bool {
     if protocol == TCP && ports::is_refused_to_all(task, port) {
-        // SAFETY: a value of a map.
+        // SAFETY: the pointer refers to a map value.
         unsafe { scope::add(&raw mut (*counters).listen_drops, 1) };
         return false;
     }
@@ -99,7 +99,7 @@ unsafe fn may_receive(task: u64, counters: *mut Counters, protocol: u32, port: u
             return true;
         }
         if protocol == UDP {
-            // Clients, of name servers for instance, live by it: counted only.
+            // UDP clients such as DNS resolvers need implicit binds, so only count the packet.
             scope::add(&raw mut (*counters).udp_unassigned, 1);
             return true;
         }
@@ -115,7 +115,7 @@ unsafe fn may_receive(task: u64, counters: *mut Counters, protocol: u32, port: u
 /// `packet` is the context, `counters` a value of a map.
 #[inline(always)]
 unsafe fn sample_round_trip(packet: *mut __sk_buff, counters: *mut Counters) {
-    // SAFETY: the kernel checks what it is given, and we what it returns.
+    // SAFETY: the verifier checks the helpers' arguments, and their results are checked for null.
     unsafe {
         let socket = (*packet).__bindgen_anon_2.sk;
         if socket.is_null() {
@@ -157,7 +157,7 @@ fn protocol_of(socket: Option<*mut bpf_sock>) -> u32 {
 /// `packet` is the context, `counters` a value of a map.
 #[inline(always)]
 unsafe fn family_of(packet: *mut __sk_buff, counters: *mut Counters) -> Option<*mut Flows> {
-    // SAFETY: as the caller says.
+    // SAFETY: guaranteed by the caller.
     unsafe {
         match (*packet).protocol {
             IPV4 => Some(&raw mut (*counters).ipv4),
@@ -171,7 +171,7 @@ unsafe fn family_of(packet: *mut __sk_buff, counters: *mut Counters) -> Option<*
 /// `flow` is in a value of a map, `packet` is the context.
 #[inline(always)]
 unsafe fn count(flow: *mut Flow, packet: *mut __sk_buff) {
-    // SAFETY: as the caller says.
+    // SAFETY: guaranteed by the caller.
     unsafe {
         scope::add(&raw mut (*flow).bytes, u64::from((*packet).len));
         scope::add(&raw mut (*flow).packets, 1);

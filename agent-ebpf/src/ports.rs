@@ -1,11 +1,10 @@
-//! Which ports a task may bind.
+//! Restricts the ports that a task may bind.
 //!
-//! A `bind` with a port is judged before the kernel looks at it; one without, after the kernel has chosen. Sockets that
-//! listen without ever having been bound have no hook of their own: they are reported here, and what arrives at them is
-//! dropped in `network`.
+//! An explicit port is checked before the bind, an ephemeral port afterwards. There is no hook to reject `listen` on an
+//! unbound socket: it is reported here, and `network` drops its packets.
 //!
-//! The ports of the agent and of local masters are refused to every task under every policy: a task that took one while
-//! the daemon restarts could give orders in its place.
+//! The ports of the agent and of local masters are denied under every policy. Otherwise a task could take such a port
+//! during a restart and impersonate the daemon.
 
 use aya_ebpf::macros::{cgroup_sock, cgroup_sock_addr, raw_tracepoint};
 use aya_ebpf::programs::{RawTracePointContext, SockAddrContext, SockContext};
@@ -50,7 +49,7 @@ fn bind(ctx: &SockAddrContext) -> i32 {
     };
     let port = u16::from_be(port);
     if port == 0 {
-        // Judged when the kernel has chosen one.
+        // `post_bind` checks the port that the kernel chooses.
         return ALLOW;
     }
     let task = scope::of_current();
@@ -59,11 +58,11 @@ fn bind(ctx: &SockAddrContext) -> i32 {
         return deny(task, policy::ENFORCE, values);
     }
     let Some(ports) = PORTS.get_ptr(task) else { return ALLOW };
-    // SAFETY: a value of a map.
+    // SAFETY: the pointer refers to a map value.
     let (policy, ephemeral, allowed) =
         unsafe { ((*ports).policy, (*ports).ephemeral, (*ports).allows(port)) };
     if allowed || policy == policy::OFF || (policy == policy::OBSERVE && ephemeral == 0) {
-        // What is only observed must be counted once: in `post_bind`, which comes next.
+        // An observed violation is counted only once, in `post_bind`.
         return ALLOW;
     }
     deny(task, policy, [denial::BIND, u64::from(protocol), u64::from(port), u64::from(family)])
@@ -78,19 +77,19 @@ fn post_bind(ctx: &SockContext) -> i32 {
     };
     let task = scope::of_current();
     if is_refused_to_all(task, port) {
-        // A port that was asked for has been refused by `bind`.
+        // `bind` has already rejected explicit ports.
         let how = denial::BIND_EPHEMERAL;
         let values = [how, u64::from(protocol), u64::from(port), u64::from(family)];
         return deny(task, policy::ENFORCE, values);
     }
     let Some(ports) = PORTS.get_ptr(task) else { return ALLOW };
-    // SAFETY: a value of a map.
+    // SAFETY: the pointer refers to a map value.
     let (policy, allowed) =
         unsafe { ((*ports).policy, (*ports).ephemeral == 1 || (*ports).allows(port)) };
     if allowed || policy == policy::OFF {
         return ALLOW;
     }
-    // Under `enforce`, a port that was asked for has been refused before it came here.
+    // Under `enforce`, `bind` has already rejected explicit ports.
     let how = if policy == policy::ENFORCE { denial::BIND_EPHEMERAL } else { denial::BIND };
     deny(task, policy, [how, u64::from(protocol), u64::from(port), u64::from(family)])
 }
@@ -103,10 +102,10 @@ pub fn set_state(ctx: RawTracePointContext) -> i32 {
     }
     let Some(socket) = Pointer::new(ctx.arg(0)) else { return 0 };
     let Some(port) = socket.read::<u16>(SOCK_NUMBER.load()) else { return 0 };
-    // As for packets: of the one who made the socket.
+    // As for packets, the socket belongs to the task that created it.
     let task = scope::of_socket(socket).unwrap_or(0);
     let Some(ports) = PORTS.get_ptr(task) else { return 0 };
-    // SAFETY: a value of a map.
+    // SAFETY: the pointer refers to a map value.
     let (policy, ephemeral) = unsafe { ((*ports).policy, (*ports).ephemeral) };
     if port == 0 && policy != policy::OFF && ephemeral == 0 {
         deny(task, policy, [denial::LISTEN, u64::from(TCP), 0, 0]);
@@ -114,22 +113,22 @@ pub fn set_state(ctx: RawTracePointContext) -> i32 {
     0
 }
 
-/// Whether a port belongs to a daemon and the caller is a task.
+/// Returns whether the port belongs to a daemon and the caller is a task.
 #[inline(always)]
 pub fn is_refused_to_all(task: u64, port: u16) -> bool {
     if task == 0 {
         return false;
     }
-    // SAFETY: a value of a map.
+    // SAFETY: the pointer refers to a map value.
     DAEMON_PORTS.get_ptr(0).is_some_and(|ports| unsafe { (*ports).contains(port) })
 }
 
-/// Counts and reports; whether to refuse.
+/// Counts and reports a violation, and returns the verdict.
 #[inline(always)]
 fn deny(task: u64, policy: u32, values: [u64; 4]) -> i32 {
     let enforced = policy == policy::ENFORCE;
     if let Some(counters) = scope::counters(task) {
-        // SAFETY: a value of a map.
+        // SAFETY: the pointer refers to a map value.
         unsafe {
             scope::add(&raw mut (*counters).port_denials, 1);
             report::denial(task, counters, kind::PORT_DENIED, enforced, values);

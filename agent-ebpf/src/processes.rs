@@ -1,4 +1,4 @@
-//! Processes that begin, change their program, and end.
+//! Accounting of fork, exec and exit.
 
 use aya_ebpf::macros::raw_tracepoint;
 use aya_ebpf::programs::RawTracePointContext;
@@ -21,7 +21,7 @@ pub fn fork(ctx: RawTracePointContext) -> i32 {
     let Some(child) = Pointer::new(ctx.arg(1)) else { return 0 };
     let thread: Option<u32> = child.read(TASK_PID.load());
     if thread == child.read(TASK_TGID.load()) {
-        // SAFETY: a value of a map.
+        // SAFETY: the pointer refers to a map value.
         unsafe { scope::add(&raw mut (*counters).forks, 1) };
     }
     0
@@ -32,13 +32,13 @@ pub fn fork(ctx: RawTracePointContext) -> i32 {
 pub fn exec(_ctx: RawTracePointContext) -> i32 {
     let task = scope::of_current();
     let Some(counters) = scope::counters(task) else { return 0 };
-    // SAFETY: values of maps.
+    // SAFETY: the pointers refer to map values.
     unsafe {
         scope::add(&raw mut (*counters).execs, 1);
         if let Some(state) = TASKS.get_ptr_mut(task)
             && (*state).first_process == 0
         {
-            // Nothing is in a new container but the process that is about to become its first.
+            // The first exec in a new container is that of its init.
             (*state).first_process = report::current_process();
         }
     }
@@ -51,7 +51,7 @@ pub fn exit(ctx: RawTracePointContext) -> i32 {
     let task = scope::of_current();
     let Some(counters) = scope::counters(task) else { return 0 };
     let Some(status) = Pointer::new(ctx.arg(0)).and_then(ended_process) else { return 0 };
-    // SAFETY: values of maps.
+    // SAFETY: the pointers refer to map values.
     unsafe {
         scope::add(&raw mut (*counters).exits, 1);
         let process = report::current_process();
@@ -72,7 +72,7 @@ pub fn exit(ctx: RawTracePointContext) -> i32 {
     0
 }
 
-/// The wait status of the process whose last thread ends; `None` while others go on.
+/// Returns the process' wait status if this is its last thread.
 #[inline(always)]
 fn ended_process(thread: Pointer) -> Option<u32> {
     let signal = thread.follow(TASK_SIGNAL.load())?;

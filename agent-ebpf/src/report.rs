@@ -10,7 +10,7 @@ use crate::scope;
 const DENIALS_LOST: u32 = 0;
 const ENDINGS_LOST: u32 = 1;
 
-/// The running process, as the host numbers it.
+/// Returns the host pid of the current process.
 #[inline(always)]
 pub fn current_process() -> u32 {
     (bpf_get_current_pid_tgid() >> 32) as u32
@@ -27,13 +27,13 @@ pub fn now() -> u64 {
     unsafe { bpf_ktime_get_ns() }
 }
 
-/// Reports the end of something.
+/// Reports an exit or an OOM kill.
 #[inline(always)]
 pub fn ending(event: &Event) {
     send(&ENDINGS, ENDINGS_LOST, event);
 }
 
-/// Reports that the running process was denied something, unless the task has had too many reports of late.
+/// Reports a denial for the current process, subject to the task's rate limit.
 ///
 /// # Safety
 /// `counters` is a value of a map.
@@ -47,7 +47,7 @@ pub unsafe fn denial(
 ) {
     let time_ns = now();
     let Some(state) = TASKS.get_ptr_mut(task) else { return };
-    // SAFETY: values of maps. Two processors may both take the last place: one report more.
+    // SAFETY: both pointers refer to map values. A race between two CPUs only allows an extra report.
     unsafe {
         let until = (*state).reported_until_ns;
         let until = if until > time_ns { until } else { time_ns };
@@ -74,7 +74,7 @@ fn send(buffer: &RingBuf, lost: u32, event: &Event) {
     if buffer.output::<Event>(event, 0).is_err()
         && let Some(lost) = LOST.get_ptr_mut(lost)
     {
-        // SAFETY: a value of a map.
+        // SAFETY: the pointer refers to a map value.
         unsafe { scope::add(lost, 1) };
     }
 }

@@ -1,8 +1,8 @@
-//! Time on a processor, and time waiting for one.
+//! CPU time and run-queue delay.
 //!
-//! One program, at the switch from one thread to the next. The kernel itself adds up what each thread has waited;
-//! the sum before the thread got the processor is kept until it leaves, so that the difference is this slice's delay.
-//! Delays before a thread was moved to another processor's queue are missed.
+//! One program runs at each context switch. The kernel sums each thread's delay. The program saves that sum when a
+//! thread is scheduled and takes the difference when it is descheduled. Delays before a migration to another CPU are
+//! missed.
 
 use aya_ebpf::helpers::bpf_ktime_get_ns;
 use aya_ebpf::macros::btf_tracepoint;
@@ -53,7 +53,7 @@ pub fn sched_switch(ctx: BtfTracePointContext) -> i32 {
     0
 }
 
-/// What a thread has waited in its life: `sched_info.run_delay` of an argument.
+/// Returns the total run-queue delay (`sched_info.run_delay`) of the thread in a tracepoint argument.
 #[inline(always)]
 fn waited(ctx: &BtfTracePointContext, argument: usize) -> u64 {
     let thread: *const u8 = ctx.arg(argument);

@@ -1,4 +1,4 @@
-//! Which task something belongs to.
+//! Maps processes, sockets and packets to tasks.
 
 use aya_ebpf::Global;
 use aya_ebpf::bindings::__sk_buff;
@@ -13,18 +13,18 @@ use crate::kernel::{
 };
 use crate::maps::COUNTERS;
 
-/// Depth of the tasks' cgroups in the v2 tree: the agent's own depth and one.
+/// Depth of the tasks' cgroups in the v2 tree: one below the agent's root.
 #[unsafe(no_mangle)]
 pub static LEVEL: Global<u32> = Global::new(0);
 
-/// The task of the running process; 0 where it is nobody's.
+/// Returns the task id of the current process, or 0 if it has no cgroup at that depth.
 #[inline(always)]
 pub fn of_current() -> u64 {
     // SAFETY: takes a number.
     unsafe { bpf_get_current_ancestor_cgroup_id(LEVEL.load() as i32) }
 }
 
-/// The task that made the socket of a packet; 0 where it is nobody's.
+/// Returns the task id of a packet's socket, or 0 if it has no cgroup at that depth.
 #[inline(always)]
 pub fn of_packet(packet: *mut __sk_buff) -> u64 {
     // SAFETY: the packet is the program's own context.
@@ -54,7 +54,7 @@ fn of_cgroup(cgroup: Pointer) -> Option<u64> {
     ancestor.follow(CGROUP_NODE.load())?.read(NODE_ID.load())
 }
 
-/// This processor's counters of a task; `None` if the agent did not ask for them.
+/// Returns a task's counters for this CPU, or `None` if the agent did not register the task.
 #[inline(always)]
 pub fn counters(task: u64) -> Option<*mut Counters> {
     if task == 0 {
@@ -63,14 +63,14 @@ pub fn counters(task: u64) -> Option<*mut Counters> {
     COUNTERS.get_ptr_mut(task)
 }
 
-/// Adds to a counter that an interrupt on the same processor may add to as well, in one instruction.
+/// Adds atomically, because an interrupt on the same CPU may update the counter too.
 ///
 /// # Safety
 /// `counter` points into a value of a map.
 #[inline(always)]
 pub unsafe fn add(counter: *mut u64, amount: u64) {
     #[cfg(target_arch = "bpf")]
-    // SAFETY: as the caller says; values of maps are aligned to 8 bytes.
+    // SAFETY: guaranteed by the caller; values of maps are aligned to 8 bytes.
     unsafe {
         core::arch::asm!(
             "lock *(u64 *)({counter} + 0) += {amount}",
@@ -79,7 +79,7 @@ pub unsafe fn add(counter: *mut u64, amount: u64) {
         );
     }
     #[cfg(not(target_arch = "bpf"))]
-    // SAFETY: as the caller says. Only lints are ever built for another target.
+    // SAFETY: guaranteed by the caller. Only lints are ever built for another target.
     unsafe {
         *counter += amount;
     }

@@ -1,4 +1,4 @@
-//! What is counted.
+//! Per-task counters.
 
 /// Traffic of one direction. Bytes begin at the IP header.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -7,7 +7,7 @@
 #[cfg_attr(feature = "bytes", derive(zerocopy::Immutable, zerocopy::KnownLayout))]
 pub struct Flow {
     pub bytes: u64,
-    /// As the kernel hands them through: one offloaded packet counts once, whatever it becomes on the wire.
+    /// Packets as the kernel sees them: an offloaded packet counts once, even if it is segmented on the wire.
     pub packets: u64,
 }
 
@@ -25,7 +25,7 @@ pub struct Flows {
     pub other_out: Flow,
 }
 
-/// Counters of one task on one processor. All only grow; the sum over processors is the task's.
+/// Monotonic counters of one task on one CPU. The task's total is the sum over all CPUs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(C)]
 #[cfg_attr(feature = "bytes", derive(zerocopy::FromBytes, zerocopy::IntoBytes))]
@@ -38,13 +38,13 @@ pub struct Counters {
     /// Sum of the smoothed round-trip times, one sample per received packet of a TCP connection, in microseconds.
     pub tcp_rtt_sum_us: u64,
     pub tcp_rtt_samples: u64,
-    /// Processor time of completed slices, in nanoseconds: a witness beside the controller's exact figure.
+    /// CPU time of completed slices in nanoseconds; a cross-check for the cgroup controller's exact figure.
     pub on_cpu_ns: u64,
     /// Time between being runnable and running, in nanoseconds.
     pub run_delay_ns: u64,
-    /// Switches because the task had to wait for something.
+    /// Context switches because the task blocked.
     pub voluntary_switches: u64,
-    /// Switches while the task could have gone on.
+    /// Context switches while the task was still runnable.
     pub involuntary_switches: u64,
     pub read_bytes: u64,
     pub read_operations: u64,
@@ -59,13 +59,13 @@ pub struct Counters {
     pub oom_kills: u64,
     /// Refused `bind` calls; under `observe`, those that `enforce` would have refused.
     pub port_denials: u64,
-    /// Connections that never arrived at a listener on a port that is not the task's.
+    /// Connection attempts that were dropped because the listener's port is not allocated to the task.
     pub listen_drops: u64,
     /// Datagrams received on ports that are not the task's: sockets that the kernel bound by itself.
     pub udp_unassigned: u64,
     /// Refused `open` and `mknod` calls on devices.
     pub device_denials: u64,
-    /// Denials that were counted, but not reported one by one, for there were too many.
+    /// Denials whose events were suppressed by the rate limit.
     pub unreported_denials: u64,
 }
 
@@ -82,7 +82,7 @@ pub struct Delays {
     pub buckets: [u64; DELAY_BUCKETS],
 }
 
-/// The bucket of a delay. Always below [`DELAY_BUCKETS`]; by comparisons, for the processor of eBPF does not count bits.
+/// Returns the bucket of a delay, below [`DELAY_BUCKETS`]. Uses comparisons, as eBPF cannot count leading zeros.
 #[inline(always)]
 pub fn delay_bucket(delay_ns: u64) -> usize {
     let mut units = delay_ns >> 10;

@@ -1,4 +1,4 @@
-//! Which task may use which device.
+//! Device access rules.
 
 /// Kinds of device nodes, as the kernel numbers them.
 pub mod device_kind {
@@ -6,17 +6,17 @@ pub mod device_kind {
     pub const CHARACTER: u32 = 2;
 }
 
-/// What is done with a device, as the kernel numbers it; a set of bits.
+/// Access bits, with the kernel's values.
 pub mod access {
     pub const MKNOD: u32 = 1;
     pub const READ: u32 = 2;
     pub const WRITE: u32 = 4;
 }
 
-/// In place of a minor number: all minor numbers.
+/// Wildcard for the minor number.
 pub const ANY_MINOR: u32 = u32::MAX;
 
-/// In place of a task's id: every task. No cgroup has this id.
+/// Wildcard for the task id. No cgroup has this id.
 pub const EVERY_TASK: u64 = 0;
 
 /// Key of the map of devices; the value is the allowed access, a set of [`access`] bits.

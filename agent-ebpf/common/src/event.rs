@@ -1,4 +1,4 @@
-//! What is reported once, as it happens.
+//! Events that the programs send to the agent.
 
 /// Kinds of events, with the meaning of [`Event::values`].
 pub mod kind {
@@ -13,7 +13,7 @@ pub mod kind {
     pub const FIRST_EXIT: u32 = 4;
 }
 
-/// How a port was to be used.
+/// The operation that was denied a port.
 pub mod denial {
     /// By `bind` with this port.
     pub const BIND: u64 = 1;
@@ -35,12 +35,12 @@ pub struct Event {
     pub time_ns: u64,
     /// One of [`kind`].
     pub kind: u32,
-    /// The process, as the host numbers it.
+    /// Pid in the host's namespace.
     pub process: u32,
     /// Name of its program, padded with zeros.
     pub command: [u8; 16],
-    /// Whether it was prevented (1) or only seen (0).
+    /// 1 if the operation was blocked, 0 if it was only observed.
     pub enforced: u64,
-    /// As [`kind`] says.
+    /// Details; see [`kind`].
     pub values: [u64; 4],
 }

@@ -1,15 +1,15 @@
-//! What the agent and its eBPF programs share: the keys and values of maps, and the records of events.
+//! Types shared by the agent and its eBPF programs: map keys, map values and events.
 //!
-//! - [`Task`], [`Ports`], [`DeviceKey`]: what a task may, and what is known of it;
+//! - [`Task`], [`Ports`], [`DeviceKey`]: state and permissions of a task;
 //! - [`PortSet`]: ports that no task may use;
-//! - [`Counters`], [`Delays`]: what the kernel has counted for it, one copy per processor;
-//! - [`Event`]: what happened, once, in a ring buffer.
+//! - [`Counters`], [`Delays`]: per-CPU statistics of a task;
+//! - [`Event`]: an entry of a ring buffer.
 //!
-//! A task is named by the id of its cgroup in the v2 tree: that of the ancestor one level below the agent's root,
-//! so that a child cgroup that the task makes for itself changes nothing.
+//! A task is identified by the id of its v2 cgroup one level below the agent's root. Nested cgroups that the task
+//! creates belong to the same task.
 //!
-//! Every record is `repr(C)`, has no padding, and is a multiple of 8 bytes long. Whoever changes one, or the meaning
-//! of a field, raises [`LAYOUT`].
+//! Every record is `repr(C)`, has no padding, and is a multiple of 8 bytes long. Increase [`LAYOUT`] when you change a
+//! record or the meaning of a field.
 #![no_std]
 
 mod counters;

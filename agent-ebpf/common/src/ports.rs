@@ -1,12 +1,12 @@
-//! Which task may bind which port.
+//! Port access rules.
 
-/// What happens to a task that binds a port that is not its own.
+/// Actions when a task binds a port that is not allocated to it.
 pub mod policy {
-    /// Nothing.
+    /// Allow the bind.
     pub const OFF: u32 = 0;
-    /// It is counted and reported.
+    /// Allow, count and report the bind.
     pub const OBSERVE: u32 = 1;
-    /// It is refused with EPERM as well.
+    /// Count and report the bind, and fail it with EPERM.
     pub const ENFORCE: u32 = 2;
 }
 

@@ -1,12 +1,12 @@
-//! What is known of a task, of the programs, and of a processor.
+//! Per-task, per-CPU and global state of the programs.
 
-/// Denials that a task may have reported at once.
+/// Burst size of a task's denial reports.
 pub const DENIAL_BURST: u64 = 64;
 
-/// One more denial is reported for every so many nanoseconds.
+/// Interval in nanoseconds between denial reports after a burst.
 pub const DENIAL_INTERVAL_NS: u64 = 10_000_000;
 
-/// In place of a process: the task ran before it was entered.
+/// Placeholder pid for a task that was already running when it was registered.
 pub const UNKNOWN_PROCESS: u32 = u32::MAX;
 
 /// State of one task that all processors share.
@@ -15,16 +15,16 @@ pub const UNKNOWN_PROCESS: u32 = u32::MAX;
 #[cfg_attr(feature = "bytes", derive(zerocopy::FromBytes, zerocopy::IntoBytes))]
 #[cfg_attr(feature = "bytes", derive(zerocopy::Immutable, zerocopy::KnownLayout))]
 pub struct Task {
-    /// The process that called `exec` first, as the host numbers it; 0 before, [`UNKNOWN_PROCESS`] if nobody looked.
+    /// Host pid of the first process that called `exec`; 0 before that, or [`UNKNOWN_PROCESS`].
     pub first_process: u32,
     /// 1: only the devices in the map may be used.
     pub guard_devices: u32,
-    /// Until when the reports of denials use up what the task may have reported, in `CLOCK_MONOTONIC` nanoseconds
-    /// (the theoretical arrival time of the generic cell rate algorithm).
+    /// Rate limiter for denial reports: the theoretical arrival time of the generic cell rate algorithm, in
+    /// `CLOCK_MONOTONIC` nanoseconds.
     pub reported_until_ns: u64,
 }
 
-/// Which programs work with these maps.
+/// Identifies the programs that use these maps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(C)]
 #[cfg_attr(feature = "bytes", derive(zerocopy::FromBytes, zerocopy::IntoBytes))]
@@ -40,7 +40,7 @@ pub struct About {
     pub level: u32,
 }
 
-/// What can be switched while the programs run.
+/// Settings that can change while the programs run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(C)]
 #[cfg_attr(feature = "bytes", derive(zerocopy::FromBytes, zerocopy::IntoBytes))]
@@ -52,16 +52,16 @@ pub struct Settings {
     pub reserved: u32,
 }
 
-/// What one processor is doing.
+/// The thread that is running on one CPU.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(C)]
 #[cfg_attr(feature = "bytes", derive(zerocopy::FromBytes, zerocopy::IntoBytes))]
 #[cfg_attr(feature = "bytes", derive(zerocopy::Immutable, zerocopy::KnownLayout))]
 pub struct Running {
-    /// Address of the present thread; 0 if unknown. Tells what is left of another program, or of before a pause.
+    /// Address of the current thread, or 0 if unknown. Detects stale entries after a program was replaced or paused.
     pub thread: u64,
-    /// Since when it runs that thread.
+    /// Time at which the thread was scheduled.
     pub since_ns: u64,
-    /// All that the thread had ever waited for a processor, before it got this one.
+    /// The thread's total run-queue delay before this slice.
     pub waited_before_ns: u64,
 }
