@@ -24,21 +24,30 @@ pub enum RoleError {
     Character { role: String, character: char, position: usize },
     #[error("role of {bytes} bytes is too long; a role may have at most {ROLE_BYTES_MAX}")]
     TooLong { bytes: usize },
+    #[error("role with {levels} levels is too deep; a role may have at most {ROLE_LEVELS_MAX}")]
+    TooDeep { levels: usize },
 }
 
 /// Maximum length of a new role, in bytes. The role is repeated in every resource of a task, and in
 /// every record of that task.
 pub const ROLE_BYTES_MAX: usize = 1024;
 
+/// Maximum number of components of a new role. Every ancestor is a role, too, with its own state and metrics.
+const ROLE_LEVELS_MAX: usize = 16;
+
 /// Validates a role from a request. `*` alone is valid.
 pub fn validate_role(role: &str) -> Result<(), RoleError> {
     if role.len() > ROLE_BYTES_MAX {
         return Err(RoleError::TooLong { bytes: role.len() });
     }
+    let levels = role.split('/').count();
+    if levels > ROLE_LEVELS_MAX {
+        return Err(RoleError::TooDeep { levels });
+    }
     validate_role_syntax(role)
 }
 
-/// Validates a role without the length limit. Earlier releases persisted reservations and volumes
+/// Validates a role without the size limits. Earlier releases persisted reservations and volumes
 /// with roles of any length.
 pub(crate) fn validate_role_syntax(role: &str) -> Result<(), RoleError> {
     let owned = || role.to_owned();

@@ -232,10 +232,11 @@ impl Master {
         &mut self,
         framework: &FrameworkId,
         order: String,
-        outcome: Result<(), String>,
+        outcome: Result<(), &str>,
     ) {
         let Some(framework) = self.frameworks.get(framework) else { return };
         let principal = framework.acl_principal().map(str::to_owned);
+        let outcome = outcome.map_err(crate::size::shortened);
         self.output.audit(Decision { principal, order, outcome });
     }
 

@@ -43,7 +43,7 @@ const ROLE_RESOURCES_MAX: usize = 500;
 /// Maximum size of those reservations and volumes, for the same reason.
 const ROLE_RESOURCES_BYTES_MAX: usize = AGENT_RESOURCES_BYTES_MAX / 4;
 
-/// Maximum size of a task, including its executor. The agent checkpoints the task on every state change.
+/// Maximum size of a task, including its executor. The agent must checkpoint it.
 pub(crate) const TASK_BYTES_MAX: usize = 4 << 20;
 
 /// Maximum size of an ExecutorInfo. The master keeps it while the executor runs.
@@ -61,16 +61,33 @@ const RECONCILED_MAX: usize = 100_000;
 /// Maximum number of operations, and of launched tasks, in one ACCEPT. Each becomes a message to the agent.
 const OPERATIONS_MAX: usize = 10_000;
 
+/// Maximum length of an error message. It may quote the request, and is repeated for each task of that request.
+const MESSAGE_BYTES_MAX: usize = 4096;
+
+/// Copies a message. A long message loses its middle, because the start names the field and the end states the rule.
+pub(crate) fn shortened(message: &str) -> String {
+    if message.len() <= MESSAGE_BYTES_MAX {
+        return message.to_owned();
+    }
+    let half = (MESSAGE_BYTES_MAX - '…'.len_utf8()) / 2;
+    let start = &message[..message.floor_char_boundary(half)];
+    let end = &message[message.ceil_char_boundary(message.len() - half)..];
+    format!("{start}…{end}")
+}
+
 /// Checks the number of entries in a scheduler call.
 pub(crate) fn call(call: &Call) -> Result<(), String> {
     let accepted = call.accept.iter().flat_map(|accept| &accept.operations);
     let launches = accepted.clone().filter_map(|operation| operation.launch.as_ref());
     let launched = launches.map(|launch| launch.task_infos.len()).sum();
+    let groups = accepted.clone().filter_map(|operation| operation.launch_group.as_ref());
+    let grouped = groups.map(|group| group.task_group.tasks.len()).sum();
     let tasks = call.reconcile.as_ref().map_or(0, |call| call.tasks.len());
     let operations = call.reconcile_operations.as_ref().map_or(0, |call| call.operations.len());
     for (field, count, most) in [
         ("accept.operations", accepted.count(), OPERATIONS_MAX),
         ("accept.operations.launch.task_infos", launched, OPERATIONS_MAX),
+        ("accept.operations.launch_group.task_group.tasks", grouped, OPERATIONS_MAX),
         ("reconcile.tasks", tasks, RECONCILED_MAX),
         ("reconcile_operations.operations", operations, RECONCILED_MAX),
     ] {

@@ -50,12 +50,12 @@ fn recovered_settings_are_visible_immediately() {
     assert_eq!(seen.settings().weights(&anybody()).len(), 1);
 }
 
-/// Regression test: twenty frameworks with 60 MiB of unread events each used 1.2 GB of the master's memory.
+/// Regression test: many frameworks with unread events, each within its own limit, used 1.2 GB of the master's memory.
 #[test]
 fn frameworks_that_do_not_read_are_disconnected_greediest_first() {
     let (mut leader, _) = leader(&Registry::default());
     // All events share these bytes.
-    let data = Bytes::from(vec![0; 60 << 20]);
+    let data = Bytes::from(vec![0; 3 << 20]);
     let mut readers = Vec::new();
     let mut deliver = |stream, data| {
         let (events, received) = queue::queue(queue::QueueLimits::messages(100));
@@ -67,18 +67,19 @@ fn frameworks_that_do_not_read_are_disconnected_greediest_first() {
     };
     let modest = StreamId(0);
     deliver(modest, data.slice(..1000));
-    for stream in 1..=20 {
+    for stream in 1..=400 {
         deliver(StreamId(stream), data.clone());
     }
     assert!(leader.streams.contains_key(&modest));
     let waiting = leader.streams.values().map(|events| events.waiting().bytes).sum::<usize>();
-    assert!(waiting <= 256 << 20, "{waiting} bytes wait");
+    // The total is checked after every 16 MiB.
+    assert!((200 << 20..272 << 20).contains(&waiting), "{waiting} bytes wait");
     let told = |reader: &mut queue::Receiver<Event>| {
         let event = reader.recv().now_or_never().flatten();
         event.is_some_and(|event| event.error.is_some())
     };
     let disconnected = readers.iter_mut().filter_map(|reader| told(reader).then_some(())).count();
-    assert_eq!(disconnected, 21 - leader.streams.len(), "each is told why");
+    assert_eq!(disconnected, 401 - leader.streams.len(), "each is told why");
 }
 
 /// An agent could end the subscription of any framework with messages of an executor.

@@ -136,7 +136,11 @@ impl Master {
                 let update = call.update_framework.unwrap_or_default();
                 let updated = self.update_framework(now, id, *update);
                 let outcome = updated.as_ref().map(|_| ()).map_err(ToString::to_string);
-                self.audit(id, format!("UPDATE_FRAMEWORK {id}"), outcome);
+                self.audit(
+                    id,
+                    format!("UPDATE_FRAMEWORK {id}"),
+                    outcome.as_ref().copied().map_err(String::as_str),
+                );
                 return Ok((Answer::Done, updated?));
             }
             Some(Type::Message) => self.message_to_executor(id, call.message.unwrap_or_default()),

@@ -20,6 +20,7 @@ mod work;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use mezzo_proto::memory_of;
 use mezzo_proto::v1::scheduler::call;
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_types::{FrameworkId, Now, OfferId, Resources};
@@ -84,7 +85,9 @@ impl Master {
             remaining += &offer.resources;
         }
         let (agent, role) = (first.agent.clone(), first.role.clone());
-        let mut transaction = AcceptTransaction::new(framework.clone(), agent, role, remaining);
+        let info_bytes = self.frameworks.get(framework).map_or(0, |known| memory_of(known.info()));
+        let mut transaction =
+            AcceptTransaction::new(framework.clone(), info_bytes, agent, role, remaining);
         self.apply_operations(now, &mut transaction, accept.operations, task_infos);
         let rest = self.commit_transaction(transaction);
         // The filter does not apply to resources that operations created, because they were never offered.

@@ -7,6 +7,8 @@ use mezzo_proto::v1::task_status::{Reason, Source};
 use mezzo_proto::v1::{TaskState, TaskStatus};
 use mezzo_types::{AgentId, Now, TaskId, essential_status};
 
+use crate::size::shortened;
+
 /// A status made by the master for `task`.
 pub(crate) fn from_master(
     now: Now,
@@ -14,12 +16,12 @@ pub(crate) fn from_master(
     agent: Option<&AgentId>,
     state: TaskState,
     reason: Option<Reason>,
-    message: impl Into<String>,
+    message: impl AsRef<str>,
 ) -> TaskStatus {
     TaskStatus {
         task_id: task.into(),
         state: state as i32,
-        message: Some(message.into()),
+        message: Some(shortened(message.as_ref())),
         source: Some(Source::Master as i32),
         reason: reason.map(|r| r as i32),
         agent_id: agent.map(Into::into),

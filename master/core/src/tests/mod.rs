@@ -5,6 +5,7 @@ mod accept;
 mod admission;
 mod agent_budgets;
 mod agents;
+mod amplification;
 mod authorization;
 mod calls;
 mod cluster;

@@ -27,8 +27,13 @@ const RETURNED_ROLES_MAX: usize = 20_000;
 /// Fixed memory overhead of a framework: its streams, queues and timers.
 const FRAMEWORK_BYTES: usize = 16 << 10;
 
-/// Memory of the framework's entry in the allocator, per role.
+/// Memory of the framework's entry in the allocator, per level of a role.
 const ROLE_BYTES: usize = 1 << 10;
+
+/// Returns the memory of a framework's roles. Each ancestor of a role has an entry, too, with copies of its name.
+fn roles_bytes(info: &v1::FrameworkInfo) -> usize {
+    roles_of(info).iter().map(|role| role.split('/').count() * (ROLE_BYTES + 2 * role.len())).sum()
+}
 
 /// Memory that frameworks take, by the principal that subscribed them. Frameworks of callers that were not
 /// authenticated count together.
@@ -51,7 +56,7 @@ impl FrameworkBytes {
     pub(crate) fn new(info: &v1::FrameworkInfo, constraints: &ConstraintsOfRoles) -> Self {
         let read: usize = constraints.by_role.values().map(|of_role| of_role.bytes()).sum();
         let constraints = read + memory_of(&*constraints.said);
-        let roles = roles_of(info).len() * ROLE_BYTES;
+        let roles = roles_bytes(info);
         Self { own: FRAMEWORK_BYTES + roles + memory_of(info) + constraints, tasks: 0 }
     }
 
@@ -183,7 +188,8 @@ impl Frameworks {
                  {RETURNED_FRAMEWORKS_MAX} with {RETURNED_ROLES_MAX} at once; end tasks of these frameworks"
             ));
         }
-        let more: usize = unknown.map(|info| FRAMEWORK_BYTES + memory_of(info)).sum();
+        let more: usize =
+            unknown.map(|info| FRAMEWORK_BYTES + roles_bytes(info) + memory_of(info)).sum();
         if more == 0 { Ok(()) } else { self.budgets.check(None, more) }
     }
 

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use mezzo_proto::internal::v1::{RunTask, RunTaskGroup, master_to_agent};
 use mezzo_proto::storage::v1::Placement;
-use mezzo_proto::v1;
 use mezzo_proto::v1::offer::operation::Type as OperationType;
 use mezzo_proto::v1::task_status::Reason;
+use mezzo_proto::{memory_of, v1};
 use mezzo_types::{ExecutorId, Now, TaskId};
 use prost::Message;
 
@@ -237,7 +237,7 @@ fn measure_group(
     executor: &v1::ExecutorInfo,
 ) -> Result<usize, String> {
     size::executor(executor)?;
-    let executor_bytes = executor.encoded_len();
+    let executor_bytes = memory_of(executor);
     transaction.measure(tasks.iter().enumerate().map(|(at, task)| {
         let own = bytes.get(at).map_or_else(|| task.encoded_len(), Bytes::len);
         let added = if task.executor.is_none() { executor_bytes } else { 0 };

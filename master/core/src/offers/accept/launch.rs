@@ -125,7 +125,7 @@ impl Master {
         message: &str,
     ) {
         let order = format!("LAUNCH task '{}' on {agent}", task.value);
-        self.audit(framework, order, Err(message.to_owned()));
+        self.audit(framework, order, Err(message));
         let state = TaskState::TaskError;
         let status =
             from_master(now, &TaskId::from(task), Some(agent), state, Some(reason), message);

@@ -9,6 +9,7 @@ use mezzo_types::{AgentId, FrameworkId, Now, OfferId, Position, TaskId};
 
 use crate::master::Master;
 use crate::offers::Offer;
+use crate::size::shortened;
 use crate::tasks::{from_master, lost_or};
 
 impl Master {
@@ -100,7 +101,7 @@ impl Master {
         let status = v1::OperationStatus {
             operation_id: Some(id.clone()),
             state: v1::OperationState::OperationError as i32,
-            message: Some(message.to_owned()),
+            message: Some(shortened(message)),
             agent_id: agent.map(Into::into),
             ..v1::OperationStatus::default()
         };

@@ -20,7 +20,11 @@ impl Master {
         message: v1::offer::Operation,
     ) {
         let outcome = self.try_operate(now, transaction, &message);
-        self.audit(&transaction.framework, order(&message, &transaction.agent), outcome.clone());
+        self.audit(
+            &transaction.framework,
+            order(&message, &transaction.agent),
+            outcome.as_ref().copied().map_err(String::as_str),
+        );
         if let Err(sentence) = outcome {
             self.statistics.operations_refused += 1;
             let state = v1::OperationState::OperationError;

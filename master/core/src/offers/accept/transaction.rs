@@ -33,11 +33,14 @@ pub(super) struct AcceptTransaction {
     pub(super) orders: Vec<master_to_agent::Message>,
     /// Size of the tasks that are launched, as the agent gets them.
     pub(super) task_bytes: usize,
+    /// Memory of the FrameworkInfo, of which each launch carries a copy.
+    framework_bytes: usize,
 }
 
 impl AcceptTransaction {
     pub(super) fn new(
         framework: FrameworkId,
+        framework_bytes: usize,
         agent: AgentId,
         role: String,
         remaining: Resources,
@@ -54,6 +57,7 @@ impl AcceptTransaction {
             placements: Vec::new(),
             orders: Vec::new(),
             task_bytes: 0,
+            framework_bytes,
         }
     }
 }
@@ -72,6 +76,13 @@ impl AcceptTransaction {
         &self,
         tasks: impl IntoIterator<Item = (&'a v1::TaskInfo, usize)>,
     ) -> Result<usize, String> {
+        if self.orders.len() * self.framework_bytes > ACCEPT_BYTES_MAX {
+            return Err(format!(
+                "each launch carries the framework_info of {} bytes, and the copies of one ACCEPT may have at most \
+                 {ACCEPT_BYTES_MAX} together; launch the rest with the next offer",
+                self.framework_bytes
+            ));
+        }
         let mut total = self.task_bytes;
         for (task, bytes) in tasks {
             size::task(task, bytes)?;
