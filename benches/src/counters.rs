@@ -98,19 +98,26 @@ pub fn loopback_bytes() -> Result<u64> {
     number.context("there is no loopback in /proc/net/dev")
 }
 
+/// Returns the pids of all processes.
+///
+/// # Errors
+/// `/proc` cannot be read.
+pub fn processes() -> Result<impl Iterator<Item = i32>> {
+    let entries = fs::read_dir("/proc").context("cannot list processes")?.flatten();
+    Ok(entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()))
+}
+
 /// Returns the pid of the process called `name` that has `mark` in its command line.
 ///
 /// # Errors
 /// There is not exactly one such process.
 pub fn process(name: &str, mark: &str) -> Result<i32> {
-    let entries = fs::read_dir("/proc").context("cannot list processes")?.flatten();
-    let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
     let is_it = |pid: &i32| {
         let own = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
         let command = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
         own.trim_end() == name && String::from_utf8_lossy(&command).contains(mark)
     };
-    let found = Vec::from_iter(pids.filter(is_it));
+    let found = Vec::from_iter(processes()?.filter(is_it));
     match found.as_slice() {
         [pid] => Ok(*pid),
         _ => anyhow::bail!(

@@ -11,6 +11,7 @@
 //! - `ebpf`: the overhead of eBPF accounting.
 //! - `failover`: the downtime after the leader fails.
 //! - `log`: commits of the replicated log.
+//! - `rivals`: the same workload on Mezzo, Mesos and Nomad.
 //! - `floor`: baselines for `launch`.
 //! - `counters`, `tracepoints`: resource usage and system calls of processes.
 //! - `conditions`: scheduling class and system load.
@@ -27,6 +28,7 @@ mod floor;
 mod launch;
 mod log;
 mod result;
+mod rivals;
 mod simulators;
 mod tracepoints;
 
@@ -36,11 +38,12 @@ use anyhow::{Result, bail};
 
 use self::launch::Sizes;
 use self::result::Measurement;
+use self::rivals::mesos;
 
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
 /// All benchmarks. The argument `api` selects every name that starts with `api/`.
-const BENCHES: [(&str, Bench); 11] = [
+const BENCHES: [(&str, Bench); 12] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
     ("api/watchers", api::watchers),
@@ -52,6 +55,7 @@ const BENCHES: [(&str, Bench); 11] = [
     ("failover", failover::run),
     ("launch", launch::run),
     ("log", log::run),
+    ("rivals", rivals::run),
 ];
 
 /// Fewer rounds of everything.
@@ -67,6 +71,8 @@ fn main() -> ExitCode {
         [command, name] if command == "floor" => floor::serve(name),
         [command, name] if command == "ebpf-work" => ebpf::serve(name),
         [command, rest @ ..] if command == "log-node" => log::serve(rest),
+        [command, ..] if command == mesos::containerizer::NAME => mesos::containerizer::run(),
+        [command, ..] if command == mesos::executor::NAME => mesos::executor::run(),
         arguments => run(arguments),
     };
     match outcome {

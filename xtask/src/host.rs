@@ -122,11 +122,28 @@ const TO_PACKAGE: &[Need] = &[
     Need { package: "binutils", reason: "strips the binaries", present: || on_path("strip") },
 ];
 
-const TO_BENCH: &[Need] = &[Need {
-    package: "crun",
-    reason: "is the baseline of the launch benchmarks",
-    present: || on_path("crun"),
-}];
+const TO_BENCH: &[Need] = &[
+    Need {
+        package: "crun",
+        reason: "is the baseline of the launch benchmarks",
+        present: || on_path("crun"),
+    },
+    Need {
+        package: "iproute2",
+        reason: "sets up the network namespace of the rivals benchmark",
+        present: || on_path("ip"),
+    },
+    Need {
+        package: "libsvn1",
+        reason: "provides libraries that Mesos links to",
+        present: || library("libsvn_delta-1.so.1").exists(),
+    },
+    Need {
+        package: "libsasl2-modules",
+        reason: "provides the authentication mechanism that Mesos loads",
+        present: || library("sasl2/libcrammd5.so").exists(),
+    },
+];
 
 /// Packages for the virtual machine.
 const MACHINE: &[Need] = &[
@@ -260,7 +277,12 @@ pub fn prepare_llvm() -> Result<()> {
 
 /// Debian's static library of jemalloc, as position-independent code. To compile jemalloc takes minutes.
 pub fn jemalloc() -> PathBuf {
-    format!("/usr/lib/{}-linux-gnu/libjemalloc_pic.a", std::env::consts::ARCH).into()
+    library("libjemalloc_pic.a")
+}
+
+/// Returns the path of a file in Debian's library directory.
+fn library(name: &str) -> PathBuf {
+    format!("/usr/lib/{}-linux-gnu/{name}", std::env::consts::ARCH).into()
 }
 
 fn prepare(needs: &[Need]) -> Result<()> {

@@ -24,6 +24,7 @@ use std::future::Future;
 
 use anyhow::{Context, Result};
 
+pub use self::http::Chunks;
 use crate::launch;
 use crate::result::Measurement;
 

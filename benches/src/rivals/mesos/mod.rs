@@ -1,0 +1,95 @@
+//! Mesos: the real master and agent, in one process.
+//!
+//! Both come from Mesos' Python package, which lacks the two programs that the agent starts for each
+//! task. `containerizer` and `executor` are minimal substitutes for those programs.
+
+pub mod containerizer;
+pub mod executor;
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, Result};
+use serde_json::Value;
+
+use super::daemon::Daemon;
+use super::framework::{AGENT_RESOURCES, Framework};
+use super::system::System;
+
+/// Summary for the notes of the results.
+pub const SETUP: &str =
+    "Mesos 1.11 without isolation, with a substitute executor whose memory is not counted";
+
+const ADDRESS: &str = "127.0.0.1:5050";
+
+const FLAGS: [(&str, &str); 10] = [
+    ("LIBPROCESS_IP", "127.0.0.1"),
+    ("LIBPROCESS_PORT", "5050"),
+    ("MESOS_HOSTNAME_LOOKUP", "false"),
+    ("MESOS_RESOURCES", AGENT_RESOURCES),
+    ("MESOS_LAUNCHER", "posix"),
+    ("MESOS_ISOLATION", "posix/cpu,posix/mem"),
+    ("MESOS_SYSTEMD_ENABLE_SUPPORT", "false"),
+    ("MESOS_HTTP_COMMAND_EXECUTOR", "true"),
+    // Both default to one second, which suits large clusters and would dominate the times here.
+    ("MESOS_ALLOCATION_INTERVAL", "5ms"),
+    ("MESOS_REGISTRATION_BACKOFF_FACTOR", "5ms"),
+];
+
+pub struct Mesos {
+    framework: Framework,
+    daemon: Daemon,
+}
+
+impl Mesos {
+    /// Starts the Mesos that is installed in `prefix`, and subscribes to its master.
+    pub fn start(prefix: &Path) -> Result<Mesos> {
+        let directory = Daemon::directory()?;
+        write_substitutes(directory.path()).context("cannot write Mesos' helper programs")?;
+        let mut command = Command::new(prefix.join("bin/python"));
+        command.args(["-c", include_str!("cluster.py")]).envs(FLAGS);
+        command.env("LD_LIBRARY_PATH", prefix.join("lib"));
+        command.env("MESOS_LAUNCHER_DIR", directory.path());
+        command.env("MESOS_WORK_DIR", directory.path().join("work"));
+        let daemon = Daemon::start(&command, directory)?;
+        Ok(Mesos { framework: daemon.until_ready(|| Framework::subscribe(ADDRESS))?, daemon })
+    }
+}
+
+impl System for Mesos {
+    fn submit(&mut self, script: &str, count: usize) -> Result<()> {
+        self.framework.launch(script, count)
+    }
+
+    fn logs(&self) -> String {
+        self.daemon.logs()
+    }
+}
+
+/// Writes each substitute as a `#!` line that runs the subcommand of the same name in this program.
+fn write_substitutes(directory: &Path) -> std::io::Result<()> {
+    // This program's own path may contain spaces or be too long for a `#!` line.
+    let link = directory.join("mezzo-benches");
+    symlink(std::env::current_exe()?, &link)?;
+    for name in [containerizer::NAME, executor::NAME] {
+        let script = directory.join(name);
+        fs::write(&script, format!("#!{} {name}\n", link.display()))?;
+        fs::set_permissions(&script, Permissions::from_mode(0o755))?;
+    }
+    Ok(())
+}
+
+/// Returns an environment variable that the agent sets for its helper programs.
+fn variable(name: &str) -> Result<String> {
+    std::env::var(name).with_context(|| format!("cannot read the environment variable {name}"))
+}
+
+/// Converts a `CommandInfo` that does not use a shell.
+fn command(info: &Value) -> Result<Command> {
+    let mut command = Command::new(info["value"].as_str().context("the command has no program")?);
+    let argv = info["arguments"].as_array().context("the command has no arguments")?;
+    command.args(argv.iter().skip(1).filter_map(Value::as_str));
+    Ok(command)
+}

@@ -1,0 +1,85 @@
+//! `rivals`: runs the same workload on Mezzo, Mesos and Nomad. `docs/performance.md` explains the
+//! method.
+//!
+//! - `round`: the workload and its measurements.
+//! - `probe`: observes the start of tasks.
+//! - `network`: the benchmark's network namespace.
+//! - `figures`: turns the samples into results.
+//! - `system`: the interface that `mezzo`, `mesos` and `nomad` implement.
+//! - `framework`: the scheduler that drives both Mezzo and Mesos.
+//! - `daemon`: runs and removes a rival's processes.
+//! - `client`: JSON over HTTP.
+
+mod client;
+mod daemon;
+mod figures;
+mod framework;
+pub mod mesos;
+mod mezzo;
+mod network;
+mod nomad;
+mod probe;
+mod round;
+mod system;
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+use self::figures::Samples;
+use self::mesos::Mesos;
+use self::mezzo::Mezzo;
+use self::nomad::Nomad;
+use self::round::Workload;
+use crate::conditions::Conditions;
+use crate::launch::Sizes;
+use crate::result::Measurement;
+
+const INSTALL_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/rivals/install.sh");
+
+/// Installs the rivals if necessary, and measures all three systems.
+///
+/// # Errors
+/// A system cannot be installed or started, or a task does not run.
+pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+    let workload = if sizes.quick { Workload::QUICK } else { Workload::FULL };
+    let installed = install()?;
+    let conditions = Conditions::now()?;
+    let samples = network::isolated(|| measure(&installed, &workload))?;
+    figures::compare(&samples, &workload, &conditions).into_iter().for_each(report);
+    Ok(())
+}
+
+/// Installs the rivals below Cargo's target directory, and returns their directory.
+fn install() -> Result<PathBuf> {
+    let own = std::env::current_exe().context("cannot locate this executable")?;
+    let target = own.ancestors().nth(2).context("this executable is not in a target directory")?;
+    let directory = target.join("rivals");
+    let mut script = Command::new("bash");
+    // Stdout is reserved for results.
+    script.arg(INSTALL_SCRIPT).arg(&directory).stdout(std::io::stderr());
+    let status = script.status().context("cannot start bash")?;
+    ensure!(status.success(), "{INSTALL_SCRIPT} failed with {status}");
+    Ok(directory)
+}
+
+/// Runs one system at a time. The order rotates from round to round.
+fn measure(installed: &Path, workload: &Workload) -> Result<Samples> {
+    let mut samples = Samples::default();
+    let mut turns: [(&str, round::Start, _); 3] = [
+        ("Mezzo", &|| Ok(Box::new(Mezzo::start()?)), &mut samples.mezzo),
+        ("Mesos", &|| Ok(Box::new(Mesos::start(&installed.join("mesos"))?)), &mut samples.mesos),
+        ("Nomad", &|| Ok(Box::new(Nomad::start(&installed.join("nomad"))?)), &mut samples.nomad),
+    ];
+    for number in 1..=workload.rounds {
+        for (name, start, samples) in &mut turns {
+            let sample = round::measure(start, workload);
+            let sample = sample.with_context(|| format!("cannot measure {name}"))?;
+            eprintln!("  round {number}, {name}: {sample:.1?}");
+            samples.push(sample);
+        }
+        turns.rotate_left(1);
+    }
+    Ok(samples)
+}

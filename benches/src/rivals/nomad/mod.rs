@@ -1,0 +1,77 @@
+//! Nomad: a server and a client in one process, in development mode.
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use mezzo_tests::http_get;
+use serde_json::{Value, json};
+
+use super::client::Endpoint;
+use super::daemon::Daemon;
+use super::system::{SHELL, System, TASK_MEMORY_MIB};
+
+/// Summary for the notes of the results.
+pub const SETUP: &str = "Nomad 1.11 without isolation (raw_exec), with its state in memory";
+
+const ADDRESS: &str = "127.0.0.1:4646";
+
+pub struct Nomad {
+    daemon: Daemon,
+    jobs: usize,
+}
+
+impl Nomad {
+    /// Starts the Nomad that is installed in `prefix`, and waits until its node is ready.
+    pub fn start(prefix: &Path) -> Result<Nomad> {
+        let directory = Daemon::directory()?;
+        let config = directory.path().join("agent.hcl");
+        std::fs::write(&config, include_str!("agent.hcl")).context("cannot write agent.hcl")?;
+        // As root, Nomad requires cgroups, and shares their names with any other Nomad on the
+        // machine. In this user namespace Nomad sees itself as an ordinary user.
+        let mut command = Command::new("unshare");
+        command.args(["--map-user=65534", "--map-group=65534"]).arg(prefix.join("bin/nomad"));
+        command.args(["agent", "-dev", "-config"]).arg(config);
+        let daemon = Daemon::start(&command, directory)?;
+        daemon.until_ready(|| {
+            // Without `stale`, the server would delay its response while there is no leader.
+            let nodes = http_get(ADDRESS, "/v1/nodes?stale")?;
+            ensure!(nodes.contains(r#""Status":"ready""#), "no node is ready: {nodes}");
+            Ok(())
+        })?;
+        Ok(Nomad { daemon, jobs: 0 })
+    }
+}
+
+impl System for Nomad {
+    fn submit(&mut self, script: &str, count: usize) -> Result<()> {
+        self.jobs += 1;
+        Endpoint::new(ADDRESS, "/v1/jobs").post(&json!({"Job": job(self.jobs, script, count)}))
+    }
+
+    fn logs(&self) -> String {
+        self.daemon.logs()
+    }
+}
+
+/// Returns a batch job. Retries are disabled, because a task that ran twice would count twice.
+fn job(number: usize, script: &str, count: usize) -> Value {
+    json!({
+        "ID": format!("job-{number}"),
+        "Type": "batch",
+        "TaskGroups": [{
+            "Name": "bench",
+            "Count": count,
+            "RestartPolicy": {"Attempts": 0, "Mode": "fail"},
+            "ReschedulePolicy": {"Attempts": 0, "Unlimited": false},
+            "EphemeralDisk": {"SizeMB": 10},
+            "Tasks": [{
+                "Name": "bench",
+                "Driver": "raw_exec",
+                "Config": {"command": SHELL, "args": ["-c", script]},
+                "Resources": {"CPU": 100, "MemoryMB": TASK_MEMORY_MIB},
+                "LogConfig": {"MaxFiles": 1, "MaxFileSizeMB": 1},
+            }],
+        }],
+    })
+}
