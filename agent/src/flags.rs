@@ -138,7 +138,8 @@ pub struct Flags {
     #[arg(help_heading = "Resources")]
     pub nvml_library: Option<PathBuf>,
 
-    /// Limit each task to the CPU time that it requested, even on an idle machine.
+    /// Limit each task to the CPU time that it requested, even on an idle machine. A task's own CPU limit takes
+    /// precedence; `mezzo run` without --cpus sets that limit to unlimited.
     #[arg(long, alias = "cgroups_enable_cfs", env = "MEZZO_CGROUPS_ENABLE_CFS", num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true", action = clap::ArgAction::Set)]
     #[arg(help_heading = "Isolation")]
     pub cgroups_enable_cfs: bool,

@@ -93,7 +93,7 @@ impl Project {
         let metadata: Value =
             serde_json::from_str(&metadata).context("cargo printed invalid JSON")?;
         let target =
-            metadata["target_directory"].as_str().context("cargo metadata has no target")?;
+            metadata["target_directory"].as_str().context("cargo metadata has no target dir")?;
         let packages = metadata["packages"].as_array().context("cargo metadata has no packages")?;
         let mezzo = packages.iter().find(|package| package["name"] == "mezzo");
         let version = mezzo.and_then(|package| package["version"].as_str());

@@ -554,7 +554,7 @@ impl Server {
             if connection.is_waiting() { EpollFlags::EPOLLOUT } else { EpollFlags::empty() };
         let mut interest = EpollEvent::new(EpollFlags::EPOLLIN | writable, token);
         if let Err(errno) = self.watch.epoll.modify(connection, &mut interest) {
-            log_line(format_args!("closed a connection: cannot watch it: {errno}"));
+            log_line(format_args!("closed a connection: epoll_ctl failed: {errno}"));
             self.close(token);
         }
     }

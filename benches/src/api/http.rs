@@ -108,8 +108,8 @@ pub fn floor(bytes: usize) -> Result<Duration> {
     let mut piece = vec![0; PIECE];
     let mut left = bytes;
     while left > 0 {
-        let read = stream.read(&mut piece).context("cannot read from the floor")?;
-        ensure!(read > 0, "the floor ended early");
+        let read = stream.read(&mut piece).context("cannot read from the baseline")?;
+        ensure!(read > 0, "the baseline ended early");
         left = left.saturating_sub(read);
     }
     let took = begin.elapsed();

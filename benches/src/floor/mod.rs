@@ -49,7 +49,7 @@ impl Floor {
         let mut command = Command::new(own);
         command.args(["floor", name]).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().with_context(|| format!("cannot start floor `{name}`"))?;
-        let answers = child.stdout.take().context("the floor has no output")?;
+        let answers = child.stdout.take().context("the baseline has no output")?;
         let commands = child.stdin.take();
         Ok(Floor { child, commands, answers: BufReader::new(answers) })
     }
@@ -59,17 +59,17 @@ impl Floor {
     /// # Errors
     /// A round failed. The floor prints the reason to stderr.
     pub fn rounds(&mut self, count: usize) -> Result<Vec<Round>> {
-        let commands = self.commands.as_mut().context("the floor has ended")?;
-        writeln!(commands, "{count}").context("cannot write to the floor")?;
+        let commands = self.commands.as_mut().context("the baseline has ended")?;
+        writeln!(commands, "{count}").context("cannot write to the baseline")?;
         (0..count).map(|_| self.answer()).collect()
     }
 
     fn answer(&mut self) -> Result<Round> {
         let mut line = String::new();
-        self.answers.read_line(&mut line).context("cannot read from the floor")?;
+        self.answers.read_line(&mut line).context("cannot read from the baseline")?;
         let mut numbers = line.split_whitespace().map(str::parse);
         let (Some(Ok(exec)), Some(Ok(life))) = (numbers.next(), numbers.next()) else {
-            bail!("the floor failed with output {line:?}");
+            bail!("the baseline failed with output {line:?}");
         };
         Ok(Round { exec: Duration::from_nanos(exec), life: Duration::from_nanos(life) })
     }

@@ -23,15 +23,15 @@ impl Floor {
     /// There is no C compiler, or the program does not start.
     pub fn start(dir: &Path, bytes: usize) -> Result<Floor> {
         let (source, program) = (dir.join("floor.c"), dir.join("floor"));
-        std::fs::write(&source, SOURCE).context("cannot write the floor's source")?;
+        std::fs::write(&source, SOURCE).context("cannot write the baseline's source")?;
         let compiled = Command::new("cc").arg("-O2").arg("-o").args([&program, &source]).status();
         if !compiled.context("cannot start the C compiler")?.success() {
-            bail!("the floor cannot be compiled");
+            bail!("the baseline cannot be compiled");
         }
         let mut command = Command::new(&program);
         command.arg(dir).arg(bytes.to_string()).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut child = command.spawn().context("cannot start the floor")?;
-        let answers = child.stdout.take().context("the floor has no output")?;
+        let mut child = command.spawn().context("cannot start the baseline")?;
+        let answers = child.stdout.take().context("the baseline has no output")?;
         let commands = child.stdin.take();
         Ok(Floor { child, commands, answers: BufReader::new(answers) })
     }
@@ -53,13 +53,13 @@ impl Floor {
     }
 
     fn order(&mut self, kind: &str, count: usize) -> Result<Vec<Duration>> {
-        let commands = self.commands.as_mut().context("the floor has ended")?;
-        writeln!(commands, "{kind} {count}").context("cannot write to the floor")?;
+        let commands = self.commands.as_mut().context("the baseline has ended")?;
+        writeln!(commands, "{kind} {count}").context("cannot write to the baseline")?;
         let mut line = String::new();
         let mut answer = || {
             line.clear();
-            self.answers.read_line(&mut line).context("cannot read from the floor")?;
-            let took = line.trim().parse().context("the floor failed")?;
+            self.answers.read_line(&mut line).context("cannot read from the baseline")?;
+            let took = line.trim().parse().context("the baseline failed")?;
             Ok(Duration::from_nanos(took))
         };
         (0..count).map(|_| answer()).collect()

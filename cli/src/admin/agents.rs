@@ -57,6 +57,6 @@ pub(crate) async fn reactivate(global: &Global, agent: &str) -> Result<(), Failu
     let order = call::ReactivateAgent { agent_id };
     let call = Call { reactivate_agent: Some(order), ..call_of(call::Type::ReactivateAgent) };
     master.invoke(call).await?;
-    note(&format!("agent {id} gets tasks again"));
+    note(&format!("agent {id} is reactivated and can receive new tasks"));
     Ok(())
 }

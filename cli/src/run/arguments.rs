@@ -40,7 +40,7 @@ pub(crate) struct RunArguments {
     #[arg(long, value_name = "MB", default_value = "32", value_parser = parse_memory)]
     pub(crate) mem: f64,
 
-    /// Megabytes of disk to allocate per instance.
+    /// Megabytes of disk to allocate per instance. Used for scheduling only; an instance can write more.
     #[arg(long, value_name = "MB", value_parser = parse_amount)]
     pub(crate) disk: Option<f64>,
 
@@ -94,7 +94,7 @@ pub(crate) struct RunArguments {
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) grace: Option<Duration>,
 
-    /// Time to wait for a suitable offer before reporting which resources are missing.
+    /// Time to wait for a suitable offer before reporting which resources are missing. The task keeps waiting.
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse_duration)]
     pub(crate) patience: Duration,
 

@@ -15,7 +15,7 @@ use crate::follow::{self, Interrupted, Source};
 /// Time to wait for the remaining output after the task has ended.
 const DRAIN: Duration = Duration::from_secs(15);
 
-/// Copies of `stdout` and `stderr`.
+/// Streams the task's `stdout` and `stderr` from its agent in the background.
 #[derive(Debug)]
 pub(crate) struct Output {
     /// One Tokio task per file; each returns whether its copy is complete.

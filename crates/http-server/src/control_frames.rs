@@ -47,9 +47,9 @@ const UPDATES_PER_REQUEST: u64 = 2;
 #[derive(Debug)]
 pub(crate) struct ControlFrames {
     head: [u8; HEAD_BYTES],
-    /// Bytes of the next head that have arrived.
+    /// Bytes of the next frame header that have arrived.
     arrived: usize,
-    /// Bytes until the next head begins.
+    /// Bytes to skip before the next frame header.
     skip: usize,
     allowed: u64,
     /// Allowance for window updates, in addition to `allowed`.

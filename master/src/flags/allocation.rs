@@ -65,8 +65,8 @@ pub struct AllocationFlags {
     #[arg(long, alias = "allocation_interval", default_value = "5ms", value_parser = crate::flags::duration)]
     pub allocation_interval: Duration,
 
-    /// Time that a framework with its own minimum offer size waits before an agent is held back for it until
-    /// enough is free. 0secs disables this.
+    /// Time after which the master makes room for a framework whose minimum offer size is not met: it stops
+    /// offering one agent until enough resources are free there. 0secs disables this.
     #[arg(long, alias = "hold_back", default_value = "30secs", value_parser = crate::flags::duration)]
     pub hold_back: Duration,
 }

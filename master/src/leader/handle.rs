@@ -19,7 +19,7 @@ use crate::leader::queue::{self, QueueLimits, queue};
 /// Limits of a framework's event queue; a slower framework is disconnected with an error. RECONCILE can queue
 /// 100,000 updates at once.
 pub(crate) const STREAM_QUEUE: QueueLimits = QueueLimits { messages: 131_072, bytes: 128 << 20 };
-/// Limits of an agent's message queue: several times the tasks that one ACCEPT can launch there.
+/// Limits of an agent's message queue. The queue must hold the launches of more than one full-size ACCEPT.
 pub(crate) const LINK_QUEUE: QueueLimits = QueueLimits { messages: 65_536, bytes: 64 << 20 };
 /// Capacity of each input channel. When a channel is full, senders wait.
 pub(crate) const INPUT_QUEUE: usize = 4096;

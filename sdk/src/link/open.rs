@@ -91,7 +91,7 @@ impl Finder {
                 }
                 Ok(Err(OpenError::Failed(error))) => error,
                 Ok(Err(OpenError::Redirect(leader))) => {
-                    let message = format!("it names {leader} as the leader");
+                    let message = format!("redirected to the leader {leader}");
                     self.search.refused(Some(leader));
                     self.doubted = Some(address);
                     not_ready(target, message)

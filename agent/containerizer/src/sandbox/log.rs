@@ -1,9 +1,8 @@
 //! One output file of a run and its rotated files.
 //!
-//! The task holds the file open for appending, so existing bytes never change. Rotation copies the oldest bytes to a
+//! `mezzo-init` only appends to the file, so existing bytes never change. Rotation copies the oldest bytes to a
 //! rotated file, called a *piece* (`stdout.1` is the newest). It then removes them from the head of the file with a
-//! call that is atomic with respect to writers. No byte is lost or duplicated, the task keeps running, and no logger
-//! process is needed.
+//! call that is atomic with respect to writers. No byte is lost or duplicated, and the task keeps running.
 //!
 //! Where the file system can collapse a range (ext4, XFS), the head disappears. Where it can only punch
 //! holes (btrfs, tmpfs), the space is given back and the file's offsets go on growing: the head is a hole.
@@ -40,7 +39,7 @@ use nix::unistd::{UnlinkatFlags, Whence, lseek, unlinkat};
 
 use super::beneath::open_beneath;
 
-/// Maximum number of pieces per output file, which bounds the search for them.
+/// Maximum number of rotated files (pieces) per output file. Higher suffixes are not searched.
 pub const PIECES_MAX: u32 = 100;
 /// Extended attribute with a piece's position. Only root can change it, so tasks cannot forge positions.
 const ATTRIBUTE: &std::ffi::CStr = c"trusted.mezzo.log";

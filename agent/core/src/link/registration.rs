@@ -69,7 +69,7 @@ impl Core {
         if stays {
             self.identity.confirm(&message, &mut self.output);
         }
-        // If the drain is still in force, the master repeats it next.
+        // Stop draining. If the agent should still drain, the master resends the request after this message.
         self.drain.stop(&mut self.output);
         self.link.confirm_registration(now, message, &mut self.output);
         self.statistics.registrations += 1;
