@@ -42,11 +42,12 @@ impl Starved {
         Starved { pid, busy: busy.collect() }
     }
 
-    /// Closes the connections and restores the limit.
+    /// Restores the limit, then closes the connections. In the other order the daemon could accept a waiting client
+    /// with its last descriptor, and evict it at once.
     fn feed(self) {
-        drop(self.busy);
         let (soft, _) = getrlimit(Resource::RLIMIT_NOFILE).expect("limits");
         limit_files(self.pid, &soft.to_string());
+        drop(self.busy);
     }
 }
 
