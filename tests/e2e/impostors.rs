@@ -335,3 +335,13 @@ fn local_user_cannot_take_the_port_of_a_restarting_agent() {
         assert_eq!(cluster.agent_address(), address);
     }
 }
+
+#[test]
+fn framework_cannot_forge_lines_in_the_log_of_an_agent() {
+    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let run = cluster.mezzo(&["run", "--uri", "/missing\nFORGED", "--", "true"]).expect("runs");
+    assert!(!run.status.success(), "{}", text(&run));
+    let escaped = cluster.logged(Daemon::Agent, "/missing\\nFORGED");
+    assert_ne!(escaped, 0);
+    assert_eq!(cluster.logged(Daemon::Agent, "FORGED"), escaped);
+}

@@ -1,7 +1,7 @@
 //! Logs to stderr.
 
 use std::error::Error;
-use std::io::IsTerminal;
+use std::io::{self, IsTerminal, Write};
 
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::{LevelFilter, ParseError};
@@ -45,12 +45,28 @@ pub fn init_logging(level: Option<&str>) -> Result<(), LogError> {
     let original = filter.to_string();
     let (filter, handle) = reload::Layer::new(filter);
     let lines = fmt::layer()
-        .with_writer(std::io::stderr)
-        .with_ansi(std::io::stderr().is_terminal())
+        .with_writer(|| SingleLine(io::stderr()))
+        .with_ansi(io::stderr().is_terminal())
         .with_filter(filter);
     tracing_subscriber::registry().with(lines).try_init().map_err(LogError::Twice)?;
     Verbosity::install(handle, original);
     Ok(())
+}
+
+/// Escapes line breaks inside an event, so that text from a client cannot forge a log line. Each write is one event.
+struct SingleLine<W>(W);
+
+impl<W: Write> Write for SingleLine<W> {
+    fn write(&mut self, event: &[u8]) -> io::Result<usize> {
+        let text = String::from_utf8_lossy(event.strip_suffix(b"\n").unwrap_or(event));
+        let line = text.replace('\n', "\\n").replace('\r', "\\r") + "\n";
+        self.0.write_all(line.as_bytes())?;
+        Ok(event.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
 }
 
 fn choose_filter(flag: Option<&str>, environment: Option<&str>) -> Result<EnvFilter, LogError> {
