@@ -10,7 +10,7 @@ use http_body_util::Empty;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use mezzo_agent_container::CheckOutcome;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 
 use super::{Target, network, tls};
 
@@ -94,6 +94,9 @@ async fn get(
         .header(USER_AGENT, concat!("mezzo-agent/", env!("CARGO_PKG_VERSION")))
         .header(ACCEPT, "*/*")
         .body(Empty::<Bytes>::new())?;
+    // The limit of the buffer alone would let a task send `100 Continue` without end, on the agent's CPU time.
+    let (reader, writer) = tokio::io::split(stream);
+    let stream = tokio::io::join(reader.take(2 * HEAD_MAX as u64), writer);
     let (mut sender, connection) =
         http1::Builder::new().max_buf_size(HEAD_MAX).handshake(TokioIo::new(stream)).await?;
     let mut response = pin!(sender.send_request(request));

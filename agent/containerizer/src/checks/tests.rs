@@ -257,3 +257,15 @@ async fn check_of_ended_task_is_unavailable() {
     let outcome = checks.run_probe(target, http(1, "/"), None, || None).await;
     assert_eq!(outcome, CheckOutcome::Unavailable("the task has ended".to_owned()));
 }
+
+#[tokio::test]
+async fn http_check_stops_reading_a_flood_of_interim_responses() {
+    for (count, passes) in [(3, true), (100_000, false)] {
+        let port = server(move |_| {
+            "HTTP/1.1 100 Continue\r\n\r\n".repeat(count) + "HTTP/1.1 200 OK\r\n\r\n"
+        })
+        .await;
+        let outcome = run_probe(&Task::here(), http(port, "/")).await;
+        assert_eq!(matches!(outcome, CheckOutcome::Failed(_)), !passes, "{outcome:?}");
+    }
+}
