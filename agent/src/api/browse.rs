@@ -237,6 +237,8 @@ async fn download(
         (header::CONTENT_TYPE, kind.to_owned()),
         (header::CONTENT_LENGTH, (span.end - span.held).to_string()),
         (header::CONTENT_DISPOSITION, format!("attachment; filename={name}")),
+        // Browsers do not always mark cross-site requests, so they must refuse to load the file as a script or image.
+        (header::HeaderName::from_static("cross-origin-resource-policy"), "same-origin".to_owned()),
     ];
     Ok((headers, Body::from_stream(chunks)).into_response())
 }
@@ -369,6 +371,9 @@ mod tests {
         let query = format!("path=/{RUN}/{name}{query}");
         let response =
             handle(&files, &Caller::new(None, Default::default()), path, Some(query)).await;
+        if path == "/files/download" {
+            assert_eq!(response.headers()["cross-origin-resource-policy"], "same-origin");
+        }
         let code = response.status().as_u16();
         let kind = response.headers()[header::CONTENT_TYPE].to_str().unwrap().to_owned();
         let body = axum::body::to_bytes(response.into_body(), 1 << 20).await.unwrap();

@@ -86,6 +86,8 @@ impl PageRules {
             return Err(PageRefusal::Jsonp);
         }
         let is_own = match (headers.get("sec-fetch-site"), headers.get(header::ORIGIN)) {
+            // A page can make the browser prefetch a URL, which then looks as if the user had entered it.
+            _ if headers.contains_key("sec-purpose") && changes_by_get(request) => false,
             // `none` means that the user entered the URL. `same-site` includes other ports, which a task may serve.
             (Some(site), _) => site == "same-origin" || site == "none",
             // Browsers leave `Sec-Fetch-Site` out where neither encryption nor a loopback address protects the request.
@@ -262,6 +264,8 @@ mod tests {
         let image = format!("{toggle}Mozilla/5.0 (X11)");
         assert_eq!(decide(&image, false, false), Err(PageRefusal::OtherSite));
         assert_eq!(decide(&format!("{toggle}curl/8.0"), false, false), Ok(()));
+        let prefetch = format!("{image}\nSec-Fetch-Site: none\nSec-Purpose: prefetch");
+        assert_eq!(decide(&prefetch, false, false), Err(PageRefusal::OtherSite));
         let port_left_out = "POST /quota\nHost: m1.example.org\nOrigin: https://m1.example.org:443";
         assert_eq!(decide(port_left_out, false, true), Ok(()));
         assert_eq!(
