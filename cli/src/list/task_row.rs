@@ -76,7 +76,10 @@ impl TaskRow {
             mem_mb: quantity::scalar(&task.resources, "mem"),
             disk_mb: quantity::scalar(&task.resources, "disk"),
             ports: quantity::ports(&task.resources),
-            healthy: running.and_then(|status| status.healthy),
+            // A task that was killed for its health stays unhealthy.
+            healthy: newest
+                .and_then(|status| status.healthy)
+                .filter(|&healthy| running.is_some() || !healthy),
             check: running.and_then(|status| status.check_status.as_ref()).and_then(check_result),
             since,
             started: task
@@ -287,6 +290,8 @@ mod tests {
         let tcp = Some(v1::check_status_info::Tcp { succeeded: Some(false) });
         task.statuses[0].check_status = Some(v1::CheckStatusInfo { tcp, ..Default::default() });
         assert_eq!(shown(&task), "unhealthy, not connected");
+        task.statuses[0].set_state(TaskState::TaskKilled);
+        assert_eq!(shown(&task), "unhealthy");
     }
 
     #[test]
