@@ -14,10 +14,10 @@ fn tasks(agent: &str, count: usize) -> Vec<v1::TaskInfo> {
 fn group(tasks: Vec<v1::TaskInfo>) -> v1::offer::Operation {
     v1::offer::Operation {
         r#type: Some(Type::LaunchGroup as i32),
-        launch_group: Some(LaunchGroup {
+        launch_group: Some(Box::new(LaunchGroup {
             task_group: v1::TaskGroupInfo { tasks },
             ..Default::default()
-        }),
+        })),
         ..Default::default()
     }
 }
