@@ -69,7 +69,7 @@ pub use secrets::{HasSecrets, is_secret_volume};
 pub use syntax::SyntaxError;
 pub use task_digest::TaskDigest;
 pub use task_state::is_terminal;
-pub use task_status::essential_status;
+pub use task_status::{essential_status, status_bytes};
 pub use unattended::UNATTENDED;
 pub use user::user_of;
 pub use value::Value;

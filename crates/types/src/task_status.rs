@@ -1,6 +1,7 @@
 //! The part of a status update that every reader needs.
 
 use mezzo_proto::v1::TaskStatus;
+use mezzo_proto::{Required, memory_of};
 
 /// Returns the status without the fields that can be large, such as message, data and labels.
 pub fn essential_status(status: &TaskStatus) -> TaskStatus {
@@ -16,4 +17,22 @@ pub fn essential_status(status: &TaskStatus) -> TaskStatus {
         healthy: status.healthy,
         ..TaskStatus::default()
     }
+}
+
+/// Encoded length up to which a part of a status is not measured, because measuring encodes the part.
+const SMALL_PART_BYTES: usize = 128;
+
+/// Estimates the memory of a status. Its lists can take sixty times their encoded length.
+pub fn status_bytes(status: &TaskStatus) -> usize {
+    fn length(message: &impl Required) -> usize {
+        message.encoded_len()
+    }
+    fn overhead(part: &impl Required) -> usize {
+        let encoded = length(part);
+        if encoded <= SMALL_PART_BYTES { 0 } else { memory_of(part) - encoded }
+    }
+    length(status)
+        + status.container_status.as_ref().map_or(0, overhead)
+        + status.labels.as_ref().map_or(0, overhead)
+        + status.limitation.as_ref().map_or(0, overhead)
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use mezzo_proto::internal::v1::Register;
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_proto::{memory_of, v1};
-use mezzo_types::{RESOURCES_MAX, check_attribute_sizes};
+use mezzo_types::{RESOURCES_MAX, Resources, check_attribute_sizes, user_of};
 use prost::Message;
 
 use crate::operator::OperatorCommand;
@@ -64,6 +64,12 @@ const OPERATIONS_MAX: usize = 10_000;
 /// Maximum length of an error message. It may quote the request, and is repeated for each task of that request.
 const MESSAGE_BYTES_MAX: usize = 4096;
 
+/// Maximum number of ranges and set items that the master visits to parse the resources of one call.
+const VALUES_MAX: usize = 1_000_000;
+
+/// Maximum length of a user name or a principal. Tasks and audit entries carry copies.
+const NAME_BYTES_MAX: usize = 1024;
+
 /// Copies a message. A long message loses its middle, because the start names the field and the end states the rule.
 pub(crate) fn shortened(message: &str) -> String {
     if message.len() <= MESSAGE_BYTES_MAX {
@@ -97,7 +103,91 @@ pub(crate) fn call(call: &Call) -> Result<(), String> {
             ));
         }
     }
-    Ok(())
+    values(call.accept.as_ref().map_or(&[], |accept| &accept.operations))
+}
+
+/// Returns the resource lists of an operation, regardless of its type. Tasks and executors are not included.
+pub(crate) fn resource_lists(
+    operation: &v1::offer::Operation,
+) -> impl Iterator<Item = &[v1::Resource]> {
+    use std::slice::from_ref;
+    let lists = [
+        operation.reserve.as_ref().map(|reserve| &reserve.source[..]),
+        operation.reserve.as_ref().map(|reserve| &reserve.resources[..]),
+        operation.unreserve.as_ref().map(|unreserve| &unreserve.resources[..]),
+        operation.create.as_ref().map(|create| &create.volumes[..]),
+        operation.destroy.as_ref().map(|destroy| &destroy.volumes[..]),
+        operation.grow_volume.as_ref().map(|grow| from_ref(&grow.volume)),
+        operation.grow_volume.as_ref().map(|grow| from_ref(&grow.addition)),
+        operation.shrink_volume.as_ref().map(|shrink| from_ref(&shrink.volume)),
+    ];
+    lists.into_iter().flatten()
+}
+
+/// Returns the number of ranges and set items of a resource.
+fn value_count(resource: &v1::Resource) -> usize {
+    resource.ranges.as_ref().map_or(0, |ranges| ranges.range.len())
+        + resource.set.as_ref().map_or(0, |set| set.item.len())
+}
+
+/// Checks the number of ranges and set items before they are parsed. Merging an entry visits all earlier values.
+pub(crate) fn values(operations: &[v1::offer::Operation]) -> Result<(), String> {
+    let mut visits = 0;
+    for operation in operations {
+        let group = operation.launch_group.iter();
+        let tasks = operation.launch.iter().flat_map(|launch| &launch.task_infos);
+        let tasks = tasks.chain(group.clone().flat_map(|group| &group.task_group.tasks));
+        let executors = tasks.clone().filter_map(|task| task.executor.as_ref());
+        let executors = executors.chain(group.map(|group| &group.executor));
+        let lists = resource_lists(operation)
+            .chain(tasks.map(|task| &task.resources[..]))
+            .chain(executors.map(|executor| &executor.resources[..]));
+        for list in lists {
+            let counts = list.iter().map(value_count).filter(|count| *count > 0);
+            visits += counts.clone().count() * counts.sum::<usize>();
+        }
+    }
+    if visits <= VALUES_MAX {
+        return Ok(());
+    }
+    Err(format!(
+        "the call has {visits} ranges and set items, counted once per range or set resource of their list: it may \
+         have at most {VALUES_MAX}; merge resources of the same name, or use several calls"
+    ))
+}
+
+/// Checks the length of a user name or a principal.
+pub(crate) fn name(field: &str, name: Option<&str>) -> Result<(), String> {
+    let bytes = name.map_or(0, str::len);
+    if bytes <= NAME_BYTES_MAX {
+        return Ok(());
+    }
+    Err(format!("{field} has {bytes} bytes: it may have at most {NAME_BYTES_MAX}"))
+}
+
+/// Returns the encoded length of a resource plus the memory overhead of its reservation labels.
+pub(crate) fn resource_bytes(resource: &v1::Resource) -> usize {
+    let reservations = resource.reservations.iter().map(|reservation| &reservation.labels);
+    let legacy = resource.reservation.iter().map(|reservation| &reservation.labels);
+    let labels: usize = reservations.chain(legacy).flatten().map(|of| of.labels.len()).sum();
+    resource.encoded_len() + labels * size_of::<v1::Label>()
+}
+
+/// A function that returns the size of a resource.
+type Measure = fn(&v1::Resource) -> usize;
+
+/// Checks an agent's resources after an operation.
+pub(crate) fn converted_resources(before: &Resources, after: &Resources) -> Result<(), String> {
+    let check = |resources: &Resources, measure: Measure| {
+        let messages = resources.to_proto();
+        agent_resources(&messages, measure)?;
+        resources_of_roles(&messages, measure)
+    };
+    match check(after, resource_bytes) {
+        // Earlier releases limited only the encoded length. Their reservations must not block all operations.
+        Err(_) if check(before, resource_bytes).is_err() => check(after, Message::encoded_len),
+        checked => checked,
+    }
 }
 
 /// Checks the size of a FrameworkInfo.
@@ -112,14 +202,14 @@ pub(crate) fn framework_info(info: &v1::FrameworkInfo) -> Result<(), String> {
 }
 
 /// Checks the size of an agent's resources.
-pub(crate) fn agent_resources(resources: &[v1::Resource]) -> Result<(), String> {
+fn agent_resources(resources: &[v1::Resource], measure: Measure) -> Result<(), String> {
     if resources.len() > AGENT_RESOURCES_MAX {
         return Err(format!(
             "the agent would have {} reservations and volumes: it may have at most {AGENT_RESOURCES_MAX}",
             resources.len()
         ));
     }
-    let bytes: usize = resources.iter().map(Message::encoded_len).sum();
+    let bytes: usize = resources.iter().map(measure).sum();
     if bytes <= AGENT_RESOURCES_BYTES_MAX {
         return Ok(());
     }
@@ -130,14 +220,14 @@ pub(crate) fn agent_resources(resources: &[v1::Resource]) -> Result<(), String> 
 }
 
 /// Checks how many reservations and volumes the roles of one agent have, and how large they are.
-pub(crate) fn resources_of_roles(resources: &[v1::Resource]) -> Result<(), String> {
+fn resources_of_roles(resources: &[v1::Resource], measure: Measure) -> Result<(), String> {
     let mut by_role = BTreeMap::<&str, (usize, usize)>::new();
     for resource in resources {
         let Some(role) = resource.reservations.last().map(|last| last.role()) else { continue };
         let top = role.split('/').next().unwrap_or(role);
         let (count, bytes) = by_role.entry(top).or_default();
         *count += 1;
-        *bytes += resource.encoded_len();
+        *bytes += measure(resource);
     }
     for (role, (count, bytes)) in by_role {
         if count > ROLE_RESOURCES_MAX {
@@ -169,9 +259,7 @@ const VALUE_BYTES: usize = 200;
 /// Returns how much of its principal's budget an agent takes, in bytes.
 pub(crate) fn of_agent(info: &v1::AgentInfo, total_resources: &[v1::Resource]) -> usize {
     let memory = |resource: &v1::Resource| {
-        let ranges = resource.ranges.as_ref().map_or(0, |ranges| ranges.range.len());
-        let items = resource.set.as_ref().map_or(0, |set| set.item.len());
-        RESOURCE_BYTES + VALUE_BYTES * (ranges + items) + resource.encoded_len()
+        RESOURCE_BYTES + VALUE_BYTES * value_count(resource) + resource_bytes(resource)
     };
     // An agent names the same resources twice when it registers.
     let started: usize = info.resources.iter().map(memory).sum();
@@ -210,7 +298,7 @@ pub(crate) fn registration(
              some of the tasks"
         ));
     }
-    agent_resources(&register.total_resources)?;
+    agent_resources(&register.total_resources, Message::encoded_len)?;
     // Frameworks may have been admitted before their size was limited. They are written to the log if it was lost.
     let largest = register.frameworks.iter().map(Message::encoded_len).max().unwrap_or_default();
     if largest > RETURNED_FRAMEWORK_BYTES_MAX {
@@ -267,6 +355,7 @@ pub(crate) fn task(task: &v1::TaskInfo, bytes: usize) -> Result<(), String> {
              command.uris"
         ));
     }
+    name("command.user", user_of(task))?;
     resources("task", id, &task.resources)?;
     if let Some(own) = &task.executor {
         resources("executor", &own.executor_id.value, &own.resources)?;
@@ -287,6 +376,7 @@ pub(crate) fn task(task: &v1::TaskInfo, bytes: usize) -> Result<(), String> {
 /// Checks the size of an executor.
 pub(crate) fn executor(executor: &v1::ExecutorInfo) -> Result<(), String> {
     resources("executor", &executor.executor_id.value, &executor.resources)?;
+    name("executor.command.user", executor.command.as_ref().and_then(|of| of.user.as_deref()))?;
     let bytes = executor.encoded_len();
     if bytes <= EXECUTOR_BYTES_MAX {
         return Ok(());
@@ -304,8 +394,9 @@ pub(crate) fn description_bytes(task: &v1::TaskInfo) -> usize {
         part.map_or(0, Message::encoded_len)
     }
     let limits: usize = task.limits.keys().map(String::len).sum();
-    let resources: usize = task.resources.iter().map(Message::encoded_len).sum();
+    let resources: usize = task.resources.iter().map(resource_bytes).sum();
     task.name.len()
+        + user_of(task).map_or(0, str::len)
         + limits
         + resources
         + length(task.labels.as_ref())

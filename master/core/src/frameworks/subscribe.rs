@@ -1,6 +1,6 @@
 //! Subscription, resubscription and updates of frameworks.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::framework_info::capability::Type as Capability;
 use mezzo_proto::v1::scheduler::{Call, Event, call, event};
 use mezzo_types::deliberate_bug::{Bug, is_on};
-use mezzo_types::{AgentId, FrameworkId, Now, Position, Quantities, ResourceName, Scalar};
+use mezzo_types::{FrameworkId, Now, Position, Quantities, ResourceName, Scalar};
 
 use crate::authorization::{may_subscribe, put_principal};
 use crate::frameworks::{Framework, FrameworkBytes, has_capability, roles_of};
@@ -226,9 +226,7 @@ impl Master {
     /// Sends the new `FrameworkInfo` to the agents that run the framework's tasks and executors.
     fn send_info_to_agents(&mut self, id: &FrameworkId, info: &v1::FrameworkInfo, after: Position) {
         let Some(framework) = self.frameworks.get(id) else { return };
-        let of_tasks = framework.tasks().iter().map(|task| &task.agent);
-        let of_executors = framework.executors().iter().map(|(agent, _)| agent);
-        let agents: BTreeSet<&AgentId> = of_tasks.chain(of_executors).collect();
+        let agents = framework.agents();
         let links: Vec<_> =
             agents.into_iter().filter_map(|agent| self.agents.get(agent)?.link()).collect();
         for link in links {

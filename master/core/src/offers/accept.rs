@@ -20,7 +20,6 @@ mod work;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use mezzo_proto::memory_of;
 use mezzo_proto::v1::scheduler::call;
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_types::{FrameworkId, Now, OfferId, Resources};
@@ -85,7 +84,7 @@ impl Master {
             remaining += &offer.resources;
         }
         let (agent, role) = (first.agent.clone(), first.role.clone());
-        let info_bytes = self.frameworks.get(framework).map_or(0, |known| memory_of(known.info()));
+        let info_bytes = self.frameworks.get(framework).map_or(0, |known| known.info_bytes());
         let mut transaction =
             AcceptTransaction::new(framework.clone(), info_bytes, agent, role, remaining);
         self.apply_operations(now, &mut transaction, accept.operations, task_infos);

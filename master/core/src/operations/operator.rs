@@ -36,6 +36,7 @@ impl Master {
         operation: &v1::offer::Operation,
         principal: Option<&str>,
     ) -> Result<mezzo_types::Position, Refusal> {
+        crate::size::values(std::slice::from_ref(operation)).map_err(Refusal::TooLarge)?;
         let operation = ResourceOperation::from_proto(operation).map_err(|fault| {
             let name = operation.r#type().as_str_name();
             Refusal::BadRequest(format!("Invalid {name} operation on agent '{id}': {fault}"))

@@ -2,6 +2,8 @@
 //!
 //! The rules are those of Mesos (`Master::reconcileOperations`). The statuses have no UUID and are not acknowledged.
 
+use std::collections::BTreeSet;
+
 use mezzo_proto::v1;
 use mezzo_proto::v1::OperationState;
 use mezzo_proto::v1::scheduler::call;
@@ -28,11 +30,15 @@ impl Master {
                 .map(|o| self.latest(o))
                 .collect()
         } else {
+            // Answer once per known operation, because each answer copies the converted resources.
+            let mut answered = BTreeSet::new();
             let asked = call.operations.iter();
             asked
-                .map(|asked| match known(&asked.operation_id.value) {
-                    Some(operation) => self.latest(operation),
-                    None => self.unknown(asked),
+                .filter_map(|asked| match known(&asked.operation_id.value) {
+                    Some(operation) => {
+                        answered.insert(operation.uuid).then(|| self.latest(operation))
+                    }
+                    None => Some(self.unknown(asked)),
                 })
                 .collect()
         };

@@ -2,12 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use mezzo_proto::memory_of;
 use mezzo_types::Uuid16;
 
 use super::Operation;
 use crate::agents::Agents;
 use crate::frameworks::Frameworks;
 use crate::tasks::LaunchPosition;
+
+/// Number of copies of an operation's resources: the request, its conversions and two statuses.
+const COPIES: usize = 4;
 
 /// Operations by the UUID that names them between master and agent. Each operation is also listed with its agent and,
 /// if it has an id, with its framework.
@@ -20,38 +24,59 @@ pub(crate) struct Operations {
 
 /// Operations on one agent, in the order in which they were sent. Only [`Operations`] changes this list.
 #[derive(Debug, Default)]
-pub(crate) struct OperationsOfAgent(BTreeMap<LaunchPosition, Uuid16>);
+pub(crate) struct OperationsOfAgent {
+    uuids: BTreeMap<LaunchPosition, Uuid16>,
+    bytes: usize,
+}
 
 /// Operations of one framework that have an id. Only [`Operations`] changes this list.
 #[derive(Debug, Default)]
-pub(crate) struct OperationsOfFramework(BTreeMap<String, Uuid16>);
+pub(crate) struct OperationsOfFramework {
+    uuids: BTreeMap<String, Uuid16>,
+    bytes: usize,
+}
 
 impl OperationsOfAgent {
+    /// Returns the memory of one copy of the operations.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     pub(crate) fn get(&self, order: &LaunchPosition) -> Option<&Uuid16> {
-        self.0.get(order)
+        self.uuids.get(order)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Uuid16> {
-        self.0.values()
+        self.uuids.values()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.uuids.is_empty()
     }
 }
 
 impl OperationsOfFramework {
+    /// Returns the memory of one copy of the operations.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns the bytes that the operations take of the principal's budget.
+    pub(crate) fn charge(&self) -> usize {
+        COPIES * self.bytes
+    }
+
     pub(crate) fn get(&self, id: &str) -> Option<&Uuid16> {
-        self.0.get(id)
+        self.uuids.get(id)
     }
 
     /// Returns the operations in the order of their ids.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Uuid16> {
-        self.0.values()
+        self.uuids.values()
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.0.len()
+        self.uuids.len()
     }
 }
 
@@ -90,13 +115,19 @@ impl Operations {
         frameworks: &mut Frameworks,
         operation: Operation,
     ) {
-        let uuid = operation.uuid;
-        if let Some(agent) = agents.get_mut(&operation.agent) {
-            agent.operations.0.insert(operation.order, uuid);
+        let (uuid, bytes) = (operation.uuid, memory_of(&operation.info));
+        if let Some(agent) = agents.get_mut(&operation.agent)
+            && agent.operations.uuids.insert(operation.order, uuid).is_none()
+        {
+            agent.operations.bytes += bytes;
         }
-        let framework = operation.framework.as_ref().and_then(|id| frameworks.get_mut(id));
-        if let (Some(framework), Some(id)) = (framework, operation.id()) {
-            framework.operations.0.insert(id.to_owned(), uuid);
+        if let (Some(framework), Some(id)) = (&operation.framework, operation.id()) {
+            frameworks.change_operations(framework, |list| {
+                let replaced =
+                    list.uuids.insert(id.to_owned(), uuid).and_then(|old| self.get(&old));
+                let freed = replaced.map_or(0, |old| memory_of(&old.info));
+                list.bytes = list.bytes.saturating_sub(freed) + bytes;
+            });
         }
         self.by_uuid.insert(uuid, operation);
     }
@@ -108,14 +139,19 @@ impl Operations {
         uuid: &Uuid16,
     ) -> Option<Operation> {
         let operation = self.by_uuid.remove(uuid)?;
-        if let Some(agent) = agents.get_mut(&operation.agent) {
-            agent.operations.0.remove(&operation.order);
-        }
-        let framework = operation.framework.as_ref().and_then(|id| frameworks.get_mut(id));
-        if let (Some(framework), Some(id)) = (framework, operation.id())
-            && framework.operations.get(id) == Some(uuid)
+        let bytes = memory_of(&operation.info);
+        if let Some(agent) = agents.get_mut(&operation.agent)
+            && agent.operations.uuids.remove(&operation.order).is_some()
         {
-            framework.operations.0.remove(id);
+            agent.operations.bytes = agent.operations.bytes.saturating_sub(bytes);
+        }
+        if let (Some(framework), Some(id)) = (&operation.framework, operation.id()) {
+            frameworks.change_operations(framework, |list| {
+                if list.get(id) == Some(uuid) {
+                    list.uuids.remove(id);
+                    list.bytes = list.bytes.saturating_sub(bytes);
+                }
+            });
         }
         Some(operation)
     }

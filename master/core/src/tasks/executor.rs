@@ -24,11 +24,27 @@ pub(crate) type ExecutorKey = (FrameworkId, ExecutorId);
 /// An executor on an agent.
 #[derive(Debug)]
 pub(crate) struct Executor {
-    /// The description, with `framework_id` set.
+    /// The description, which `add_executor` normalizes.
     pub(crate) info: v1::ExecutorInfo,
     /// Allocation role of the resources.
     pub(crate) role: String,
     pub(crate) resources: Resources,
+}
+
+impl Executor {
+    /// Returns the form in which ExecutorInfos are stored and compared: with `framework_id` and merged resources.
+    /// Secrets are removed, because a later leader never sees them.
+    pub(crate) fn normalized(
+        info: &v1::ExecutorInfo,
+        framework: &FrameworkId,
+        resources: &Resources,
+    ) -> v1::ExecutorInfo {
+        v1::ExecutorInfo {
+            framework_id: Some(framework.into()),
+            resources: resources.to_proto(),
+            ..shown(info)
+        }
+    }
 }
 
 impl Agent {
@@ -46,14 +62,13 @@ impl Agent {
 }
 
 impl Master {
-    pub(crate) fn add_executor(&mut self, id: &AgentId, key: ExecutorKey, executor: Executor) {
+    pub(crate) fn add_executor(&mut self, id: &AgentId, key: ExecutorKey, mut executor: Executor) {
         let Some(agent) = self.agents.get_mut(id) else { return };
+        executor.info = Executor::normalized(&executor.info, &key.0, &executor.resources);
         if !self.frameworks.insert_executor(&key, id, memory_of(&executor.info)) {
             return;
         }
-        // The view includes the allocation role, as it does for tasks.
-        let resources = executor.resources.to_proto();
-        let info = v1::ExecutorInfo { resources, ..shown(&executor.info) };
+        let info = executor.info.clone();
         let change = ViewChange::Executor { framework: key.0.clone(), agent: id.clone(), info };
         agent.executors.insert(key, executor);
         self.output.view(change);

@@ -2,6 +2,8 @@
 //!
 //! The rules are those of Mesos (`src/master/master.cpp`, `docs/reconciliation.md`).
 
+use std::collections::BTreeSet;
+
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::scheduler::call;
 use mezzo_proto::v1::task_status::Reason;
@@ -14,8 +16,15 @@ impl Master {
     /// Reconciles the listed tasks (explicit), or all known tasks if the list is empty (implicit).
     pub(crate) fn reconcile(&mut self, now: Now, id: &FrameworkId, call: &call::Reconcile) {
         if !call.tasks.is_empty() {
+            // Answer once per known task, because each answer copies the stored status.
+            let mut answered = BTreeSet::new();
             for asked in &call.tasks {
-                self.reconcile_one(now, id, asked);
+                let task = &asked.task_id.value;
+                let is_known =
+                    || self.frameworks.get(id).is_some_and(|of| of.tasks().contains(task));
+                if answered.insert(task) || !is_known() {
+                    self.reconcile_one(now, id, asked);
+                }
             }
             return;
         }

@@ -9,13 +9,15 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::scheduler::call;
 use mezzo_types::deliberate_bug::{Bug, is_on};
-use mezzo_types::{AgentId, FrameworkId, Now, Position, TaskId};
-use prost::Message;
+use mezzo_types::{AgentId, FrameworkId, Now, Position, TaskId, essential_status, status_bytes};
 
 use crate::effect::ViewChange;
 use crate::input::LinkId;
 use crate::master::Master;
 use crate::tasks::{STATUS_BYTES_MAX, beginning};
+
+/// Size up to which a stored status is not charged, so that ordinary updates skip the budget.
+const UNCHARGED_STATUS_BYTES: usize = 1024;
 
 impl Master {
     /// Handles a status update from an agent. The latest state determines the resource usage, and the update is
@@ -46,8 +48,18 @@ impl Master {
             return self.attend(now, &framework);
         }
         // The framework receives the full status. The master stores a truncated copy if it is large.
-        let is_small = status.encoded_len() <= STATUS_BYTES_MAX;
-        let shared = Arc::new(if is_small { status.clone() } else { beginning(&status) });
+        let bytes = status_bytes(&status);
+        let mut truncated = (bytes > STATUS_BYTES_MAX).then(|| beginning(&status));
+        let bytes = truncated.as_ref().map_or(bytes, status_bytes);
+        if bytes > UNCHARGED_STATUS_BYTES {
+            if !self.frameworks.charge_status(&framework, &id, bytes) {
+                truncated = Some(essential_status(&status));
+            }
+            let Some(charged) = self.frameworks.task_mut(&framework, &id) else { return };
+            task = charged;
+        }
+        let is_small = truncated.is_none();
+        let shared = Arc::new(truncated.unwrap_or_else(|| status.clone()));
         if status.uuid.is_some() {
             task.only_agent_has_update = !is_small;
             task.await_acknowledgement(Arc::clone(&shared));

@@ -24,6 +24,7 @@ mod principals;
 mod random;
 mod sizes;
 mod statistics;
+mod stored_values;
 mod throttle;
 mod unattended;
 mod updates;

@@ -1,5 +1,7 @@
 //! Reservations and volumes, from an ACCEPT or operator call to the acknowledged terminal status.
 
+mod limits;
+
 use std::time::Duration;
 
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;

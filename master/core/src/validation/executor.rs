@@ -1,5 +1,6 @@
 //! Validation of executors and of their tasks and task groups.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use mezzo_proto::v1;
@@ -7,7 +8,7 @@ use mezzo_proto::v1::executor_info::Type;
 use mezzo_types::{FrameworkId, Resources};
 
 use super::task::{self, Context};
-use crate::tasks::shown;
+use crate::tasks::Executor;
 
 /// Minimum resources of a task group's executor (Mesos: `MIN_CPUS`, `MIN_MEM`).
 const MIN_CPUS: f64 = 0.01;
@@ -16,7 +17,7 @@ const MIN_MEM_MB: f64 = 32.0;
 /// Additional context for validating an executor.
 pub(crate) struct ExecutorContext<'a> {
     pub(crate) framework: &'a FrameworkId,
-    /// The framework's existing executor with this id on the agent, and its allocation role.
+    /// The framework's existing executor with this id on the agent, normalized, and its allocation role.
     pub(crate) known: Option<(&'a v1::ExecutorInfo, &'a str)>,
 }
 
@@ -86,6 +87,11 @@ pub(crate) fn task_group(
     if let Some(wanted) = &wanted {
         left = take(&left, wanted, || format!("executor '{executor_id}' asks for"))?;
     }
+    let normalized = |info: &v1::ExecutorInfo| {
+        let resources = Resources::from_proto(&info.resources).unwrap_or_default().unallocated();
+        Executor::normalized(info, of.framework, &resources)
+    };
+    let of_group = LazyCell::new(|| normalized(executor));
     let mut seen = BTreeSet::new();
     let mut all = Vec::new();
     for info in tasks {
@@ -96,7 +102,7 @@ pub(crate) fn task_group(
             ));
         }
         if let Some(own) = &info.executor
-            && !same(own, executor, of.framework)
+            && normalized(own) != *of_group
         {
             return Err(format!(
                 "task '{id}' has a different 'executor' than its group: omit it, or use the group's executor"
@@ -203,8 +209,10 @@ fn executor_resources(
     if !wanted.shared().is_empty() {
         return Err(format!("executor '{id}' asks for shared resources: only tasks may have them"));
     }
+    let normalized =
+        |role: &str| Executor::normalized(executor, of.framework, &wanted.allocate(role));
     match of.known {
-        Some((known, _)) if !same(known, executor, of.framework) => Err(format!(
+        Some((known, role)) if *known != normalized(role) => Err(format!(
             "executor '{id}' runs on this agent with another ExecutorInfo: tasks of one executor must all use the \
              same ExecutorInfo; use another executor_id for another executor"
         )),
@@ -216,19 +224,4 @@ fn executor_resources(
         Some(_) => Ok(None),
         None => Ok(Some(wanted)),
     }
-}
-
-/// Returns whether two ExecutorInfos are equal, ignoring `framework_id`, secrets and the order of resources.
-fn same(a: &v1::ExecutorInfo, b: &v1::ExecutorInfo, framework: &FrameworkId) -> bool {
-    let plain = |info: &v1::ExecutorInfo| {
-        let resources = Resources::from_proto(&info.resources).unwrap_or_default().unallocated();
-        let info = v1::ExecutorInfo {
-            resources: Vec::new(),
-            framework_id: Some(framework.into()),
-            // Ignore secrets, because a later leader never saw them.
-            ..shown(info)
-        };
-        (info, resources)
-    };
-    plain(a) == plain(b)
 }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use mezzo_proto::v1;
 use mezzo_proto::v1::framework_info::capability::Type as Capability;
+use mezzo_proto::{memory_of, v1};
 
 use crate::frameworks::{Framework, has_capability, roles_of};
 
@@ -15,6 +15,14 @@ pub(crate) fn framework_info(
 ) -> Result<(), String> {
     // Check the size first, because other errors quote the invalid values.
     crate::size::framework_info(info)?;
+    match known {
+        Some(known) => copies(info, known)?,
+        // These fields are immutable, and earlier releases allowed any length.
+        None => {
+            crate::size::name("framework_info.user", Some(&info.user))?;
+            crate::size::name("framework_info.principal", info.principal.as_deref())?;
+        }
+    }
     if let Some(id) = &info.id {
         super::id::check("framework_info.id", &id.value)?;
     }
@@ -30,6 +38,24 @@ pub(crate) fn framework_info(
         ));
     }
     Ok(())
+}
+
+/// Maximum memory of the copies of a changed FrameworkInfo: enough for 5 KiB on 50,000 agents.
+const COPIES_BYTES_MAX: usize = 256 << 20;
+
+/// Checks the memory that the master needs to send a changed FrameworkInfo to the framework's agents.
+fn copies(info: &v1::FrameworkInfo, known: &Framework) -> Result<(), String> {
+    if info == known.info() {
+        return Ok(());
+    }
+    let (bytes, agents) = (memory_of(info), known.agents().len());
+    if bytes * agents <= COPIES_BYTES_MAX {
+        return Ok(());
+    }
+    Err(format!(
+        "the changed framework_info takes {bytes} bytes for each of {agents} agents: the copies may take at most \
+         {COPIES_BYTES_MAX} together; shorten its labels or roles, or leave it unchanged"
+    ))
 }
 
 /// Mesos holds durations as signed 64-bit nanoseconds; longer timeouts are a mistake.

@@ -188,9 +188,7 @@ impl Agent {
     /// record would become too large.
     pub(crate) fn total_after(&self, steps: &[Conversion]) -> Result<Resources, String> {
         let total = self.total.convert(steps).map_err(|error| error.to_string())?;
-        let messages = total.to_proto();
-        size::agent_resources(&messages)?;
-        size::resources_of_roles(&messages)?;
+        size::converted_resources(&self.total, &total)?;
         Ok(total)
     }
 

@@ -8,10 +8,11 @@
 use std::collections::BTreeMap;
 
 use mezzo_proto::{memory_of, v1};
-use mezzo_types::FrameworkId;
+use mezzo_types::{FrameworkId, TaskId};
 
 use super::{Framework, Frameworks, roles_of};
 use crate::invariants::Violation;
+use crate::operations::OperationsOfFramework;
 use crate::size;
 use crate::tasks::Task;
 use crate::validation::ConstraintsOfRoles;
@@ -48,7 +49,9 @@ pub(super) struct FrameworkBudgets {
 pub(crate) struct FrameworkBytes {
     /// FrameworkInfo and constraints.
     own: usize,
-    /// Descriptions of its tasks and executors.
+    /// The FrameworkInfo's part of `own`.
+    pub(super) info: usize,
+    /// Tasks, executors and operations.
     tasks: usize,
 }
 
@@ -57,7 +60,8 @@ impl FrameworkBytes {
         let read: usize = constraints.by_role.values().map(|of_role| of_role.bytes()).sum();
         let constraints = read + memory_of(&*constraints.said);
         let roles = roles_bytes(info);
-        Self { own: FRAMEWORK_BYTES + roles + memory_of(info) + constraints, tasks: 0 }
+        let info = memory_of(info);
+        Self { own: FRAMEWORK_BYTES + roles + info + constraints, info, tasks: 0 }
     }
 
     pub(crate) fn total(self) -> usize {
@@ -89,7 +93,7 @@ impl FrameworkBudgets {
     /// Updates the budget after the framework's description changed.
     pub(super) fn replace(&mut self, framework: &mut Framework, new: FrameworkBytes) {
         self.remove(framework);
-        framework.bytes.own = new.own;
+        framework.bytes = FrameworkBytes { tasks: framework.bytes.tasks, ..new };
         self.add(framework);
     }
 
@@ -172,6 +176,38 @@ impl Frameworks {
         self.budgets.check(framework.principal.as_deref(), more)
     }
 
+    /// Charges a task for a status of this size. Returns false if the status does not fit the budget.
+    pub(crate) fn charge_status(
+        &mut self,
+        framework: &FrameworkId,
+        id: &TaskId,
+        bytes: usize,
+    ) -> bool {
+        let Some(framework) = self.by_id.get_mut(framework) else { return false };
+        let Some(mut task) = framework.tasks.get_mut(id) else { return false };
+        let more = bytes.saturating_sub(task.status_bytes);
+        if more > 0 && self.budgets.check(framework.principal.as_deref(), more).is_err() {
+            return false;
+        }
+        task.status_bytes += more;
+        self.budgets.keep(&framework.principal, &mut framework.bytes, more);
+        true
+    }
+
+    /// Changes a framework's list of operations, and updates the budget.
+    pub(crate) fn change_operations(
+        &mut self,
+        id: &FrameworkId,
+        change: impl FnOnce(&mut OperationsOfFramework),
+    ) {
+        let Some(Framework { principal, bytes, operations, .. }) = self.by_id.get_mut(id) else {
+            return;
+        };
+        self.budgets.forget(principal, bytes, operations.charge());
+        change(operations);
+        self.budgets.keep(principal, bytes, operations.charge());
+    }
+
     /// Checks whether the master may keep frameworks that only a returning agent knows. No principal has subscribed
     /// them.
     pub(crate) fn check_returned(&self, frameworks: &[v1::FrameworkInfo]) -> Result<(), String> {
@@ -203,7 +239,7 @@ impl Frameworks {
         let mut sums: BTreeMap<_, usize> = BTreeMap::new();
         for framework in self.iter() {
             let tasks: usize = framework.tasks.iter().map(Task::bytes).sum();
-            let kept = tasks + executor_bytes(framework);
+            let kept = tasks + executor_bytes(framework) + framework.operations.charge();
             if framework.bytes.tasks != kept {
                 return broken(format!(
                     "framework '{}' has {kept} bytes of tasks, not {}",

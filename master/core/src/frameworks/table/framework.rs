@@ -138,6 +138,17 @@ impl Framework {
     pub(crate) fn partition_aware(&self) -> bool {
         self.has(Capability::PartitionAware)
     }
+
+    /// Returns the agents that run the framework's tasks and executors.
+    pub(crate) fn agents(&self) -> BTreeSet<&AgentId> {
+        let of_tasks = self.tasks.iter().map(|task| &task.agent);
+        of_tasks.chain(self.executors.iter().map(|(agent, _)| agent)).collect()
+    }
+
+    /// Returns the memory of the FrameworkInfo.
+    pub(crate) fn info_bytes(&self) -> usize {
+        self.bytes.info
+    }
 }
 
 /// The parts of a framework that an update changed.

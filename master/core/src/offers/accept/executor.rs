@@ -169,8 +169,7 @@ impl Master {
         let executor_id = ExecutorId::from(&executor.executor_id);
         if let Some(resources) = wanted.executor {
             self.take(transaction, &resources);
-            let mut info = executor.clone();
-            info.framework_id = Some((&transaction.framework).into());
+            let info = executor.clone();
             let key = (transaction.framework.clone(), executor_id.clone());
             let executor = Executor { info, role: transaction.role.clone(), resources };
             self.add_executor(&transaction.agent, key, executor);

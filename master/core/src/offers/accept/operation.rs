@@ -11,6 +11,12 @@ use crate::validation;
 /// Maximum number of unacknowledged operations per framework. Each is stored in the log and on an agent.
 const OPERATIONS_MAX: usize = 10_000;
 
+/// Maximum memory of an agent's unacknowledged operations. They must fit into its registration of 64 MiB.
+const AGENT_BYTES_MAX: usize = 24 << 20;
+
+/// Maximum memory of a framework's unacknowledged operations. A single framework cannot use up an agent's limit.
+const FRAMEWORK_BYTES_MAX: usize = 16 << 20;
+
 impl Master {
     /// Applies the operation to the remaining resources. Reports an error if the framework requested feedback.
     pub(super) fn operate(
@@ -57,6 +63,18 @@ impl Master {
                      acknowledged: acknowledge them first"
                 ));
             }
+            for (owner, bytes, most) in [
+                ("framework", framework.operations.bytes(), FRAMEWORK_BYTES_MAX),
+                ("agent", agent.operations.bytes(), AGENT_BYTES_MAX),
+            ] {
+                if bytes >= most {
+                    return Err(format!(
+                        "the {owner} has {bytes} bytes of unacknowledged operations: the limit is {most}; \
+                         acknowledge their terminal statuses first"
+                    ));
+                }
+            }
+            self.frameworks.check_task_budget(&transaction.framework, [], None)?;
             if framework.operations.get(&id.value).is_some() {
                 return Err(format!(
                     "operation id '{}' is in use: the framework already has an operation of this id whose \

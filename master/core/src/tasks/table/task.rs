@@ -42,6 +42,8 @@ pub(crate) struct Task {
     pub(crate) described: bool,
     /// Size of the TaskInfo fields that the view stores.
     pub(super) bytes: usize,
+    /// Size of the largest status that was charged to the budget.
+    pub(crate) status_bytes: usize,
     /// Newest state on the agent. It decides whether the task holds its resources.
     pub(crate) state: TaskState,
     /// Newest status that was sent to the framework, acknowledged or not.
@@ -81,6 +83,7 @@ impl Task {
             executor: None,
             described: false,
             bytes: 0,
+            status_bytes: 0,
             state: TaskState::TaskStaging,
             last_status: None,
             unacknowledged: None,
@@ -99,9 +102,9 @@ impl Task {
         self.bytes = size::description_bytes(info);
     }
 
-    /// Returns the size of the description.
+    /// Returns the size of the description and the charged status.
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.status_bytes
     }
 
     /// Returns the update that waits for the framework's acknowledgement.

@@ -1,0 +1,106 @@
+//! Limits on the memory and the work that operations cause.
+
+use super::*;
+
+fn reserve_all(resources: Vec<v1::Resource>) -> Operation {
+    let mut operation = reserve("cpus:1");
+    operation.reserve.get_or_insert_default().resources = resources;
+    operation
+}
+
+/// Returns a RESERVE with `count` labels that have this key.
+fn labelled(key: &str, count: usize) -> Operation {
+    let mut resources = reserved("cpus:0.001");
+    let labels = vec![v1::Label { key: key.to_owned(), value: None }; count];
+    resources[0].reservations[0].labels = Some(v1::Labels { labels });
+    reserve_all(resources)
+}
+
+fn is_too_large(mut rig: Rig, operations: Vec<Operation>) -> bool {
+    let accept = Some(call::Accept { offer_ids: vec![rig.offer.id], operations, filters: None });
+    let answer = rig.cluster.call(rig.stream, &rig.id, call::Type::Accept, |c| c.accept = accept);
+    matches!(answer, Err(Refusal::TooLarge(_)))
+}
+
+#[test]
+fn rejects_many_ranges_before_merging_them() {
+    let mut resources = vec![reserved("ports:[1-1]").remove(0); 1000];
+    let ranges = (0..1000).map(|n| v1::value::Range { begin: 2 * n, end: 2 * n });
+    resources[0].ranges.get_or_insert_default().range = ranges.collect();
+    let executor = Some(v1::ExecutorInfo { resources: resources.clone(), ..Default::default() });
+    for operation in [
+        reserve_all(resources.clone()),
+        launch(v1::TaskInfo { resources: resources.clone(), ..Default::default() }),
+        launch(v1::TaskInfo { executor, ..Default::default() }),
+    ] {
+        assert!(is_too_large(Rig::new(), vec![operation]));
+    }
+    let mut rig = Rig::new();
+    let answer = rig.cluster.operate(&rig.agent, reserve_all(resources));
+    assert!(matches!(answer, Err(Refusal::TooLarge(_))));
+}
+
+#[test]
+fn work_limit_counts_empty_labels_that_the_call_adds() {
+    let mut operations = vec![labelled("k", 1); 100];
+    assert!(!is_too_large(Rig::new(), operations.clone()));
+    operations[0] = labelled("", 10_000);
+    assert!(is_too_large(Rig::new(), operations));
+}
+
+#[test]
+fn work_limit_counts_lists_behind_an_empty_reserve() {
+    let mut decoy = reserve_all(Vec::new());
+    decoy.set_type(v1::offer::operation::Type::Create);
+    decoy.create.get_or_insert_default().volumes = vec![volume("v", 1); 1000];
+    assert!(is_too_large(Rig::new(), vec![decoy; 3]));
+}
+
+#[test]
+fn limits_reservation_labels_by_decoded_size() {
+    let mut rig = Rig::new();
+    let refused = rig.cluster.operate(&rig.agent, labelled("", 20_000)).expect_err("too large");
+    assert!(refused.to_string().contains("the role 'web'"), "{refused}");
+
+    // An agent that got these labels from an earlier release stays usable.
+    let mut total = crate::tests::cluster::resources("cpus:3.999;mem:1024;disk:1000");
+    total.extend(labelled("", 50_000).reserve.expect("set").resources);
+    let last = LaunchPosition::default();
+    rig.cluster.register_with(Some(&rig.agent), AGENT, last, vec![], "boot-1", vec![], total);
+    rig.cluster.operate(&rig.agent, reserve("cpus:1")).expect("reserved");
+}
+
+#[test]
+fn reconciles_a_repeated_operation_once() {
+    let mut rig = Rig::new();
+    rig.accept(vec![with_id(reserve("cpus:1"), "op")]);
+    assert_eq!(rig.reconcile(&[("op", None); 100]).len(), 1);
+}
+
+#[test]
+fn limits_memory_of_unacknowledged_operations() {
+    let large = |id: usize| with_id(labelled(&"k".repeat(500_000), 1), &id.to_string());
+    let flood = |rig: &mut Rig, ids: std::ops::Range<usize>| {
+        for first in ids.step_by(10) {
+            rig.accept((first..first + 10).map(large).collect());
+            rig.next_offer();
+        }
+        rig.sent()
+    };
+    let mut rig = Rig::new();
+    let sent = flood(&mut rig, 0..40);
+    assert_eq!(sent.len(), 34, "the framework's limit");
+    rig.finish(&sent[0], 1);
+    rig.acknowledge("0", 1);
+    assert_eq!(flood(&mut rig, 40..50).len(), 1, "an acknowledgement frees memory");
+
+    rig.cluster.call(rig.stream, &rig.id, call::Type::Teardown, |_| ()).expect("removed");
+    rig.stream = rig.cluster.subscribe(capable());
+    rig.id = rig.events().remove(0).subscribed.expect("SUBSCRIBED").framework_id;
+    rig.next_offer();
+    assert_eq!(flood(&mut rig, 0..20).len(), 17, "the agent's limit");
+
+    let mut rig = Rig::new();
+    *rig.cluster.master.frameworks.budget_bytes_max() = 1 << 20;
+    assert_eq!(flood(&mut rig, 0..10).len(), 1, "the principal's budget");
+}
