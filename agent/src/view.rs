@@ -13,8 +13,9 @@ use mezzo_proto::v1::agent::response::{
     GetExecutors, GetFrameworks, GetTasks, get_executors, get_frameworks,
 };
 use mezzo_proto::{memory_of, v1};
-use mezzo_types::{ContainerId, ExecutorId, FrameworkId, Resources, TaskId, Uuid16, user_of};
-use prost::Message;
+use mezzo_types::{
+    ContainerId, ExecutorId, FrameworkId, Resources, TaskId, Uuid16, status_bytes, user_of,
+};
 use tokio::sync::watch;
 
 use history::History;
@@ -34,8 +35,8 @@ const COMPLETED_EXECUTORS_BYTES_MAX: usize = 32 << 20;
 const COMPLETED_FRAMEWORKS_MAX: usize = 50;
 /// Statuses kept per task; more come only from tasks with changing health.
 const STATUSES_MAX: usize = 16;
-/// Size limit for a task's statuses. The newest status is always kept.
-const STATUSES_BYTES_MAX: usize = 1 << 20;
+/// Memory limit for a task's statuses before the newest status. The core charges only the newest status.
+const EARLIER_STATUSES_BYTES_MAX: usize = 8 << 10;
 
 /// The state behind GET_TASKS and similar calls.
 #[derive(Clone, Debug, Default)]
@@ -406,13 +407,13 @@ impl Entry {
         if self.statuses.back().is_none_or(|last| last.uuid != status.uuid) {
             push(&mut self.statuses, (**status).clone(), STATUSES_MAX);
         }
-        while self.statuses.len() > 1 && self.status_bytes() > STATUSES_BYTES_MAX {
+        while self.earlier_status_bytes() > EARLIER_STATUSES_BYTES_MAX {
             self.statuses.pop_front();
         }
     }
 
-    fn status_bytes(&self) -> usize {
-        self.statuses.iter().map(Message::encoded_len).sum()
+    fn earlier_status_bytes(&self) -> usize {
+        self.statuses.iter().rev().skip(1).map(status_bytes).sum()
     }
 
     fn bytes(&self) -> usize {
@@ -570,6 +571,20 @@ mod tests {
         view.apply(ViewChange::TaskGone("f".into(), "t".into()));
         assert_eq!(view.tasks().completed_tasks.len(), 1);
         assert_eq!(*located.stage.borrow(), TaskStage::Ended);
+    }
+
+    #[test]
+    fn limits_memory_of_earlier_statuses() {
+        let view = View::default();
+        put(&view, "f", TaskStage::Running, v1::TaskState::TaskRunning);
+        let mut task = view.read().tasks.values().next().unwrap().task.clone();
+        for uuid in 0..16 {
+            let status = task.status.as_mut().unwrap();
+            status.uuid = Some(vec![uuid; 16].into());
+            status.labels = Some(v1::Labels { labels: vec![v1::Label::default(); 1000] });
+            view.apply(ViewChange::Task(task.clone()));
+        }
+        assert_eq!(view.tasks().launched_tasks[0].statuses.len(), 1);
     }
 
     /// The attack: tasks with large updates that end one after the other.

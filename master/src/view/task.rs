@@ -29,6 +29,9 @@ const STATUS_TIMESTAMP: u64 = 6;
 /// dropped.
 const STATUSES_MAX: usize = 16;
 
+/// Maximum size of a task's statuses before the newest status. No budget is charged for them.
+const EARLIER_STATUSES_BYTES_MAX: usize = 8 << 10;
+
 /// Returns the part of a status to store. Drops `data`, and reduces a very large status to its essential fields
 /// and the start of its message.
 fn kept(status: &v1::TaskStatus) -> Cow<'_, v1::TaskStatus> {
@@ -133,7 +136,13 @@ impl TaskEntry {
             }
         }
         let room = STATUSES_MAX.saturating_sub(more);
-        let from = kept.len().saturating_sub(room);
+        let earlier = &kept[..kept.len().saturating_sub(usize::from(more == 0))];
+        let mut bytes = 0;
+        let excess = earlier.iter().rposition(|field| {
+            bytes += field.whole.len();
+            bytes > EARLIER_STATUSES_BYTES_MAX
+        });
+        let from = kept.len().saturating_sub(room).max(excess.map_or(0, |at| at + 1));
         kept.into_iter().skip(from).map(|field| field.whole)
     }
 
@@ -246,6 +255,19 @@ mod tests {
         }
         assert_eq!(entry.decode().statuses.len(), STATUSES_MAX);
         assert_eq!(entry.decode().statuses.last().and_then(|s| s.timestamp), Some(39.0));
+    }
+
+    #[test]
+    fn limits_size_of_earlier_statuses() {
+        let mut entry = TaskEntry::new(task(TaskState::TaskStarting, 0.0), None);
+        for state in [TaskState::TaskRunning, TaskState::TaskKilling].repeat(8) {
+            let mut large = task(state, 1.0);
+            large.statuses[0].message = Some("m".repeat(16_000));
+            entry = TaskEntry::new(large, Some(&entry));
+        }
+        assert_eq!(entry.decode().statuses.len(), 1);
+        let silent = TaskEntry::new(v1::Task::default(), Some(&entry));
+        assert_eq!(silent.decode().statuses.len(), 1, "the newest status stays");
     }
 
     #[test]
