@@ -1,6 +1,6 @@
 //! The part of a status update that every reader needs.
 
-use mezzo_proto::v1::TaskStatus;
+use mezzo_proto::v1::{Labels, TaskStatus};
 use mezzo_proto::{Required, memory_of};
 
 /// Returns the status without the fields that can be large, such as message, data and labels.
@@ -19,20 +19,23 @@ pub fn essential_status(status: &TaskStatus) -> TaskStatus {
     }
 }
 
-/// Encoded length up to which a part of a status is not measured, because measuring encodes the part.
-const SMALL_PART_BYTES: usize = 128;
-
-/// Estimates the memory of a status. Its lists can take sixty times their encoded length.
+/// Estimates the memory of a status. The elements of its lists can take sixty times their encoded length.
+///
+/// This runs for every update, so it counts the common lists directly; [`memory_of`] would encode the status.
 pub fn status_bytes(status: &TaskStatus) -> usize {
     fn length(message: &impl Required) -> usize {
         message.encoded_len()
     }
-    fn overhead(part: &impl Required) -> usize {
-        let encoded = length(part);
-        if encoded <= SMALL_PART_BYTES { 0 } else { memory_of(part) - encoded }
-    }
+    let labels = |labels: &Option<Labels>| labels.as_ref().map_or(0, |of| size_of_val(&*of.labels));
+    let networks = status.container_status.iter().flat_map(|of| &of.network_infos).map(|network| {
+        size_of_val(network)
+            + size_of_val(&*network.ip_addresses)
+            + size_of_val(&*network.groups)
+            + size_of_val(&*network.port_mappings)
+            + labels(&network.labels)
+    });
     length(status)
-        + status.container_status.as_ref().map_or(0, overhead)
-        + status.labels.as_ref().map_or(0, overhead)
-        + status.limitation.as_ref().map_or(0, overhead)
+        + networks.sum::<usize>()
+        + labels(&status.labels)
+        + status.limitation.as_ref().map_or(0, memory_of)
 }

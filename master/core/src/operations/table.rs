@@ -25,8 +25,10 @@ pub(crate) struct Operations {
 /// Operations on one agent, in the order in which they were sent. Only [`Operations`] changes this list.
 #[derive(Debug, Default)]
 pub(crate) struct OperationsOfAgent {
-    uuids: BTreeMap<LaunchPosition, Uuid16>,
-    bytes: usize,
+    /// Each operation with the principal that is charged for it, which outlives the framework.
+    uuids: BTreeMap<LaunchPosition, (Uuid16, String)>,
+    /// Memory by principal. The empty name stands for callers without a principal.
+    bytes: BTreeMap<String, usize>,
 }
 
 /// Operations of one framework that have an id. Only [`Operations`] changes this list.
@@ -39,15 +41,37 @@ pub(crate) struct OperationsOfFramework {
 impl OperationsOfAgent {
     /// Returns the memory of one copy of the operations.
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes.values().sum()
+    }
+
+    pub(crate) fn bytes_of(&self, principal: Option<&str>) -> usize {
+        self.bytes.get(principal.unwrap_or_default()).copied().unwrap_or(0)
+    }
+
+    fn insert(&mut self, operation: &Operation, principal: Option<&str>, bytes: usize) {
+        let (uuid, _) = self.uuids.entry(operation.order).or_insert_with(|| {
+            let principal = principal.unwrap_or_default().to_owned();
+            *self.bytes.entry(principal.clone()).or_default() += bytes;
+            (operation.uuid, principal)
+        });
+        *uuid = operation.uuid;
+    }
+
+    fn remove(&mut self, operation: &Operation, bytes: usize) {
+        if let Some((_, principal)) = self.uuids.remove(&operation.order)
+            && let Some(used) = self.bytes.remove(&principal)
+            && used > bytes
+        {
+            self.bytes.insert(principal, used - bytes);
+        }
     }
 
     pub(crate) fn get(&self, order: &LaunchPosition) -> Option<&Uuid16> {
-        self.uuids.get(order)
+        self.uuids.get(order).map(|(uuid, _)| uuid)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Uuid16> {
-        self.uuids.values()
+        self.uuids.values().map(|(uuid, _)| uuid)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -116,10 +140,9 @@ impl Operations {
         operation: Operation,
     ) {
         let (uuid, bytes) = (operation.uuid, memory_of(&operation.info));
-        if let Some(agent) = agents.get_mut(&operation.agent)
-            && agent.operations.uuids.insert(operation.order, uuid).is_none()
-        {
-            agent.operations.bytes += bytes;
+        if let Some(agent) = agents.get_mut(&operation.agent) {
+            let framework = operation.framework.as_ref().and_then(|id| frameworks.get(id));
+            agent.operations.insert(&operation, framework.and_then(|of| of.acl_principal()), bytes);
         }
         if let (Some(framework), Some(id)) = (&operation.framework, operation.id()) {
             frameworks.change_operations(framework, |list| {
@@ -140,10 +163,8 @@ impl Operations {
     ) -> Option<Operation> {
         let operation = self.by_uuid.remove(uuid)?;
         let bytes = memory_of(&operation.info);
-        if let Some(agent) = agents.get_mut(&operation.agent)
-            && agent.operations.uuids.remove(&operation.order).is_some()
-        {
-            agent.operations.bytes = agent.operations.bytes.saturating_sub(bytes);
+        if let Some(agent) = agents.get_mut(&operation.agent) {
+            agent.operations.remove(&operation, bytes);
         }
         if let (Some(framework), Some(id)) = (&operation.framework, operation.id()) {
             frameworks.change_operations(framework, |list| {

@@ -14,7 +14,8 @@ const OPERATIONS_MAX: usize = 10_000;
 /// Maximum memory of an agent's unacknowledged operations. They must fit into its registration of 64 MiB.
 const AGENT_BYTES_MAX: usize = 24 << 20;
 
-/// Maximum memory of a framework's unacknowledged operations. A single framework cannot use up an agent's limit.
+/// Maximum memory of a framework's unacknowledged operations, and of a principal's on one agent. So a single
+/// principal cannot use up an agent's limit.
 const FRAMEWORK_BYTES_MAX: usize = 16 << 20;
 
 impl Master {
@@ -65,6 +66,11 @@ impl Master {
             }
             for (owner, bytes, most) in [
                 ("framework", framework.operations.bytes(), FRAMEWORK_BYTES_MAX),
+                (
+                    "principal",
+                    agent.operations.bytes_of(framework.acl_principal()),
+                    FRAMEWORK_BYTES_MAX,
+                ),
                 ("agent", agent.operations.bytes(), AGENT_BYTES_MAX),
             ] {
                 if bytes >= most {

@@ -79,8 +79,12 @@ fn reconciles_a_repeated_operation_once() {
 
 #[test]
 fn limits_memory_of_unacknowledged_operations() {
-    let large = |id: usize| with_id(labelled(&"k".repeat(500_000), 1), &id.to_string());
     let flood = |rig: &mut Rig, ids: std::ops::Range<usize>| {
+        let framework = rig.cluster.master.frameworks.iter().next().expect("one framework");
+        let mut operation = labelled(&"k".repeat(500_000), 1);
+        let resources = &mut operation.reserve.as_mut().expect("a RESERVE").resources;
+        resources[0].reservations[0].principal.clone_from(&framework.info().principal);
+        let large = |id: usize| with_id(operation.clone(), &id.to_string());
         for first in ids.step_by(10) {
             rig.accept((first..first + 10).map(large).collect());
             rig.next_offer();
@@ -96,6 +100,13 @@ fn limits_memory_of_unacknowledged_operations() {
 
     rig.cluster.call(rig.stream, &rig.id, call::Type::Teardown, |_| ()).expect("removed");
     rig.stream = rig.cluster.subscribe(capable());
+    rig.id = rig.events().remove(0).subscribed.expect("SUBSCRIBED").framework_id;
+    rig.next_offer();
+    assert_eq!(flood(&mut rig, 0..10).len(), 0, "the principal's limit on the agent");
+
+    rig.cluster.call(rig.stream, &rig.id, call::Type::Teardown, |_| ()).expect("removed");
+    rig.stream =
+        rig.cluster.subscribe(v1::FrameworkInfo { principal: Some("other".into()), ..capable() });
     rig.id = rig.events().remove(0).subscribed.expect("SUBSCRIBED").framework_id;
     rig.next_offer();
     assert_eq!(flood(&mut rig, 0..20).len(), 17, "the agent's limit");
