@@ -27,19 +27,19 @@ const IN_MEMFD: u8 = 1;
 /// Failure to receive or decode a packet. The connection must be closed afterwards.
 #[derive(Debug, thiserror::Error)]
 pub enum ReceiveError {
-    #[error("receive a packet")]
+    #[error("could not receive a packet")]
     Socket(#[source] io::Error),
-    #[error("receive a packet with more than {PACKET_BUFFER} bytes or too many descriptors")]
+    #[error("the packet has more than {PACKET_BUFFER} bytes or too many descriptors")]
     Truncated,
-    #[error("decode a packet of unknown type {0}")]
+    #[error("the packet has the unknown type {0}")]
     Form(u8),
-    #[error("read a message from a file that is not a sealed memfd")]
+    #[error("the file that holds the message is not a sealed memfd")]
     Unsealed,
-    #[error("read a message from its memfd")]
+    #[error("could not read a message from its memfd")]
     Memfd(#[source] io::Error),
-    #[error("accept a message of {0} bytes: the limit is {MAX_MESSAGE}")]
+    #[error("the message has {0} bytes, but the limit is {MAX_MESSAGE}")]
     TooLarge(u64),
-    #[error("decode a message")]
+    #[error("could not decode a message")]
     Decode(#[source] prost::DecodeError),
 }
 

@@ -25,7 +25,7 @@ use crate::launch::Plan;
 use crate::protocol::{EXIT_FD, STATUS_FD};
 use crate::secrets;
 
-/// By default, only the owner can write the files that a command creates.
+/// File mode mask of a command: by default, only the owner can write the files that it creates.
 const UMASK: Mode = Mode::S_IWGRP.union(Mode::S_IWOTH);
 
 /// Launcher state that every child needs.
@@ -60,14 +60,14 @@ pub(crate) fn clone_flags(namespaces: Namespaces) -> CloneFlags {
     flags
 }
 
-/// Runs in the forked child, whose namespaces are those of [`clone_flags`], and returns only where it fails. Failures go to
+/// Runs in the forked child, which has the namespaces of [`clone_flags`]. Returns only after a failure, which it writes to
 /// `status`.
 pub(crate) fn run(plan: &Plan, child_context: &ChildContext, status: BorrowedFd<'_>) -> i32 {
     if let Err(failure) = prepare(plan, child_context) {
         report(status, failure);
         return 255;
     }
-    // The position in the array is the number in `mezzo-init`.
+    // Each descriptor's index in this array becomes its number in `mezzo-init`.
     const _: () = assert!(EXIT_FD == 3 && STATUS_FD == 4);
     let [stdin, stdout, stderr] = &plan.files.stdio;
     let descriptors =
@@ -158,7 +158,7 @@ fn mount_shared_memory() -> Result<(), Errno> {
 
 fn join(cgroup_procs: &[OwnedFd]) -> Result<(), Failure> {
     for (index, procs) in cgroup_procs.iter().enumerate() {
-        // "0" means the writing process, in any pid namespace. is the writer, in whatever pid namespace.
+        // "0" means the writing process, in any pid namespace.
         write(procs, b"0").map_err(|errno| Failure {
             index: u8::try_from(index).unwrap_or(u8::MAX),
             ..Failure::new(Step::Cgroup, errno)

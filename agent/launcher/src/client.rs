@@ -22,17 +22,17 @@ use crate::wire::{Body, Call, ContainerCall, Empty, Notice, RefusalCode, Request
 /// Failure of a call to the launcher.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    #[error("connect to the launcher at {path:?}")]
+    #[error("could not connect to the launcher at {path:?}")]
     Connect { path: PathBuf, source: io::Error },
-    #[error("send a request to the launcher")]
+    #[error("could not send a request to the launcher")]
     Send(#[source] io::Error),
     /// The outcome of the request is unknown. Reconnect and list the containers.
-    #[error("get a reply from the launcher: the connection was lost")]
+    #[error("the connection to the launcher was lost before it replied")]
     Disconnected,
-    #[error("complete the launcher request: {message}")]
+    #[error("the request to the launcher failed: {message}")]
     Refused {
         code: RefusalCode,
-        /// 0 where no system call was involved.
+        /// Error number of the failed system call, or 0 if the refusal has another cause.
         errno: i32,
         message: String,
     },
@@ -74,13 +74,13 @@ impl Waiting {
     }
 }
 
-/// `None` once the connection is gone.
+/// Calls that wait for a reply; `None` once the connection is closed.
 type Calls = Arc<Mutex<Option<HashMap<u64, Waiting>>>>;
 
-/// A connection to the launcher. One thread of its own reads replies and events.
+/// A connection to the launcher. A dedicated thread reads replies and events.
 ///
-/// Calls may come from any thread. They block for one round trip on the machine (well below a
-/// millisecond; a launch also forks), except [`launch_then`](Self::launch_then).
+/// Any thread may make calls. Except for [`launch_then`](Self::launch_then), a call blocks until the launcher replies.
+/// That takes well below a millisecond, plus a fork for a launch.
 pub struct LauncherClient {
     socket: Arc<OwnedFd>,
     /// Serialises sends from different threads.
@@ -101,7 +101,7 @@ impl LauncherClient {
         Self::over(connect_to(path).map_err(wrap)?, on_event).map_err(wrap)
     }
 
-    /// As [`connect`](Self::connect), over a socket that is connected.
+    /// Works like [`connect`](Self::connect), but takes a connected socket.
     pub(crate) fn over(
         socket: OwnedFd,
         on_event: impl FnMut(Event) + Send + 'static,
@@ -130,8 +130,8 @@ impl LauncherClient {
         wait(|callback| self.launch_then(spec, files, callback))
     }
 
-    /// As [`launch`](Self::launch), but does not wait: `done` runs on the reading thread, or at once
-    /// where the request cannot be sent. The descriptors may be closed when this returns.
+    /// Works like [`launch`](Self::launch), but does not wait. `done` runs on the reader thread, or immediately
+    /// if the request cannot be sent. The descriptors may be closed when this returns.
     pub fn launch_then(
         &self,
         mut spec: ProcessSpec,
@@ -195,7 +195,7 @@ impl LauncherClient {
         wait(|callback| self.request(call, &[socket], Waiting::Done(callback))).map(|_| ())
     }
 
-    /// Ends the launcher; refused (`Running`) while any container lives.
+    /// Stops the launcher. The launcher refuses with `Running` while a container is running.
     pub fn shutdown(&self) -> Outcome<()> {
         self.simple(Call::Shutdown(Empty {}))
     }
@@ -242,7 +242,7 @@ impl LauncherClient {
 
 impl Drop for LauncherClient {
     fn drop(&mut self) {
-        // Wakes the reader, which ends. It fails only where the peer has closed already.
+        // Wakes the reader thread, which then exits. This fails only if the peer has already closed the socket.
         let _ = shutdown(self.socket.as_raw_fd(), Shutdown::Both);
         if let Some(reader) = self.reader.take() {
             // A callback that held the last handle drops it on the reading thread itself.
@@ -320,7 +320,7 @@ fn read(socket: &OwnedFd, calls: &Calls, mut on_event: impl FnMut(Event)) {
             }
         }
     }
-    // From here on no call waits: later ones fail at once.
+    // Fail all waiting calls. Later calls fail immediately.
     let left = lock(calls).take().unwrap_or_default();
     for waiting in left.into_values() {
         waiting.fail(ClientError::Disconnected);

@@ -41,24 +41,24 @@ pub struct ServerConfig {
 /// A fatal error of the daemon.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    #[error("lock {path:?}")]
+    #[error("could not lock {path:?}")]
     Lock { path: PathBuf, source: io::Error },
-    #[error("serve {path:?}: another launcher is running")]
+    #[error("could not listen at {path:?}: another launcher is running")]
     Locked { path: PathBuf },
-    #[error("listen at {path:?}")]
+    #[error("could not listen at {path:?}")]
     Listen { path: PathBuf, source: io::Error },
-    #[error("open the log {path:?}")]
+    #[error("could not open the log {path:?}")]
     Log { path: PathBuf, source: io::Error },
-    #[error("join the cgroup of {path:?}")]
+    #[error("could not join the cgroup of {path:?}")]
     Cgroup { path: PathBuf, source: io::Error },
-    #[error("put mezzo-init into memory")]
+    #[error("could not copy mezzo-init into a memfd")]
     Init(#[source] io::Error),
-    #[error("become a daemon")]
+    #[error("could not become a daemon")]
     Daemon(#[source] io::Error),
-    #[error("wait for events")]
+    #[error("could not wait for events")]
     Events(#[source] io::Error),
     /// The launcher could not continue after an in-place upgrade.
-    #[error("resume after an upgrade: {reason}")]
+    #[error("could not resume after an upgrade: {reason}")]
     Resume { reason: String, source: io::Error },
 }
 
@@ -73,7 +73,7 @@ pub struct ResumeConfig {
     pub refused: Option<String>,
 }
 
-/// Runs the launcher until it is told to end, or, in the background, until it listens.
+/// Runs the launcher. In the foreground, returns after a shutdown request; otherwise, once the daemon listens.
 ///
 /// Must be called first in a process with one thread.
 pub fn serve(config: ServerConfig) -> Result<(), ServeError> {
@@ -114,7 +114,7 @@ pub fn serve(config: ServerConfig) -> Result<(), ServeError> {
     let child = || match run() {
         Ok(()) => 0,
         Err(error) => {
-            log_line(format_args!("ended: cannot {}", Chain(&error)));
+            log_line(format_args!("exiting: {}", Chain(&error)));
             1
         }
     };
@@ -128,7 +128,8 @@ pub fn serve(config: ServerConfig) -> Result<(), ServeError> {
 ///
 /// Must be called first in a process with one thread.
 pub fn resume(config: ResumeConfig) -> Result<(), ServeError> {
-    let wrap = |source| ServeError::Resume { reason: "read the saved state".to_owned(), source };
+    let wrap =
+        |source| ServeError::Resume { reason: "could not read the saved state".to_owned(), source };
     let mut inherited = inherited_descriptors().map_err(wrap)?;
     name_process().and_then(|()| hide_memory()).map_err(wrap)?;
     default_signals();
@@ -149,7 +150,7 @@ pub fn resume(config: ResumeConfig) -> Result<(), ServeError> {
         Err(reason) if config.refused.is_some() => {
             let source = io::Error::other(reason);
             Err(ServeError::Resume {
-                reason: "restore the state after a rollback".to_owned(),
+                reason: "could not restore the state after a rollback".to_owned(),
                 source,
             })
         }

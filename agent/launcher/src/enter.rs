@@ -20,20 +20,20 @@ use crate::wire::{Call, ENTER_DESCRIPTORS, EnterCall, MAX_CGROUPS};
 /// A command to run in the namespaces of a live process.
 #[derive(Clone, Debug)]
 pub struct Enter<'a> {
-    /// As in [`ProcessSpec`](mezzo_agent_container::ProcessSpec).
+    /// See the same field of [`ProcessSpec`](mezzo_agent_container::ProcessSpec).
     pub program: OsString,
     pub arguments: Vec<OsString>,
-    /// Variables, `NAME=value`. A later one replaces an earlier one of the same name.
+    /// Environment variables as `NAME=value`. If a name occurs twice, the last value applies.
     pub environment: Vec<OsString>,
     pub run_as: RunAs,
-    /// The working directory, absolute, as the process sees it.
+    /// Absolute path of the working directory inside the container.
     pub directory: PathBuf,
     /// File in `directory` that output is appended to. Output goes to the `stdin` descriptor instead unless this names
     /// a regular file that the user can write.
     pub output: Option<OsString>,
     /// Descriptor of the process whose namespaces are entered.
     pub pidfd: BorrowedFd<'a>,
-    /// Open for reading and writing.
+    /// The command's standard input, open for reading and writing.
     pub stdin: BorrowedFd<'a>,
     /// The command's end of [`check_socket`].
     pub report: BorrowedFd<'a>,
@@ -53,9 +53,9 @@ pub enum RunAs {
         groups: Vec<u32>,
         /// The bounding set: bit N for capability N.
         capabilities: u64,
-        /// As in [`Confinement`](mezzo_agent_container::Confinement).
+        /// See the same field of [`Confinement`](mezzo_agent_container::Confinement).
         no_new_privileges: bool,
-        /// As in [`ProcessSpec`](mezzo_agent_container::ProcessSpec).
+        /// See the same field of [`ProcessSpec`](mezzo_agent_container::ProcessSpec).
         system_calls: Vec<u8>,
     },
 }

@@ -1,15 +1,15 @@
 //! The file in which `mezzo-init` leaves the command's wait status.
 //!
 //! Layout: the raw status of wait(2) as decimal text and a line feed, at offset 0. A file without a
-//! line feed holds no record (yet): it is created full of blanks, so that its block exists and a
-//! disk that is full later cannot swallow the ending. `mezzo-init` maps the file, so it must not shrink.
+//! line feed holds no record yet. The file is created full of blanks, so that the status can be written
+//! even if the disk fills up later. `mezzo-init` maps the file, so it must not shrink.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
-/// The longest record, "-2147483648\n", fits.
+/// Size of the file, enough for the longest record, "-2147483648\n".
 const SIZE: usize = 16;
 
 /// Creates the exit file of a new container, open for reading and writing. Fails if the file exists, so that a stale

@@ -12,13 +12,13 @@ use crate::confinement::ConfinementPlan;
 use crate::launch_files::LaunchFiles;
 use crate::protocol::{EXIT_RECORD_SIZE, INIT_NAME};
 
-/// Longest container id in bytes; it is also a directory's name.
+/// Maximum length of a container id in bytes. The id is also used as a directory name.
 const MAX_ID: usize = 255;
 
-/// Longest host name that the kernel takes.
+/// The kernel's limit for the length of a host name.
 const MAX_HOSTNAME: usize = 64;
 
-/// Most supplementary groups that the kernel takes.
+/// The kernel's limit for the number of supplementary groups.
 const MAX_GROUPS: usize = 65_536;
 
 /// A validated launch, ready for the child's system calls.

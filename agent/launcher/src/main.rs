@@ -49,7 +49,7 @@ fn main() -> ExitCode {
     match order.carry_out() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            let mut line = format!("mezzo-launcher: cannot {error}");
+            let mut line = format!("mezzo-launcher: {error}");
             let mut cause = std::error::Error::source(&error);
             while let Some(error) = cause {
                 line.push_str(&format!(": {error}"));

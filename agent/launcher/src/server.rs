@@ -303,7 +303,7 @@ impl Server {
                 }
                 Err(error) => {
                     // What follows on this connection cannot be trusted either.
-                    self.log_limited(format_args!("closed a connection: cannot {}", Chain(&error)));
+                    self.log_limited(format_args!("closed a connection: {}", Chain(&error)));
                     return self.close(token);
                 }
             };

@@ -19,11 +19,11 @@ const SPAWN_ATTEMPTS: u32 = 3;
 pub struct Launcher {
     /// The `mezzo-launcher` program.
     pub program: PathBuf,
-    /// Absolute path of its socket; the directory is created (mode 0700) where it is missing.
+    /// Absolute path of the launcher's socket. A missing directory is created with mode 0700.
     pub socket: PathBuf,
     /// Log file.
     pub log: Option<PathBuf>,
-    /// `cgroup.procs` of the cgroups that it is to live in, outside of the agent's.
+    /// The `cgroup.procs` files of the cgroups that the launcher joins, which are outside the agent's cgroups.
     pub cgroup_procs: Vec<PathBuf>,
     /// Soft and hard open file limits for the launcher and its containers. `None` inherits the caller's current limits.
     pub open_files: Option<(u64, u64)>,
@@ -32,11 +32,11 @@ pub struct Launcher {
 /// Failure to start or reach a launcher.
 #[derive(Debug, thiserror::Error)]
 pub enum SpawnError {
-    #[error("run {program:?}")]
+    #[error("could not run {program:?}")]
     Run { program: PathBuf, source: io::Error },
-    #[error("start the launcher {program:?}: {message}")]
+    #[error("could not start the launcher {program:?}: {message}")]
     Start { program: PathBuf, message: String },
-    #[error("reach the launcher")]
+    #[error("could not reach the launcher")]
     Connect(#[source] ClientError),
 }
 
@@ -44,7 +44,7 @@ impl Launcher {
     /// Connects to the running launcher or starts a new launcher. The flag is `true` for a new launcher; containers of
     /// its predecessor must then be watched by pidfd.
     ///
-    /// Blocks until the launcher answers (milliseconds). `on_event` as in [`LauncherClient::connect`].
+    /// Blocks until the launcher answers (milliseconds). See [`LauncherClient::connect`] for `on_event`.
     pub fn connect_or_spawn(
         &self,
         on_event: impl FnMut(Event) + Send + 'static,

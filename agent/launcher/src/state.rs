@@ -59,7 +59,7 @@ pub struct State {
     pub connections: Vec<Peer>,
     #[prost(message, repeated, tag = "8")]
     pub live: Vec<LiveContainer>,
-    /// Oldest ending first.
+    /// Ended containers, in the order in which they ended.
     #[prost(message, repeated, tag = "9")]
     pub ended: Vec<Record>,
     /// Index in `connections` of the client that requested the upgrade.

@@ -12,7 +12,7 @@ use crate::exit_file::read_exit_file;
 use crate::failure::{Failure, Report, Step};
 use crate::wire::RefusalCode;
 
-/// Containers that may live at a time; each holds one descriptor.
+/// Maximum number of live containers; each uses one descriptor.
 const MAX_LIVE: usize = 16_384;
 
 /// Maximum number of ended containers. Beyond it the oldest is dropped; its exit file still has the status.
@@ -51,7 +51,7 @@ pub(crate) struct Table {
     filter: Bytes,
 }
 
-/// A live container with all that a successor of the launcher needs.
+/// The state of a live container that the new binary needs after an upgrade.
 pub(crate) struct LiveEntry<'a> {
     pub container: &'a Container,
     pub exit_file: BorrowedFd<'a>,
@@ -76,7 +76,7 @@ impl Table {
         Ok(())
     }
 
-    /// Adds a live container: a new one, or one of the launcher's predecessor.
+    /// Adds a live container after its launch, or restores it after an upgrade.
     pub fn insert(
         &mut self,
         container: Container,
@@ -136,7 +136,7 @@ impl Table {
         self.by_pid.get(&pid).cloned()
     }
 
-    /// The first process has been reaped with this raw status. Returns the ended container.
+    /// Records that the first process was reaped with this raw wait status. Returns the ended container.
     pub fn reaped(&mut self, pid: i32, status: i32) -> Option<&Container> {
         let id = self.by_pid.remove(&pid)?;
         let entry = self.entries.get_mut(&id)?;
@@ -204,7 +204,7 @@ impl Table {
         })
     }
 
-    /// Ended containers, oldest ending first.
+    /// Returns the ended containers, in the order in which they ended.
     pub fn ended_containers(&self) -> impl Iterator<Item = &Container> {
         self.by_end.values().filter_map(|id| Some(&self.entries.get(id)?.container))
     }

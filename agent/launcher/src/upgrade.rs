@@ -25,17 +25,17 @@ pub enum Upgrade {
 /// Failure to upgrade the launcher. Containers are not affected.
 #[derive(Debug, thiserror::Error)]
 pub enum UpgradeError {
-    #[error("query the running launcher")]
+    #[error("could not query the running launcher")]
     Ask(#[source] ClientError),
-    #[error("compare {path:?} with the running launcher")]
+    #[error("could not compare {path:?} with the running launcher")]
     Compare { path: PathBuf, source: io::Error },
-    #[error("run {path:?}")]
+    #[error("could not run {path:?}")]
     Run { path: PathBuf, source: io::Error },
     #[error("{path:?} did not report its state formats: {message}")]
     Unfit { path: PathBuf, message: String },
     #[error("{path:?} cannot replace the running launcher, whose state has format {format}")]
     Format { path: PathBuf, format: u32 },
-    #[error("upgrade the launcher")]
+    #[error("could not upgrade the launcher")]
     Upgrade(#[source] ClientError),
 }
 

@@ -1,5 +1,5 @@
-//! The messages between agent and launcher, in protobuf's encoding: an old launcher and a new agent
-//! meet at every upgrade, so fields are only ever added.
+//! The protobuf messages between agent and launcher. During an upgrade a new agent talks to an old launcher,
+//! so fields may be added but never changed or removed.
 //!
 //! Only [`LauncherClient`](crate::LauncherClient) speaks this protocol, so it is not part of `proto/`. File descriptors travel
 //! beside a request; [`LaunchFiles`](crate::LaunchFiles) has their order for a launch.
@@ -8,10 +8,10 @@ use mezzo_agent_container::ProcessSpec;
 
 use crate::features::Features;
 
-/// Descriptors of an `Enter` in front of those of its cgroups: the process to join, stdin, the report socket.
+/// Number of descriptors that precede the cgroups in an `Enter` request: the process to join, stdin, the report socket.
 pub const ENTER_DESCRIPTORS: usize = 3;
 
-/// Most cgroups that a container joins: v1 has a dozen controllers.
+/// Maximum number of cgroups that a container joins. Cgroup v1 has a dozen controllers.
 pub const MAX_CGROUPS: usize = 16;
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -118,7 +118,7 @@ pub struct EnterCall {
     #[prost(uint64, tag = "11")]
     pub features: u64,
     /// The container whose [`CommandContext`](crate::context::CommandContext) applies. It replaces user, groups,
-    /// capabilities and filter of this message and is the base of the environment. Empty: this message has everything.
+    /// capabilities and filter of this message and is the base of the environment. If empty, no context applies.
     #[prost(string, tag = "12")]
     pub container: String,
     #[prost(bool, tag = "13")]
@@ -186,7 +186,7 @@ pub struct Refused {
     pub sequence: u64,
     #[prost(enumeration = "RefusalCode", tag = "2")]
     pub code: i32,
-    /// 0 where no system call was involved.
+    /// Error number of the failed system call, or 0 if the refusal has another cause.
     #[prost(int32, tag = "3")]
     pub errno: i32,
     #[prost(string, tag = "4")]
