@@ -1,8 +1,8 @@
 //! The context of a container's command: its user, capabilities, system call filter and environment.
 //!
 //! Commands that join the container later, such as health checks, run in the same context. The launcher remembers it from
-//! the launch, and hands it over to its successor in memory. The processes of the container cannot be asked, because a task
-//! may change them, and files cannot hold it, because secrets in the environment must not reach a disk.
+//! the launch, and passes it to the new binary in memory during an upgrade. The context cannot be read from the
+//! container's processes, because a task may change them. It cannot be kept in a file, because it may contain secrets.
 
 use prost::bytes::Bytes;
 

@@ -6,7 +6,7 @@ use nix::errno::Errno;
 
 use crate::protocol;
 
-/// The step at which a launch failed. The numbers are on the wire.
+/// The step at which a launch failed. The numbers are part of the launcher's protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum Step {

@@ -160,7 +160,7 @@ impl Drop for Fixture {
     }
 }
 
-/// A launch under construction; all namespaces and root unless told otherwise.
+/// Builder for a launch. By default the container has all namespaces and runs as root.
 pub struct Setup<'a> {
     fixture: &'a Fixture,
     pub spec: ProcessSpec,
