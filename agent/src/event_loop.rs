@@ -514,7 +514,7 @@ impl Running {
                 crate::checkpoint::marker::set(self.agent.containers.runtime_dir(), agent_id);
                 tracing::info!(agent_id, term, "registered with the master");
             }
-            ViewChange::Registered(None) => tracing::info!("not registered any more"),
+            ViewChange::Registered(None) => tracing::info!("no longer registered with the master"),
             ViewChange::TokenKey(secret) => {
                 self.agent.agent_key.replace(AgentKey::new(self.agent.id(), secret));
             }
@@ -546,7 +546,7 @@ impl Running {
         };
         if tokio::time::timeout(LEAVE_TIMEOUT, closed).await.is_err() {
             tracing::warn!(
-                "the master did not confirm that this agent left; it will notice its absence"
+                "the master did not confirm that this agent left; it will notice that the agent is missing"
             );
         }
     }

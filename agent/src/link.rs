@@ -248,7 +248,7 @@ impl Reports {
         Reports { masters, is_reported: false, is_distrust_reported: false, refusal: String::new() }
     }
 
-    /// Reports a refusal, also if other problems were reported before: only an operator can change it.
+    /// Reports a refusal even if another problem was already reported, because only an operator can resolve it.
     fn refused(&mut self, error: &DialError) {
         let error = error.to_string();
         if self.refusal != error {
@@ -286,20 +286,20 @@ struct Stream {
 
 #[derive(Debug, thiserror::Error)]
 enum DialError {
-    #[error("connect to {address}")]
+    #[error("could not connect to {address}")]
     Connect {
         address: Address,
         #[source]
         source: local_masters::DialError,
     },
-    #[error("open the stream to {address}: {}", .status.message())]
+    #[error("could not open the stream to {address}: {}", .status.message())]
     Open { address: Address, status: Box<tonic::Status> },
     #[error("{address} accepted the connection but does not respond")]
     Silent { address: Address },
 }
 
 impl DialError {
-    /// The leader that a refusal named.
+    /// Returns the leader that a follower named in its refusal.
     fn leader(&self) -> Option<&str> {
         match self {
             DialError::Open { status, .. } => leader_of(status),
@@ -465,7 +465,7 @@ mod tests {
         }
     }
 
-    /// A master that does not lead, and may know who does.
+    /// A follower, which may know the leader.
     #[derive(Debug)]
     struct Follower(Option<String>);
 

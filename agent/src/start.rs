@@ -87,7 +87,7 @@ pub enum AgentError {
     #[error("could not discover the agent's GPUs")]
     Gpus(#[source] DiscoverError),
     #[error(
-        "GPUs are named but not isolated; give --isolation={0},gpus, or leave --gpu-devices and --nvml-library out"
+        "--gpu-devices and --nvml-library need the isolator 'gpus'; use --isolation={0},gpus, or omit these flags"
     )]
     GpusNotIsolated(String),
     #[error("could not read --attributes")]
@@ -133,11 +133,9 @@ pub enum AgentError {
         "the agent failed; tasks are untouched, and a restart recovers from the last checkpoint"
     )]
     Loop(#[source] Box<dyn std::error::Error + Send + Sync>),
-    #[error(
-        "could not continue with these records; the agent starts again, and tasks are untouched"
-    )]
+    #[error("restarting the agent to reopen its store; tasks keep running")]
     StartAgain(#[source] WriteError),
-    #[error("the master barred this agent: {0}")]
+    #[error("the master banned this agent from the cluster: {0}")]
     Barred(String),
 }
 

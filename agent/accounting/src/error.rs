@@ -22,7 +22,7 @@ pub enum OpenError {
     #[error("{path} is not in a cgroup v2 tree; mount one, for instance at /sys/fs/cgroup/unified")]
     NotUnified { path: PathBuf },
     #[error(
-        "{mount} shows a part of the cgroup tree only; start the agent outside of a cgroup namespace"
+        "{mount} shows only a part of the cgroup tree; start the agent outside of a cgroup namespace"
     )]
     PartOfTree { mount: PathBuf },
     #[error("{path} is the root of the cgroup tree; give the agent a cgroup of its own in it")]

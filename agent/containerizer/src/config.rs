@@ -110,9 +110,9 @@ pub enum StartError {
     Null(#[source] io::Error),
     #[error("could not detect this machine's cgroup layout")]
     Facts(#[source] FactsError),
-    #[error("control groups are not usable")]
+    #[error("could not set up cgroups")]
     Cgroups(#[source] CgroupError),
-    #[error("isolation is not usable")]
+    #[error("could not set up the isolators")]
     Isolation(#[source] IsolationError),
     #[error(
         "could not recover the isolation of running containers; tasks are untouched, start the agent again"

@@ -333,7 +333,7 @@ impl Containerizer {
         let ended = task::spawn_blocking(move || shared.link.shut_down()).await;
         let ended = match ended {
             Ok(Err(e)) => {
-                tracing::warn!(error = chain(&e), "the launcher goes on");
+                tracing::warn!(error = chain(&e), "the launcher refused to shut down");
                 false
             }
             _ => true,

@@ -120,7 +120,7 @@ pub enum Change {
     PutUpdate(Box<UpdateRecord>),
     /// Deletes the task's update with this number.
     DeleteUpdate(FrameworkId, TaskId, u64),
-    /// The shell chooses and fills in `sandbox`, `cgroup` and `exit_file`.
+    /// Stores a container's record. The code that carries out this effect fills in `sandbox`, `cgroup` and `exit_file`.
     PutContainer(Box<ContainerRecord>),
     DeleteContainer(ContainerId),
     PutExecutor(FrameworkId, ExecutorId, Box<ExecutorRecord>),

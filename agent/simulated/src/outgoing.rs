@@ -9,17 +9,17 @@ use std::task::{Context, Poll, Waker};
 use futures::Stream;
 use mezzo_proto::internal::v1::AgentToMaster;
 
-/// Messages that may wait. A real agent's bound is the same: all tasks of a machine may have an update
-/// to send when the master comes back.
+/// Maximum number of queued messages, as in a real agent. Every task of a machine may have an update to send
+/// when the master returns.
 const WAITING_MAX: usize = 16_384;
 
-/// The agent's end. Dropping it ends the stream, both ways.
+/// The sending half of the queue. Dropping it ends the stream in both directions.
 #[derive(Debug)]
 pub(crate) struct Sender {
     shared: Arc<Mutex<Shared>>,
 }
 
-/// The stream's end: what is sent, in order.
+/// The receiving half of the queue. Yields the agent's messages in order.
 #[derive(Debug)]
 pub(crate) struct Messages {
     shared: Arc<Mutex<Shared>>,

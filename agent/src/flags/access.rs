@@ -55,8 +55,8 @@ pub struct AccessFlags {
     #[arg(help_heading = "Security")]
     pub jwt_keys: Option<PathBuf>,
 
-    /// Access control lists, in the format of the master's --acls. Without them every admitted caller may read
-    /// everything.
+    /// Access control lists, in the format of the master's --acls. Without them, every caller that can use the API
+    /// may read everything.
     #[arg(long, env = "MEZZO_ACLS", value_name = "JSON", value_parser = acls_flag)]
     #[arg(help_heading = "Security")]
     pub acls: Option<AclsFlag>,

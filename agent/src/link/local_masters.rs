@@ -36,7 +36,7 @@ pub(crate) struct LocalMasters {
 /// Failure to connect to a master or to verify its owner.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DialError {
-    #[error("connect")]
+    #[error("the connection attempt failed")]
     Connect(#[source] Box<dyn std::error::Error + Send + Sync>),
     #[error(
         "the process at {peer} runs as user {user}, not as root, so it may be a task that took the master's port; end it, or \

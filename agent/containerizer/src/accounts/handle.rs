@@ -403,7 +403,11 @@ impl Shared {
 fn refuse_to_all(accounting: &Accounting, ports: &[u16]) {
     if let Err(error) = accounting.refuse_to_all(ports) {
         let error = mezzo_telemetry::chain(&error).to_string();
-        tracing::warn!(?ports, error, "could not refuse the ports of local masters to tasks");
+        tracing::warn!(
+            ?ports,
+            error,
+            "could not block tasks from binding the ports of local masters"
+        );
     }
 }
 

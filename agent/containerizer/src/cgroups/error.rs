@@ -9,7 +9,8 @@ use super::Controller;
 #[derive(Debug, thiserror::Error)]
 pub enum CgroupError {
     #[error(
-        "cgroup root '{root}' is not usable: every '/'-separated part must be 1 to 255 characters other than '.', '..', control characters"
+        "cgroup root '{root}' is not usable: each '/'-separated part must have 1 to 255 characters, \
+         contain no control characters, and not be '.' or '..'"
     )]
     BadRoot { root: String },
     #[error(

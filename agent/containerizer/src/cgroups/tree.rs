@@ -56,7 +56,7 @@ fn has_devices(hierarchy: &Hierarchy) -> bool {
 
 impl Cgroups {
     /// Creates the root (a relative path such as `mezzo`) in each hierarchy that carries one of the `needed`
-    /// controllers, and in the v2 tree wherever there is one. Fails when another agent uses the same root.
+    /// controllers, and in the v2 tree if it is mounted. Fails when another agent uses the same root.
     pub fn open(facts: &Facts, root: &str, needed: &[Controller]) -> Result<Self, CgroupError> {
         let bad_root = || CgroupError::BadRoot { root: root.to_owned() };
         let parts: Vec<&str> = root.split('/').filter(|part| !part.is_empty()).collect();

@@ -12,7 +12,9 @@ use crate::host::device_node::{NodeError, device_at};
 pub enum NamedError {
     #[error("'{path}' is not an absolute path; list device nodes such as /dev/dri/renderD128")]
     Relative { path: PathBuf },
-    #[error("unusable path; correct it, or load the driver that creates the node")]
+    #[error(
+        "could not use a GPU's device node; correct the path, or load the driver that creates the node"
+    )]
     Node(#[source] NodeError),
     #[error("{path} is the same device as another entry; list each GPU once")]
     Twice { path: PathBuf },

@@ -51,7 +51,7 @@ pub struct Profiles {
 /// Failure to load a seccomp profile.
 #[derive(Debug, thiserror::Error)]
 pub enum SeccompError {
-    #[error("profile '{0}' is named, but there is no --seccomp-config-dir to look it up in")]
+    #[error("profile '{0}' was requested, but the agent has no --seccomp-config-dir")]
     NoDirectory(String),
     #[error("'{0}' is not a valid file name")]
     Name(String),

@@ -67,20 +67,18 @@ impl Default for IsolationOptions {
 
 #[derive(Debug, thiserror::Error)]
 pub enum IsolationError {
-    #[error("--isolation names '{name}', which is unknown; known are {KNOWN}")]
+    #[error("--isolation names '{name}', which is unknown; valid isolators are {KNOWN}")]
     Unknown { name: String },
     #[error("--isolation names '{name}' twice")]
     Twice { name: &'static str },
-    #[error(
-        "--ports-policy=enforce needs the isolator 'ports', which --isolation does not name; name it as well"
-    )]
+    #[error("--ports-policy=enforce needs the isolator 'ports'; add it to --isolation")]
     PortsNotIsolated,
     #[error(
-        "--isolation names 'gpus', which needs 'devices' to keep containers from one another's GPUs; name both"
+        "--isolation names 'gpus', which needs 'devices' to block access to other containers' GPUs; add 'devices'"
     )]
     GpusWithoutDevices,
     #[error(
-        "--isolation names 'confinement', which needs 'namespaces/pid' to hide other processes; name both"
+        "--isolation names 'confinement', which needs 'namespaces/pid' to hide other processes; add 'namespaces/pid'"
     )]
     ConfinementWithoutNamespaces,
     #[error("could not load the seccomp profile")]

@@ -124,7 +124,7 @@ async fn shared_memory_goes_with_its_task() {
     f.finish().await;
 }
 
-/// The attack: a task exploits a set-uid root program. This test's program prints its user.
+/// A task could attack the host through a set-uid root program. The test runs such a program, which prints its user id.
 #[tokio::test(flavor = "multi_thread")]
 async fn set_uid_program_runs_as_the_task() {
     for (allow_privilege_escalation, uid) in [(false, "65534"), (true, "0")] {

@@ -8,7 +8,7 @@ use mezzo_proto::v1;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CommandLine {
     pub(crate) program: OsString,
-    /// With `argv[0]`.
+    /// The arguments, including `argv[0]`.
     pub(crate) arguments: Vec<OsString>,
 }
 
@@ -17,7 +17,7 @@ pub(crate) enum CommandError {
     #[error("the task has no command; set TaskInfo.command")]
     Missing,
     #[error(
-        "command.value is missing; with command.shell true it is the line for /bin/sh, with false the program to execute"
+        "command.value is missing; set it to a shell command, or to a program if command.shell is false"
     )]
     NoValue,
     #[error("{field} must not contain a zero byte")]
@@ -25,8 +25,8 @@ pub(crate) enum CommandError {
 }
 
 impl CommandLine {
-    /// With `shell` (the default) `value` is a line for the shell and `arguments` are ignored, as in Mesos; without, `value` is the
-    /// program (looked up in PATH if it has no slash) and `arguments` are its argv, `argv[0]` included.
+    /// Builds the command line as Mesos does. If `shell` is true (the default), `value` is a shell command and `arguments` are
+    /// ignored. Otherwise `value` is the program, looked up in PATH if it has no slash, and `arguments` is its whole argv.
     pub(crate) fn of(command: Option<&v1::CommandInfo>) -> Result<Self, CommandError> {
         let command = command.ok_or(CommandError::Missing)?;
         let value = command

@@ -36,7 +36,7 @@ pub(crate) enum EnvironmentError {
     NoValue { name: String },
     #[error("environment variable '{name}' is of an unknown type; it must be VALUE")]
     UnknownType { name: String },
-    #[error("environment variable name '{name}' must not be empty nor hold '=' or a zero byte")]
+    #[error("environment variable name '{name}' must not be empty or contain '=' or a zero byte")]
     BadName { name: String },
     #[error("environment variable '{name}' holds a zero byte")]
     ZeroByte { name: String },
@@ -54,7 +54,7 @@ pub(crate) enum EnvironmentError {
 
 /// Longest `NAME=value` that the kernel takes (`MAX_ARG_STRLEN`, less the zero byte at its end).
 const VARIABLE_BYTES_MAX: usize = (128 << 10) - 1;
-/// Limit for the memory of variables and arguments together, whatever the limit of the stack.
+/// Limit for the total size of variables and arguments, regardless of the stack limit.
 const ALL_BYTES_MAX: usize = 6 << 20;
 
 /// Builds the environment. In increasing precedence: defaults of the machine and the operator, the task's location and
@@ -129,7 +129,7 @@ pub(super) fn environment(
 
 /// Checks the kernel's size limits in advance, to give a clearer error than `E2BIG`.
 fn check_size(variables: &BTreeMap<String, OsString>) -> Result<(), EnvironmentError> {
-    // With `=` and the zero byte at the end.
+    // The size includes `=` and the final zero byte.
     let size = |(name, value): (&String, &OsString)| name.len() + value.len() + 2;
     let Some((name, longest)) =
         variables.iter().map(|of| (of.0, size(of))).max_by_key(|(_, bytes)| *bytes)

@@ -129,7 +129,7 @@ impl Mailboxes {
 /// Queues a message. Returns `false` if the mailbox is closed or a check is rejected. Excess signals are dropped.
 fn push(mailbox: &mpsc::Sender<Message>, message: Message) -> bool {
     if matches!(message, Message::Signal(_)) && mailbox.capacity() <= RESERVED_FOR_EVENTS {
-        tracing::warn!(?message, "a container does not keep up with its signals");
+        tracing::warn!(?message, "dropped a signal: too many are queued for the container");
         return !mailbox.is_closed();
     }
     // Reject the check, so that the caller does not wait for a result.

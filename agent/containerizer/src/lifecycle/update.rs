@@ -67,14 +67,14 @@ fn link_volumes(shared: &Shared, sandbox: &Path, resources: &Resources) -> Resul
     volumes::link(&shared.config.work_dir, &directory, resources, owner).map_err(|e| chain(&e))
 }
 
-/// Mounts volumes that came with a task, which were hidden from the container when it was made.
+/// Mounts the volumes of a new task in its executor's container, from which they were hidden at launch.
 fn show_volumes(
     shared: &Shared,
     process: Option<Process>,
     resources: &Resources,
 ) -> Result<(), String> {
     let failed = |error: std::io::Error| format!("could not mount a persistent volume: {error}");
-    // The exit is reported separately.
+    // If the container has no process, there is nothing to mount. Its exit is reported separately.
     let Some(process) = process.map(Process::open).transpose().map_err(failed)?.flatten() else {
         return Ok(());
     };

@@ -204,7 +204,7 @@ impl Rotator {
                         return;
                     }
                 },
-                // Cancel-safe: a permit that is not taken stays.
+                // Cancel-safe: `Notify` keeps the notification until it is received.
                 () = self.due.notified(), if nothing_due => {}
                 () = tokio::time::sleep(CHECK_DELAY), if !nothing_due => {
                     let events = self.notices.now().unwrap_or_default();

@@ -31,7 +31,7 @@ pub(crate) enum LinkError {
         #[source]
         source: io::Error,
     },
-    #[error("the persistent volume cannot be put at '{path}' of the sandbox")]
+    #[error("could not link the persistent volume at '{path}' in the sandbox")]
     Link {
         path: String,
         #[source]

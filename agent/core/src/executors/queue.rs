@@ -36,7 +36,7 @@ impl Queue {
         self.batches.push_back((batch, self.requested + 1));
     }
 
-    /// Removes the first batch if the container has its resources.
+    /// Removes and returns the first batch once the container has been resized to include the batch's resources.
     pub(super) fn pop_ready(&mut self) -> Option<Batch> {
         self.batches.pop_front_if(|(_, resize)| *resize <= self.confirmed).map(|(batch, _)| batch)
     }

@@ -25,7 +25,7 @@ pub enum RecoverError {
     },
     /// A checkpointed reservation or volume does not fit into the configured resources.
     #[error(
-        "the agent has {kept}, which an operation created from {wanted}; that is missing from the resources \
+        "the reservation or volume {kept} needs {wanted}, which is missing from the resources \
          configured now (remaining after other operations: {left}); restore the old \
          resources, first destroy the volume or release the reservation, or remove the work directory to join \
          as a new agent (its tasks and volumes are lost then)"
