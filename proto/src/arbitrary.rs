@@ -47,7 +47,7 @@ impl<'a> Tape<'a> {
     }
 
     fn next_u64(&mut self) -> u64 {
-        // Small and huge numbers alike.
+        // Choose the number of bytes first, so that small numbers are as likely as huge numbers.
         let bytes = usize::from(self.next() % 9);
         (0..bytes).fold(0, |number, _| number << 8 | u64::from(self.next()))
     }

@@ -124,7 +124,8 @@ struct Socket {
     inode: u64,
 }
 
-/// Looks for the peer's socket, whose own address is `peer`.
+/// Finds the peer's end of the connection in a socket table: the row with local address `peer` and remote
+/// address `own`.
 fn find(table: impl BufRead, own: SocketAddr, peer: SocketAddr) -> io::Result<Option<Socket>> {
     let wanted = format!(" {} {} ", shown(peer), shown(own));
     for line in table.lines() {

@@ -62,7 +62,7 @@ impl Lent {
         drop(table);
         if free > 0 {
             let bodies = readers.len();
-            tracing::warn!(bodies, bytes = free, "gave up stalled bodies to free memory");
+            tracing::warn!(bodies, bytes = free, "aborted stalled uploads to free memory");
         }
         readers.into_iter().for_each(Waker::wake);
         true

@@ -14,32 +14,32 @@ pub enum StartError {
 
     #[error(
         "the log belongs to the group of nodes {voters:?}, not to node {node_id} alone; \
-         start it with the node id it was made with"
+         start the log with its original node id"
     )]
     OtherGroup { voters: Vec<u64>, node_id: u64 },
 
     /// The store was created by another node.
     #[error(
-        "the log belongs to node {found}, not to node {node_id}; start it with the node id it was made with"
+        "the log belongs to node {found}, not to node {node_id}; start the log with its original node id"
     )]
     OtherNode { found: u64, node_id: u64 },
 
     #[error(
-        "node {node_id} has a log that was not founded by {founders:?}; keep it, start the other \
-         nodes without founders, and add them as learners"
+        "node {node_id} already has a log whose initial members (founders) were not {founders:?}; keep \
+         the log, start the other nodes without initial members, and add them as learners"
     )]
     OtherFounders { node_id: u64, founders: Vec<u64> },
 
-    #[error("the founders {founders:?} name a node twice; name each once")]
+    #[error("the initial members {founders:?} name a node twice; list each node once")]
     FounderTwice { founders: Vec<u64> },
 
     #[error(
-        "node {node_id} is not among the founders {founders:?}; add it, or leave the founders empty \
-         to join a group"
+        "node {node_id} is not among the initial members {founders:?}; add it, or leave the list empty \
+         to join an existing group"
     )]
     NoFounder { node_id: u64, founders: Vec<u64> },
 
-    #[error("too many founders {founders:?}: a group may have at most {limit} nodes")]
+    #[error("too many initial members {founders:?}: a group may have at most {limit} nodes")]
     TooManyFounders { founders: Vec<u64>, limit: usize },
 
     /// [`Config::state`](crate::Config::state) is missing.

@@ -78,10 +78,10 @@ impl StateHold {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum DropReason {
     /// This node was not the leader when it processed the request, or lost leadership before a read was confirmed.
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotLeader,
     /// This node lost leadership, and another leader overwrote the entry.
-    #[error("another leader's entry took its place")]
+    #[error("the entry was overwritten by another leader")]
     Overwritten,
     /// This node is transferring leadership.
     #[error("leadership is being transferred")]

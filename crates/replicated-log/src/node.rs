@@ -211,7 +211,7 @@ impl Node {
             && ready.snapshot().is_empty()
             && !ready.entries().iter().any(is_change);
         if !is_plain {
-            // Advancing this round also reports these writes to raft.
+            // Wait for the background writes first: advancing this round tells raft that they are durable too.
             self.await_writes()?;
         }
         if ready.snapshot().is_empty() {

@@ -141,7 +141,7 @@ impl Survey {
     fn check_ends(&mut self, applied: u64) {
         let last = self.last();
         let of_last = self.entries.last().map_or(self.dropped.1, |entry| entry.term);
-        // The first index never holds a proposal.
+        // The founding index holds no proposal, so the state covers it even if nothing was applied.
         let in_state = applied.max(records::FOUNDING.0.min(last));
         if in_state < self.dropped.0 {
             self.faults.push(format!(

@@ -368,10 +368,10 @@ fn rejects_invalid_founder_configuration() {
         let error = Node::open(open(dir.path()), &config, 0).map(drop).expect_err("must not start");
         assert!(error.to_string().contains(part), "{error}");
     };
-    check(&[1, 2, 2], Some(state.clone()), "name each once");
-    check(&[2, 3], Some(state.clone()), "is not among the founders");
+    check(&[1, 2, 2], Some(state.clone()), "list each node once");
+    check(&[2, 3], Some(state.clone()), "is not among the initial members");
     check(&[1, 0], Some(state.clone()), "number the masters from 1");
-    check(&[1, 2, 3, 4, 5, 6, 7, 8], Some(state.clone()), "too many founders");
+    check(&[1, 2, 3, 4, 5, 6, 7, 8], Some(state.clone()), "too many initial members");
     check(&[1, 2, 3], None, "requires Config::state");
     let own = crate::StateFamilies { families: vec![FAMILIES[0]], ..state.clone() };
     check(&[1, 2, 3], Some(own), "reserved for the log");

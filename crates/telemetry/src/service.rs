@@ -15,7 +15,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 /// Failure to set up notifications from the environment.
 #[derive(Debug, thiserror::Error)]
 pub enum ServiceError {
-    #[error("could not use NOTIFY_SOCKET, {0:?}")]
+    #[error("could not use the socket {0:?} given in NOTIFY_SOCKET")]
     Socket(OsString, #[source] io::Error),
     #[error("invalid {name} {value:?}: must be a non-negative integer")]
     Number { name: &'static str, value: OsString },

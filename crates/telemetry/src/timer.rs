@@ -31,7 +31,7 @@ pub struct Timing<'a> {
 impl Timer {
     /// Creates an unregistered timer.
     pub fn new() -> Timer {
-        // 0.1 ms to 1.6 s by doubling, then on to 105 s by fours.
+        // The buckets double from 0.1 ms to 1.6 s, and then grow by a factor of four up to 105 s.
         let buckets =
             exponential_buckets(0.0001, 2.0, 15).chain(exponential_buckets(6.5536, 4.0, 3));
         Timer { latest: Arc::default(), histogram: Histogram::new(buckets) }

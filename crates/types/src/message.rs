@@ -65,7 +65,7 @@ pub enum ResourceFault {
     BothFormats,
     #[error("role `*` cannot be reserved; set `role` to the role the reservation is for")]
     ReservedForNobody,
-    #[error("`reservation.{0}` belongs to the newer format; use `reservations`")]
+    #[error("`reservation.{0}` is valid only in the list `reservations`; use that list")]
     NewerField(&'static str),
     #[error("level {level} of `reservations` has no `{field}`")]
     NoReservationField { level: usize, field: &'static str },

@@ -166,7 +166,7 @@ pub struct Reservation {
 pub struct Reservations(Option<Arc<[Reservation]>>);
 
 impl Reservations {
-    /// Unreserved.
+    /// The empty stack of an unreserved resource.
     pub const NONE: Reservations = Reservations(None);
 
     /// Returns a static reservation for `role`, or an empty stack for `*`.

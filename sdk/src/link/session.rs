@@ -111,7 +111,7 @@ impl<A: Api> Session<A> {
                         }
                     }
                 },
-                // Cancel-safe: a permit not taken is returned.
+                // Cancel-safe: if another branch wins, no slot in the channel stays reserved.
                 permit = outgoing.reserve(), if self.queued.is_some() => {
                     match (permit, self.queued.take()) {
                         (Ok(permit), Some(numbered)) => permit.send(numbered),

@@ -208,7 +208,7 @@ mod tests {
 
     const STATE: &str = "state";
 
-    /// An isolated founder that is served on loopback, and a client for it.
+    /// An initial member that cannot reach its peers, with its service on loopback and a client.
     struct Stage {
         _dir: TempDir,
         log: Log,

@@ -6,7 +6,8 @@ use super::{Node, raft_failed};
 use crate::config::Campaigns;
 use crate::error::LogError;
 
-/// A node that requested our vote first gets a head start of the election timeout divided by this number.
+/// If another node has already asked for this node's vote, this node delays its own campaign by the election
+/// timeout divided by this number.
 const PATIENCE: usize = 50;
 
 impl Node {

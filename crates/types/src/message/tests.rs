@@ -126,7 +126,7 @@ fn each_rule_has_its_error_message() {
         ),
         (
             scalar("cpus", "1", r#","role":"a","reservation":{"role":"a"}"#),
-            "`reservation.role` belongs to the newer format; use `reservations`",
+            "`reservation.role` is valid only in the list `reservations`; use that list",
         ),
         (
             scalar("cpus", "1", r#","role":"a","reservations":[{"type":"STATIC","role":"b"}]"#),
