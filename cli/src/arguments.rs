@@ -86,7 +86,7 @@ pub(crate) enum Command {
     /// Inspect, verify, back up or restore the masters' replicated log. For task output, see `logs`.
     #[command(subcommand)]
     Log(LogCommand),
-    /// Mark an agent and its tasks as permanently gone. Its id can never register again.
+    /// Mark an agent and its tasks as permanently gone, and ban its id from registering again.
     MarkAgentGone {
         /// The agent's host, or its id as `mezzo agents` shows it.
         agent: String,

@@ -38,7 +38,7 @@ pub(crate) enum ExplainCommand {
         /// Id or name of the task, or the beginning of its id.
         task: String,
 
-        /// Id or name of the task's framework, needed where two frameworks have a task of that id.
+        /// Id or name of the task's framework; needed if several frameworks use the same task id.
         #[arg(long, value_name = "ID")]
         framework: Option<String>,
     },

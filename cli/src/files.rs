@@ -26,7 +26,7 @@ pub(crate) struct FsArguments {
     #[arg(default_value = "")]
     path: String,
 
-    /// Id or name of the task's framework, needed where two frameworks have a task of that id.
+    /// Id or name of the task's framework; needed if several frameworks use the same task id.
     #[arg(long, value_name = "ID")]
     framework: Option<String>,
 }
@@ -41,7 +41,7 @@ pub(crate) struct CpArguments {
     #[arg(value_name = "LOCAL", default_value = ".")]
     to: PathBuf,
 
-    /// Id or name of the task's framework, needed where two frameworks have a task of that id.
+    /// Id or name of the task's framework; needed if several frameworks use the same task id.
     #[arg(long, value_name = "ID")]
     framework: Option<String>,
 }

@@ -41,7 +41,7 @@ pub(crate) struct LogsArguments {
     #[arg(long, value_name = "LINES", value_parser = clap::value_parser!(u32).range(1..))]
     tail: Option<u32>,
 
-    /// Id or name of the task's framework, needed where two frameworks have a task of that id.
+    /// Id or name of the task's framework; needed if several frameworks use the same task id.
     #[arg(long, value_name = "ID")]
     framework: Option<String>,
 }

@@ -156,8 +156,8 @@ pub struct Flags {
     #[arg(help_heading = "Agents")]
     pub agent_removal_rate_limit: Option<RateLimit>,
 
-    /// Maximum percentage of agents that may be marked unreachable for not re-registering after a master
-    /// restart. Beyond it the master exits.
+    /// Maximum percentage of agents that may be marked unreachable for not re-registering with a new
+    /// leader. If more agents are missing, the master exits instead.
     #[arg(long, alias = "recovery_agent_removal_limit", default_value = "100%", value_name = "N%", value_parser = percentage)]
     #[arg(help_heading = "Agents")]
     pub recovery_agent_removal_limit: f64,

@@ -23,7 +23,7 @@ pub struct Registry {
     pub agents: BTreeMap<AgentId, AgentRecord>,
     pub frameworks: BTreeMap<FrameworkId, FrameworkRecord>,
     pub placements: BTreeMap<(FrameworkId, TaskId), Placement>,
-    /// Operations in flight, by the uuid between master and agent.
+    /// Operations in flight, by the uuid that the master assigned.
     pub operations: BTreeMap<Bytes, OperationPlacement>,
     /// Weights by role; roles with weight 1 are omitted.
     pub weights: BTreeMap<String, f64>,

@@ -54,7 +54,7 @@ pub struct AccessFlags {
     pub jwt_keys: Option<PathBuf>,
 
     /// Access control lists in the Mesos format: JSON, a file path, or unix:///SOCKET of an authorizer. Without
-    /// ACLs, every admitted caller may do everything.
+    /// ACLs, every caller that can use the API may do everything.
     #[arg(long, value_name = "JSON", value_parser = acls_flag)]
     pub acls: Option<AclsFlag>,
 

@@ -92,7 +92,7 @@ struct Node {
     /// Virtual time of the node's next turn in the random order. `time` is that of the last turn of any child.
     turn: f64,
     time: f64,
-    /// Quota standing; used for top-level roles only.
+    /// The quota's effect on the allocation order; used for top-level roles only.
     standing: Standing,
     /// True for a top-level role with a quota, which stays in the tree even when empty.
     kept: bool,
@@ -177,7 +177,7 @@ impl RoleTree {
         self.clients.get(framework)?.get(role).copied()
     }
 
-    /// The node of the top-level role that `role` is or lies below.
+    /// Returns the node of the top-level role of `role`, such as `eng` for both `eng` and `eng/web`.
     pub(super) fn top(&self, role: &str) -> Option<NodeId> {
         self.child(ROOT, top(role))
     }

@@ -1,9 +1,9 @@
 //! Memory that the agents of one principal may take.
 //!
 //! One credential can register any number of agents, and each stays known for weeks after it has disconnected.
-//! Therefore the agents of a principal share a budget. If it is used up, the master forgets the agent that is
-//! disconnected for longest and runs nothing. If there is no such agent, the master refuses the new one. A known agent
-//! that runs something is neither forgotten nor refused.
+//! Therefore the agents of a principal share a budget. If it is used up, the master forgets the agent that has
+//! no tasks and has been disconnected longest. If there is no such agent, the master refuses the new agent. A known
+//! agent that runs something is neither forgotten nor refused.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
