@@ -52,7 +52,7 @@ impl Simulators {
             .env(LARGE_PAGES.0, LARGE_PAGES.1)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
-            .stderr(File::create(directory.join(LOG)).context("cannot log")?)
+            .stderr(File::create(directory.join(LOG)).context("cannot create the log file")?)
             .spawn()
             .context("cannot start the simulated agents")?;
         let output = process.stdout.take();

@@ -85,7 +85,7 @@ fn service_keeps_one_task_across_restart() {
     });
 }
 
-/// Users copy the code from the documentation.
+/// The code in the documentation must match the tested examples, because users copy it.
 #[test]
 fn documentation_matches_examples() {
     let rust = include_str!("../../sdk/examples/service.rs");

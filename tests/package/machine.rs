@@ -27,7 +27,7 @@ impl Machine {
     pub fn boot() -> Result<Self> {
         ensure!(
             nix::unistd::geteuid().is_root(),
-            "a machine of its own takes namespaces and mounts: run as root"
+            "this test creates namespaces and mounts: run it as root"
         );
         let directory = tempfile::tempdir().context("cannot make a temporary directory")?;
         let errors = tempfile::tempfile().context("cannot make a temporary file")?;
@@ -38,7 +38,7 @@ impl Machine {
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(errors.try_clone()?);
         let outer = command.spawn().context("cannot run machine.sh")?;
         let mut machine = Self { init: 0, outer, errors, group, _directory: directory };
-        machine.init = machine.wait("systemd to be there", Self::find_init)?;
+        machine.init = machine.wait("systemd to start", Self::find_init)?;
         machine.wait("systemd to have booted", |machine| {
             let output = machine.run(&["systemctl", "is-system-running"]).ok()?;
             matches!(text(&output.stdout).as_str(), "running" | "degraded").then_some(())

@@ -83,7 +83,7 @@ impl Cluster {
     pub fn prepare(options: Options) -> Result<Self> {
         ensure!(
             nix::unistd::geteuid().is_root(),
-            "tasks are isolated by control groups and namespaces, which takes root: run as root"
+            "this test isolates tasks with cgroups and namespaces: run it as root"
         );
         let directory = tempfile::Builder::new().prefix("mezzo-e2e-").tempdir();
         let directory = directory.context("cannot make a temporary directory")?;
@@ -251,12 +251,12 @@ impl Cluster {
 
     /// Kills the master with SIGKILL.
     pub fn kill_master(&mut self) -> Result<()> {
-        end(&mut self.master, Signal::SIGKILL).context("the master")
+        end(&mut self.master, Signal::SIGKILL).context("cannot stop the master")
     }
 
     /// Kills the agent with SIGKILL. Its tasks keep running.
     pub fn kill_agent(&mut self) -> Result<()> {
-        end(&mut self.agent, Signal::SIGKILL).context("the agent")
+        end(&mut self.agent, Signal::SIGKILL).context("cannot stop the agent")
     }
 
     /// Sends a signal to the agent, such as SIGSTOP.
@@ -310,12 +310,12 @@ impl Cluster {
 
     /// Sends a signal to the master and waits for it to exit.
     pub fn end_master(&mut self, signal: Signal) -> Result<()> {
-        end(&mut self.master, signal).context("the master")
+        end(&mut self.master, signal).context("cannot stop the master")
     }
 
     /// Sends a signal to the agent and waits for it to exit.
     pub fn end_agent(&mut self, signal: Signal) -> Result<()> {
-        end(&mut self.agent, signal).context("the agent")
+        end(&mut self.agent, signal).context("cannot stop the agent")
     }
 
     /// Runs `mezzo` with these arguments against this cluster and waits for it to exit.
@@ -432,7 +432,7 @@ impl Cluster {
     /// The command of a daemon, and the file for its log.
     fn daemon(&self, daemon: &str, flags: &[&str]) -> Result<(Command, File)> {
         let log = File::options().create(true).append(true).open(self.log(daemon));
-        let log = log.context("cannot log")?;
+        let log = log.context("cannot open the log file")?;
         let program = match &self.program {
             Some(program) => program.clone(),
             None => binary("mezzo")?,
@@ -481,7 +481,7 @@ fn port_of(address: &str) -> Result<String> {
 
 /// Finds a binary of this build in the directories above the test executable.
 pub fn binary(name: &str) -> Result<PathBuf> {
-    let own = std::env::current_exe().context("cannot tell where this executable is")?;
+    let own = std::env::current_exe().context("cannot find the path of this executable")?;
     let found = own.ancestors().skip(1).map(|dir| dir.join(name)).find(|path| path.is_file());
     found.with_context(|| format!("{name} is not built: run `cargo build` first"))
 }

@@ -71,7 +71,7 @@ pub fn end_of(child: &mut Child) -> Result<ExitStatus> {
 /// # Errors
 /// Kills the daemon and fails if it prints nothing for five minutes.
 pub fn first_line(child: &mut Child) -> Result<String> {
-    let stdout = child.stdout.take().context("its output is not piped")?;
+    let stdout = child.stdout.take().context("the daemon's stdout is not piped")?;
     in_time(pid(child)?, move || {
         let mut line = String::new();
         BufReader::new(stdout).read_line(&mut line).map(|_| line)

@@ -48,11 +48,11 @@ impl Throttle {
         );
         if unified {
             fs::write(root.join("cgroup.subtree_control"), "+io")
-                .context("cannot have the io controller of cgroup v2")?;
+                .context("cannot enable the io controller of cgroup v2")?;
         }
         let group = root.join(format!("mezzo-e2e-slow-{pid}"));
         fs::create_dir(&group).with_context(|| format!("cannot make {}", group.display()))?;
-        let facts = fs::metadata(disk.path()).context("cannot tell the disk's device");
+        let facts = fs::metadata(disk.path()).context("cannot find the disk's device number");
         let device = facts.map(|facts| {
             let device = facts.dev();
             format!("{}:{}", nix::sys::stat::major(device), nix::sys::stat::minor(device))

@@ -152,7 +152,7 @@ impl Ensemble {
             .stdout(log.try_clone()?)
             .stderr(log)
             .spawn()
-            .context("java cannot be started; the package zookeeper brings it")?;
+            .context("cannot start java; install the package zookeeper, which depends on it")?;
         server.running = Some(child);
         Ok(())
     }

@@ -33,7 +33,7 @@ impl<V> Operation<V> {
 /// The reason why a history is not linearizable, with the conflicting operations.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
-    #[error("register {key}: {read} saw what nobody wrote")]
+    #[error("register {key}: {read} saw a value that was never written")]
     NeverWritten { key: String, read: String },
     #[error("register {key}: {read} saw a value before {write} began")]
     FromTheFuture { key: String, read: String, write: String },

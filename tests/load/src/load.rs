@@ -53,8 +53,8 @@ impl Load {
     /// [`Harness`](crate::Harness) handles.
     pub fn start(&mut self) -> Result<()> {
         let log = File::options().create(true).append(true).open(self.path("framework.log"));
-        let log = log.context("cannot log")?;
-        let own = std::env::current_exe().context("cannot tell where this executable is")?;
+        let log = log.context("cannot open the log file")?;
+        let own = std::env::current_exe().context("cannot find the path of this executable")?;
         let mut command = Command::new(own);
         command.arg("framework").args(["--master", &self.masters]);
         command.arg("--directory").arg(&self.directory).args(["--seed", &self.seed.to_string()]);

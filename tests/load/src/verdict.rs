@@ -6,7 +6,7 @@ use crate::framework::settles;
 use crate::journal::{Entry, Update};
 use crate::task::{self, Kind};
 
-/// Observations from outside the journal.
+/// Facts about the tasks that do not come from the framework's journal of status updates.
 #[derive(Debug, Default)]
 pub struct Evidence {
     /// Number of times that each task started, according to the witness file.

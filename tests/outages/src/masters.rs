@@ -84,7 +84,10 @@ impl Masters {
         command.arg("--port").arg(PORT.to_string());
         command.arg("--initial-cluster").arg(Self::addresses());
         command.arg("--work-dir").arg(member.disk.path());
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log.context("cannot log")?);
+        command
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(log.context("cannot open the log file")?);
         let child = self.network.host(number).run(|| command.spawn());
         member.process = Some(child.context("cannot start a master")?);
         Ok(())

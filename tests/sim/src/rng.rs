@@ -7,7 +7,7 @@ use mezzo_types::IdSource;
 pub struct Rng(IdSource);
 
 impl Rng {
-    /// The branch `branch` of `seed`.
+    /// Creates a generator from `seed`. Each value of `branch` gives an independent sequence.
     pub fn new(seed: u64, branch: u64) -> Self {
         Rng(IdSource::new([seed, branch]))
     }

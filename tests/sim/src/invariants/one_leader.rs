@@ -1,4 +1,4 @@
-//! `one-leader`: stale terms are refused everywhere.
+//! `one-leader`: messages from a leader with an outdated term are always rejected.
 
 use std::collections::BTreeMap;
 

@@ -13,7 +13,8 @@ fn send(world: &World, from: u64, take: &mut dyn FnMut(&[u8]) -> Result<(), Stat
     send_state(world.process(from).store(), &families, recipient, &mut sink).expect("arrives");
 }
 
-/// Returns a group with an isolated, lagging third member, and a complete snapshot of a later term for it.
+/// Returns a group whose third member is isolated and lags behind. Also returns a snapshot that this member has
+/// received in full, from a leader whose term it has not seen.
 pub(super) fn with_an_arrived_state() -> (World, Spool) {
     let mut world = World::with_one_behind(Disks::Real);
     let former = world.leader();
