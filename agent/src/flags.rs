@@ -174,7 +174,7 @@ pub struct Flags {
     #[arg(help_heading = "Isolation")]
     pub allowed_devices: Option<String>,
 
-    /// Capability bounding set of tasks [default: the same as Docker's]
+    /// Capability bounding set of tasks [default: Docker's, without NET_RAW]
     ///
     /// Limits tasks that run as root, and setuid programs. A comma-separated list of names such as NET_ADMIN, or ALL,
     /// or JSON as in Mesos. Requires `confinement` in --isolation.
@@ -182,7 +182,7 @@ pub struct Flags {
     #[arg(help_heading = "Isolation")]
     pub bounding_capabilities: u64,
 
-    /// Allow non-root tasks to gain privileges through programs such as `sudo` and `ping`.
+    /// Allow non-root tasks to gain privileges through programs such as `sudo`.
     ///
     /// By default such programs run as the task's user. Applies if `confinement` is in --isolation.
     #[arg(long, env = "MEZZO_ALLOW_PRIVILEGE_ESCALATION", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", action = clap::ArgAction::Set)]

@@ -84,6 +84,8 @@ attempts = {
     'makes a user namespace': lambda: libc.unshare(0x10000000) == 0,
     'forks into a user namespace': lambda: libc.syscall(56, 0x10000000 | 17, 0, 0, 0, 0) >= 0,
     'makes one as a program of 32 bits does': lambda: old_program(310, 0x10000000),
+    'reads the traffic of the host': lambda: socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3)),
+    'forges packets': lambda: socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_TCP),
     'has rings with the kernel': lambda: libc.syscall(425, 1, ctypes.create_string_buffer(120)) >= 0,
     'handles page faults': lambda: libc.syscall(323, 1) >= 0,
     'keeps keys in the kernel': lambda: libc.syscall(250, 0, -3, 1) >= 0,

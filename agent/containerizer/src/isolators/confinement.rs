@@ -5,8 +5,8 @@ use mezzo_proto::v1::capability_info::Capability;
 
 use super::{BoxError, Demand, Isolator, Plan};
 
-/// Docker's default capabilities.
-pub const DEFAULT_CAPABILITIES: &str = "AUDIT_WRITE,CHOWN,DAC_OVERRIDE,FOWNER,FSETID,KILL,MKNOD,NET_BIND_SERVICE,NET_RAW,\
+/// Docker's default capabilities without `NET_RAW`, with which a task could read all network traffic of the host.
+pub const DEFAULT_CAPABILITIES: &str = "AUDIT_WRITE,CHOWN,DAC_OVERRIDE,FOWNER,FSETID,KILL,MKNOD,NET_BIND_SERVICE,\
                                         SETFCAP,SETGID,SETPCAP,SETUID,SYS_CHROOT";
 
 /// Offset between the kernel's capability numbers and the values in Mesos' API.
@@ -76,7 +76,7 @@ mod tests {
         assert_eq!(capabilities(r#"{"capabilities": ["SYS_ADMIN"]}"#), Ok(1 << 21));
         assert_eq!(capabilities(""), Ok(0));
         assert_eq!(capabilities("ALL"), Ok(u64::MAX));
-        assert_eq!(capabilities(DEFAULT_CAPABILITIES).map(u64::count_ones), Ok(14));
+        assert_eq!(capabilities(DEFAULT_CAPABILITIES).map(u64::count_ones), Ok(13));
         assert!(capabilities("CHOWN,FLY").expect_err("none").contains("`FLY`"));
         capabilities(r#"{"capabilities": 3}"#).expect_err("no list");
     }
