@@ -49,6 +49,10 @@ def old_program(number, argument):
     if child == 0: os._exit(0 if call() >= 0 else 1)
     return os.waitpid(child, 0)[1] == 0
 
+def opens_vsock(family):
+    # Any error but EPERM comes from behind the filter: this kernel merely lacks the address family.
+    return libc.syscall(41, ctypes.c_long(family), socket.SOCK_STREAM, 0) >= 0 or ctypes.get_errno() != 1
+
 def becomes_root():
     if os.getuid(): return os.setuid(0) is None
     program = own + '/as-root'
@@ -86,6 +90,8 @@ attempts = {
     'makes one as a program of 32 bits does': lambda: old_program(310, 0x10000000),
     'reads the traffic of the host': lambda: socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3)),
     'forges packets': lambda: socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_TCP),
+    'reaches the hypervisor': lambda: opens_vsock(40),
+    'reaches it with upper bits in the address family': lambda: opens_vsock(1 << 32 | 40),
     'has rings with the kernel': lambda: libc.syscall(425, 1, ctypes.create_string_buffer(120)) >= 0,
     'handles page faults': lambda: libc.syscall(323, 1) >= 0,
     'keeps keys in the kernel': lambda: libc.syscall(250, 0, -3, 1) >= 0,
