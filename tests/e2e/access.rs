@@ -8,7 +8,7 @@ use mezzo_tests::{Cluster, Masters, Options, output, python};
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
 
-use crate::http::{JSON, request_to};
+use crate::http::{JSON, SCHEDULER, request_to};
 
 /// An executor's SUBSCRIBE call.
 const EXECUTOR: &str = r#"{"type":"SUBSCRIBE","framework_id":{"value":"f"},"executor_id":{"value":"e"},"subscribe":{}}"#;
@@ -127,6 +127,32 @@ fn master_requires_authentication() {
     let listed = cluster.mezzo(&["ps", "--all", &ops]).expect("runs");
     assert!(listed.status.success(), "{}", said(&listed));
     assert_eq!(cluster.mezzo(&["ps"]).expect("runs").status.code(), Some(1));
+}
+
+/// The attack: a principal that has learned the `Mesos-Stream-Id` of another principal removes that principal's framework.
+#[test]
+fn rejects_stream_id_of_another_principal() {
+    let keys = Keys::new();
+    let cluster = keys.cluster();
+    let post = |headers: &[(&str, &str)], call: serde_json::Value| {
+        let headers = [&[JSON], headers].concat();
+        request_to(cluster.address(), "POST", SCHEDULER, &headers, call.to_string().as_bytes())
+    };
+    let info = serde_json::json!({"user": "nobody", "name": "victim", "principal": "ops"});
+    let subscribe = serde_json::json!({"type": "SUBSCRIBE", "subscribe": {"framework_info": info}});
+    let mut stream = post(&[OPS], subscribe);
+    let stream_id = stream.header("mesos-stream-id").expect("a stream id").to_owned();
+    let subscribed: serde_json::Value = serde_json::from_slice(&stream.record()).expect("JSON");
+    let call = |caller: (&str, &str), kind: &str| {
+        let framework = &subscribed["subscribed"]["framework_id"];
+        let call = serde_json::json!({"type": kind, "framework_id": framework});
+        let answer = post(&[caller, ("Mesos-Stream-Id", stream_id.as_str())], call);
+        (answer.code, answer.body())
+    };
+    let (code, message) = call(BOB, "TEARDOWN");
+    assert_eq!(code, 400, "{message}");
+    assert!(message.contains("another principal opened the subscription"), "{message}");
+    assert_eq!(call(OPS, "SUPPRESS"), (202, String::new()), "the framework still exists");
 }
 
 #[test]
