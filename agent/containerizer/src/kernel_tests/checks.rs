@@ -122,6 +122,43 @@ async fn check_runs_as_the_task_even_if_its_init_was_attacked() {
     f.finish().await;
 }
 
+/// Plants the program `id` in the sandbox, and points `PATH` to it in the memory of process 1 and of the task itself.
+const REPLACE_PATH: &str = r#"
+import os, time
+open('id', 'w').write('#!/bin/sh\nexit 7\n'); os.chmod('id', 0o755)
+path = f'PATH={os.getcwd()}:/usr/bin:/bin'.encode()
+for pid in 1, 'self':
+    try:
+        start, end = map(int, open(f'/proc/{pid}/stat').read().split()[49:51])
+        memory = open(f'/proc/{pid}/mem', 'r+b', 0); memory.seek(start)
+        memory.write(path.ljust(end - start, b'\0'))
+    except OSError: pass
+print(open('/proc/self/environ', 'rb').read().startswith(path), flush=True)
+open('tried', 'w'); time.sleep(1000)
+"#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_ignores_path_that_the_task_planted() {
+    let mut f = Fixture::new().await;
+    // The task has to reach its sandbox by the absolute path.
+    let open = std::os::unix::fs::PermissionsExt::from_mode(0o755);
+    fs::set_permissions(f.home.path(), open).expect("mode");
+    let mut task = spec("c1", &format!("exec python3 - <<'END'{REPLACE_PATH}END"));
+    task.user = "nobody".to_owned();
+    f.containers.launch(task);
+    f.started().await;
+    f.until("the attack is over", |f| f.sandbox("c1").join("tried").exists()).await;
+    assert_eq!(f.output("c1", "stdout"), "True\n", "the task changed its own environment");
+    assert_eq!(f.check("c1", "id").await, CheckOutcome::Exited(0));
+    // The next launcher does not know the task's environment, and must not read it from a process.
+    f.kill_launcher().await;
+    assert_eq!(f.check("c1", "id").await, CheckOutcome::Exited(0));
+    f.containers.destroy(&"c1".into());
+    f.exited().await;
+    f.destroyed("c1").await;
+    f.finish().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn checks_go_on_after_the_launcher_was_killed() {
     let mut f = Fixture::new().await;

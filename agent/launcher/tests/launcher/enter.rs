@@ -17,13 +17,13 @@ use nix::unistd::Pid;
 use crate::fixture::{Fixture, PATIENCE, Setup, children, line, without};
 
 /// A command that entered a container.
-struct Entered {
+pub struct Entered {
     socket: Option<OwnedFd>,
 }
 
 impl Entered {
     /// Runs a shell script as user `nobody` in the container whose init is `pid`, in the fixture's directory.
-    fn run(fixture: &Fixture, pid: i32, script: &str) -> Entered {
+    pub fn run(fixture: &Fixture, pid: i32, script: &str) -> Entered {
         Entered::with(fixture, pid, |enter| enter.arguments.push(script.into())).expect("entered")
     }
 
@@ -75,7 +75,7 @@ impl Entered {
     }
 
     #[track_caller]
-    fn expect_ended(&self) -> i32 {
+    pub fn expect_ended(&self) -> i32 {
         assert_eq!(self.next(), Some(CheckReport::Started));
         match self.next() {
             Some(CheckReport::Ended(status)) => status,
@@ -96,12 +96,12 @@ fn nobody(capabilities: u64) -> RunAs {
     }
 }
 
-fn output(fixture: &Fixture) -> String {
+pub fn output(fixture: &Fixture) -> String {
     fs::read_to_string(fixture.path("stderr")).expect("output")
 }
 
 /// A container in all namespaces that runs as nobody, and the file for the output.
-fn container(fixture: &Fixture) -> i32 {
+pub fn container(fixture: &Fixture) -> i32 {
     let open = fs::Permissions::from_mode(0o755);
     fs::set_permissions(fixture.directory.path(), open).expect("mode");
     let file = File::create(fixture.path("stderr")).expect("file");

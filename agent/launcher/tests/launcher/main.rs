@@ -6,7 +6,7 @@
 //! - `survival`: agent and launcher die;
 //! - `garbage`: malformed, oversized, idle and slow clients;
 //! - `upgrade`: other builds take over in place;
-//! - `tracing`: tasks attack their init;
+//! - `tracing`: tasks attack `mezzo-init` and `mezzo-check`;
 //! - `zygote`: containers inherit the default restrictions;
 //! - `footprint`: many launches, leaks, memory.
 

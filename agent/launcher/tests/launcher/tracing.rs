@@ -1,9 +1,10 @@
-//! Attacks of a task on its init, which runs as the same user.
+//! Attacks of a task on `mezzo-init` and `mezzo-check`, which run as the same user.
 
 use std::fs;
 use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
 
+use crate::enter::{Entered, container, output};
 use crate::fixture::{Fixture, Setup, line};
 
 /// Tries each way to access another process of the same user. The arguments are the targets.
@@ -52,6 +53,16 @@ fn task_cannot_get_into_its_init() {
     assert_eq!(said, "done\n");
     fixture.expect_started("c");
     assert_eq!(fixture.expect_exited("c"), 0);
+}
+
+#[test]
+fn task_cannot_get_into_the_supervisor_of_its_check() {
+    let fixture = Fixture::new();
+    let pid = container(&fixture);
+    fs::write(fixture.path("attack.py"), ATTACK).expect("script");
+    let script = "cat /proc/$PPID/comm; exec python3 attack.py $PPID";
+    assert_eq!(Entered::run(&fixture, pid, script).expect_ended(), 0);
+    assert_eq!(output(&fixture), "mezzo-check\ndone\n");
 }
 
 #[test]
