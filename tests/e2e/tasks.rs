@@ -199,3 +199,44 @@ async fn cpu_limit_throttles_task() {
     // 2.5 s at 0.2 cpus, less a period of burst at either end.
     assert!(ended - began > 2.2, "{:.2} s of wall time for 0.5 s of CPU time", ended - began);
 }
+
+/// The attack: a task with a grace period of 2^63 ns outlives its framework, while its resources are offered again.
+#[tokio::test]
+async fn task_with_endless_grace_period_is_accounted_for_until_teardown_ends_it() {
+    let resources = "cpus:1;mem:1024;disk:1024".to_owned();
+    let cluster = Cluster::start(Options { resources, ..Options::default() }).expect("a cluster");
+    // The task holds this lock for as long as it exists.
+    let lock = cluster.directory().join("lock");
+    let is_alive = || {
+        let mut flock = std::process::Command::new("flock");
+        !flock
+            .args(["--shared", "--nonblock"])
+            .arg(&lock)
+            .arg("true")
+            .status()
+            .expect("runs")
+            .success()
+    };
+    let mut attacker = Probe::connect(&cluster).await;
+    let line = format!("trap '' TERM; exec flock {} sleep 1000", lock.display());
+    attacker.launch(task("stubborn").cpus(1.0).kill_grace(Duration::MAX).shell(line));
+    attacker.until_running("stubborn").await;
+    attacker.until_seen("the task to take the lock", is_alive).await;
+
+    let mut next = Probe::connect(&cluster).await;
+    next.launch(task("next").shell(format!("flock --shared --nonblock {} true", lock.display())));
+    attacker.calls.teardown().await.expect("torn down");
+    let has_ended = || {
+        let listed = cluster.get(cluster.agent_address(), "/containers").expect("an answer");
+        let is_alive = is_alive();
+        assert!(!is_alive || listed.contains("stubborn"), "the task is hidden: {listed}");
+        !is_alive
+    };
+    next.until_seen("the task to end", has_ended).await;
+    let status = next.ending("next").await;
+    assert_eq!(
+        status.state(),
+        TaskState::TaskFinished,
+        "the CPU was offered too early: {status:?}"
+    );
+}
