@@ -118,6 +118,11 @@ impl Task {
         self
     }
 
+    /// Returns the program that was set with [`argv`](Self::argv), or `None` for a shell command.
+    pub fn program(&self) -> Option<&str> {
+        self.command.arguments.first().map(String::as_str)
+    }
+
     /// Runs a program without a shell. The first item is the program, looked up in `PATH` unless
     /// it has a slash, and also the `argv[0]` that it sees.
     pub fn argv<A: Into<String>>(mut self, argv: impl IntoIterator<Item = A>) -> Self {

@@ -35,6 +35,17 @@ fn until(cluster: &mut Cluster, arguments: &[&str], text: &str) -> String {
 }
 
 #[test]
+fn run_explains_missing_program_and_out_of_memory_kill() {
+    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let said = complaint(&cluster, &["run", "--", "echo $HOME; ls"]);
+    assert!(said.contains("program not found: 'echo $HOME; ls'"), "{said}");
+    assert!(said.contains("use: -- sh -c 'echo $HOME; ls'"), "{said}");
+    let said = complaint(&cluster, &["run", "--mem=32", "--", "tail", "/dev/zero"]);
+    assert!(said.contains("its limit of 32MB") && said.contains("--mem"), "{said}");
+    assert!(!said.contains("STATISTICS"), "{said}");
+}
+
+#[test]
 fn ps_lists_unschedulable_task_with_reason() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");
     let run = ["run", "--name=huge", "--cpus=100000", "--", "true"];

@@ -171,7 +171,7 @@ impl Batch {
             return Transition::Waiting;
         }
         entry.on_agent |= status.source.is_some_and(|source| source != Source::Master as i32);
-        entry.last = Some(status.clone());
+        entry.last = Some(super::ending::with_program_name(&entry.task, status));
         // TASK_UNKNOWN means that the master no longer knows the agent, so the task will not return.
         if is_terminal(state) || state == TaskState::TaskUnknown {
             entry.phase = Phase::Over;

@@ -1,10 +1,16 @@
 //! Converts a task's final status to an exit code and a message.
 
+use mezzo_sdk::v1::task_status::Reason;
 use mezzo_sdk::v1::{TaskState, TaskStatus};
-use mezzo_sdk::{Ending, state_name};
+use mezzo_sdk::{Ending, Task, state_name};
 
 /// Exit code of a task that failed without having an exit code.
 pub(crate) const FAILED: u8 = 1;
+
+/// The agent's message for a program that does not exist.
+const PROGRAM_NOT_FOUND: &str = "cannot execute the command: No such file or directory";
+/// Start of the agent's message for an out-of-memory kill, as in Mesos. The limit follows.
+const OUT_OF_MEMORY: &str = "Memory limit exceeded: Requested: ";
 
 /// The exit code that a shell would give the command.
 pub(crate) fn exit_code(status: &TaskStatus) -> u8 {
@@ -23,6 +29,32 @@ fn unhealthy(status: &TaskStatus) -> bool {
     status.healthy == Some(false)
 }
 
+/// Returns the status. If the task's program was not found, the message names the program and the next step.
+pub(crate) fn with_program_name(task: &Task, status: &TaskStatus) -> TaskStatus {
+    let program = task.program().filter(|_| status.message().ends_with(PROGRAM_NOT_FOUND));
+    let Some(program) = program else { return status.clone() };
+    let hint = if program.contains(|c: char| c.is_whitespace() || "$;|&<>*".contains(c)) {
+        format!("to run a shell command, use: -- sh -c '{}'", program.replace('\'', r"'\''"))
+    } else {
+        "install the program on the agent, or fetch it with --uri; to run a shell command, use: -- sh -c '...'"
+            .to_owned()
+    };
+    let message = Some(format!("program not found: '{program}'\nhint: {hint}"));
+    TaskStatus { message, ..status.clone() }
+}
+
+/// Returns a short message without memory statistics, if the task was killed at its memory limit.
+fn out_of_memory_message(status: &TaskStatus) -> Option<String> {
+    let (limit, _) = status.message().strip_prefix(OUT_OF_MEMORY)?.split_once(' ')?;
+    // A task without a limit is killed when the machine runs out of memory.
+    let has_limit = limit.starts_with(|c: char| c.is_ascii_digit());
+    (has_limit && status.reason() == Reason::ContainerLimitationMemory).then(|| {
+        format!(
+            "out of memory: the task reached its limit of {limit}\nhint: raise the limit with `mezzo run --mem MB`"
+        )
+    })
+}
+
 /// Describes a task's failure: a summary line, then the rest of the status message. Returns `None` if the task
 /// succeeded.
 pub(crate) fn failure_message(task_id: &str, status: &TaskStatus) -> Option<String> {
@@ -37,7 +69,8 @@ pub(crate) fn failure_message(task_id: &str, status: &TaskStatus) -> Option<Stri
         _ => format!("ended as {}", state_name(status.state)),
     };
     let mut sentence = format!("{task_id} {verb}");
-    let message = status.message.as_deref().unwrap_or_default().trim();
+    let out_of_memory = out_of_memory_message(status);
+    let message = out_of_memory.as_deref().unwrap_or(status.message()).trim();
     let (first, details) = message.split_once('\n').unwrap_or((message, ""));
     if !first.is_empty() {
         sentence.push_str(": ");
@@ -55,7 +88,7 @@ pub(crate) fn failure_message(task_id: &str, status: &TaskStatus) -> Option<Stri
 
 #[cfg(test)]
 mod tests {
-    use mezzo_sdk::v1::task_status::{Reason, Termination};
+    use mezzo_sdk::v1::task_status::Termination;
 
     use super::*;
 
@@ -103,6 +136,20 @@ mod tests {
         assert_eq!(
             failure_message("t", &ended).as_deref(),
             Some("t was killed because its health check failed")
+        );
+    }
+
+    #[test]
+    fn out_of_memory_message_has_limit_and_hint_but_no_statistics() {
+        let mut failed = status(TaskState::TaskFailed, None, Some(9));
+        failed.message = Some(format!("{OUT_OF_MEMORY}32MB Maximum Used: 32MB\n\nrss 1\n"));
+        failed.reason = Some(Reason::ContainerLimitationMemory as i32);
+        assert_eq!(
+            failure_message("hog", &failed).as_deref(),
+            Some(
+                "hog failed: out of memory: the task reached its limit of 32MB \
+                 (REASON_CONTAINER_LIMITATION_MEMORY)\n  hint: raise the limit with `mezzo run --mem MB`"
+            )
         );
     }
 
