@@ -222,6 +222,12 @@ pub(crate) async fn keep(
                         reports.distrusted(&error);
                     }
                     DialError::Open { status, .. } if is_refusal(status) => reports.refused(&error),
+                    _ if error.leader().is_some() => {
+                        tracing::debug!(
+                            leader = error.leader(),
+                            "following a redirect to the leader"
+                        );
+                    }
                     _ => reports.failed(&error),
                 }
             }
