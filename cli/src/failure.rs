@@ -23,6 +23,7 @@ pub(crate) struct Failure {
     hint: Option<String>,
     code: u8,
     starts_again: bool,
+    is_master_unavailable: bool,
 }
 
 impl Failure {
@@ -33,6 +34,7 @@ impl Failure {
             hint: None,
             code: FAILED,
             starts_again: false,
+            is_master_unavailable: false,
         }
     }
 
@@ -80,6 +82,11 @@ impl Failure {
     /// Returns whether the program should restart.
     pub(crate) fn starts_again(&self) -> bool {
         self.starts_again
+    }
+
+    /// Returns whether no master was able to process the request, as opposed to refusing it.
+    pub(crate) fn is_master_unavailable(&self) -> bool {
+        self.is_master_unavailable
     }
 
     /// Returns a silent failure for a closed output pipe.
@@ -140,7 +147,12 @@ fn colored() -> bool {
 
 impl From<ConnectError> for Failure {
     fn from(error: ConnectError) -> Self {
-        let failure = Failure::of(&error);
+        let is_master_unavailable = matches!(
+            &error,
+            ConnectError::Unreachable { server: ServerKind::Master, .. }
+                | ConnectError::NotReady { server: ServerKind::Master, .. }
+        );
+        let failure = Failure { is_master_unavailable, ..Failure::of(&error) };
         let names_master = matches!(
             &error,
             ConnectError::Address { server: ServerKind::Master, .. }
@@ -162,7 +174,13 @@ impl From<ConnectError> for Failure {
 
 impl From<OperatorError> for Failure {
     fn from(error: OperatorError) -> Self {
-        Failure::of(&error)
+        // Errors of the HTTP/2 protocol arrive with code 500.
+        let is_master_unavailable = matches!(
+            &error,
+            OperatorError::Lost { server: ServerKind::Master, .. }
+                | OperatorError::Refused { server: ServerKind::Master, code: 500, .. }
+        );
+        Failure { is_master_unavailable, ..Failure::of(&error) }
     }
 }
 

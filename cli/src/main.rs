@@ -20,6 +20,7 @@
 //! | `output` | tables and JSON on stdout |
 //! | `terminal` | escaping of untrusted text |
 //! | `failure` | error messages and exit codes |
+//! | `diagnosis` | probes that explain why the masters are unavailable |
 //!
 //! Results go to stdout, diagnostics to stderr. Exit codes: 0 for success, 1 for failure, 2 for a usage error.
 //! `mezzo run` exits with the code of its task.
@@ -30,6 +31,7 @@ mod can_i;
 mod certs;
 mod completion;
 mod daemon;
+mod diagnosis;
 mod explain;
 mod failure;
 mod files;
@@ -81,7 +83,10 @@ fn main() -> ExitCode {
             return Failure::from_error("could not start the runtime's threads", &error).report();
         }
     };
-    let outcome = runtime.block_on(dispatch(arguments));
+    let global = arguments.global.clone();
+    let outcome = runtime
+        .block_on(dispatch(arguments))
+        .map_err(|failure| runtime.block_on(diagnosis::diagnose(&global, failure)));
     // Do not wait for blocked work, such as a write to a stopped terminal.
     runtime.shutdown_background();
     let code = match outcome {

@@ -391,8 +391,11 @@ fn tls_encrypts_traffic_of_masters_agents_and_clients() {
     }
     let set = masters.mezzo(&[&["weights", "set", "eng=2.5"], &as_ops[..]].concat()).expect("runs");
     assert!(set.status.success(), "{}{}", said(&set), masters.logs());
-    let plain = masters.mezzo(&["weights", "list"]).expect("runs");
-    assert!(!plain.status.success(), "{}", said(&plain));
+    for command in [&["weights", "list"][..], &["run", "--", "true"]] {
+        let plain = masters.mezzo(command).expect("runs");
+        assert!(!plain.status.success(), "{}", said(&plain));
+        assert!(said(&plain).contains("requires TLS"), "{}", said(&plain));
+    }
 
     let mut cluster = Cluster::prepare(Options::default()).expect("a place for an agent");
     cluster.set_master(&masters.addresses());

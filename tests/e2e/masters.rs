@@ -90,6 +90,9 @@ fn minority_rejects_calls_and_keeps_data() {
         .expect("it gives up");
     let (code, body) = call(&masters, 2, &json!({ "type": "GET_WEIGHTS" }));
     assert_eq!((code, body.as_str()), (503, "No leader elected\n"));
+    let said = crate::access::said(&masters.mezzo(&["masters"]).expect("runs"));
+    assert!(said.contains("no leader: 2 of 3 masters do not respond"), "{said}");
+    assert!(said.contains(masters.address(0)) && !said.contains(masters.address(2)), "{said}");
     let health = request_to(masters.address(2), "GET", "/health", &[], b"");
     assert_eq!(health.code, 200);
     // Clients that accept stale data can still read.

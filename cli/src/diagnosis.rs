@@ -1,0 +1,94 @@
+//! Finds out why a request to the masters failed, by probing each master.
+//!
+//! A gRPC error does not say that the master requires TLS, or which masters are missing for a majority.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use mezzo_replicated_log_election::Detector;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use crate::arguments::Global;
+use crate::failure::Failure;
+
+/// Time limit for the lookup of the masters, and for their probes. The user has already waited for the request.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Bytes to read of a response. The refusal of a plaintext connection fits.
+const RESPONSE_BYTES_MAX: usize = 512;
+/// Part of a master's response to a plaintext request on a TLS port.
+const TLS_REQUIRED: &str = "this port is encrypted";
+/// Part of the error of a master that knows no leader.
+const NO_LEADER: &str = "no leader is elected";
+
+/// The result of a plaintext request to a master.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Probe {
+    Responds,
+    RequiresTls,
+    Silent,
+}
+
+/// Returns a more helpful failure if the masters' state explains `failure`, and otherwise `failure` itself.
+pub(crate) async fn diagnose(global: &Global, failure: Failure) -> Failure {
+    if !failure.is_master_unavailable() {
+        return failure;
+    }
+    let (Ok(identity), Ok(detector)) = (global.identity(), Detector::parse(&global.master)) else {
+        return failure;
+    };
+    let Ok(Ok(addresses)) = timeout(PROBE_TIMEOUT, detector.candidates()).await else {
+        return failure;
+    };
+    let probes = addresses.iter().map(|address| probe(address.to_string()));
+    let masters = join_all(probes).await;
+    if failure.to_string().contains(NO_LEADER) {
+        return no_leader(&masters);
+    }
+    match masters.iter().find(|(_, probe)| *probe == Probe::RequiresTls) {
+        Some((address, _)) if !identity.is_encrypted() => {
+            Failure::new(format!("the master at {address} requires TLS"))
+                .hint("set --tls-ca, --tls-cert and --tls-key")
+        }
+        _ => failure,
+    }
+}
+
+/// Sends a plaintext request to a master. Returns the address with the result.
+async fn probe(address: String) -> (String, Probe) {
+    let exchange = async {
+        let mut stream = TcpStream::connect(&address).await?;
+        let request =
+            format!("GET /health HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
+        stream.write_all(request.as_bytes()).await?;
+        let mut response = Vec::with_capacity(RESPONSE_BYTES_MAX);
+        stream.read_buf(&mut response).await?;
+        std::io::Result::Ok(String::from_utf8_lossy(&response).into_owned())
+    };
+    let probe = match timeout(PROBE_TIMEOUT, exchange).await {
+        Ok(Ok(response)) if response.contains(TLS_REQUIRED) => Probe::RequiresTls,
+        Ok(Ok(response)) if !response.is_empty() => Probe::Responds,
+        _ => Probe::Silent,
+    };
+    (address, probe)
+}
+
+/// Describes a cluster without a leader. Only the leader lists the members, so `masters` are those of `--master`.
+fn no_leader(masters: &[(String, Probe)]) -> Failure {
+    let silent = masters.iter().filter(|(_, probe)| *probe == Probe::Silent);
+    let silent = Vec::from_iter(silent.map(|(address, _)| address.as_str()));
+    if silent.is_empty() {
+        return Failure::new("no leader, although every master in --master responds").hint(
+            "try again; if the error remains, list all masters in --master, and check that they can reach each other",
+        );
+    }
+    let verb = if silent.len() == 1 { "does" } else { "do" };
+    Failure::new(format!(
+        "no leader: {} of {} masters {verb} not respond ({})",
+        silent.len(),
+        masters.len(),
+        silent.join(", ")
+    ))
+    .hint("start the missing masters; electing a leader needs a majority")
+}
