@@ -1,5 +1,7 @@
 //! `mezzo masters`, `mezzo master leave` and `mezzo master hand-over`.
 
+use std::time::Duration;
+
 use mezzo_sdk::Master;
 use mezzo_sdk::v1::master::MasterStatus;
 use serde::Serialize;
@@ -7,6 +9,10 @@ use serde::Serialize;
 use crate::arguments::Global;
 use crate::failure::{Failure, note};
 use crate::output::{self, Row};
+
+/// Time to wait for the new leader after a hand-over. It covers a few elections.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The JSON form of a master.
 #[derive(Debug, Serialize)]
@@ -85,8 +91,22 @@ pub(crate) async fn hand_over(global: &Global, to: Option<&str>) -> Result<(), F
         None => None,
     };
     leader.hand_over(successor).await?;
-    note("leadership handed over; `mezzo masters` shows the new leader");
+    match tokio::time::timeout(ELECTION_TIMEOUT, leader_address(&leader)).await {
+        Ok(Some(address)) => note(&format!("{address} is now the leader")),
+        _ => note("leadership handed over; `mezzo masters` shows the new leader"),
+    }
     Ok(())
+}
+
+/// Waits for a leader and returns its address. Returns `None` if the caller may not list the masters.
+async fn leader_address(master: &Master) -> Option<String> {
+    loop {
+        match master.masters().await {
+            Ok(list) => return Some(list.masters.into_iter().find(|known| known.leads)?.address),
+            Err(error) if error.is_lost() => tokio::time::sleep(POLL_INTERVAL).await,
+            Err(_) => return None,
+        }
+    }
 }
 
 /// Resolves a master's number or address to its node id.

@@ -154,15 +154,17 @@ fn leader_hands_over_and_removed_master_exits() {
         let output = masters.mezzo(line).expect("runs");
         let complaint = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{complaint}{}", masters.logs());
+        complaint.into_owned()
     };
     let first = masters.leader().expect("a leader");
-    order(&masters, &["master", "hand-over"]);
+    let said = order(&masters, &["master", "hand-over"]);
     let next = masters
         .wait("another one to lead", |masters| {
             let leads = |index: usize| masters.metric(index, "master/elected") == Some(1.0);
             (0..3).find(|index| *index != first && leads(*index))
         })
         .expect("another one leads");
+    assert_eq!(said, format!("{} is now the leader\n", masters.address(next)));
     // This master is leader, so it must transfer leadership before it can be removed.
     let gone = masters.address(next).to_owned();
     order(&masters, &["master", "leave", &gone]);
