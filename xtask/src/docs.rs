@@ -3,11 +3,13 @@
 //! The site has the layout of the repository, so the same relative links work in both.
 //!
 //! - `tutorial`: runs the commands of `docs/get-started.md`.
+//! - `samples`: runs the commands of the README and of some guides.
 //! - `reference`: generates the reference pages from the code.
 //! - `links`: checks links and anchors in the built site.
 
 mod links;
 mod reference;
+mod samples;
 mod tutorial;
 
 use std::collections::BTreeMap;
@@ -44,7 +46,7 @@ pub fn run(options: &Options) -> Result<()> {
 /// Builds the site in `target/docs/book`, using the `mezzo` in the directory `binaries`.
 ///
 /// # Errors
-/// When a page is not listed, a link is broken, or the tutorial or the alert rules do not match the binaries.
+/// When a page is not listed, a link is broken, or the tutorial, the samples or the alert rules do not match the binaries.
 pub fn build(binaries: &Path) -> Result<()> {
     // The summary's links are relative to `docs/`; mdBook needs them relative to the repository's root.
     let summary = read_source(SUMMARY)?.replace("](", "](docs/").replace("](docs/../", "](");
@@ -76,7 +78,7 @@ pub fn build(binaries: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Returns the text to append to each reference page. Runs the tutorial, whose cluster provides the metrics.
+/// Returns the text to append to each reference page. Runs the tutorial, whose cluster provides the metrics, and the samples.
 fn generate(binaries: &Path) -> Result<BTreeMap<PathBuf, String>> {
     let mut pages = vec![
         ("commands", reference::commands(&binaries.join("mezzo"), &[])?),
@@ -90,8 +92,11 @@ fn generate(binaries: &Path) -> Result<BTreeMap<PathBuf, String>> {
         let metrics = reference::metrics(&scrapes);
         check_alerts(&read_source("docs/alerts.md")?, &metrics)?;
         pages.push(("metrics", metrics));
+        samples::run(binaries)?;
     } else {
-        eprintln!("warning: skipping the tutorial and the list of metrics, which need root");
+        eprintln!(
+            "warning: skipping the tutorial, the samples and the list of metrics, which need root"
+        );
     }
     let path = |name| PathBuf::from(format!("docs/reference/{name}.md"));
     Ok(pages.into_iter().map(|(name, text)| (path(name), text)).collect())

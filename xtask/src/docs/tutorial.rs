@@ -3,7 +3,8 @@
 //! In a `console` block, a line that starts with `$ ` is a command. Each following line must appear in the command's
 //! output, where `…` matches any text. The first command must be `mezzo dev`.
 
-use std::fs::File;
+use std::fs::{File, Permissions};
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -12,6 +13,7 @@ use anyhow::{Context, Result, ensure};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use tempfile::TempDir;
 
 use super::{between, read_source};
 use crate::cargo;
@@ -35,11 +37,19 @@ pub struct Scrapes {
 /// When a command fails or prints unexpected output.
 pub fn run(binaries: &Path) -> Result<Scrapes> {
     let page = read_source("docs/get-started.md")?;
-    // In a new network namespace the default ports are free. Only this thread and its children enter the namespace.
+    in_network_namespace(binaries, || run_steps(binaries, &steps(&page)))
+}
+
+/// Calls `work` in a new network namespace, where the default ports are free.
+pub(super) fn in_network_namespace<T: Send>(
+    binaries: &Path,
+    work: impl FnOnce() -> Result<T> + Send,
+) -> Result<T> {
+    // Only this thread and its children enter the namespace.
     let isolated = || {
         unshare(CloneFlags::CLONE_NEWNET).context("cannot create a network namespace")?;
         shell(binaries, "ip link set lo up")?;
-        run_steps(binaries, &steps(&page))
+        work()
     };
     std::thread::scope(|scope| scope.spawn(isolated).join())
         .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
@@ -48,12 +58,7 @@ pub fn run(binaries: &Path) -> Result<Scrapes> {
 fn run_steps(binaries: &Path, steps: &[Step<'_>]) -> Result<Scrapes> {
     let (start, steps) = steps.split_first().context("the page has no commands")?;
     ensure!(start.command == "mezzo dev", "the first command must be `mezzo dev`");
-    let directory = tempfile::Builder::new().prefix("mezzo-docs-").tempdir()?;
-    let stdout = directory.path().join("stdout");
-    let mut dev = command(binaries, "mezzo");
-    dev.args(["dev", "--data-dir"]).arg(directory.path()).stdout(File::create(&stdout)?);
-    let _cluster = DevCluster(dev.spawn().context("cannot start `mezzo dev`")?);
-    retry(|| start.check(&std::fs::read_to_string(&stdout)?))?;
+    let _cluster = Cluster::dev(binaries, start)?;
 
     let scrape = |port: u16| {
         let accept = "Accept: application/openmetrics-text";
@@ -61,13 +66,7 @@ fn run_steps(binaries: &Path, steps: &[Step<'_>]) -> Result<Scrapes> {
     };
     let mut scrapes = Scrapes::default();
     for step in steps {
-        println!("$ {}", step.command);
-        let attempt = || step.check(&shell(binaries, step.command)?);
-        if NOT_REPEATED.iter().any(|prefix| step.command.starts_with(prefix)) {
-            attempt()?;
-        } else {
-            retry(attempt)?;
-        }
+        step.run(binaries, "")?;
         scrapes.master += &scrape(5050)?;
         scrapes.agent += &scrape(5051)?;
     }
@@ -75,12 +74,23 @@ fn run_steps(binaries: &Path, steps: &[Step<'_>]) -> Result<Scrapes> {
 }
 
 /// A command of the page and the output that the page shows.
-struct Step<'a> {
-    command: &'a str,
-    expected: &'a str,
+pub(super) struct Step<'a> {
+    pub command: &'a str,
+    pub expected: &'a str,
 }
 
 impl Step<'_> {
+    /// Runs the command after the shell commands in `setup`, and checks its output.
+    pub(super) fn run(&self, binaries: &Path, setup: &str) -> Result<()> {
+        println!("$ {}", self.command);
+        let attempt = || self.check(&shell(binaries, &format!("{setup}{}", self.command))?);
+        if NOT_REPEATED.iter().any(|prefix| self.command.starts_with(prefix)) {
+            attempt()
+        } else {
+            retry(attempt)
+        }
+    }
+
     fn check(&self, output: &str) -> Result<()> {
         for expected in self.expected.lines() {
             let found = output.lines().any(|line| matches(expected, line));
@@ -125,7 +135,7 @@ fn retry(mut attempt: impl FnMut() -> Result<()>) -> Result<()> {
 }
 
 /// Builds a command without the caller's environment, which may select another cluster or a proxy.
-fn command(binaries: &Path, program: &str) -> Command {
+pub(super) fn command(binaries: &Path, program: &str) -> Command {
     let mut path = binaries.as_os_str().to_owned();
     path.push(":");
     path.push(std::env::var_os("PATH").unwrap_or_default());
@@ -145,16 +155,44 @@ fn shell(binaries: &Path, line: &str) -> Result<String> {
     Ok(text)
 }
 
-/// The process of `mezzo dev`. Dropping it sends SIGINT, which stops the tasks and removes their cgroups.
-struct DevCluster(Child);
+/// A process that runs a cluster. Dropping it sends SIGINT, which stops the tasks and removes their cgroups.
+pub(super) struct Cluster {
+    process: Child,
+    directory: TempDir,
+}
 
-impl Drop for DevCluster {
+impl Cluster {
+    /// Starts the command that `build` returns for a new temporary directory.
+    pub(super) fn start(build: impl FnOnce(&Path) -> Command) -> Result<Cluster> {
+        // Tasks that do not run as root must reach their sandboxes.
+        let open = Permissions::from_mode(0o755);
+        let directory =
+            tempfile::Builder::new().prefix("mezzo-docs-").permissions(open).tempdir()?;
+        let stdout = File::create(directory.path().join("stdout"))?;
+        let process = build(directory.path()).stdout(stdout).spawn();
+        Ok(Cluster { process: process.context("cannot start the cluster")?, directory })
+    }
+
+    /// Starts `mezzo dev`, and waits for the output that `start` expects.
+    pub(super) fn dev(binaries: &Path, start: &Step<'_>) -> Result<Cluster> {
+        let cluster = Cluster::start(|directory| {
+            let mut dev = command(binaries, "mezzo");
+            dev.args(["dev", "--data-dir"]).arg(directory);
+            dev
+        })?;
+        let stdout = cluster.directory.path().join("stdout");
+        retry(|| start.check(&std::fs::read_to_string(&stdout)?))?;
+        Ok(cluster)
+    }
+}
+
+impl Drop for Cluster {
     fn drop(&mut self) {
-        let _ = kill(Pid::from_raw(self.0.id().cast_signed()), Signal::SIGINT);
-        if retry(|| self.0.try_wait()?.map(drop).context("still running")).is_err() {
-            eprintln!("warning: killing `mezzo dev`, which did not stop; its tasks may remain");
-            let _ = self.0.kill();
-            let _ = self.0.wait();
+        let _ = kill(Pid::from_raw(self.process.id().cast_signed()), Signal::SIGINT);
+        if retry(|| self.process.try_wait()?.map(drop).context("still running")).is_err() {
+            eprintln!("warning: killing the cluster, which did not stop; its tasks may remain");
+            let _ = self.process.kill();
+            let _ = self.process.wait();
         }
     }
 }

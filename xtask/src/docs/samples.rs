@@ -1,0 +1,94 @@
+//! Runs the indented commands of the README and of some guides. Every command must succeed.
+
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+
+use super::read_source;
+use super::tutorial::{Cluster, Step, command, in_network_namespace};
+
+/// Pages and headings of the sections whose commands run against `mezzo dev`.
+const ON_DEV_CLUSTER: [(&str, &str); 3] = [
+    ("README.md", "## Quick start"),
+    ("docs/health-checks.md", "# Health checks"),
+    ("docs/tasks.md", "# Run tasks"),
+];
+/// Page and heading of the section that starts three masters and an agent.
+const THREE_MASTERS: (&str, &str) = ("docs/high-availability.md", "### Try it on one machine");
+
+/// Commands that select or start a cluster. The runner provides the cluster instead.
+const SKIPPED: [&str; 2] = ["export ", "mezzo dev"];
+
+/// End of the script that starts three masters: on SIGINT, it stops the daemons as the page describes.
+const STOP_ON_SIGINT: &str =
+    "agent=$!; trap 'kill -USR1 $agent; wait $agent; kill $(jobs -p); wait; exit' INT; wait";
+
+/// Runs the samples with the `mezzo` in the directory `binaries`. Needs root.
+///
+/// # Errors
+/// When a section is missing or a command fails.
+pub fn run(binaries: &Path) -> Result<()> {
+    for (page, heading) in ON_DEV_CLUSTER {
+        let text = read_source(page)?;
+        in_network_namespace(binaries, || on_dev_cluster(binaries, &commands(&text, heading)?))
+            .with_context(|| format!("{page} does not work"))?;
+    }
+    let (page, heading) = THREE_MASTERS;
+    let text = read_source(page)?;
+    in_network_namespace(binaries, || three_masters(binaries, &commands(&text, heading)?))
+        .with_context(|| format!("{page} does not work"))
+}
+
+fn on_dev_cluster(binaries: &Path, commands: &[String]) -> Result<()> {
+    let _cluster = Cluster::dev(binaries, &Step { command: "mezzo dev", expected: "ready …" })?;
+    let is_run = |command: &&String| !SKIPPED.iter().any(|prefix| command.starts_with(prefix));
+    let mut commands = commands.iter().filter(is_run);
+    commands.try_for_each(|command| Step { command, expected: "" }.run(binaries, ""))
+}
+
+/// Starts the cluster with the script in `lines`, whose first line sets `MEZZO_MASTER`, and runs a task.
+fn three_masters(binaries: &Path, lines: &[String]) -> Result<()> {
+    let _cluster = Cluster::start(|directory| {
+        let script = lines.join("\n").replace("/tmp/mezzo", &directory.to_string_lossy());
+        let mut bash = command(binaries, "bash");
+        bash.arg("-c").arg(format!("{script}\n{STOP_ON_SIGINT}"));
+        // Keep clear of an agent that is installed on this machine.
+        bash.env("MEZZO_RUNTIME_DIR", directory.join("run"));
+        bash.env("MEZZO_CGROUPS_ROOT", format!("mezzo-docs-{}", std::process::id()));
+        bash
+    })?;
+    let export = format!("{}\n", lines[0]);
+    [
+        Step { command: "mezzo masters | grep -cE 'leading|following'", expected: "3" },
+        Step { command: "mezzo agents", expected: "… active …" },
+        Step { command: "mezzo run --user nobody -- hostname", expected: "" },
+    ]
+    .iter()
+    .try_for_each(|step| step.run(binaries, &export))
+}
+
+/// Returns the indented lines between `heading` and the next heading, at least one. A backslash joins two lines.
+fn commands(page: &str, heading: &str) -> Result<Vec<String>> {
+    let page = page.replace("\\\n", "");
+    let section = page.lines().skip_while(|line| *line != heading).skip(1);
+    let section = section.take_while(|line| !line.starts_with('#'));
+    let commands =
+        Vec::from_iter(section.filter_map(|line| line.strip_prefix("    ")).map(str::to_owned));
+    ensure!(
+        !commands.is_empty(),
+        "no commands below `{heading}`; update xtask/src/docs/samples.rs"
+    );
+    Ok(commands)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn finds_indented_commands_of_one_section() {
+        let page = "# A\n    no\n## B\nText:\n\n    a \\\n b\n    c # why\n## C\n    no\n";
+        assert_eq!(commands(page, "## B").unwrap(), ["a  b", "c # why"]);
+        commands(page, "## D").unwrap_err();
+    }
+}
