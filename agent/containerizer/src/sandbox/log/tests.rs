@@ -1,0 +1,266 @@
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use super::*;
+
+const LIMITS: LogLimits = LogLimits { max_bytes: 16 << 10, pieces: 3 };
+
+struct Fixture {
+    directory: tempfile::TempDir,
+    method: Method,
+    locks: LogLocks,
+}
+
+impl Fixture {
+    /// Creates the fixture under `at`. On tmpfs, holes can be punched but ranges cannot be collapsed.
+    fn new(at: &Path) -> Fixture {
+        let directory = tempfile::tempdir_in(at).expect("tempdir");
+        let probed = Method::probe(File::open(directory.path()).expect("opens"));
+        let method = probed.expect("probes").expect("a file system that can rotate");
+        File::create(directory.path().join("stdout")).expect("creates");
+        Fixture { directory, method, locks: LogLocks::default() }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    fn directory(&self) -> OwnedFd {
+        File::open(self.directory.path()).expect("opens").into()
+    }
+
+    fn log(&self) -> Log {
+        Log::open(self.directory(), "stdout", None, self.locks.clone()).expect("opens")
+    }
+
+    fn append(&self) -> File {
+        File::options().append(true).open(self.path("stdout")).expect("opens")
+    }
+
+    /// All that is kept, oldest first, as a reader sees it.
+    fn read(&self) -> Vec<u8> {
+        let log = self.log();
+        let mut position = log.span().expect("span").kept;
+        let mut all = Vec::new();
+        loop {
+            let (at, data) = log.read(position, 5000).expect("reads");
+            assert_eq!(at, position, "no gap among what is kept");
+            if data.is_empty() {
+                return all;
+            }
+            position += data.len() as u64;
+            all.extend_from_slice(&data);
+        }
+    }
+}
+
+/// Disk and memory: the two ways of taking a head away.
+fn fixtures() -> [Fixture; 2] {
+    let (disk, memory) = (Fixture::new(&std::env::temp_dir()), Fixture::new(Path::new("/dev/shm")));
+    assert!(!memory.method.collapse, "memory can only punch");
+    [disk, memory]
+}
+
+fn lines(range: std::ops::Range<u32>) -> Vec<u8> {
+    range.flat_map(|number| format!("line {number:08}\n").into_bytes()).collect()
+}
+
+#[test]
+fn keeps_pieces_in_order_and_drops_oldest() {
+    for fixture in fixtures() {
+        let (log, mut file) = (fixture.log(), fixture.append());
+        assert_eq!(log.rotate(LIMITS, fixture.method).expect("rotates"), 0, "nothing to do");
+        let all = lines(0..14_000);
+        let mut rotated = 0;
+        for part in all.chunks(9_000) {
+            file.write_all(part).expect("writes");
+            rotated += log.rotate(LIMITS, fixture.method).expect("rotates");
+        }
+        assert!(rotated > 5, "{rotated}");
+        assert!(!log.is_over(LIMITS));
+        let kept = fixture.read();
+        assert!(all.ends_with(&kept), "the newest bytes, each once");
+        // Three pieces of the limit, and what is in the file.
+        assert!(kept.len() as u64 >= 3 * LIMITS.max_bytes, "{}", kept.len());
+        let span = log.span().expect("span");
+        assert_eq!(span.end, all.len() as u64, "positions count from the first byte");
+        assert_eq!(span.kept, all.len() as u64 - kept.len() as u64);
+        let names = std::fs::read_dir(fixture.directory.path()).expect("lists");
+        assert_eq!(names.count(), 4, "stdout and three pieces");
+        // Reading a dropped position skips to the oldest retained byte.
+        assert_eq!(log.read(0, 10).expect("reads").0, span.kept);
+        // Reading the files directly gives the same data.
+        let mut files = Vec::new();
+        for name in ["stdout.3", "stdout.2", "stdout.1", "stdout"] {
+            files.extend(std::fs::read(fixture.path(name)).expect("reads"));
+        }
+        files.retain(|byte| *byte != 0);
+        assert_eq!(files, kept);
+    }
+}
+
+#[test]
+fn a_writer_that_never_stops_loses_nothing_and_doubles_nothing() {
+    for fixture in fixtures() {
+        let log = fixture.log();
+        let limits = LogLimits { max_bytes: 64 << 10, pieces: PIECES_MAX };
+        let (mut file, done) = (fixture.append(), AtomicBool::new(false));
+        let all = lines(0..300_000);
+        let rotations = std::thread::scope(|scope| {
+            scope.spawn(|| {
+                // As a task does: many small writes.
+                all.chunks(70).for_each(|part| file.write_all(part).expect("writes"));
+                done.store(true, Ordering::Release);
+            });
+            // A follower that keeps up sees the same bytes despite rotation.
+            let follower = scope.spawn(|| {
+                let log = fixture.log();
+                let mut seen = Vec::new();
+                loop {
+                    let over = done.load(Ordering::Acquire);
+                    let (at, data) = log.read(seen.len() as u64, 30_000).expect("reads");
+                    assert_eq!(at, seen.len() as u64);
+                    seen.extend_from_slice(&data);
+                    if over && data.is_empty() {
+                        return seen;
+                    }
+                }
+            });
+            let mut rotations = 0;
+            while !done.load(Ordering::Acquire) {
+                rotations += log.rotate(limits, fixture.method).expect("rotates");
+            }
+            assert!(follower.join().expect("follows") == all, "a follower lost or doubled bytes");
+            rotations
+        });
+        assert!(rotations >= 10, "{rotations}");
+        assert!(fixture.read() == all, "bytes were lost or doubled");
+    }
+}
+
+/// Constructs each state that a crash can leave, and recovers from it.
+#[test]
+fn a_crash_at_any_step_loses_nothing_and_doubles_nothing() {
+    for fixture in fixtures() {
+        let method = fixture.method;
+        let all = lines(0..12_000);
+        let (log, mut file) = (fixture.log(), fixture.append());
+        file.write_all(&all[..40_000]).expect("writes");
+        log.rotate(LIMITS, method).expect("rotates");
+        file.write_all(&all[40_000..60_000]).expect("writes");
+        let mut written = 60_000;
+        for step in ["draft", "half a draft", "gap", "punch", "rename"] {
+            let head = log.head().expect("head");
+            let facts = log.file.metadata().expect("facts");
+            let length = LIMITS.max_bytes;
+            log.draft(head, length, &facts).expect("drafts");
+            match step {
+                "draft" => {}
+                "half a draft" => {
+                    let draft = File::options().write(true).open(fixture.path(".stdout.rotating"));
+                    draft.expect("opens").set_len(100).expect("cuts");
+                }
+                "gap" => log.make_room().expect("shifts"),
+                "punch" => {
+                    log.make_room().expect("shifts");
+                    punch(&log.file, head.offset, length).expect("punches");
+                }
+                _ => {
+                    log.make_room().expect("shifts");
+                    punch(&log.file, head.offset, length).expect("punches");
+                    log.rename(".stdout.rotating", "stdout.1").expect("renames");
+                }
+            }
+            // The task goes on meanwhile.
+            file.write_all(&all[written..written + 20_000]).expect("writes");
+            written += 20_000;
+            log.recover(method).expect("recovers");
+            assert!(!fixture.path(".stdout.rotating").exists(), "{step}");
+            assert!(fixture.read() == all[..written], "{step}");
+            log.recover(method).expect("recovers twice");
+            assert!(fixture.read() == all[..written], "{step}, again");
+        }
+        log.rotate(LogLimits { pieces: PIECES_MAX, ..LIMITS }, method).expect("rotates");
+        assert!(fixture.read() == all[..written]);
+    }
+}
+
+#[test]
+fn does_not_follow_links_planted_by_task() {
+    let fixture = Fixture::new(&std::env::temp_dir());
+    let victim = fixture.path("victim");
+    std::fs::write(&victim, "precious").expect("writes");
+    for name in ["stdout.1", "stdout.2", ".stdout.rotating"] {
+        std::os::unix::fs::symlink(&victim, fixture.path(name)).expect("links");
+    }
+    let all = lines(0..3000);
+    fixture.append().write_all(&all).expect("writes");
+    let log = fixture.log();
+    log.recover(fixture.method).expect("recovers");
+    log.rotate(LIMITS, fixture.method).expect("rotates");
+    assert_eq!(std::fs::read(&victim).expect("reads"), b"precious");
+    assert!(fixture.read() == all);
+    // A replaced output file is rejected too.
+    std::fs::remove_file(fixture.path("stdout")).expect("removes");
+    std::fs::hard_link(&victim, fixture.path("stdout")).expect("links");
+    Log::open(fixture.directory(), "stdout", None, LogLocks::default()).expect_err("a link");
+    let inode = Some(log.inode);
+    Log::open(fixture.directory(), "stdout", inode, LogLocks::default()).expect_err("another");
+}
+
+/// The attack: `truncate -s 2T stdout` had the agent write zeros to the disk for hours.
+#[test]
+fn rotates_a_huge_hole_at_once_and_without_using_space() {
+    for fixture in fixtures() {
+        let (log, mut file) = (fixture.log(), fixture.append());
+        file.write_all(b"begin").expect("writes");
+        file.set_len(2 << 40).expect("makes a hole");
+        file.write_all(b"end").expect("writes");
+        assert_eq!(log.rotate(LIMITS, fixture.method).expect("rotates"), 1);
+        assert!(!log.is_over(LIMITS));
+        let names = std::fs::read_dir(fixture.directory.path()).expect("lists");
+        let used = names.map(|entry| entry.expect("lists").metadata().expect("facts").blocks());
+        assert!(used.sum::<u64>() * 512 < 1 << 20);
+        let span = log.span().expect("span");
+        assert_eq!((span.kept, span.end), (0, (2 << 40) + 3));
+        assert_eq!(log.read(0, 5).expect("reads").1, "begin");
+        assert_eq!(log.read(2 << 40, 5).expect("reads").1, "end");
+    }
+}
+
+/// The attack: `mkdir -p .stdout.rotating/x` switched rotation off.
+#[test]
+fn renames_directories_that_have_the_names_of_pieces() {
+    for fixture in fixtures() {
+        let names = [".stdout.rotating", "stdout.1", "stdout.3", "stdout.100"];
+        for name in names {
+            std::fs::create_dir_all(fixture.path(name).join("x")).expect("creates");
+        }
+        let all = lines(0..3000);
+        fixture.append().write_all(&all).expect("writes");
+        let log = fixture.log();
+        log.recover(fixture.method).expect("recovers");
+        std::fs::create_dir_all(fixture.path(".stdout.rotating/x")).expect("creates");
+        log.rotate(LIMITS, fixture.method).expect("rotates");
+        assert!(!log.is_over(LIMITS));
+        assert!(fixture.read() == all);
+        let left = std::fs::read_dir(fixture.directory.path()).expect("lists");
+        let left = left.filter(|entry| entry.as_ref().expect("lists").path().join("x").is_dir());
+        assert_eq!(left.count(), names.len() + 1, "what the task made is not deleted");
+    }
+}
+
+#[test]
+fn continues_reading_after_truncation() {
+    let fixture = Fixture::new(&std::env::temp_dir());
+    let (log, mut file) = (fixture.log(), fixture.append());
+    file.write_all(&lines(0..3000)).expect("writes");
+    log.rotate(LIMITS, fixture.method).expect("rotates");
+    let end = log.span().expect("span").end;
+    file.set_len(0).expect("cuts");
+    let (position, data) = log.read(end, 100).expect("reads");
+    assert!(position < end && data.is_empty());
+    file.write_all(b"anew").expect("writes");
+    assert_eq!(log.read(position, 100).expect("reads"), (position, Bytes::from("anew")));
+}
