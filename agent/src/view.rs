@@ -2,7 +2,7 @@
 
 mod history;
 mod overview;
-mod seen;
+mod visibility;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};

@@ -14,7 +14,7 @@ use zerocopy::{FromBytes, IntoBytes};
 use crate::about;
 use crate::error::{AdmitError, OpenError, ReadError};
 use crate::events::{Events, Lost};
-use crate::feature::{Feature, PROGRAMS, Place, State, Status, TakeOver};
+use crate::feature::{AttachPoint, Feature, PROGRAMS, State, Status, TakeOver};
 use crate::grant::{Devices, Grant, SAFE_DEVICES};
 use crate::host::{self, Root, TaskId};
 use crate::load::Loaded;
@@ -389,10 +389,10 @@ pub fn discard_orphans(agents: &Path, own: &Path) -> Result<(), OpenError> {
 }
 
 /// Returns whether a program's link is pinned and still attached.
-fn is_attached(place: Place, program: &str, pins: &Pins, root: &Root) -> bool {
+fn is_attached(place: AttachPoint, program: &str, pins: &Pins, root: &Root) -> bool {
     let Some((link, _)) = pins.link(program) else { return false };
     match (place, bpf_link_info(link.as_fd())) {
-        (Place::Cgroup(_), Ok(info)) => info.cgroup == root.id,
+        (AttachPoint::Cgroup(_), Ok(info)) => info.cgroup == root.id,
         (_, info) => info.is_ok(),
     }
 }

@@ -143,7 +143,7 @@ impl State {
 
 /// A program's attach point.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Place {
+pub(crate) enum AttachPoint {
     /// The agent's cgroup; the number is `BPF_CGROUP_…`.
     Cgroup(u32),
     /// A BTF-typed tracepoint.
@@ -156,49 +156,49 @@ pub(crate) enum Place {
 pub(crate) struct Program {
     /// The program's function name in `agent-ebpf`.
     pub name: &'static str,
-    pub place: Place,
+    pub place: AttachPoint,
     /// The offset variables that the program requires.
     pub needs: &'static [&'static str],
 }
 
 /// All programs in attach order. Access controls come first, so that tasks are restricted as early as possible.
 pub(crate) const PROGRAMS: [Program; 15] = [
-    Program { name: "device", place: Place::Cgroup(6), needs: &[] },
-    Program { name: "bind4", place: Place::Cgroup(8), needs: &[] },
-    Program { name: "bind6", place: Place::Cgroup(9), needs: &[] },
-    Program { name: "post_bind4", place: Place::Cgroup(12), needs: &[] },
-    Program { name: "post_bind6", place: Place::Cgroup(13), needs: &[] },
-    Program { name: "ingress", place: Place::Cgroup(0), needs: &[] },
-    Program { name: "egress", place: Place::Cgroup(1), needs: &[] },
+    Program { name: "device", place: AttachPoint::Cgroup(6), needs: &[] },
+    Program { name: "bind4", place: AttachPoint::Cgroup(8), needs: &[] },
+    Program { name: "bind6", place: AttachPoint::Cgroup(9), needs: &[] },
+    Program { name: "post_bind4", place: AttachPoint::Cgroup(12), needs: &[] },
+    Program { name: "post_bind6", place: AttachPoint::Cgroup(13), needs: &[] },
+    Program { name: "ingress", place: AttachPoint::Cgroup(0), needs: &[] },
+    Program { name: "egress", place: AttachPoint::Cgroup(1), needs: &[] },
     Program {
         name: "set_state",
-        place: Place::Raw(c"inet_sock_set_state", Some((0, "sock"))),
+        place: AttachPoint::Raw(c"inet_sock_set_state", Some((0, "sock"))),
         needs: SOCKET,
     },
     Program {
         name: "tcp_retransmit",
-        place: Place::Raw(c"tcp_retransmit_skb", Some((0, "sock"))),
+        place: AttachPoint::Raw(c"tcp_retransmit_skb", Some((0, "sock"))),
         needs: SOCKET,
     },
     Program {
         name: "sched_switch",
-        place: Place::Typed("sched_switch"),
+        place: AttachPoint::Typed("sched_switch"),
         needs: &["TASK_RUN_DELAY"],
     },
     Program {
         name: "bio_queue",
-        place: Place::Raw(c"block_bio_queue", Some((0, "bio"))),
+        place: AttachPoint::Raw(c"block_bio_queue", Some((0, "bio"))),
         needs: &["BIO_OPERATION", "BIO_SIZE"],
     },
     Program {
         name: "fork",
-        place: Place::Raw(c"sched_process_fork", Some((1, "task_struct"))),
+        place: AttachPoint::Raw(c"sched_process_fork", Some((1, "task_struct"))),
         needs: &["TASK_PID", "TASK_TGID"],
     },
-    Program { name: "exec", place: Place::Raw(c"sched_process_exec", None), needs: &[] },
+    Program { name: "exec", place: AttachPoint::Raw(c"sched_process_exec", None), needs: &[] },
     Program {
         name: "exit",
-        place: Place::Raw(c"sched_process_exit", Some((0, "task_struct"))),
+        place: AttachPoint::Raw(c"sched_process_exit", Some((0, "task_struct"))),
         needs: &[
             "TASK_SIGNAL",
             "TASK_EXIT_CODE",
@@ -210,7 +210,7 @@ pub(crate) const PROGRAMS: [Program; 15] = [
     },
     Program {
         name: "mark_victim",
-        place: Place::Raw(c"mark_victim", Some((0, "task_struct"))),
+        place: AttachPoint::Raw(c"mark_victim", Some((0, "task_struct"))),
         needs: &[
             "TASK_CGROUPS",
             "CSS_SET_CGROUP",

@@ -9,7 +9,7 @@ use aya::{Btf, Ebpf, EbpfLoader, Endianness};
 use mezzo_agent_sys::{bpf_link_cgroup, bpf_link_tracepoint, bpf_link_update};
 
 use crate::error::OpenError;
-use crate::feature::{PROGRAMS, Place, Program};
+use crate::feature::{AttachPoint, PROGRAMS, Program};
 use crate::host::Root;
 use crate::kernel_types::KernelTypes;
 use crate::maps;
@@ -74,7 +74,7 @@ impl Loaded {
 
     fn attach_one(&mut self, program: &Program, root: &Root, pins: &Pins) -> Result<(), String> {
         // Check this first: a different tracepoint signature is the root cause if fields are missing too.
-        if let (Place::Raw(name, Some((index, structure))), Some(types)) =
+        if let (AttachPoint::Raw(name, Some((index, structure))), Some(types)) =
             (program.place, &self.types)
             && let Ok(name) = name.to_str()
             && !types.traces(name, index, structure)
@@ -94,7 +94,7 @@ impl Loaded {
             format!("program '{}' cannot be attached: {error}", program.name)
         };
         let link = match program.place {
-            Place::Cgroup(attach_type) => {
+            AttachPoint::Cgroup(attach_type) => {
                 if let Some((link, info)) = pins.link(program.name)
                     && (info.cgroup, info.attach_type) == (root.id, attach_type)
                 {
@@ -102,14 +102,14 @@ impl Loaded {
                 }
                 bpf_link_cgroup(fd, root.directory.as_fd(), attach_type)
             }
-            Place::Typed(_) | Place::Raw(..) => {
+            AttachPoint::Typed(_) | AttachPoint::Raw(..) => {
                 // Tracepoint links cannot be updated. Accept a short gap, because two links would count twice.
                 pins.drop_link(program.name).map_err(failed)?;
                 if program.name == "sched_switch" {
                     maps::forget_running(pins).map_err(failed)?;
                 }
                 match program.place {
-                    Place::Raw(name, _) => bpf_link_tracepoint(fd, Some(name)),
+                    AttachPoint::Raw(name, _) => bpf_link_tracepoint(fd, Some(name)),
                     _ => bpf_link_tracepoint(fd, None),
                 }
             }
@@ -129,7 +129,9 @@ impl Loaded {
             (Kind::CgroupSockAddr(kind), ..) => kind.load(),
             (Kind::CgroupDevice(kind), ..) => kind.load(),
             (Kind::RawTracePoint(kind), ..) => kind.load(),
-            (Kind::BtfTracePoint(kind), Place::Typed(name), Some(btf)) => kind.load(name, btf),
+            (Kind::BtfTracePoint(kind), AttachPoint::Typed(name), Some(btf)) => {
+                kind.load(name, btf)
+            }
             _ => return Err(missing()),
         };
         let fd = loaded.and_then(|()| kind.fd());

@@ -10,7 +10,7 @@ use mezzo_agent_ebpf_common::LAYOUT;
 use mezzo_agent_sys::{BpfLink, bpf_link_info, bpf_open, bpf_pin};
 
 use crate::error::OpenError;
-use crate::feature::{PROGRAMS, Place};
+use crate::feature::{AttachPoint, PROGRAMS};
 use crate::host;
 
 #[derive(Debug)]
@@ -97,7 +97,7 @@ impl Pins {
     pub fn remove_orphan(parent: &Path) -> Result<(), OpenError> {
         let directory = parent.join(format!("v{LAYOUT}"));
         let pins = Pins { parent: parent.to_owned(), directory };
-        let in_cgroups = PROGRAMS.iter().filter(|p| matches!(p.place, Place::Cgroup(_)));
+        let in_cgroups = PROGRAMS.iter().filter(|p| matches!(p.place, AttachPoint::Cgroup(_)));
         let mut links = in_cgroups.filter_map(|program| pins.link(program.name)).peekable();
         if links.peek().is_some() && links.all(|(_, info)| info.cgroup == 0) {
             pins.remove()

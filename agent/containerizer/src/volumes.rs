@@ -11,11 +11,11 @@
 //! Nothing else ever deletes a volume's data.
 //!
 //! - `link`: a task's volumes in its sandbox;
-//! - `visible`: the volumes that a container sees; `show`: mounts a volume into a running container.
+//! - `visible`: the volumes that a container sees; `live_mount`: mounts a volume into a running container.
 
 mod link;
+mod live_mount;
 mod remover;
-mod show;
 mod visible;
 
 use std::fs::{self, DirBuilder, File};
@@ -28,8 +28,8 @@ use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 
 pub(crate) use self::link::{link, put_link};
+pub(crate) use self::live_mount::show;
 use self::remover::Remover;
-pub(crate) use self::show::show;
 pub(crate) use self::visible::Visibility;
 pub use self::visible::VolumeRoot;
 
@@ -77,7 +77,7 @@ pub struct Volumes {
 
 /// The location of a volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct VolumeLocation {
     pub(crate) path: PathBuf,
     /// The directory for destroyed volumes on the same disk.
     removed: PathBuf,
@@ -136,7 +136,7 @@ impl Volumes {
 ///
 /// # Errors
 /// Fails if the resource is not a persistent volume on a usable disk, or its role is too long.
-pub(crate) fn place(work_dir: &Path, volume: &Resource) -> Result<Place, VolumeError> {
+pub(crate) fn place(work_dir: &Path, volume: &Resource) -> Result<VolumeLocation, VolumeError> {
     let no_volume = || VolumeError::NoVolume { volume: volume.to_string() };
     let id = volume.persistence_id().ok_or_else(no_volume)?;
     let role = volume.reservation_role().ok_or_else(no_volume)?;
@@ -148,16 +148,16 @@ pub(crate) fn place(work_dir: &Path, volume: &Resource) -> Result<Place, VolumeE
     let Some(root) = disk_root(work_dir, volume)? else {
         let volumes = work_dir.join("volumes");
         let path = volumes.join("roles").join(role).join(id);
-        return Ok(Place { path, removed: volumes.join(REMOVED), mount: false });
+        return Ok(VolumeLocation { path, removed: volumes.join(REMOVED), mount: false });
     };
     match root {
         (root, DiskKind::Mount) => {
-            Ok(Place { removed: root.join(REMOVED), path: root, mount: true })
+            Ok(VolumeLocation { removed: root.join(REMOVED), path: root, mount: true })
         }
         (root, _) => {
             let volumes = root.join("volumes");
             let path = volumes.join("roles").join(role).join(id);
-            Ok(Place { path, removed: volumes.join(REMOVED), mount: false })
+            Ok(VolumeLocation { path, removed: volumes.join(REMOVED), mount: false })
         }
     }
 }
@@ -191,7 +191,7 @@ fn removed_of_disk(work_dir: &Path, resource: &Resource) -> Option<PathBuf> {
     })
 }
 
-fn make(place: &Place) -> Result<(), VolumeError> {
+fn make(place: &VolumeLocation) -> Result<(), VolumeError> {
     let path = &place.path;
     let failed = |source| VolumeError::Make { path: path.clone(), source };
     if !place.mount {
@@ -233,7 +233,7 @@ fn entries(path: &Path) -> io::Result<impl Iterator<Item = io::Result<PathBuf>>>
     Ok(fs::read_dir(path)?.map(|entry| entry.map(|entry| entry.path())).filter(own))
 }
 
-fn move_away(place: &Place) -> Result<(), VolumeError> {
+fn move_away(place: &VolumeLocation) -> Result<(), VolumeError> {
     let path = &place.path;
     let failed = |source: io::Error| VolumeError::Move { path: path.clone(), source };
     match fs::symlink_metadata(path) {

@@ -61,21 +61,21 @@ fn main() -> ExitCode {
     }
 }
 
-enum Order {
+enum Command {
     Serve(ServerConfig),
     Resume(ResumeConfig),
 }
 
-impl Order {
+impl Command {
     fn carry_out(self) -> Result<(), ServeError> {
         match self {
-            Order::Serve(config) => serve(config),
-            Order::Resume(config) => resume(config),
+            Command::Serve(config) => serve(config),
+            Command::Resume(config) => resume(config),
         }
     }
 }
 
-fn parse(arguments: Vec<OsString>) -> Result<Order, String> {
+fn parse(arguments: Vec<OsString>) -> Result<Command, String> {
     let (mut socket, mut log, mut cgroup_procs, mut foreground) = (None, None, Vec::new(), false);
     let (mut state, mut refused) = (None, None);
     let mut arguments = arguments.into_iter();
@@ -104,7 +104,7 @@ fn parse(arguments: Vec<OsString>) -> Result<Order, String> {
         return Err(format!("--socket {socket:?} must be an absolute path"));
     }
     Ok(match state {
-        Some(state) => Order::Resume(ResumeConfig { socket, state, refused }),
-        None => Order::Serve(ServerConfig { socket, log, cgroup_procs, foreground }),
+        Some(state) => Command::Resume(ResumeConfig { socket, state, refused }),
+        None => Command::Serve(ServerConfig { socket, log, cgroup_procs, foreground }),
     })
 }

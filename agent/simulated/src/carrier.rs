@@ -241,7 +241,7 @@ impl Carrier {
         let now = self.clock.now();
         let Some(carried) = self.agents.get_mut(agent as usize) else { return };
         match message {
-            Some(message) => carried.machine.hear(now, link, message, &mut self.wants),
+            Some(message) => carried.machine.on_message(now, link, message, &mut self.wants),
             None => {
                 carried.link.take_if(|(own, _)| *own == link);
                 let good = carried.registered.map(|since| now.mono_ns.saturating_sub(since));

@@ -53,7 +53,7 @@ impl Machine {
         self.input(now, Input::LinkDown { link }, wants);
     }
 
-    pub(crate) fn hear(
+    pub(crate) fn on_message(
         &mut self,
         now: Now,
         link: LinkId,
@@ -217,15 +217,15 @@ mod tests {
                 ping_timeout_ms: 1000,
                 ..Registered::default()
             };
-            let wants = world.hear(master_to_agent::Message::Registered(registered));
+            let wants = world.on_message(master_to_agent::Message::Registered(registered));
             assert!(matches!(&wants[..], [Want::Registered(true)]), "{wants:?}");
             world
         }
 
-        fn hear(&mut self, message: master_to_agent::Message) -> Vec<Want> {
+        fn on_message(&mut self, message: master_to_agent::Message) -> Vec<Want> {
             let mut wants = Vec::new();
             let message = MasterToAgent { message: Some(message) };
-            self.machine.hear(self.now, LINK, message, &mut wants);
+            self.machine.on_message(self.now, LINK, message, &mut wants);
             wants
         }
 
@@ -245,7 +245,7 @@ mod tests {
                 id: Some(v1::FrameworkId { value: "f".into() }),
                 ..Default::default()
             };
-            self.hear(master_to_agent::Message::RunTask(Box::new(RunTask {
+            self.on_message(master_to_agent::Message::RunTask(Box::new(RunTask {
                 position: Some(LaunchPosition { term: 7, sequence: self.sequence }),
                 framework_info: Some(framework),
                 task_info: task.encode_to_vec().into(),
@@ -256,7 +256,7 @@ mod tests {
         /// Acknowledges the update in `wants` and returns the resulting requests.
         fn acknowledge(&mut self, wants: &[Want]) -> Vec<Want> {
             let (status, _) = update(wants).expect("an update");
-            self.hear(master_to_agent::Message::Acknowledge(Acknowledge {
+            self.on_message(master_to_agent::Message::Acknowledge(Acknowledge {
                 framework_id: "f".into(),
                 task_id: status.task_id.value,
                 uuid: status.uuid.unwrap_or(Bytes::new()),
@@ -316,7 +316,7 @@ mod tests {
             wants = world.acknowledge(&wants);
         }
         let kill = KillTask { framework_id: "f".into(), task_id: "t1".into(), kill_policy: None };
-        let mut wants = world.hear(master_to_agent::Message::KillTask(kill));
+        let mut wants = world.on_message(master_to_agent::Message::KillTask(kill));
         while let Some((status, _)) = update(&wants) {
             if status.state() == TaskState::TaskKilled {
                 return;

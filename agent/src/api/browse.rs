@@ -22,7 +22,7 @@ use super::encoding::Refusal;
 use super::files::{CHUNK_BYTES, Files, open_run};
 use super::mime;
 use super::source::Source;
-use super::virtual_path::{Named, Place};
+use super::virtual_path::{Named, SandboxPath};
 
 /// Limits concurrent directory listings, which may have thousands of entries.
 static LISTS: HeavyWork = HeavyWork::new();
@@ -85,7 +85,7 @@ impl Files {
         .await
     }
 
-    fn open(&self, place: &Place) -> Result<Source, Refused> {
+    fn open(&self, place: &SandboxPath) -> Result<Source, Refused> {
         Source::open(open_run(&place.sandbox)?, &place.path, self.locks.clone())
     }
 
@@ -93,7 +93,7 @@ impl Files {
         &self,
         caller: &Caller,
         path: &str,
-        work: impl FnOnce(Place, Files) -> Result<T, Refused> + Send + 'static,
+        work: impl FnOnce(SandboxPath, Files) -> Result<T, Refused> + Send + 'static,
     ) -> Result<T, Refusal> {
         self.check(caller, path)?;
         let (files, path) = (self.clone(), path.to_owned());

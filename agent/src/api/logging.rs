@@ -12,7 +12,7 @@ use super::operator::{logging_level, set_logging_level};
 
 /// Sets the log level to `level` for `duration`. Returns the current level if the query has neither.
 pub(super) fn toggle(caller: &Caller, query: Option<&str>) -> Response {
-    let set = match order(query) {
+    let set = match parse_query(query) {
         Ok(None) => return format!("{}\n", logging_level()).into_response(),
         Ok(Some(order)) => set_logging_level(caller, &order),
         Err(refusal) => Err(refusal),
@@ -21,7 +21,7 @@ pub(super) fn toggle(caller: &Caller, query: Option<&str>) -> Response {
 }
 
 /// Parses the level change that the query requests, if any.
-fn order(query: Option<&str>) -> Result<Option<SetLoggingLevel>, Refusal> {
+fn parse_query(query: Option<&str>) -> Result<Option<SetLoggingLevel>, Refusal> {
     let Some((level, duration)) = log_order(query).map_err(Refusal::bad)? else { return Ok(None) };
     let nanoseconds = i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX);
     Ok(Some(SetLoggingLevel { level, duration: DurationInfo { nanoseconds } }))
@@ -33,10 +33,13 @@ mod tests {
 
     #[test]
     fn parses_level_and_duration_from_query() {
-        assert_eq!(order(None), Ok(None));
+        assert_eq!(parse_query(None), Ok(None));
         let duration = DurationInfo { nanoseconds: 5_000_000_000 };
         let expected = SetLoggingLevel { level: 2, duration };
-        assert_eq!(order(Some("level=2&duration=5secs")), Ok(Some(expected)));
-        assert_eq!(order(Some("level=1")).expect_err("no duration").code, StatusCode::BAD_REQUEST);
+        assert_eq!(parse_query(Some("level=2&duration=5secs")), Ok(Some(expected)));
+        assert_eq!(
+            parse_query(Some("level=1")).expect_err("no duration").code,
+            StatusCode::BAD_REQUEST
+        );
     }
 }

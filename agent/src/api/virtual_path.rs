@@ -7,9 +7,9 @@ use mezzo_types::{ContainerId, ExecutorId, FrameworkId};
 
 use super::files::Files;
 
-/// A place in a sandbox.
+/// A path in a sandbox.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct SandboxPath {
     pub(super) sandbox: PathBuf,
     /// Path relative to the sandbox; empty for the sandbox itself.
     pub(super) path: String,
@@ -37,10 +37,10 @@ impl Files {
     }
 
     /// Resolves a virtual or real path; `None` if there is no such sandbox. Blocks on the disk.
-    pub(super) fn place(&self, path: &str) -> Option<Place> {
+    pub(super) fn place(&self, path: &str) -> Option<SandboxPath> {
         let Named { framework, executor, container, path } = self.named(path)?;
         let sandbox = self.find_run(&framework, &executor, container)?;
-        Some(Place { sandbox, path: path.to_owned() })
+        Some(SandboxPath { sandbox, path: path.to_owned() })
     }
 
     pub(super) fn named<'a>(&self, path: &'a str) -> Option<Named<'a>> {

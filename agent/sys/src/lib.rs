@@ -22,7 +22,6 @@
 //! Errors are `std::io::Error` with the call's errno; callers add the context. Linux 5.12 or later (mount_setattr) is
 //! required.
 
-mod beside;
 mod bpf;
 mod capabilities;
 mod exec;
@@ -33,6 +32,7 @@ mod memfd;
 mod memory;
 mod mounts;
 mod net;
+mod nsenter;
 mod open_files;
 mod packet;
 mod pidfd;
@@ -42,7 +42,6 @@ mod signals;
 mod system_calls;
 mod xattr;
 
-pub use beside::fork_beside;
 pub use bpf::{
     BpfLink, BpfMap, bpf_link_cgroup, bpf_link_info, bpf_link_tracepoint, bpf_link_update,
     bpf_open, bpf_pin, bpf_run_time_statistics,
@@ -56,6 +55,7 @@ pub use memfd::{executable_memfd, sealed_memfd};
 pub use memory::free_memory_last;
 pub use mounts::{Forbidden, allow_writing, attach_mount, copy_mount, forbid, in_mount_namespace};
 pub use net::tcp_socket_beside;
+pub use nsenter::fork_beside;
 pub use open_files::limit_open_files;
 pub use packet::{MAX_DESCRIPTORS, Packet, receive_packet, send_packet};
 pub use pidfd::PidFd;

@@ -11,7 +11,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 
 use super::handle::{Running, Shared};
-use super::place::ensure_bpffs;
+use super::options::ensure_bpffs;
 use super::table::{Holder, NotableEvent};
 
 /// The thread's stop signal and event stream.

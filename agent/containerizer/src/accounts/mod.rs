@@ -9,11 +9,11 @@
 
 mod handle;
 mod keeper;
-mod place;
+mod options;
 mod refusal;
 mod table;
 
 pub use handle::{Accounts, AdmitFailed, Totals};
-pub use place::AccountsOptions;
+pub use options::AccountsOptions;
 pub use refusal::Refusal;
 pub use table::Holder;

@@ -13,7 +13,7 @@ use super::Context;
 use super::decoder::{self, Memory};
 use super::error::FetchFault;
 use super::sparse::SparseWriter;
-use super::tape::{EntryKind, Tape};
+use super::tar_reader::{EntryKind, TarReader};
 use super::tree::{Tree, confined};
 use super::zip_list;
 
@@ -86,7 +86,7 @@ fn unpack_gzip(mut content: impl Read, name: &Path, tree: &Tree) -> Result<(), F
 }
 
 fn unpack_tar(content: impl Read, tree: &Tree, context: &Context<'_>) -> Result<(), FetchFault> {
-    let mut tape = Tape::new(content);
+    let mut tape = TarReader::new(content);
     let mut entries = 0;
     while let Some(entry) = tape.next()? {
         count_entry(&mut entries, context)?;

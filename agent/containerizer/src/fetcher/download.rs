@@ -8,7 +8,7 @@ use mezzo_agent_sys::FileAccess;
 use sha2::{Digest, Sha256, Sha512};
 
 use super::error::FetchFault;
-use super::source::{Checksum, Place, Source};
+use super::source::{Checksum, Location, Source};
 use super::sparse::SparseWriter;
 use super::web::WebAnswer;
 use super::{Context, local};
@@ -33,7 +33,7 @@ pub(super) fn download(
     context.check_cancelled()?;
     let mut hasher = Hasher::of(source.checksum.as_ref());
     let mode = match &source.place {
-        Place::Local(path) => {
+        Location::Local(path) => {
             let mut content = local::open(path, user, context.hidden)?;
             copy(&mut content, file, &mut hasher, context, |_, error| {
                 FetchFault::ReadSource(error)
@@ -41,7 +41,7 @@ pub(super) fn download(
             let metadata = content.metadata().map_err(FetchFault::ReadSource)?;
             metadata.permissions().mode() & LOCAL_MODES | READABLE
         }
-        Place::Web(url) => {
+        Location::Web(url) => {
             let mut content = WebAnswer::to(url, context)?;
             copy(&mut content, file, &mut hasher, context, |bytes, error| {
                 match error.downcast() {

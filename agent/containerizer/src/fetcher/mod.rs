@@ -6,7 +6,7 @@
 //! | `download` | copies a local file or a web resource, hashing as it goes |
 //! | `local` | opens local files, as the task's user |
 //! | `web`, `pace` | makes HTTP requests, and aborts downloads that are too slow |
-//! | `archive`, `decoder`, `tape` | unpacks what was fetched |
+//! | `archive`, `decoder`, `tar_reader` | unpacks what was fetched |
 //! | `tree`, `sparse` | the only code that writes: it cannot be led out of the sandbox |
 //!
 //! A URI is an absolute path, `file://`, `http://` or `https://`. Its content is checked if it ends in `#sha256=HEX` or
@@ -26,7 +26,7 @@ mod local;
 mod pace;
 mod source;
 mod sparse;
-mod tape;
+mod tar_reader;
 mod tree;
 mod web;
 mod zip_list;

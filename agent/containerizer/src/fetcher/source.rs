@@ -5,13 +5,13 @@ use super::error::FetchFault;
 /// A parsed URI.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Source {
-    pub(super) place: Place,
+    pub(super) place: Location,
     pub(super) checksum: Option<Checksum>,
 }
 
 /// Location of the content.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum Location {
     /// Absolute path.
     Local(String),
     /// URL without its fragment.
@@ -41,16 +41,16 @@ impl Source {
         let checksum = fragment.map(Checksum::parse).transpose()?.flatten();
         let place = match uri.split_once("://") {
             Some((scheme, rest)) => match scheme.to_ascii_lowercase().as_str() {
-                "http" | "https" => Place::Web(base.to_owned()),
-                "file" => Place::Local(local_path(rest, checksum.is_some())?),
+                "http" | "https" => Location::Web(base.to_owned()),
+                "file" => Location::Local(local_path(rest, checksum.is_some())?),
                 _ => return Err(FetchFault::Scheme { scheme: scheme.to_owned() }),
             },
             // In a path a `#` is a character like any other, unless a checksum follows.
-            None if checksum.is_some() => Place::Local(base.to_owned()),
-            None => Place::Local(uri.to_owned()),
+            None if checksum.is_some() => Location::Local(base.to_owned()),
+            None => Location::Local(uri.to_owned()),
         };
         match &place {
-            Place::Local(path) if !path.starts_with('/') => Err(FetchFault::RelativePath),
+            Location::Local(path) if !path.starts_with('/') => Err(FetchFault::RelativePath),
             _ => Ok(Source { place, checksum }),
         }
     }
@@ -58,8 +58,8 @@ impl Source {
     /// The last component of the path.
     pub(super) fn file_name(&self) -> Result<&str, FetchFault> {
         let path = match &self.place {
-            Place::Local(path) => path.as_str(),
-            Place::Web(url) => {
+            Location::Local(path) => path.as_str(),
+            Location::Web(url) => {
                 let path = url.split_once("://").map_or(url.as_str(), |(_, rest)| rest);
                 let path = path.split('?').next().unwrap_or_default();
                 // Only a host: no file name.
@@ -124,25 +124,25 @@ mod tests {
     fn reads_places_names_and_checksums() {
         let hash = "AB".repeat(32);
         let cases = [
-            ("/opt/x.tgz".to_owned(), Place::Local("/opt/x.tgz".into()), "x.tgz", false),
-            (format!("/opt/a#b#sha256={hash}"), Place::Local("/opt/a#b".into()), "a#b", true),
-            ("/opt/a#b".to_owned(), Place::Local("/opt/a#b".into()), "a#b", false),
-            ("file:///opt/x".to_owned(), Place::Local("/opt/x".into()), "x", false),
+            ("/opt/x.tgz".to_owned(), Location::Local("/opt/x.tgz".into()), "x.tgz", false),
+            (format!("/opt/a#b#sha256={hash}"), Location::Local("/opt/a#b".into()), "a#b", true),
+            ("/opt/a#b".to_owned(), Location::Local("/opt/a#b".into()), "a#b", false),
+            ("file:///opt/x".to_owned(), Location::Local("/opt/x".into()), "x", false),
             (
                 format!("file://localhost/opt/x#sha256={hash}"),
-                Place::Local("/opt/x".into()),
+                Location::Local("/opt/x".into()),
                 "x",
                 true,
             ),
             (
                 "HTTP://h/a/b.zip?v=1#top".to_owned(),
-                Place::Web("HTTP://h/a/b.zip?v=1".into()),
+                Location::Web("HTTP://h/a/b.zip?v=1".into()),
                 "b.zip",
                 false,
             ),
             (
                 format!("https://h/b#sha512={}", "0".repeat(128)),
-                Place::Web("https://h/b".into()),
+                Location::Web("https://h/b".into()),
                 "b",
                 true,
             ),

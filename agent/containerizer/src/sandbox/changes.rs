@@ -66,11 +66,11 @@ impl Notices {
 pub struct Changes(Arc<Shared>);
 
 struct Shared {
-    hub: Arc<Hub>,
+    hub: Arc<Broadcaster>,
     pump: AbortHandle,
 }
 
-struct Hub {
+struct Broadcaster {
     notices: Notices,
     /// One entry per followed file.
     followed: Mutex<BTreeMap<WatchDescriptor, watch::Sender<()>>>,
@@ -78,7 +78,7 @@ struct Hub {
 
 /// One reader's subscription to one file; ends on drop.
 pub struct Following {
-    hub: Arc<Hub>,
+    hub: Arc<Broadcaster>,
     watch: WatchDescriptor,
     /// `None` only while it is dropped.
     changed: Option<watch::Receiver<()>>,
@@ -99,7 +99,7 @@ impl std::fmt::Debug for Changes {
 impl Changes {
     /// Must be called within a runtime.
     pub fn start() -> io::Result<Changes> {
-        let hub = Arc::new(Hub { notices: Notices::open()?, followed: Mutex::default() });
+        let hub = Arc::new(Broadcaster { notices: Notices::open()?, followed: Mutex::default() });
         let pumped = Arc::clone(&hub);
         let pump = tokio::spawn(async move {
             while let Ok(events) = pumped.notices.next().await {
@@ -126,7 +126,7 @@ impl Drop for Shared {
     }
 }
 
-impl Hub {
+impl Broadcaster {
     fn notify(&self, events: &[InotifyEvent]) {
         let followed = self.followed.lock().unwrap_or_else(PoisonError::into_inner);
         for event in events {

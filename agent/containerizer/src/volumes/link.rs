@@ -22,7 +22,7 @@ use crate::sandbox::Owner;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LinkError {
     #[error(transparent)]
-    Place(#[from] VolumeError),
+    VolumeLocation(#[from] VolumeError),
     #[error("the container path '{path}' of a volume {rule}")]
     Path { path: String, rule: &'static str },
     #[error("the persistent volume {path} cannot be used")]

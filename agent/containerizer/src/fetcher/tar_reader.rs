@@ -18,7 +18,7 @@ const METADATA_MAX: u64 = 1 << 20;
 const EXTENSIONS_MAX: usize = 16;
 
 /// A tar archive, entry by entry.
-pub(super) struct Tape<R> {
+pub(super) struct TarReader<R> {
     reader: R,
     /// Bytes of the current entry's content, and of its padding, that have not been read.
     content_left: u64,
@@ -35,7 +35,7 @@ pub(super) struct Entry {
 }
 
 pub(super) enum EntryKind {
-    /// A regular file; read its content from the `Tape`.
+    /// A regular file; read its content from the `TarReader`.
     File,
     Directory,
     Symlink {
@@ -55,9 +55,9 @@ struct Extensions {
     modified: Option<u64>,
 }
 
-impl<R: Read> Tape<R> {
-    pub(super) fn new(reader: R) -> Tape<R> {
-        Tape { reader, content_left: 0, padding_left: 0 }
+impl<R: Read> TarReader<R> {
+    pub(super) fn new(reader: R) -> TarReader<R> {
+        TarReader { reader, content_left: 0, padding_left: 0 }
     }
 
     /// Skips the rest of the current entry and returns the next entry, if any.
@@ -204,7 +204,7 @@ fn check_metadata(size: u64) -> Result<(), FetchFault> {
 }
 
 /// Reads the content of the current entry.
-impl<R: Read> Read for Tape<R> {
+impl<R: Read> Read for TarReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = buffer.len().min(usize::try_from(self.content_left).unwrap_or(usize::MAX));
         if length == 0 {
