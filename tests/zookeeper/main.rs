@@ -2,14 +2,14 @@
 //!
 //! | Module | Covers |
 //! |---|---|
-//! | `board` | Master announcements: order, leader changes, lost sessions and connections, passwords |
+//! | `announcements` | Master announcements: order, leader changes, lost sessions and connections, passwords |
 //! | `ensemble` | An ensemble that loses its leader, its quorum or all servers, and recovers |
-//! | `contest` | The order in which masters campaign with `--election zookeeper` |
+//! | `election` | The order in which masters campaign with `--election zookeeper` |
 //! | `masters` | Real masters: pymesos during a failover, and the next leader with `--election zookeeper` |
 //! | `kazoo` | A client from PyPI that finds the leader as pymesos does |
 
-mod board;
-mod contest;
+mod announcements;
+mod election;
 mod ensemble;
 mod kazoo;
 mod masters;

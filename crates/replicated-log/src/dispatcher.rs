@@ -41,7 +41,7 @@ impl Dispatcher {
                 let is_much =
                     self.told.len() >= TOLD_AT_ONCE || self.told_bytes >= TOLD_BYTES_AT_ONCE;
                 if is_question || is_much {
-                    self.tell();
+                    self.flush();
                 }
             }
             Effect::Send { to, message } => self.transport.send(to, message),
@@ -50,7 +50,7 @@ impl Dispatcher {
     }
 
     /// Sends the buffered events to the consumer. Call this at the end of each round.
-    pub fn tell(&mut self) {
+    pub fn flush(&mut self) {
         if !self.told.is_empty() {
             self.events.send(self.told.drain(..));
             self.told_bytes = 0;

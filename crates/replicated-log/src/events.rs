@@ -61,7 +61,7 @@ impl Channel {
     }
 
     /// Wakes the consumer after events were added or the channel was closed.
-    fn tell(&self, mut state: MutexGuard<'_, State>) {
+    fn notify(&self, mut state: MutexGuard<'_, State>) {
         let waker = state.waker.take();
         drop(state);
         self.filled.notify_one();
@@ -104,7 +104,7 @@ impl EventSender {
             while state.is_full_for(bytes) && !state.is_abandoned {
                 state.is_full = true;
                 // Wake the consumer so that it frees space.
-                self.channel.tell(state);
+                self.channel.notify(state);
                 let full = self.channel.state();
                 state = self
                     .channel
@@ -118,7 +118,7 @@ impl EventSender {
             state.bytes += bytes;
             state.events.push_back(event);
         }
-        self.channel.tell(state);
+        self.channel.notify(state);
     }
 
     pub fn is_closed(&self) -> bool {
@@ -130,7 +130,7 @@ impl Drop for EventSender {
     fn drop(&mut self) {
         let mut state = self.channel.state();
         state.is_ended = true;
-        self.channel.tell(state);
+        self.channel.notify(state);
     }
 }
 

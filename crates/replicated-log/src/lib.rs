@@ -13,12 +13,12 @@
 //!   `membership`, `envelope` (checks before decoding).
 //! - Snapshots: `source` (sending), `frame` (wire format), `spool` (receiving), `transfers` (tracking).
 //! - Storage: `storage` (raft's view of the store), `tail` (cache of recent entries), `records` (keys and
-//!   values), `repair` (repair), `survey` (offline inspection).
+//!   values), `repair` (repair), `inspection` (offline inspection).
 //! - Support: `config`, `status`, `event`, `error`, `random`, `drain` (raft's logging).
-//! - Testing only: `fault` (crash points), `simulation`, `mistake` (deliberate bugs).
+//! - Testing only: `fault` (crash points), `simulation`, `deliberate_bug` (deliberate bugs).
 
 #[macro_use]
-mod mistake;
+mod deliberate_bug;
 
 mod clock;
 mod config;
@@ -33,6 +33,7 @@ mod events;
 mod fault;
 mod frame;
 pub mod grpc;
+mod inspection;
 mod log;
 mod membership;
 mod node;
@@ -45,28 +46,27 @@ mod source;
 mod spool;
 mod status;
 mod storage;
-mod survey;
 mod tail;
 mod transfers;
 mod transport;
 mod worker;
 
+#[cfg(test)]
+mod golden_tests;
 #[cfg(feature = "simulation")]
 pub mod simulation;
 #[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod written;
 
 pub use config::{Campaigns, Config, GroupId, MAX_ABOUT_BYTES, MAX_MEMBERS, StateFamilies};
 pub use error::{LogError, MessageError, ProposeError, StartError, StateError};
 pub use event::{DropReason, LogEvent, StateHold};
 pub use events::Events;
+pub use inspection::{Content, Inspection, Kept};
 pub use log::Log;
-pub use membership::Change;
+pub use membership::MembershipChange;
 pub use queue::{MAX_PAYLOAD_BYTES, MAX_QUEUED, MAX_QUEUED_BYTES};
 pub use records::FAMILIES;
 pub use repair::{begin_after, force_new_group, repair};
-pub use status::{Peer, Role, Standing, Status};
-pub use survey::{Content, Kept, Survey};
+pub use status::{Leadership, Peer, Role, Status};
 pub use transport::{Inbox, StateInbox, StateSink, Transport};

@@ -10,11 +10,11 @@ use tokio::sync::watch;
 use crate::config::Config;
 use crate::error::{ProposeError, StartError};
 use crate::events::{self, Events};
-use crate::membership::Change;
+use crate::membership::MembershipChange;
 use crate::node::Node;
 use crate::queue::{Command, Proposal, Queue};
 use crate::records;
-use crate::status::{Standing, Status};
+use crate::status::{Leadership, Status};
 use crate::transport::{Inbox, Transport};
 use crate::worker::Worker;
 
@@ -71,7 +71,7 @@ impl Log {
             founding: node.founding(),
             life: *uuid::Uuid::new_v4().as_bytes(),
             group: Arc::new(watch::Sender::new(node.group())),
-            standing: Arc::default(),
+            leadership: Arc::default(),
             store: Arc::new(Mutex::new(Some(store))),
             arriving: Arc::default(),
             met: Arc::default(),
@@ -131,7 +131,7 @@ impl Log {
     ///
     /// # Errors
     /// The log has stopped, or its queue is full. No event follows.
-    pub fn change_members(&self, token: u64, change: Change) -> Result<(), ProposeError> {
+    pub fn change_members(&self, token: u64, change: MembershipChange) -> Result<(), ProposeError> {
         self.queue().ask(Command::Change { token, change })
     }
 
@@ -146,7 +146,7 @@ impl Log {
     }
 
     /// Starts an election. Needed only if [`Config::campaigns`] disables automatic elections. Nodes with a
-    /// newer log or an active leader refuse their vote. Watch [`Log::standing`] for the result.
+    /// newer log or an active leader refuse their vote. Watch [`Log::leadership`] for the result.
     ///
     /// # Errors
     /// The log has stopped, or its queue is full.
@@ -155,8 +155,8 @@ impl Log {
     }
 
     /// Returns a watch on this node's role and the known leader.
-    pub fn standing(&self) -> watch::Receiver<Standing> {
-        self.handle.inbox.standing.subscribe()
+    pub fn leadership(&self) -> watch::Receiver<Leadership> {
+        self.handle.inbox.leadership.subscribe()
     }
 
     /// Reports that the consumer has applied entries up to `index` to the store, so that the log may compact

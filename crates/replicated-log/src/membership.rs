@@ -4,7 +4,7 @@ use raft::eraftpb::{ConfChange, ConfChangeType, ConfState};
 
 /// A membership change. Changes are made one at a time, so that the old and new majorities always overlap.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Change {
+pub enum MembershipChange {
     /// Adds a learner, which replicates the log but does not vote. This is the first step of adding a voter.
     AddLearner(u64),
     /// Promotes a learner that has caught up to a voter.
@@ -13,7 +13,7 @@ pub enum Change {
     Remove(u64),
 }
 
-impl Change {
+impl MembershipChange {
     pub fn node_id(self) -> u64 {
         match self {
             Self::AddLearner(node_id) | Self::Promote(node_id) | Self::Remove(node_id) => node_id,

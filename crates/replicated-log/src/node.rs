@@ -162,7 +162,7 @@ impl Node {
 
     /// Like [`Node::drive`], but a leader does not wait for its entries to be synced. See [`Node::is_writing`].
     pub fn drive_ahead(&mut self, emit: Emit<'_>) -> Result<(), LogError> {
-        self.tell_removed(emit);
+        self.notify_removed(emit);
         loop {
             self.found_group();
             self.ask_reads();
@@ -191,7 +191,7 @@ impl Node {
             synced_messages.append(&mut messages);
         }
         self.post(messages, emit);
-        self.tell_leader(emit);
+        self.notify_leader(emit);
         for state in ready.take_read_states() {
             self.reads.confirm(&state.request_ctx, state.index);
         }
@@ -251,10 +251,10 @@ impl Node {
         if entries.is_empty() && ready.hs().is_none() {
             return Ok(());
         }
-        if mistake!(LogForgetsVotes) {
+        if deliberate_bug!(LogForgetsVotes) {
             sync &= !entries.is_empty();
         }
-        if mistake!(LogConfirmsUnsynced) {
+        if deliberate_bug!(LogConfirmsUnsynced) {
             sync &= entries.is_empty();
         }
         mezzo_fault_points::hit!("raft.persisting");

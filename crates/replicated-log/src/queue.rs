@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use crate::effect::Recipient;
 use crate::error::ProposeError;
-use crate::membership::Change;
+use crate::membership::MembershipChange;
 use crate::spool::Spool;
 
 /// Largest payload of one proposal: it must fit into one message between masters, with room to spare.
@@ -50,7 +50,7 @@ pub(crate) enum Command {
     },
     Change {
         token: u64,
-        change: Change,
+        change: MembershipChange,
     },
     Transfer {
         token: u64,

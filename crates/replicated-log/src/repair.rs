@@ -184,7 +184,7 @@ mod tests {
 
     use super::*;
     use crate::effect::Effect;
-    use crate::membership::Change;
+    use crate::membership::MembershipChange;
     use crate::node::Node;
     use crate::{Config, FAMILIES, LogEvent, Role, StateFamilies, Status};
 
@@ -213,7 +213,7 @@ mod tests {
         let store = open(&dir);
         let mut node = Node::open(store.clone(), &config, 0).expect("founds");
         let mut coming = entry(3, "");
-        coming.data = Change::AddLearner(4).to_raft().encode_to_vec();
+        coming.data = MembershipChange::AddLearner(4).to_raft().encode_to_vec();
         coming.set_entry_type(EntryType::EntryConfChange);
         let mut append = RaftMessage { to: 2, from: 1, term: 2, ..RaftMessage::default() };
         (append.index, append.log_term, append.commit) = (1, 1, 4);

@@ -20,9 +20,9 @@ pub enum Role {
     Removed,
 }
 
-/// A node's role and known leader. [`Log::standing`](crate::Log::standing) reports changes.
+/// A node's role and known leader. [`Log::leadership`](crate::Log::standing) reports changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Standing {
+pub struct Leadership {
     pub role: Role,
     /// The known leader. Cleared if the leader is silent for an election timeout.
     pub leader: Option<u64>,

@@ -223,7 +223,7 @@ impl LogStorage {
         records::put_conf_state(&mut batch, &self.conf_state);
         records::put_conf_index(&mut batch, index);
         records::put_hard_state(&mut batch, &self.hard_state);
-        if mistake!(LogForgetsMembers) {
+        if deliberate_bug!(LogForgetsMembers) {
             return Ok(());
         }
         self.store.write_and_sync(batch)
@@ -266,7 +266,7 @@ impl LogStorage {
         records::put_conf_state(&mut batch, &self.conf_state);
         records::put_conf_index(&mut batch, self.conf_index);
         records::put_group(&mut batch, group);
-        if mistake!(LogInstallsInTwo) {
+        if deliberate_bug!(LogInstallsInTwo) {
             let mut first = Batch::new();
             records::put_hard_state(&mut first, &self.hard_state);
             self.store.write_and_sync(first)?;

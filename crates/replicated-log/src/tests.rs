@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use crate::effect::Effect;
 use crate::node::Node;
 use crate::queue::Proposal;
-use crate::{Change, Config, FAMILIES, Log, LogEvent, StartError};
+use crate::{Config, FAMILIES, Log, LogEvent, MembershipChange, StartError};
 
 const MACHINE: &str = "machine";
 
@@ -491,7 +491,7 @@ fn rejects_leadership_transfer_while_entries_are_unsynced() {
     let mut node = Node::open(open(dir.path()), &config, 0).expect("founds");
     let emit = &mut |_: Effect| {};
     node.drive(emit).and_then(|()| node.campaign()).and_then(|()| node.drive(emit)).expect("leads");
-    node.propose_change(1, Change::AddLearner(2), emit);
+    node.propose_change(1, MembershipChange::AddLearner(2), emit);
     node.drive(emit).expect("has a learner");
     node.propose_all(vec![Proposal { token: 2, payload: vec![7] }], emit);
     node.drive_ahead(emit).expect("goes on");

@@ -12,7 +12,7 @@ use crate::error::StateError;
 use crate::queue::{Command, PeerMessage, Queue};
 use crate::records;
 use crate::spool::Spool;
-use crate::status::{Standing, Status};
+use crate::status::{Leadership, Status};
 
 /// Maximum number of nodes whose metadata is kept. At the limit, non-members are forgotten.
 const MAX_HEARD: usize = 8 * MAX_MEMBERS;
@@ -54,7 +54,7 @@ pub struct Inbox {
     /// The group's id, once it is known.
     pub(crate) group: Arc<watch::Sender<Option<GroupId>>>,
     /// This node's role and known leader.
-    pub(crate) standing: Arc<watch::Sender<Standing>>,
+    pub(crate) leadership: Arc<watch::Sender<Leadership>>,
     /// The store, while the log runs. Released before the event stream ends.
     pub(crate) store: Arc<Mutex<Option<Store>>>,
     /// Guard of the incoming snapshot. Only one is received at a time, to bound disk usage.

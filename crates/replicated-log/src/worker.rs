@@ -13,7 +13,7 @@ use crate::event::LogEvent;
 use crate::events::EventSender;
 use crate::node::Node;
 use crate::queue::{Command, StateSent, Work};
-use crate::status::Standing;
+use crate::status::Leadership;
 use crate::transport::{Inbox, Transport};
 
 /// Delay between the campaigns of nodes that lose their leader together. Long enough for an election with two
@@ -93,7 +93,7 @@ impl Worker {
                 self.finish_write()?;
             }
             self.round(work)?;
-            self.dispatcher.tell();
+            self.dispatcher.flush();
             self.sync()?;
             if let Some(index) = applied {
                 self.node.applied(index).map_err(LogError::Write)?;
@@ -196,7 +196,7 @@ impl Worker {
             return Ok(());
         }
         self.drive()?;
-        self.dispatcher.tell();
+        self.dispatcher.flush();
         Ok(())
     }
 
@@ -204,21 +204,21 @@ impl Worker {
     fn finish_write(&mut self) -> Result<(), LogError> {
         let Self { node, dispatcher, .. } = self;
         node.finish_write(&mut |effect| dispatcher.dispatch(effect))?;
-        self.dispatcher.tell();
+        self.dispatcher.flush();
         self.sync()
     }
 
     /// Ends a round: sends its events to the consumer and publishes the status.
     fn publish(&mut self) {
-        self.dispatcher.tell();
+        self.dispatcher.flush();
         if let Some(group) = self.node.group() {
             self.inbox.group.send_if_modified(|known| known.replace(group) != Some(group));
         }
         let status = self.node.status();
-        let standing = Standing { role: status.role, leader: status.leader };
+        let leadership = Leadership { role: status.role, leader: status.leader };
         self.inbox
-            .standing
-            .send_if_modified(|known| std::mem::replace(known, standing) != standing);
+            .leadership
+            .send_if_modified(|known| std::mem::replace(known, leadership) != leadership);
         *self.inbox.status.lock().unwrap_or_else(PoisonError::into_inner) = status;
     }
 }

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use mezzo_replicated_log::{Change, Status};
+use mezzo_replicated_log::{MembershipChange, Status};
 
 use crate::cluster::addresses::Masters;
 use crate::cluster::membership_requests::MembershipRequests;
@@ -16,7 +16,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// One step of a membership change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
-    Change(Change),
+    Change(MembershipChange),
     /// Transfers the leadership, because a leader cannot remove itself.
     HandOver(u64),
 }
@@ -33,14 +33,14 @@ pub(crate) fn next_step(wanted: &BTreeSet<u64>, status: &Status) -> Option<Step>
     }
     let is_member = |id: &u64| status.voters.contains(id) || status.learners.contains(id);
     if let Some(&newcomer) = wanted.iter().find(|id| !is_member(id)) {
-        return Some(Step::Change(Change::AddLearner(newcomer)));
+        return Some(Step::Change(MembershipChange::AddLearner(newcomer)));
     }
     let unwanted = |id: &&u64| !wanted.contains(id) && **id != own;
     if let Some(&left) = status.learners.iter().chain(&status.voters).find(unwanted) {
-        return Some(Step::Change(Change::Remove(left)));
+        return Some(Step::Change(MembershipChange::Remove(left)));
     }
     if let Some(&learner) = status.learners.first() {
-        return Some(Step::Change(Change::Promote(learner)));
+        return Some(Step::Change(MembershipChange::Promote(learner)));
     }
     if wanted.contains(&own) {
         return None;
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn adds_learner_then_removes_then_promotes() {
-        use Change::{AddLearner, Promote, Remove};
+        use MembershipChange::{AddLearner, Promote, Remove};
         let change = |change| Some(Step::Change(change));
         assert_eq!(step(&[1, 2, 3], &[1, 2, 3], &[]), None);
         assert_eq!(step(&[1, 2, 4], &[1, 2, 3], &[]), change(AddLearner(4)));
@@ -114,7 +114,7 @@ mod tests {
     #[test]
     fn leaving_leader_transfers_to_most_up_to_date_peer() {
         assert_eq!(step(&[2, 3], &[1, 2, 3], &[]), Some(Step::HandOver(3)));
-        assert_eq!(step(&[2], &[1, 2, 3], &[]), Some(Step::Change(Change::Remove(3))));
+        assert_eq!(step(&[2], &[1, 2, 3], &[]), Some(Step::Change(MembershipChange::Remove(3))));
     }
 
     #[test]

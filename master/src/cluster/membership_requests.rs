@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use mezzo_replicated_log::{Change, DropReason, Log, ProposeError, Standing, Status};
+use mezzo_replicated_log::{DropReason, Leadership, Log, MembershipChange, ProposeError, Status};
 use tokio::sync::{Notify, oneshot, watch};
 
 /// First token of these requests. Log entries and reads use lower tokens.
@@ -40,7 +40,7 @@ impl MembershipRequests {
         self.shared.log.status()
     }
 
-    pub(crate) fn change(&self, change: Change) -> Result<Refused, ProposeError> {
+    pub(crate) fn change(&self, change: MembershipChange) -> Result<Refused, ProposeError> {
         let (token, refused) = self.begin();
         self.shared.log.change_members(token, change).map(|()| refused)
     }
@@ -55,8 +55,8 @@ impl MembershipRequests {
         self.shared.log.campaign()
     }
 
-    pub(crate) fn standing(&self) -> watch::Receiver<Standing> {
-        self.shared.log.standing()
+    pub(crate) fn leadership(&self) -> watch::Receiver<Leadership> {
+        self.shared.log.leadership()
     }
 
     /// Waits for a membership change or a rejected request, including any since the last call.

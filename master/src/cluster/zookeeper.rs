@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use mezzo_proto::v1::MasterInfo;
-use mezzo_replicated_log::{Role, Standing};
+use mezzo_replicated_log::{Leadership, Role};
 use mezzo_replicated_log_election::{
-    Announcer, AnnouncerSettings, Contender, ContestSettings, RaftView, ZooKeeperUrl,
+    Announcer, AnnouncerSettings, Contender, ElectionSettings, RaftView, ZooKeeperUrl,
 };
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -15,8 +15,8 @@ use crate::cluster::membership_requests::MembershipRequests;
 use crate::flags::Election;
 
 /// Election timing. Raft gives up on an unresponsive leader after one to two seconds.
-const CONTEST: ContestSettings =
-    ContestSettings { campaign: Duration::from_secs(4), settle: Duration::from_secs(1) };
+const ELECTION: ElectionSettings =
+    ElectionSettings { campaign: Duration::from_secs(4), settle: Duration::from_secs(1) };
 
 /// This master's registration in ZooKeeper.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ impl ZooKeeperRegistration {
                 Self::Announced(board)
             }
             Election::Zookeeper => {
-                let contender = Contender::start(url, info, settings, CONTEST);
+                let contender = Contender::start(url, info, settings, ELECTION);
                 let (end, ended) = oneshot::channel();
                 let competing = tokio::spawn(compete(contender, membership.clone(), ended));
                 Self::Competing { end, competing }
@@ -82,14 +82,14 @@ async fn compete(
     membership: MembershipRequests,
     mut ended: oneshot::Receiver<()>,
 ) {
-    let mut standing = membership.standing();
-    contender.raft(view(*standing.borrow_and_update()));
+    let mut leadership = membership.leadership();
+    contender.raft(view(*leadership.borrow_and_update()));
     loop {
         // All arms are cancel-safe.
         tokio::select! {
             _ = &mut ended => break,
-            changed = standing.changed() => match changed {
-                Ok(()) => contender.raft(view(*standing.borrow_and_update())),
+            changed = leadership.changed() => match changed {
+                Ok(()) => contender.raft(view(*leadership.borrow_and_update())),
                 // The log has ended, and the process with it.
                 Err(_) => break,
             },
@@ -105,11 +105,11 @@ async fn compete(
     contender.close().await;
 }
 
-fn view(standing: Standing) -> RaftView {
-    match standing {
-        Standing { role: Role::Leader, .. } => RaftView::Leading,
-        Standing { role: Role::Candidate, .. } => RaftView::Campaigning,
-        Standing { leader: Some(_), .. } => RaftView::Following,
-        Standing { leader: None, .. } => RaftView::Leaderless,
+fn view(leadership: Leadership) -> RaftView {
+    match leadership {
+        Leadership { role: Role::Leader, .. } => RaftView::Leading,
+        Leadership { role: Role::Candidate, .. } => RaftView::Campaigning,
+        Leadership { leader: Some(_), .. } => RaftView::Following,
+        Leadership { leader: None, .. } => RaftView::Leaderless,
     }
 }

@@ -2,7 +2,7 @@
 
 use mezzo_proto::storage::v1::command::Command as Kind;
 use mezzo_proto::storage::v1::{CommandBatch, agent_record, framework_record};
-use mezzo_replicated_log::{Change, Content, Kept};
+use mezzo_replicated_log::{Content, Kept, MembershipChange};
 use prost::Message;
 use serde::Serialize;
 
@@ -27,9 +27,11 @@ impl EntryLine {
                 Ok(commands) => commands.join("; "),
                 Err(error) => format!("cannot be decoded: {error}"),
             },
-            Content::Change(Change::AddLearner(id)) => format!("master {id} joins, without a vote"),
-            Content::Change(Change::Promote(id)) => format!("master {id} gets its vote"),
-            Content::Change(Change::Remove(id)) => format!("master {id} leaves"),
+            Content::Change(MembershipChange::AddLearner(id)) => {
+                format!("master {id} joins, without a vote")
+            }
+            Content::Change(MembershipChange::Promote(id)) => format!("master {id} gets its vote"),
+            Content::Change(MembershipChange::Remove(id)) => format!("master {id} leaves"),
             Content::Group(id) => format!("the group is {id}"),
             Content::Nothing => "a leader begins its term".to_owned(),
         };

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use mezzo_proto::storage::v1::MasterRecord;
-use mezzo_replicated_log::Survey;
+use mezzo_replicated_log::Inspection;
 use mezzo_store::Records;
 use prost::Message;
 
@@ -22,7 +22,7 @@ pub(crate) struct StoredMembership {
 }
 
 impl StoredMembership {
-    pub(crate) fn of(log: &Survey, masters: &Records) -> Self {
+    pub(crate) fn of(log: &Inspection, masters: &Records) -> Self {
         let masters: Vec<MasterRecord> = masters
             .values()
             .filter_map(|value| MasterRecord::decode(value.as_slice()).ok())
@@ -96,18 +96,18 @@ mod tests {
     #[test]
     fn advises_rejoin_with_peers_and_repair_without() {
         let masters = records(&[(1, "a:1"), (2, "b:1"), (4, "d:1")]);
-        let log = Survey { node_id: Some(2), voters: vec![1, 2, 3], ..Survey::default() };
+        let log = Inspection { node_id: Some(2), voters: vec![1, 2, 3], ..Inspection::default() };
         let group = StoredMembership::of(&log, &masters);
         assert_eq!(group.others, [(1, Some("a:1".to_owned())), (3, None)]);
         let remedy = group.remedy(Path::new("/w"));
         assert!(remedy.contains("`mezzo master join a:1 --work-dir /w`"), "{remedy}");
         // Without a raft configuration, the registry is used.
-        let log = Survey { voters: Vec::new(), ..log };
+        let log = Inspection { voters: Vec::new(), ..log };
         assert_eq!(StoredMembership::of(&log, &masters).others.len(), 2);
-        let log = Survey { voters: vec![2], ..log };
+        let log = Inspection { voters: vec![2], ..log };
         let alone = StoredMembership::of(&log, &masters);
         assert!(alone.is_alone() && alone.address.as_deref() == Some("b:1"));
         assert!(alone.remedy(Path::new("/w")).contains("mezzo master repair --work-dir /w"));
-        assert_eq!(StoredMembership::of(&Survey::default(), &Records::new()).node_id, 1);
+        assert_eq!(StoredMembership::of(&Inspection::default(), &Records::new()).node_id, 1);
     }
 }

@@ -7,7 +7,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use mezzo_proto::storage::v1::Counters;
-use mezzo_replicated_log::{FAMILIES, Survey, force_new_group};
+use mezzo_replicated_log::{FAMILIES, Inspection, force_new_group};
 use mezzo_store::{RepairReport, SalvageError};
 use prost::Message;
 
@@ -73,7 +73,7 @@ pub fn recover_from_minority(
         FAMILIES.map(|family| salvage.family(family).map(std::mem::take).unwrap_or_default());
     let mut meta = salvage.family(META).map(std::mem::take).unwrap_or_default();
     let applied = meta.get(APPLIED_KEY).and_then(|value| value.as_slice().try_into().ok());
-    let log = Survey::of(&state, &entries, applied.map_or(0, u64::from_be_bytes));
+    let log = Inspection::of(&state, &entries, applied.map_or(0, u64::from_be_bytes));
     if applied.is_none() && log.entries.is_empty() {
         return Err(RecoveryError::Nothing);
     }

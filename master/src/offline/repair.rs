@@ -9,7 +9,7 @@ mod registry;
 
 use std::path::{Path, PathBuf};
 
-use mezzo_replicated_log::Survey;
+use mezzo_replicated_log::Inspection;
 use mezzo_store::{Records, RepairReport, Salvage, SalvageError};
 
 use self::registry::{repair_masters, repair_operations_and_settings, repair_registry};
@@ -69,7 +69,7 @@ impl RepairedStore {
             entries,
         ] = saved.as_mut_slice()
         {
-            let found = StoredMembership::of(&Survey::of(state, entries, 0), masters);
+            let found = StoredMembership::of(&Inspection::of(state, entries, 0), masters);
             repair_masters(masters, &mut report);
             repair_registry(agents, frameworks, placements, masters, meta, &mut report);
             repair_operations_and_settings(operations, weights, quotas, meta, &mut report);
@@ -88,7 +88,7 @@ impl RepairedStore {
             }
         }
         let group =
-            group.unwrap_or_else(|| StoredMembership::of(&Survey::default(), &Records::new()));
+            group.unwrap_or_else(|| StoredMembership::of(&Inspection::default(), &Records::new()));
         Ok(Self { dir, salvage, report, group })
     }
 }

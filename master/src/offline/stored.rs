@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use mezzo_master_core::Registry;
-use mezzo_replicated_log::{Content, FAMILIES, Survey};
+use mezzo_replicated_log::{Content, FAMILIES, Inspection};
 use mezzo_store::{Records, Salvage, SalvageError};
 use serde::Serialize;
 
@@ -20,7 +20,7 @@ pub struct Stored {
     pub(crate) records: BTreeMap<&'static str, Records>,
     pub(crate) registry: Registry,
     pub(crate) applied: u64,
-    pub(crate) log: Survey,
+    pub(crate) log: Inspection,
     group: StoredMembership,
     faults: Vec<String>,
 }
@@ -95,7 +95,7 @@ impl Stored {
             }
         };
         let [state, entries] = FAMILIES.map(|family| &records[family]);
-        let log = Survey::of(state, entries, applied);
+        let log = Inspection::of(state, entries, applied);
         let group = StoredMembership::of(&log, &records[MASTERS]);
         let work_dir = work_dir.to_owned();
         Ok(Self { work_dir, records, registry, applied, log, group, faults })

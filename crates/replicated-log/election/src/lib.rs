@@ -11,8 +11,8 @@
 //! Modules:
 //! - `address`, `zookeeper_url`, `locator`: parsing of user input.
 //! - `search`: the order of connection attempts. `detector` and `dns` add time and I/O.
-//! - `announcement`, `board`, `contest`: znode format, znode maintenance and campaign decisions, without I/O.
-//! - `zookeeper`: the sessions that drive `board` and `contest`.
+//! - `announcement`, `znode`, `election`: znode format, znode maintenance and campaign decisions, without I/O.
+//! - `zookeeper`: the sessions that drive `znode` and `election`.
 //!
 //! Without the features `zookeeper` and `dns`, `zk://` and `srv://` still parse, but fail to resolve.
 
@@ -20,25 +20,25 @@ mod address;
 #[cfg(feature = "zookeeper")]
 mod announcement;
 mod backoff;
-#[cfg(feature = "zookeeper")]
-mod board;
-#[cfg(feature = "zookeeper")]
-mod contest;
 mod detector;
 #[cfg(feature = "dns")]
 mod dns;
+#[cfg(feature = "zookeeper")]
+mod election;
 mod error;
 mod locator;
 mod search;
+#[cfg(feature = "zookeeper")]
+mod znode;
 #[cfg(feature = "zookeeper")]
 mod zookeeper;
 mod zookeeper_url;
 
 pub use address::{Address, BadAddress, LEADER_METADATA, MASTER_PORT};
 pub use backoff::Pauses;
-#[cfg(feature = "zookeeper")]
-pub use contest::{ContestSettings, Place, RaftView};
 pub use detector::{Detector, DetectorSettings, LeaderSearch};
+#[cfg(feature = "zookeeper")]
+pub use election::{Candidate, ElectionSettings, RaftView};
 pub use error::DetectError;
 pub use locator::{Locator, LocatorError};
 pub use search::{Next, Search};

@@ -11,7 +11,7 @@ const PROTOCOL: u32 = 2;
 
 /// Returns this node's handshake message for node `to`.
 pub(super) fn hello(inbox: &Inbox, to: u64) -> Hello {
-    let Own { node_id, group, founding } = Own::of(inbox);
+    let LocalIdentity { node_id, group, founding } = LocalIdentity::of(inbox);
     Hello {
         protocol: PROTOCOL,
         group: group.map(|group| Bytes::copy_from_slice(&group.0)).unwrap_or_default(),
@@ -25,13 +25,13 @@ pub(super) fn hello(inbox: &Inbox, to: u64) -> Hello {
 
 /// This node's identity, against which peers are checked.
 #[derive(Debug, Clone, Copy)]
-struct Own {
+struct LocalIdentity {
     node_id: u64,
     group: Option<GroupId>,
     founding: Option<FoundingTag>,
 }
 
-impl Own {
+impl LocalIdentity {
     fn of(inbox: &Inbox) -> Self {
         Self { node_id: inbox.node_id(), group: inbox.group(), founding: inbox.founding }
     }
@@ -81,7 +81,7 @@ impl Own {
 /// Checks a peer's handshake, and rejects a known member that has lost its log. The error gives the reason and
 /// the remedy.
 pub(super) fn receive(inbox: &Inbox, hello: &Hello) -> Result<(), String> {
-    Own::of(inbox).check(hello)?;
+    LocalIdentity::of(inbox).check(hello)?;
     let from = hello.from;
     if inbox.group().is_none() {
         return Ok(());
@@ -114,7 +114,7 @@ mod tests {
     fn refusal(hello: &Hello, own_group: Option<u8>, own_founding: Option<u8>) -> String {
         let group = own_group.map(|byte| GroupId([byte; 16]));
         let founding = own_founding.map(|byte| FoundingTag([byte; 32]));
-        Own { node_id: 2, group, founding }.check(hello).err().unwrap_or_default()
+        LocalIdentity { node_id: 2, group, founding }.check(hello).err().unwrap_or_default()
     }
 
     fn hello(group: &[u8], founding: &[u8]) -> Hello {

@@ -11,7 +11,7 @@ use crate::membership::is_member;
 use crate::records;
 
 impl Node {
-    pub(super) fn tell_leader(&mut self, emit: Emit<'_>) {
+    pub(super) fn notify_leader(&mut self, emit: Emit<'_>) {
         let raft = &self.raw.raft;
         let leads = raft.state == StateRole::Leader;
         if leads && self.leading.is_none_or(|term| term == raft.term) {
@@ -73,14 +73,14 @@ impl Node {
         }
     }
 
-    pub(super) fn tell_members(&mut self, token: Option<u64>, emit: Emit<'_>) {
+    pub(super) fn notify_members(&mut self, token: Option<u64>, emit: Emit<'_>) {
         let members = self.raw.store().members();
         let (voters, learners) = (members.voters.clone(), members.learners.clone());
         emit(Effect::Tell(LogEvent::Members { voters, learners, token }));
-        self.tell_removed(emit);
+        self.notify_removed(emit);
     }
 
-    pub(super) fn tell_removed(&mut self, emit: Emit<'_>) {
+    pub(super) fn notify_removed(&mut self, emit: Emit<'_>) {
         let members = self.raw.store().members();
         let is_removed = !members.voters.is_empty() && !is_member(members, self.config.node_id);
         if is_removed && !self.told_removed {

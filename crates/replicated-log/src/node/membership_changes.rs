@@ -13,14 +13,14 @@ use crate::effect::{Effect, Emit};
 use crate::error::LogError;
 use crate::event::{DropReason, LogEvent};
 use crate::fault::step;
-use crate::membership::{Change, is_member, sorted};
+use crate::membership::{MembershipChange, is_member, sorted};
 
 /// Maximum lag, in entries, of a learner that counts as caught up. Less than a second on a busy log.
 const CAUGHT_UP_ENTRIES: u64 = 1000;
 
 impl Node {
     /// Proposes a change, or emits the reason for rejecting it. [`LogEvent::Members`] reports success.
-    pub fn propose_change(&mut self, token: u64, change: Change, emit: Emit<'_>) {
+    pub fn propose_change(&mut self, token: u64, change: MembershipChange, emit: Emit<'_>) {
         if let Some(reason) = self.change_refusal(change) {
             return emit(Effect::Tell(LogEvent::Dropped { token, reason }));
         }
@@ -32,7 +32,7 @@ impl Node {
         self.pending.push(index, self.raw.raft.term, token);
     }
 
-    fn change_refusal(&self, change: Change) -> Option<DropReason> {
+    fn change_refusal(&self, change: MembershipChange) -> Option<DropReason> {
         if let Some(reason) = self.refusal() {
             return Some(reason);
         }
@@ -43,20 +43,21 @@ impl Node {
         }
         let members = self.raw.store().members();
         match change {
-            Change::AddLearner(_) if self.config().state.is_none() => {
+            MembershipChange::AddLearner(_) if self.config().state.is_none() => {
                 Some(DropReason::StateUnknown)
             }
-            Change::AddLearner(node_id) if is_member(members, node_id) => {
+            MembershipChange::AddLearner(node_id) if is_member(members, node_id) => {
                 Some(DropReason::AlreadyMember)
             }
             // Zero is raft's invalid id.
-            Change::AddLearner(0) => Some(DropReason::NoMember),
-            Change::AddLearner(_) => (members.voters.len() + members.learners.len() >= MAX_MEMBERS)
+            MembershipChange::AddLearner(0) => Some(DropReason::NoMember),
+            MembershipChange::AddLearner(_) => (members.voters.len() + members.learners.len()
+                >= MAX_MEMBERS)
                 .then_some(DropReason::TooManyMembers),
-            Change::Promote(node_id) if !members.learners.contains(&node_id) => {
+            MembershipChange::Promote(node_id) if !members.learners.contains(&node_id) => {
                 Some(DropReason::NoLearner)
             }
-            Change::Promote(node_id) => {
+            MembershipChange::Promote(node_id) => {
                 let last = self.raw.raft.raft_log.last_index();
                 let has_caught_up = self.raw.raft.prs().get(node_id).is_some_and(|progress| {
                     progress.state == ProgressState::Replicate
@@ -64,11 +65,17 @@ impl Node {
                 });
                 (!has_caught_up).then_some(DropReason::NotCaughtUp)
             }
-            Change::Remove(node_id) if !is_member(members, node_id) => Some(DropReason::NoMember),
-            Change::Remove(node_id) if members.voters == [node_id] => Some(DropReason::LastVoter),
+            MembershipChange::Remove(node_id) if !is_member(members, node_id) => {
+                Some(DropReason::NoMember)
+            }
+            MembershipChange::Remove(node_id) if members.voters == [node_id] => {
+                Some(DropReason::LastVoter)
+            }
             // Raft 0.7 panics when it leads a group that it is not in.
-            Change::Remove(node_id) if node_id == self.config().node_id => Some(DropReason::Leads),
-            Change::Remove(_) => None,
+            MembershipChange::Remove(node_id) if node_id == self.config().node_id => {
+                Some(DropReason::Leads)
+            }
+            MembershipChange::Remove(_) => None,
         }
     }
 
@@ -103,7 +110,7 @@ impl Node {
             let term = self.raw.raft.term;
             self.raw.raft.become_follower(term, raft::INVALID_ID);
         }
-        self.tell_members(token, emit);
+        self.notify_members(token, emit);
         Ok(())
     }
 }

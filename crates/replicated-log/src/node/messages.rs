@@ -62,7 +62,8 @@ impl Node {
         if let Some(what) = fault_of(&message, &self.raw.raft) {
             return Err(MessageError::Unsound { from, what });
         }
-        if mistake!(LogVotesTwice) && message.msg_type == MessageType::MsgRequestVote as i32 {
+        if deliberate_bug!(LogVotesTwice) && message.msg_type == MessageType::MsgRequestVote as i32
+        {
             self.raw.raft.vote = raft::INVALID_ID;
         }
         self.note_ignored(&message);

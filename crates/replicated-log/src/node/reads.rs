@@ -106,7 +106,7 @@ impl Node {
             && self.is_leader()
             && let Some(context) = self.reads.ask()
         {
-            if mistake!(LogReadsAlone) {
+            if deliberate_bug!(LogReadsAlone) {
                 self.reads.confirm(&context, self.raw.raft.raft_log.committed);
             }
             self.raw.read_index(context);

@@ -85,7 +85,7 @@ impl Node {
             emit(Effect::Tell(LogEvent::Uncertain { token }));
         }
         emit(Effect::Tell(LogEvent::Restored { index }));
-        self.tell_members(None, emit);
+        self.notify_members(None, emit);
         step("state.restored");
         Ok(())
     }

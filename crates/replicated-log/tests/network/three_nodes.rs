@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use mezzo_replicated_log::{Change, ProposeError, Role};
+use mezzo_replicated_log::{MembershipChange, ProposeError, Role};
 use tempfile::TempDir;
 
 use crate::node::{Node, Wiring, leader_of, listen, listeners, payload, until};
@@ -47,11 +47,11 @@ fn group_fails_over_readmits_old_leader_and_adds_fourth_node() {
     nodes.insert(4, Node::start(4, &[], dirs[&4].path(), wiring(), listener));
     assert_eq!(nodes[&4].status().role, Role::Joining);
     let leader = leader_of(&nodes);
-    nodes[&leader].log().change_members(1, Change::AddLearner(4)).expect("runs");
+    nodes[&leader].log().change_members(1, MembershipChange::AddLearner(4)).expect("runs");
     until("the fourth's state", || is_back(&nodes[&4]));
     until("the fourth's vote", || {
         let leader = leader_of(&nodes);
-        let asked = nodes[&leader].log().change_members(2, Change::Promote(4));
+        let asked = nodes[&leader].log().change_members(2, MembershipChange::Promote(4));
         // With a slow disk, these requests can fill the queue.
         assert!(matches!(asked, Ok(()) | Err(ProposeError::Full)), "{asked:?}");
         nodes[&4].status().voters == [1, 2, 3, 4]

@@ -10,7 +10,7 @@ use mezzo_proto::storage::v1::{
     PutWeights, TaskKey,
 };
 use mezzo_proto::v1::{FrameworkId, FrameworkInfo, WeightInfo};
-use mezzo_replicated_log::Change;
+use mezzo_replicated_log::MembershipChange;
 use mezzo_replicated_log::simulation::Proposal;
 use mezzo_tests_linearizability::{Call, History, Operation, Violation};
 use prost::Message;
@@ -249,7 +249,7 @@ impl World {
     }
 
     /// Proposes a membership change, as an operator would.
-    pub(crate) fn change(&mut self, id: u64, change: Change) {
+    pub(crate) fn change(&mut self, id: u64, change: MembershipChange) {
         if self.members.get(&id).is_none_or(|member| member.process.is_none()) {
             return;
         }

@@ -1,6 +1,6 @@
 //! Fault injection. Each seed chooses its own mix of faults.
 
-use mezzo_replicated_log::Change;
+use mezzo_replicated_log::MembershipChange;
 
 use super::disk::Disks;
 use super::world::{SimEvent, World};
@@ -179,15 +179,15 @@ impl World {
                 let new = self.members.len() as u64 + 1;
                 if new <= MEMBERS_MAX {
                     self.add(new, &[]);
-                    self.change(leader, Change::AddLearner(new));
+                    self.change(leader, MembershipChange::AddLearner(new));
                 } else {
-                    self.change(leader, Change::AddLearner(other));
+                    self.change(leader, MembershipChange::AddLearner(other));
                 }
             }
             Kind::MasterPromoted => {
-                all.into_iter().for_each(|id| self.change(leader, Change::Promote(id)));
+                all.into_iter().for_each(|id| self.change(leader, MembershipChange::Promote(id)));
             }
-            Kind::MasterLeaves => self.change(leader, Change::Remove(other)),
+            Kind::MasterLeaves => self.change(leader, MembershipChange::Remove(other)),
         }
     }
 

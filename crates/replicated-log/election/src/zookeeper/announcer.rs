@@ -13,8 +13,8 @@ use super::session::{self, SessionError};
 use crate::address::Address;
 use crate::announcement::{self, NodeName, PREFIX};
 use crate::backoff::Backoff;
-use crate::board::{Announcement, DesiredState, Node, Owner, Step};
-use crate::contest::Place;
+use crate::election::Candidate;
+use crate::znode::{Announcement, DesiredState, Node, Owner, Step};
 use crate::zookeeper_url::ZooKeeperUrl;
 
 /// Maximum number of znodes read. More znodes mean that another application uses the path.
@@ -41,7 +41,7 @@ pub struct AnnouncerSettings {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AnnouncerStatus {
     /// The znodes in order, leader first; `None` while ZooKeeper is unreachable.
-    pub order: Option<Vec<Place>>,
+    pub order: Option<Vec<Candidate>>,
     /// The error that keeps this master's znode from its desired state.
     pub problem: Option<String>,
 }
@@ -163,7 +163,7 @@ impl Keeper {
                         return;
                     }
                 }
-                Err(error) => self.tell_trouble(SessionError::of(&error, &self.url)),
+                Err(error) => self.report_error(SessionError::of(&error, &self.url)),
             }
             if self.pause().await.is_err() {
                 return;
@@ -186,7 +186,7 @@ impl Keeper {
                     let trouble = SessionError::of(&error, &self.url);
                     let is_over = matches!(trouble, SessionError::Over(_));
                     let is_cut = matches!(trouble, SessionError::Cut(_));
-                    self.tell_trouble(trouble);
+                    self.report_error(trouble);
                     if is_over {
                         return Ok(());
                     }
@@ -215,13 +215,13 @@ impl Keeper {
         let Some((nodes, contents, changed)) = self.read_znodes(client, requests.desired).await?
         else {
             // The parent path does not exist and is not needed.
-            self.tell(AnnouncerStatus { order: Some(Vec::new()), problem: None });
+            self.publish(AnnouncerStatus { order: Some(Vec::new()), problem: None });
             return match self.requests.changed().await {
                 Ok(()) => Ok(()),
                 Err(_) => Err(Interrupted::HandleGone),
             };
         };
-        self.tell(AnnouncerStatus { order: Some(places(&nodes, contents)), problem: None });
+        self.publish(AnnouncerStatus { order: Some(places(&nodes, contents)), problem: None });
         let now = Now { mono_ns: self.mono_ns(), unix_ns: 0 };
         let step = self.board.step(now, requests.desired, &nodes);
         if matches!(step, Step::Rest { .. }) {
@@ -338,17 +338,17 @@ impl Keeper {
         }
     }
 
-    fn tell_trouble(&self, trouble: SessionError) {
+    fn report_error(&self, trouble: SessionError) {
         // After a refusal ZooKeeper is still reachable, so the order stays valid.
         let order = match &trouble {
             SessionError::Refused(_) => self.status.borrow().order.clone(),
             SessionError::Over(_) | SessionError::Cut(_) => None,
         };
-        self.tell(AnnouncerStatus { order, problem: Some(trouble.sentence().to_owned()) });
+        self.publish(AnnouncerStatus { order, problem: Some(trouble.sentence().to_owned()) });
     }
 
     /// Publishes the status, and logs when a problem starts or ends.
-    fn tell(&self, status: AnnouncerStatus) {
+    fn publish(&self, status: AnnouncerStatus) {
         self.status.send_if_modified(|known| {
             match (&known.problem, &status.problem) {
                 (None, Some(problem)) => tracing::warn!(
@@ -371,8 +371,9 @@ enum Interrupted {
     HandleGone,
 }
 
-fn places(nodes: &[Node], addresses: Vec<Option<Address>>) -> Vec<Place> {
-    let place = |(node, address): (&Node, _)| Place { address, is_ours: node.owner == Owner::Us };
+fn places(nodes: &[Node], addresses: Vec<Option<Address>>) -> Vec<Candidate> {
+    let place =
+        |(node, address): (&Node, _)| Candidate { address, is_ours: node.owner == Owner::Us };
     nodes.iter().zip(addresses).map(place).collect()
 }
 

@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::announcer::{Announcer, AnnouncerSettings, AnnouncerStatus};
-use crate::contest::{Contest, ContestSettings, Effect, Input, RaftView};
+use crate::election::{Effect, Election, ElectionSettings, Input, RaftView};
 use crate::zookeeper_url::ZooKeeperUrl;
 
 /// Tells the master when to campaign under `--election zookeeper`. Its znode moves to the end if it cannot win.
@@ -37,16 +37,16 @@ impl Contender {
         url: ZooKeeperUrl,
         info: &MasterInfo,
         board: AnnouncerSettings,
-        contest: ContestSettings,
+        election: ElectionSettings,
     ) -> Self {
-        let contest = Contest::new(contest, board.seed);
+        let election = Election::new(election, board.seed);
         let board = Announcer::start(url, info, board);
         board.follow();
         let status = board.status();
         let (raft, views) = watch::channel(RaftReport::default());
         // Pending turns are coalesced.
         let (teller, turns) = mpsc::channel(1);
-        let task = tokio::spawn(compete(contest, board, views, teller));
+        let task = tokio::spawn(compete(election, board, views, teller));
         Contender { raft, turns, status, task }
     }
 
@@ -80,7 +80,7 @@ impl Contender {
 }
 
 async fn compete(
-    mut contest: Contest,
+    mut election: Election,
     board: Announcer,
     mut views: watch::Receiver<RaftReport>,
     turns: mpsc::Sender<()>,
@@ -90,7 +90,7 @@ async fn compete(
     status.mark_changed();
     let mut lost = 0;
     loop {
-        let due = contest.poll_timeout().map(|ns| zero + Duration::from_nanos(ns));
+        let due = election.poll_timeout().map(|ns| zero + Duration::from_nanos(ns));
         let inputs = tokio::select! {
             // All arms are cancel-safe: watches keep their value, and an expired deadline stays expired.
             changed = status.changed() => match changed {
@@ -106,10 +106,10 @@ async fn compete(
         let mono_ns = u64::try_from(zero.elapsed().as_nanos()).unwrap_or(u64::MAX);
         let now = Now { mono_ns, unix_ns: 0 };
         for input in inputs {
-            contest.handle(now, input);
+            election.handle(now, input);
         }
-        contest.handle_timeout(now);
-        while let Some(effect) = contest.poll_effect() {
+        election.handle_timeout(now);
+        while let Some(effect) = election.poll_effect() {
             match effect {
                 Effect::Campaign => {
                     tracing::info!("this master is first in ZooKeeper; starting an election");

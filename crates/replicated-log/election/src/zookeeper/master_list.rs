@@ -87,7 +87,7 @@ impl Watcher {
                 () = closed(&self.sender) => return,
                 trouble = self.session(&mut backoff) => trouble,
             };
-            self.tell(trouble);
+            self.report_problem(trouble);
             tokio::select! {
                 () = closed(&self.sender) => return,
                 () = tokio::time::sleep(backoff.pause()) => {}
@@ -107,12 +107,12 @@ impl Watcher {
                 Err(error) => match SessionError::of(&error, &self.url) {
                     SessionError::Over(sentence) => return sentence,
                     SessionError::Cut(sentence) => {
-                        self.tell(sentence);
+                        self.report_problem(sentence);
                         session::settled(&client).await;
                         tokio::time::sleep(backoff.pause()).await;
                     }
                     SessionError::Refused(sentence) => {
-                        self.tell(sentence);
+                        self.report_problem(sentence);
                         tokio::time::sleep(backoff.pause()).await;
                     }
                 },
@@ -174,7 +174,7 @@ impl Watcher {
         });
     }
 
-    fn tell(&self, problem: String) {
+    fn report_problem(&self, problem: String) {
         self.sender.send_if_modified(|master_list| {
             if master_list.problem.is_none() {
                 tracing::warn!(

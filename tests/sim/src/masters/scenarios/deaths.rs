@@ -14,7 +14,7 @@ use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use mezzo_replicated_log::Change;
+use mezzo_replicated_log::MembershipChange;
 use mezzo_replicated_log::simulation::on_step;
 use mezzo_store::simulated::Died;
 use mezzo_store::{crashed_copy, written_logs};
@@ -190,7 +190,7 @@ fn group_survives_crash_at_any_membership_change_step() {
             world.add(4, &[]);
             world.run_until("it starts", |world| world.alive().contains(&4));
             let left = die_at(&world, step, nth);
-            world.change(world.leader(), Change::AddLearner(4));
+            world.change(world.leader(), MembershipChange::AddLearner(4));
             let dead = wait_for_crash(&mut world, &left, step);
             world.settle();
             assert_eq!(world.status(dead).learners, [4]);

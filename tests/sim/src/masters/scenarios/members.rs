@@ -1,6 +1,6 @@
 //! Membership changes.
 
-use mezzo_replicated_log::{Change, Role};
+use mezzo_replicated_log::{MembershipChange, Role};
 
 use super::*;
 
@@ -11,19 +11,19 @@ fn group_grows_from_one_to_three_and_removes_first_member() {
         world.add(id, &[]);
         world.run_until("it starts", |world| world.alive().contains(&id));
         assert_eq!(world.status(id).role, Role::Joining);
-        world.change(1, Change::AddLearner(id));
+        world.change(1, MembershipChange::AddLearner(id));
         world.settle();
-        world.change(1, Change::Promote(id));
+        world.change(1, MembershipChange::Promote(id));
         world.settle();
     }
     let status = world.status(1);
     assert_eq!((status.role, status.voters), (Role::Leader, vec![1, 2, 3]));
     // The leader cannot be removed; it must transfer leadership first.
-    world.change(1, Change::Remove(1));
+    world.change(1, MembershipChange::Remove(1));
     world.hand_over(1, 2);
     world.settle();
     assert_eq!(world.leader(), 2);
-    world.change(2, Change::Remove(1));
+    world.change(2, MembershipChange::Remove(1));
     world.settle();
     world.run_until("it is told", |world| world.process(1).is_removed());
     assert_eq!(world.status(1).role, Role::Removed);
@@ -45,7 +45,7 @@ fn with_a_leader_that_is_taken_out() -> (World, u64) {
     world.run_ticks(2);
     // The proposal reaches only the former leader, whose response is lost.
     world.network.cut(&[(next, third), (third, next), (leader, next)]);
-    world.change(next, Change::Remove(leader));
+    world.change(next, MembershipChange::Remove(leader));
     world.run_for(10 * MS);
     world.isolate(next);
     world.forget_leader(leader, 1);

@@ -1,8 +1,8 @@
 //! Deliberate bugs that the simulation enables to prove that it finds them. See `mezzo_types::deliberate_bug`.
 
-/// Returns whether a deliberate bug is enabled: `if mistake!(Name)`.
+/// Returns whether a deliberate bug is enabled: `if deliberate_bug!(Name)`.
 #[cfg(feature = "deliberate-bugs")]
-macro_rules! mistake {
+macro_rules! deliberate_bug {
     ($name:ident) => {
         mezzo_types::deliberate_bug::is_on(mezzo_types::deliberate_bug::Bug::$name)
     };
@@ -10,7 +10,7 @@ macro_rules! mistake {
 
 /// Always false without the `deliberate-bugs` feature.
 #[cfg(not(feature = "deliberate-bugs"))]
-macro_rules! mistake {
+macro_rules! deliberate_bug {
     ($name:ident) => {
         false
     };

@@ -2,19 +2,19 @@
 
 use std::time::Duration;
 
-use mezzo_replicated_log_election::{Contender, ContestSettings, RaftView, ZooKeeperUrl};
+use mezzo_replicated_log_election::{Contender, ElectionSettings, RaftView, ZooKeeperUrl};
 use mezzo_tests::patience;
 use mezzo_tests::zookeeper::Ensemble;
 
 use crate::{is_order, master, settings, until};
 
 const SESSION: Duration = Duration::from_secs(30);
-const CONTEST: ContestSettings =
-    ContestSettings { campaign: Duration::from_secs(60), settle: Duration::from_millis(50) };
+const ELECTION: ElectionSettings =
+    ElectionSettings { campaign: Duration::from_secs(60), settle: Duration::from_millis(50) };
 
 fn compete(url: &str, number: u8) -> Contender {
     let url = ZooKeeperUrl::parse(url).expect("a url");
-    Contender::start(url, &master(number), settings(SESSION), CONTEST)
+    Contender::start(url, &master(number), settings(SESSION), ELECTION)
 }
 
 async fn gets_its_turn(contender: &mut Contender, who: &str) {

@@ -3,21 +3,21 @@
 //!
 //! Raft is reduced to the parts that elections depend on: terms, the last (term, index) of each log, votes, and
 //! the leader's lease (check-quorum and pre-vote). Nodes see ZooKeeper's order with a delay, and run the real
-//! [`Contest`] and [`Announcement`].
+//! [`Election`] and [`Announcement`].
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use mezzo_types::{IdSource, Now};
 
-use super::{Contest, ContestSettings, Effect, Input, Place, RaftView};
+use super::{Candidate, Effect, Election, ElectionSettings, Input, RaftView};
 use crate::announcement::NodeName;
-use crate::board::{Announcement, DesiredState, Node as AnnouncementNode, Owner, Step};
+use crate::znode::{Announcement, DesiredState, Node as AnnouncementNode, Owner, Step};
 
 const STEP: Duration = Duration::from_millis(50);
 const ELECTION_TIMEOUT_STEPS: u64 = 20;
-const SETTINGS: ContestSettings =
-    ContestSettings { campaign: Duration::from_secs(2), settle: Duration::from_secs(1) };
+const SETTINGS: ElectionSettings =
+    ElectionSettings { campaign: Duration::from_secs(2), settle: Duration::from_secs(1) };
 
 const CHAOS_STEPS: u64 = 1200;
 /// Enough steps for a full rotation at maximum backoff, while all nodes still believe in a dead leader.
@@ -29,7 +29,7 @@ const STABLE_STEPS: u64 = 600;
 type LogEnd = (u64, u64);
 
 struct Node {
-    contest: Contest,
+    election: Election,
     board: Announcement,
     is_up: bool,
     log: LogEnd,
@@ -70,7 +70,7 @@ impl World {
         let mut random = IdSource::new([seed, 7]);
         let size = if random.next_u64().is_multiple_of(2) { 3 } else { 5 };
         let node = |number: u64| Node {
-            contest: Contest::new(SETTINGS, [seed, number]),
+            election: Election::new(SETTINGS, [seed, number]),
             board: Announcement::default(),
             is_up: true,
             log: (0, 0),
@@ -213,7 +213,7 @@ impl World {
 
     fn tell(&mut self, who: usize, view: RaftView) {
         let now = self.now();
-        self.nodes[who].contest.handle(now, Input::Raft(view));
+        self.nodes[who].election.handle(now, Input::Raft(view));
     }
 
     /// Reads the order and performs one step on the node's znode.
@@ -222,7 +222,7 @@ impl World {
         self.nodes[who].looks_at = self.step + 1 + self.below(6);
         if !self.zookeeper_is_up || !self.nodes[who].has_session {
             self.nodes[who].seen = None;
-            self.nodes[who].contest.handle(now, Input::Order(None));
+            self.nodes[who].election.handle(now, Input::Order(None));
             return;
         }
         let owner = |of: usize| if of == who { Owner::Us } else { Owner::Other };
@@ -243,10 +243,10 @@ impl World {
         }
         let seen = Vec::from_iter(self.order.iter().map(|(number, _)| *number));
         if self.nodes[who].seen.as_ref() != Some(&seen) {
-            let place = |(_, of): &(u32, usize)| Place { address: None, is_ours: *of == who };
+            let place = |(_, of): &(u32, usize)| Candidate { address: None, is_ours: *of == who };
             let order = self.order.iter().map(place).collect();
             self.nodes[who].seen = Some(seen);
-            self.nodes[who].contest.handle(now, Input::Order(Some(order)));
+            self.nodes[who].election.handle(now, Input::Order(Some(order)));
         }
     }
 
@@ -267,10 +267,10 @@ impl World {
             let view = self.view(who);
             self.tell(who, view);
             let now = self.now();
-            if self.nodes[who].contest.poll_timeout().is_some_and(|due| now.reached(due)) {
-                self.nodes[who].contest.handle_timeout(now);
+            if self.nodes[who].election.poll_timeout().is_some_and(|due| now.reached(due)) {
+                self.nodes[who].election.handle_timeout(now);
             }
-            while let Some(effect) = self.nodes[who].contest.poll_effect() {
+            while let Some(effect) = self.nodes[who].election.poll_effect() {
                 match effect {
                     Effect::Campaign => self.campaign(who),
                     Effect::GiveUpPlace if self.keeps_places => {}
@@ -294,7 +294,7 @@ impl World {
         node.is_leading = false;
         node.heard = None;
         node.board = Announcement::default();
-        node.contest = Contest::new(SETTINGS, [seed, 0]);
+        node.election = Election::new(SETTINGS, [seed, 0]);
         node.seen = None;
     }
 

@@ -5,13 +5,13 @@ use prost_raft::Message;
 use raft::eraftpb::{ConfChange, ConfState, Entry, EntryType, HardState, SnapshotMetadata};
 
 use crate::config::GroupId;
-use crate::membership::Change;
+use crate::membership::MembershipChange;
 use crate::records::{self, BASE, CONF_STATE, GROUP, HARD_STATE, NODE, RecordError, entry_key};
 
 /// The contents and inconsistencies of a stopped log. Unreadable records count as missing and are listed in
 /// `faults`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Survey {
+pub struct Inspection {
     pub node_id: Option<u64>,
     pub group: Option<GroupId>,
     pub voters: Vec<u64>,
@@ -44,14 +44,14 @@ pub struct Kept {
 pub enum Content {
     /// A payload proposed by the consumer.
     Payload(Vec<u8>),
-    Change(Change),
+    Change(MembershipChange),
     /// The group id, proposed by the first leader.
     Group(GroupId),
     /// A new leader's first entry.
     Nothing,
 }
 
-impl Survey {
+impl Inspection {
     /// Inspects the records of [`FAMILIES`](crate::FAMILIES). `applied` is the consumer's applied index.
     pub fn of(state: &Records, entries: &Records, applied: u64) -> Self {
         let conf_state = decoded::<ConfState>(state, CONF_STATE);
@@ -124,7 +124,9 @@ impl Survey {
                 Some(group) => Content::Group(group),
                 None => Content::Nothing,
             },
-            _ => match ConfChange::decode(entry.data.as_slice()).map(|c| Change::of_raft(&c)) {
+            _ => match ConfChange::decode(entry.data.as_slice())
+                .map(|c| MembershipChange::of_raft(&c))
+            {
                 Ok(Some(change)) => Content::Change(change),
                 _ => {
                     self.faults
@@ -201,7 +203,7 @@ mod tests {
     #[test]
     fn reports_log_contents() {
         let [state, entries] = log();
-        let survey = Survey::of(&state, &entries, 2);
+        let survey = Inspection::of(&state, &entries, 2);
         assert_eq!(survey.faults, Vec::<String>::new());
         assert_eq!((survey.node_id, survey.group), (Some(5), Some(GroupId([7; 16]))));
         assert_eq!((survey.voters.as_slice(), survey.term, survey.vote), (&[5][..], 1, Some(5)));
@@ -209,8 +211,8 @@ mod tests {
         assert_eq!(survey.entries[0].content, Content::Nothing);
         assert_eq!(survey.entries[3].content, Content::Payload(b"three".to_vec()));
         assert_eq!((survey.term_of(4), survey.term_of(5)), (Some(1), None));
-        let nothing = Survey::of(&Records::new(), &Records::new(), 0);
-        assert_eq!(nothing, Survey::default());
+        let nothing = Inspection::of(&Records::new(), &Records::new(), 0);
+        assert_eq!(nothing, Inspection::default());
     }
 
     #[test]
@@ -218,7 +220,7 @@ mod tests {
         let check = |what: &str, applied: u64, damage: &dyn Fn(&mut Records, &mut Records)| {
             let [mut state, mut entries] = log();
             damage(&mut state, &mut entries);
-            let survey = Survey::of(&state, &entries, applied);
+            let survey = Inspection::of(&state, &entries, applied);
             let dir = TempDir::new().expect("a directory");
             let store = store(&dir);
             let mut batch = Batch::new();

@@ -13,7 +13,7 @@ use raft::eraftpb::{ConfState, Entry, EntryType, HardState, SnapshotMetadata};
 use crate::config::{FoundingTag, GroupId};
 use crate::effect::Recipient;
 use crate::frame::{self, Checksum, Frame, Header};
-use crate::membership::Change;
+use crate::membership::MembershipChange;
 use crate::records::{self, FAMILIES, StateRecords};
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/written.txt");
@@ -52,7 +52,7 @@ fn members() -> ConfState {
 
 fn entries() -> [Entry; 3] {
     let entry = |index, data, context| Entry { term: 6, index, data, context, ..Entry::default() };
-    let change = Change::Promote(4).to_raft().encode_to_vec();
+    let change = MembershipChange::Promote(4).to_raft().encode_to_vec();
     let mut changing = entry(43, change, Vec::new());
     changing.set_entry_type(EntryType::EntryConfChange);
     [entry(41, b"payload".to_vec(), Vec::new()), entry(42, Vec::new(), GROUP.0.to_vec()), changing]

@@ -30,12 +30,12 @@ use crate::backoff::{Backoff, Pauses};
 /// Number of unanswered campaigns after which a master moves to the end. Other masters may still reach the quorum.
 const UNANSWERED_MAX: u32 = 2;
 
-/// Maximum backoff while another master leads, as a multiple of [`ContestSettings::settle`].
+/// Maximum backoff while another master leads, as a multiple of [`ElectionSettings::settle`].
 const MAX_GROWTH: u32 = 16;
 
 /// Timeouts of the ZooKeeper-ordered election.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ContestSettings {
+pub struct ElectionSettings {
     /// Time after which a campaign counts as unanswered: twice the log's election timeout.
     pub campaign: Duration,
     /// Initial time that the first master in the order waits before it campaigns against a known leader.
@@ -44,7 +44,7 @@ pub struct ContestSettings {
 
 /// An entry in the ordered list of masters' znodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Place {
+pub struct Candidate {
     /// The master's address, if its znode contains a valid address.
     pub address: Option<Address>,
     /// True for this master's znode.
@@ -69,7 +69,7 @@ pub enum RaftView {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Input {
     /// The order of the znodes, if known.
-    Order(Option<Vec<Place>>),
+    Order(Option<Vec<Candidate>>),
     Raft(RaftView),
 }
 
@@ -94,8 +94,8 @@ enum State {
 
 /// The state machine of one contender.
 #[derive(Debug, Clone)]
-pub(crate) struct Contest {
-    settings: ContestSettings,
+pub(crate) struct Election {
+    settings: ElectionSettings,
     backoff: Backoff,
     /// Our position and the number of znodes, if the order is known and includes us.
     place: Option<(usize, usize)>,
@@ -105,10 +105,10 @@ pub(crate) struct Contest {
     effect: Option<Effect>,
 }
 
-impl Contest {
-    pub fn new(settings: ContestSettings, seed: [u64; 2]) -> Self {
+impl Election {
+    pub fn new(settings: ElectionSettings, seed: [u64; 2]) -> Self {
         let pauses = Pauses { first: settings.settle, longest: settings.settle * MAX_GROWTH };
-        Contest {
+        Election {
             settings,
             backoff: Backoff::new(pauses, seed),
             place: None,
@@ -225,111 +225,111 @@ impl Contest {
 mod tests {
     use super::*;
 
-    const SETTINGS: ContestSettings =
-        ContestSettings { campaign: Duration::from_secs(2), settle: Duration::from_secs(1) };
+    const SETTINGS: ElectionSettings =
+        ElectionSettings { campaign: Duration::from_secs(2), settle: Duration::from_secs(1) };
 
     fn at_ms(ms: u64) -> Now {
         Now { mono_ns: ms * 1_000_000, unix_ns: 0 }
     }
 
     fn order(ours: usize, of: usize) -> Input {
-        let place = |number| Place { address: None, is_ours: number == ours };
+        let place = |number| Candidate { address: None, is_ours: number == ours };
         Input::Order(Some((0..of).map(place).collect()))
     }
 
-    fn contest() -> Contest {
-        Contest::new(SETTINGS, [1, 2])
+    fn election() -> Election {
+        Election::new(SETTINGS, [1, 2])
     }
 
-    fn after(contest: &mut Contest, ms: u64, input: Input) -> Option<Effect> {
-        contest.handle(at_ms(ms), input);
-        contest.poll_effect()
+    fn after(election: &mut Election, ms: u64, input: Input) -> Option<Effect> {
+        election.handle(at_ms(ms), input);
+        election.poll_effect()
     }
 
     #[test]
     fn only_first_contender_campaigns() {
-        let mut contest = contest();
-        assert_eq!(after(&mut contest, 0, order(1, 3)), None);
-        assert_eq!(contest.poll_timeout(), None);
-        assert_eq!(after(&mut contest, 1, order(0, 2)), Some(Effect::Campaign));
-        assert_eq!(after(&mut contest, 2, Input::Raft(RaftView::Campaigning)), None);
-        assert_eq!(after(&mut contest, 3, Input::Raft(RaftView::Leading)), None);
-        assert_eq!(contest.poll_timeout(), None);
+        let mut election = election();
+        assert_eq!(after(&mut election, 0, order(1, 3)), None);
+        assert_eq!(election.poll_timeout(), None);
+        assert_eq!(after(&mut election, 1, order(0, 2)), Some(Effect::Campaign));
+        assert_eq!(after(&mut election, 2, Input::Raft(RaftView::Campaigning)), None);
+        assert_eq!(after(&mut election, 3, Input::Raft(RaftView::Leading)), None);
+        assert_eq!(election.poll_timeout(), None);
     }
 
     #[test]
     fn rejected_candidate_gives_up_position() {
-        let mut contest = contest();
-        after(&mut contest, 0, order(0, 3));
-        after(&mut contest, 1, Input::Raft(RaftView::Campaigning));
-        let effect = after(&mut contest, 2, Input::Raft(RaftView::Leaderless));
+        let mut election = election();
+        after(&mut election, 0, order(0, 3));
+        after(&mut election, 1, Input::Raft(RaftView::Campaigning));
+        let effect = after(&mut election, 2, Input::Raft(RaftView::Leaderless));
         assert_eq!(effect, Some(Effect::GiveUpPlace));
-        assert_eq!(after(&mut contest, 3, order(2, 3)), None);
-        assert_eq!(after(&mut contest, 4, order(0, 3)), Some(Effect::Campaign), "its turn again");
+        assert_eq!(after(&mut election, 3, order(2, 3)), None);
+        assert_eq!(after(&mut election, 4, order(0, 3)), Some(Effect::Campaign), "its turn again");
     }
 
     #[test]
     fn unanswered_candidate_tries_twice() {
-        let mut contest = contest();
-        after(&mut contest, 0, order(0, 3));
-        contest.handle_timeout(at_ms(1999));
-        assert_eq!(contest.poll_effect(), None);
-        contest.handle_timeout(at_ms(2000));
-        assert_eq!(contest.poll_effect(), Some(Effect::Campaign));
-        contest.handle_timeout(at_ms(4000));
-        assert_eq!(contest.poll_effect(), Some(Effect::GiveUpPlace));
+        let mut election = election();
+        after(&mut election, 0, order(0, 3));
+        election.handle_timeout(at_ms(1999));
+        assert_eq!(election.poll_effect(), None);
+        election.handle_timeout(at_ms(2000));
+        assert_eq!(election.poll_effect(), Some(Effect::Campaign));
+        election.handle_timeout(at_ms(4000));
+        assert_eq!(election.poll_effect(), Some(Effect::GiveUpPlace));
     }
 
     #[test]
     fn sole_contender_keeps_position_and_retries() {
-        let mut contest = contest();
-        assert_eq!(after(&mut contest, 0, order(0, 1)), Some(Effect::Campaign));
-        after(&mut contest, 1, Input::Raft(RaftView::Campaigning));
-        assert_eq!(after(&mut contest, 2, Input::Raft(RaftView::Leaderless)), None);
-        contest.handle_timeout(at_ms(2002));
-        assert_eq!(contest.poll_effect(), Some(Effect::Campaign));
+        let mut election = election();
+        assert_eq!(after(&mut election, 0, order(0, 1)), Some(Effect::Campaign));
+        after(&mut election, 1, Input::Raft(RaftView::Campaigning));
+        assert_eq!(after(&mut election, 2, Input::Raft(RaftView::Leaderless)), None);
+        election.handle_timeout(at_ms(2002));
+        assert_eq!(election.poll_effect(), Some(Effect::Campaign));
     }
 
     #[test]
     fn backs_off_while_leader_is_healthy() {
-        let mut contest = contest();
-        after(&mut contest, 0, Input::Raft(RaftView::Following));
+        let mut election = election();
+        after(&mut election, 0, Input::Raft(RaftView::Following));
         let mut waits = Vec::new();
         for round in 0..4 {
             let began = at_ms(round * 100_000);
-            contest.handle(began, order(0, 3));
-            assert_eq!(contest.poll_effect(), None);
-            let due = contest.poll_timeout().expect("a wait");
+            election.handle(began, order(0, 3));
+            assert_eq!(election.poll_effect(), None);
+            let due = election.poll_timeout().expect("a wait");
             waits.push(due - began.mono_ns);
-            contest.handle_timeout(Now { mono_ns: due, unix_ns: 0 });
-            assert_eq!(contest.poll_effect(), Some(Effect::Campaign));
-            contest.handle(Now { mono_ns: due, unix_ns: 0 }, Input::Raft(RaftView::Campaigning));
-            contest.handle(Now { mono_ns: due, unix_ns: 0 }, Input::Raft(RaftView::Following));
-            assert_eq!(contest.poll_effect(), Some(Effect::GiveUpPlace));
-            contest.handle(Now { mono_ns: due, unix_ns: 0 }, order(2, 3));
+            election.handle_timeout(Now { mono_ns: due, unix_ns: 0 });
+            assert_eq!(election.poll_effect(), Some(Effect::Campaign));
+            election.handle(Now { mono_ns: due, unix_ns: 0 }, Input::Raft(RaftView::Campaigning));
+            election.handle(Now { mono_ns: due, unix_ns: 0 }, Input::Raft(RaftView::Following));
+            assert_eq!(election.poll_effect(), Some(Effect::GiveUpPlace));
+            election.handle(Now { mono_ns: due, unix_ns: 0 }, order(2, 3));
         }
         assert!(waits.is_sorted() && waits[3] > 2 * waits[0], "{waits:?}");
     }
 
     #[test]
     fn campaigns_immediately_when_leader_is_lost() {
-        let mut contest = contest();
-        after(&mut contest, 0, Input::Raft(RaftView::Following));
-        assert_eq!(after(&mut contest, 1, order(0, 3)), None);
+        let mut election = election();
+        after(&mut election, 0, Input::Raft(RaftView::Following));
+        assert_eq!(after(&mut election, 1, order(0, 3)), None);
         assert_eq!(
-            after(&mut contest, 2, Input::Raft(RaftView::Leaderless)),
+            after(&mut election, 2, Input::Raft(RaftView::Leaderless)),
             Some(Effect::Campaign)
         );
     }
 
     #[test]
     fn does_not_campaign_while_order_is_unknown() {
-        let mut contest = contest();
-        after(&mut contest, 0, order(0, 3));
-        assert_eq!(after(&mut contest, 1, Input::Order(None)), None);
-        assert_eq!(contest.poll_timeout(), None);
-        contest.handle_timeout(at_ms(10_000));
-        assert_eq!(contest.poll_effect(), None);
-        assert_eq!(after(&mut contest, 10_001, order(0, 3)), Some(Effect::Campaign));
+        let mut election = election();
+        after(&mut election, 0, order(0, 3));
+        assert_eq!(after(&mut election, 1, Input::Order(None)), None);
+        assert_eq!(election.poll_timeout(), None);
+        election.handle_timeout(at_ms(10_000));
+        assert_eq!(election.poll_effect(), None);
+        assert_eq!(after(&mut election, 10_001, order(0, 3)), Some(Effect::Campaign));
     }
 }
