@@ -46,7 +46,7 @@ pub(crate) async fn answer(global: &Global, arguments: CanIArguments) -> Result<
             return Ok(0);
         }
     };
-    let verdict = acls.judge(Some(&principal), action, object.as_deref());
+    let verdict = acls.authorize(Some(&principal), action, object.as_deref());
     print_text(&format!("{verdict}\n"))?;
     Ok(if verdict.is_allowed { 0 } else { NO })
 }

@@ -63,7 +63,7 @@ pub(crate) async fn copy(
     let mut request = source.request;
     // Offset of the next byte, once known.
     let mut expected = u64::try_from(request.offset).ok().filter(|offset| *offset > 0);
-    let mut away = Away::default();
+    let mut away = RetryState::default();
     loop {
         let problem = match source.master.agent(&source.agent).await {
             Err(error) => error,
@@ -95,7 +95,7 @@ pub(crate) async fn copy(
 
 /// Retry state while the agent is unavailable.
 #[derive(Default)]
-struct Away {
+struct RetryState {
     since: Option<Instant>,
     is_told: bool,
     /// Number of consecutive tokens that the agent rejected.
@@ -112,11 +112,11 @@ async fn read(
     agent: &Agent,
     request: &mut FileRequest,
     expected: &mut Option<u64>,
-    away: &mut Away,
+    away: &mut RetryState,
     sink: &mut (impl AsyncWrite + Unpin),
 ) -> Result<(), Stop> {
     let mut reader = agent.read_file(request.clone()).await.map_err(Stop::Operator)?;
-    *away = Away::default();
+    *away = RetryState::default();
     while let Some(chunk) = reader.next().await.map_err(Stop::Operator)? {
         if let Some(jump) = expected.and_then(|expected| jump(expected, chunk.offset)) {
             warn(&jump);

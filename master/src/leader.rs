@@ -18,7 +18,7 @@ pub(crate) mod settings;
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
-use mezzo_access::Lists;
+use mezzo_access::CurrentAcls;
 use mezzo_master_core::{
     Answer, Effect, Input, LinkId, Master, Refusal, RequestId, Statistics, StreamId,
 };
@@ -155,7 +155,7 @@ pub(crate) struct Leader<L> {
     short: bool,
     confirmations: Confirmations,
     audit: Audit,
-    lists: Lists,
+    lists: CurrentAcls,
     meters: Meters,
 }
 
@@ -196,7 +196,7 @@ impl<L: Log> Leader<L> {
             short: false,
             confirmations: Confirmations::default(),
             audit: Audit::default(),
-            lists: Lists::default(),
+            lists: CurrentAcls::default(),
             meters,
         };
         leader.settle()?;
@@ -204,7 +204,7 @@ impl<L: Log> Leader<L> {
     }
 
     /// Sets the ACLs for frameworks and operators. Without ACLs everything is allowed.
-    pub(crate) fn with_acls(mut self, lists: Lists) -> Self {
+    pub(crate) fn with_acls(mut self, lists: CurrentAcls) -> Self {
         self.core.handle(self.clock.now(), Input::Acls(lists.now()));
         self.lists = lists;
         self

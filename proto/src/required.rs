@@ -71,9 +71,9 @@ pub fn decode_checked<T: Required>(bytes: &[u8]) -> Result<T, DecodeError> {
 /// # Errors
 /// See [`decode_checked`]. Bytes that pass this check may still fail to decode.
 pub fn decoded_size<T: Required>(bytes: &[u8]) -> Result<usize, DecodeError> {
-    let mut walk = Walk { missing: Vec::new(), memory: size_of::<T>() + bytes.len() };
+    let mut walk = Traversal { missing: Vec::new(), memory: size_of::<T>() + bytes.len() };
     walk.message(bytes, T::SHAPE, 0, &Path::Top)?;
-    let Walk { missing, memory } = walk;
+    let Traversal { missing, memory } = walk;
     if missing.is_empty() { Ok(memory) } else { Err(DecodeError::Missing { fields: missing }) }
 }
 
@@ -108,12 +108,12 @@ enum Inner {
     MapOf(&'static Shape),
 }
 
-struct Walk {
+struct Traversal {
     missing: Vec<String>,
     memory: usize,
 }
 
-impl Walk {
+impl Traversal {
     fn message(
         &mut self,
         bytes: &[u8],

@@ -3,7 +3,7 @@
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use mezzo_access::Caller;
-use mezzo_http_server::log_order;
+use mezzo_http_server::parse_log_toggle;
 use mezzo_proto::v1::DurationInfo;
 use mezzo_proto::v1::agent::call::SetLoggingLevel;
 
@@ -22,7 +22,9 @@ pub(super) fn toggle(caller: &Caller, query: Option<&str>) -> Response {
 
 /// Parses the level change that the query requests, if any.
 fn parse_query(query: Option<&str>) -> Result<Option<SetLoggingLevel>, Refusal> {
-    let Some((level, duration)) = log_order(query).map_err(Refusal::bad)? else { return Ok(None) };
+    let Some((level, duration)) = parse_log_toggle(query).map_err(Refusal::bad)? else {
+        return Ok(None);
+    };
     let nanoseconds = i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX);
     Ok(Some(SetLoggingLevel { level, duration: DurationInfo { nanoseconds } }))
 }

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
-use mezzo_access::{Ends, Owner, TrustedUsers};
+use mezzo_access::{Owner, SocketAddresses, TrustedUsers};
 use mezzo_agent_containerizer::accounts::Accounts;
 use mezzo_replicated_log_election::{Address, Detector};
 use nix::unistd::{Uid, User};
@@ -115,7 +115,7 @@ impl LocalMasters {
 
     async fn check(&self, stream: &TcpStream) -> Result<(), DialError> {
         let peer = stream.peer_addr().map_err(DialError::of)?;
-        match Ends::server_owner(stream, ACCEPT_TIMEOUT).await.map_err(DialError::of)? {
+        match SocketAddresses::server_owner(stream, ACCEPT_TIMEOUT).await.map_err(DialError::of)? {
             Owner::Remote => Ok(()),
             Owner::User(user) if self.trusted.contains(user) => Ok(()),
             Owner::User(user) => Err(DialError::Untrusted { peer, user: name_of(user) }),

@@ -4,9 +4,9 @@ mod amount;
 mod denial;
 mod figures;
 mod kernel;
+mod poller;
 mod screen;
 mod stats;
-mod survey;
 mod top;
 
 pub(crate) use stats::{StatsArguments, stats};

@@ -9,8 +9,8 @@ use crate::interrupt::Interrupts;
 use crate::output::{self, Format};
 use crate::quantity::parse_duration;
 use crate::usage::figures::Figures;
+use crate::usage::poller::{Poller, Sample};
 use crate::usage::screen::Screen;
-use crate::usage::survey::{Sample, Survey};
 
 /// Sort order of the tasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -49,12 +49,12 @@ pub(crate) async fn top(global: &Global, arguments: &TopArguments) -> Result<(),
     let master = global.connect().await?;
     let mut interrupts = Interrupts::listen()?;
     let mut screen = Screen::open();
-    let mut survey = Survey::default();
+    let mut poller = Poller::default();
     let mut left = arguments.count;
     loop {
         let mut seen = tokio::select! {
             // Both arms are cancel-safe: a cancelled poll is no longer needed.
-            seen = survey.poll(&master, arguments.agent.as_deref()) => seen?,
+            seen = poller.poll(&master, arguments.agent.as_deref()) => seen?,
             _ = interrupts.next() => return Ok(()),
         };
         if seen.compared {

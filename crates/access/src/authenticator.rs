@@ -19,7 +19,8 @@ use tonic::Status;
 use crate::audit::truncated;
 use crate::credentials::AuthFailure;
 use crate::{
-    Authenticated, Credential, Credentials, Ends, OwnAgentKey, SecretFileError, TokenKeys,
+    Authenticated, Credential, Credentials, OwnAgentKey, SecretFileError, SocketAddresses,
+    TokenKeys,
 };
 
 /// The only gRPC method of masters and agents that needs no authentication. Streaming methods, including health
@@ -197,7 +198,7 @@ async fn pass(
     next: Next,
 ) -> Response {
     let certified = request.extensions_mut().remove::<Principal>();
-    let address = request.extensions().get::<Ends>().map(|ends| ends.peer.ip());
+    let address = request.extensions().get::<SocketAddresses>().map(|ends| ends.peer.ip());
     match authenticator.admit(request.uri().path(), request.headers(), certified, address).await {
         Ok(principal) => {
             if let Some(principal) = principal {

@@ -8,7 +8,7 @@ use axum::middleware::map_request;
 use http::StatusCode;
 use mezzo_authorization::{Acls, Action, Denied};
 
-use crate::{Lists, Principal};
+use crate::{CurrentAcls, Principal};
 
 /// The sender of a request. Stored in the extensions of every request.
 #[derive(Debug, Clone)]
@@ -30,7 +30,7 @@ impl Caller {
     /// trailing slash to its endpoint.
     pub fn before(
         router: Router,
-        lists: Lists,
+        lists: CurrentAcls,
         endpoint: fn(&str) -> &str,
         guarded: &'static [&'static str],
     ) -> Router {
@@ -50,11 +50,11 @@ impl Caller {
 
     /// Returns the caller that the middleware attached, or else a caller without permissions.
     pub fn of(extensions: &http::Extensions) -> Caller {
-        extensions.get().cloned().unwrap_or_else(Caller::stranger)
+        extensions.get().cloned().unwrap_or_else(Caller::anonymous)
     }
 
     /// Returns a caller without permissions.
-    fn stranger() -> Caller {
+    fn anonymous() -> Caller {
         Caller::new(None, Arc::new(Acls::closed()))
     }
 

@@ -16,8 +16,8 @@ use tokio::sync::oneshot;
 
 use crate::authenticator::Principal;
 use crate::credential::Credential;
-use crate::guesses::{Guesses, digest};
 use crate::secret_file::{self, SecretFileError};
+use crate::verification_queue::{VerificationQueue, digest};
 
 const EXAMPLE: &str = r#"{"credentials": [{"principal": "ops", "secret": "…"}]}"#;
 
@@ -40,7 +40,7 @@ struct Shared {
 #[derive(Default)]
 struct Checks {
     /// A caller whose channel is dropped is refused.
-    guesses: Guesses<oneshot::Sender<bool>>,
+    guesses: VerificationQueue<oneshot::Sender<bool>>,
     threads: usize,
 }
 
@@ -231,7 +231,7 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use super::*;
-    use crate::guesses::WAITING_MAX;
+    use crate::verification_queue::WAITING_MAX;
 
     fn read(text: &str) -> Result<Credentials, SecretFileError> {
         let file = tempfile::NamedTempFile::new().expect("a file");

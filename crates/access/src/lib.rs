@@ -14,7 +14,7 @@
 //! | `acceptor` | the server side of a TLS connection |
 //! | `secret_file` | reading private files with credentials, tokens or keys |
 //! | `credentials` | the credentials that a server accepts |
-//! | `guesses` | a fair queue of secrets to verify |
+//! | `verification_queue` | a fair queue of secrets to verify |
 //! | `token_keys` | keys of trusted token issuers |
 //! | `agent_tokens` | tokens that authenticate callers to one agent |
 //! | `executor_tokens` | tokens that authenticate executors to their agent |
@@ -22,13 +22,15 @@
 //! | `authenticator` | authentication middleware |
 //! | `caller` | the sender of a request and its permissions |
 //! | `flag` | flags whose value is a JSON document |
-//! | `lists` | the current ACLs |
+//! | `acls` | the current ACLs |
 //! | `audit` | the audit log |
 //! | `local_server` | protection against programs that have taken a server's port |
 //! | `socket_owner` | the local user at the other end of a connection |
 
 #[cfg(feature = "server")]
 mod acceptor;
+#[cfg(feature = "server")]
+mod acls;
 #[cfg(feature = "server")]
 mod agent_tokens;
 #[cfg(feature = "server")]
@@ -50,20 +52,20 @@ mod endpoint;
 mod executor_tokens;
 #[cfg(feature = "server")]
 mod flag;
-#[cfg(feature = "server")]
-mod guesses;
 mod identity;
-#[cfg(feature = "server")]
-mod lists;
 mod local_server;
 mod secret_file;
 mod socket_owner;
 mod tls;
 #[cfg(feature = "server")]
 mod token_keys;
+#[cfg(feature = "server")]
+mod verification_queue;
 
 #[cfg(feature = "server")]
 pub use acceptor::{Accepted, Acceptor, Plaintext};
+#[cfg(feature = "server")]
+pub use acls::CurrentAcls;
 #[cfg(feature = "server")]
 pub use agent_tokens::{AgentKey, OwnAgentKey};
 #[cfg(feature = "server")]
@@ -88,11 +90,9 @@ pub use flag::{AclsFlag, acls_flag, json_or_file, place_flag, plugin_socket};
 pub use identity::{
     Identity, IdentityError, IdentityFlags, MASTER_NAME, ServerKind, connect_to_peer,
 };
-#[cfg(feature = "server")]
-pub use lists::Lists;
 pub use local_server::is_untrusted_peer;
 pub use secret_file::SecretFileError;
-pub use socket_owner::{Ends, Owner, TrustedUsers};
+pub use socket_owner::{Owner, SocketAddresses, TrustedUsers};
 pub use tls::TlsError;
 #[cfg(feature = "server")]
 pub use token_keys::TokenKeys;

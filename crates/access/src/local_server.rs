@@ -13,7 +13,7 @@ use std::time::Duration;
 use nix::unistd::{Uid, User};
 use tokio::net::TcpStream;
 
-use crate::socket_owner::{Ends, Owner, TrustedUsers};
+use crate::socket_owner::{Owner, SocketAddresses, TrustedUsers};
 
 /// Environment variable that names the master's user. Agents read the same variable.
 const MASTER_USER: &str = "MEZZO_MASTER_USER";
@@ -49,7 +49,7 @@ pub(crate) async fn check(stream: &TcpStream) -> io::Result<()> {
         return Ok(());
     }
     let peer = stream.peer_addr()?;
-    match Ends::server_owner(stream, ACCEPT_TIMEOUT).await? {
+    match SocketAddresses::server_owner(stream, ACCEPT_TIMEOUT).await? {
         Owner::Remote => Ok(()),
         Owner::User(user) if TrustedUsers::new(master_user()).contains(user) => Ok(()),
         Owner::User(user) => {

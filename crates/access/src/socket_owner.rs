@@ -20,7 +20,7 @@ const PAUSE: Duration = Duration::from_millis(1);
 
 /// Addresses of both ends of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Ends {
+pub struct SocketAddresses {
     pub own: SocketAddr,
     pub peer: SocketAddr,
 }
@@ -36,7 +36,7 @@ pub enum Owner {
     Nobody,
 }
 
-impl Ends {
+impl SocketAddresses {
     /// # Errors
     /// The connection is closed.
     pub fn of(stream: &TcpStream) -> io::Result<Self> {
@@ -187,11 +187,12 @@ mod tests {
         let listener = TcpListener::bind((listen, 0)).await.expect("listens");
         let port = listener.local_addr().expect("an address").port();
         let client = TcpStream::connect((dial, port)).await.expect("connects");
-        let ends = Ends::of(&client).expect("connected");
+        let ends = SocketAddresses::of(&client).expect("connected");
         let before = ends.find_owner().expect("reads");
         let (server, _) = listener.accept().await.expect("accepts");
         let after = ends.peer_owner(Duration::from_secs(60)).await.expect("reads");
-        let seen_by_server = Ends::of(&server).expect("connected").peer_owner(Duration::ZERO).await;
+        let seen_by_server =
+            SocketAddresses::of(&server).expect("connected").peer_owner(Duration::ZERO).await;
         assert_eq!(seen_by_server.expect("reads"), after, "{listen} {dial}");
         (before, after)
     }
@@ -211,7 +212,7 @@ mod tests {
         let address = listener.local_addr().expect("an address");
         let client = TcpStream::connect(address).await.expect("connects");
         let (server, _) = listener.accept().await.expect("accepts");
-        let ends = Ends::of(&server).expect("connected");
+        let ends = SocketAddresses::of(&server).expect("connected");
         drop(client);
         assert_eq!(ends.find_owner().expect("reads"), Owner::Nobody);
     }
@@ -222,7 +223,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("listens");
         let address = listener.local_addr().expect("an address");
         let client = TcpStream::connect(address).await.expect("connects");
-        let owner = Ends::server_owner(&client, Duration::from_secs(600));
+        let owner = SocketAddresses::server_owner(&client, Duration::from_secs(600));
         let (owner, ()) = tokio::join!(owner, async {
             tokio::task::yield_now().await;
             drop(listener);
@@ -233,7 +234,7 @@ mod tests {
 
     #[test]
     fn sockets_of_other_machines_are_not_found() {
-        let ends = Ends {
+        let ends = SocketAddresses {
             own: "192.0.2.1:5050".parse().expect("an address"),
             peer: "192.0.2.2:40000".parse().expect("an address"),
         };

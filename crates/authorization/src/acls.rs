@@ -184,7 +184,7 @@ impl Acls {
         action: Action,
         object: Option<&str>,
     ) -> Result<(), Denied> {
-        let verdict = self.judge(principal, action, object);
+        let verdict = self.authorize(principal, action, object);
         match verdict.is_allowed {
             true => Ok(()),
             false => Err(Denied {
@@ -198,11 +198,16 @@ impl Acls {
     /// Returns whether `principal` may perform `action` on `object`. A missing principal means an anonymous
     /// caller; a missing object means all objects.
     pub fn allow(&self, principal: Option<&str>, action: Action, object: Option<&str>) -> bool {
-        self.judge(principal, action, object).is_allowed
+        self.authorize(principal, action, object).is_allowed
     }
 
     /// Like [`allow`](Self::allow), but also returns the reason.
-    pub fn judge(&self, principal: Option<&str>, action: Action, object: Option<&str>) -> Verdict {
+    pub fn authorize(
+        &self,
+        principal: Option<&str>,
+        action: Action,
+        object: Option<&str>,
+    ) -> Verdict {
         if self.is_administrator(principal) {
             return Verdict { is_allowed: true, action, reason: Reason::Administrator };
         }
@@ -258,20 +263,21 @@ mod tests {
                 {"principals": {"type": "NONE"}, "users": {"values": ["root"]}}
             ]}"#,
         );
-        let judge = |principal, user| {
-            let Verdict { is_allowed, reason, .. } = acls.judge(principal, Action::RunTasks, user);
+        let authorize = |principal, user| {
+            let Verdict { is_allowed, reason, .. } =
+                acls.authorize(principal, Action::RunTasks, user);
             (is_allowed, reason)
         };
-        assert_eq!(judge(Some("foo"), Some("alice")), (true, Reason::Rule(1)));
-        assert_eq!(judge(Some("foo"), Some("guest")), (false, Reason::Rule(2)));
-        assert_eq!(judge(Some("baz"), Some("guest")), (true, Reason::Rule(3)));
-        assert_eq!(judge(None, Some("guest")), (true, Reason::Rule(3)));
-        assert_eq!(judge(Some("baz"), Some("root")), (false, Reason::Rule(4)));
-        assert_eq!(judge(None, Some("root")), (false, Reason::Rule(4)));
-        assert_eq!(judge(Some("baz"), Some("alice")), (true, Reason::Default));
+        assert_eq!(authorize(Some("foo"), Some("alice")), (true, Reason::Rule(1)));
+        assert_eq!(authorize(Some("foo"), Some("guest")), (false, Reason::Rule(2)));
+        assert_eq!(authorize(Some("baz"), Some("guest")), (true, Reason::Rule(3)));
+        assert_eq!(authorize(None, Some("guest")), (true, Reason::Rule(3)));
+        assert_eq!(authorize(Some("baz"), Some("root")), (false, Reason::Rule(4)));
+        assert_eq!(authorize(None, Some("root")), (false, Reason::Rule(4)));
+        assert_eq!(authorize(Some("baz"), Some("alice")), (true, Reason::Default));
         // A request for all users matches only `ANY` and `NONE` rules.
-        assert_eq!(judge(Some("foo"), None), (false, Reason::Rule(2)));
-        assert_eq!(judge(Some("bar"), None), (true, Reason::Default));
+        assert_eq!(authorize(Some("foo"), None), (false, Reason::Rule(2)));
+        assert_eq!(authorize(Some("bar"), None), (true, Reason::Default));
         assert!(acls.allow(None, Action::GetQuotas, None));
     }
 
@@ -282,7 +288,7 @@ mod tests {
                 "run_tasks": [{"principals": {"type": "ANY"}, "users": {"type": "NONE"}}]}"#,
         );
         for action in Action::ALL {
-            let verdict = acls.judge(Some("ops"), *action, None);
+            let verdict = acls.authorize(Some("ops"), *action, None);
             assert!(verdict.is_allowed && acls.allow_all(Some("ops"), *action), "{action}");
             for other in [Some("bob"), None] {
                 assert!(!acls.allow(other, *action, None), "{action}");

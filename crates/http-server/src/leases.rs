@@ -36,7 +36,7 @@ struct Lease {
 /// The error that aborts a response whose lease was revoked.
 #[derive(Debug, Clone, Copy, thiserror::Error)]
 #[error("the response was aborted to free memory because the peer read too slowly")]
-struct TakenBack;
+struct LeaseRevoked;
 
 impl Leases {
     pub fn new(bytes: usize) -> Leases {
@@ -97,7 +97,9 @@ impl HttpBody for Leased {
         _: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let mut parts = self.lease.parts.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(parts) = parts.as_mut() else { return Poll::Ready(Some(Err(TakenBack.into()))) };
+        let Some(parts) = parts.as_mut() else {
+            return Poll::Ready(Some(Err(LeaseRevoked.into())));
+        };
         let next = loop {
             match parts.pop_front() {
                 Some(part) if part.is_empty() => {}

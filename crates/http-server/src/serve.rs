@@ -14,7 +14,7 @@ use http::{Request, Response};
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
-use mezzo_access::{Acceptor, Ends, Principal, discard, is_grpc};
+use mezzo_access::{Acceptor, Principal, SocketAddresses, discard, is_grpc};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 use tower::ServiceExt;
@@ -46,7 +46,7 @@ const FULL: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\n\
 /// Serves connections until the future is dropped, which closes all connections.
 ///
 /// With an `acceptor`, connections use TLS, and the [`Principal`] of the client certificate is added to each
-/// request's extensions. The extensions also hold the connection's addresses, as [`Ends`]. Requests that
+/// request's extensions. The extensions also hold the connection's addresses, as [`SocketAddresses`]. Requests that
 /// `pages` refuses do not reach the router.
 pub async fn serve(
     listener: TcpListener,
@@ -98,7 +98,7 @@ pub async fn serve(
             slots: ResponseSlots::new(),
             priority: priority.clone(),
             principal: None,
-            ends: Ends::of(&stream).ok(),
+            ends: SocketAddresses::of(&stream).ok(),
             pages: pages.clone(),
             is_encrypted: false,
         };
@@ -225,27 +225,27 @@ struct Served {
     slots: ResponseSlots,
     priority: Priority,
     principal: Option<Principal>,
-    ends: Option<Ends>,
+    ends: Option<SocketAddresses>,
     pages: PageRules,
     is_encrypted: bool,
 }
 
 /// Resources that a request holds until its response is sent or aborted.
-struct Underway {
+struct RequestGuard {
     _busy: Busy,
     /// Memory of the stream itself. A peer can open many streams without reading any response.
     _stream: Counted,
 }
 
 impl Served {
-    fn underway(&self) -> Underway {
-        Underway { _busy: self.admitted.request(), _stream: self.unread.count(STREAM_BYTES) }
+    fn underway(&self) -> RequestGuard {
+        RequestGuard { _busy: self.admitted.request(), _stream: self.unread.count(STREAM_BYTES) }
     }
 
     async fn answer(
         self,
         mut request: Request<Incoming>,
-        underway: Underway,
+        underway: RequestGuard,
     ) -> Result<Response<Answer>, Infallible> {
         let _answering = self.unread.count(ANSWERING_BYTES);
         request.extensions_mut().insert(self.admitted.authenticated());
@@ -284,7 +284,7 @@ struct Answer {
     body: Body,
     is_grpc: bool,
     unread: Arc<ConnectionMemory>,
-    _underway: Underway,
+    _underway: RequestGuard,
 }
 
 impl HttpBody for Answer {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use mezzo_access::{AclsFlag, Lists};
+use mezzo_access::{AclsFlag, CurrentAcls};
 use mezzo_authorization::Acls;
 use mezzo_proto::plugin::v1::WatchRequest;
 use mezzo_proto::plugin::v1::authorizer_client::AuthorizerClient;
@@ -20,14 +20,14 @@ const RETRY_LAST: Duration = Duration::from_secs(5);
 
 /// Returns the ACLs that `--acls` specifies; without the flag, everything is allowed. An authorizer plugin is
 /// watched until all clones of the result are dropped. Requires a tokio runtime.
-pub fn lists(flag: Option<&AclsFlag>) -> Lists {
+pub fn lists(flag: Option<&AclsFlag>) -> CurrentAcls {
     match flag {
-        None => Lists::default(),
-        Some(AclsFlag::Given(acls)) => Lists::from(Arc::clone(acls)),
+        None => CurrentAcls::default(),
+        Some(AclsFlag::Given(acls)) => CurrentAcls::from(Arc::clone(acls)),
         Some(AclsFlag::Authorizer(socket)) => {
             let (sender, lists) = watch::channel(Arc::new(Acls::closed()));
             tokio::spawn(follow(socket.clone(), sender));
-            Lists::from(lists)
+            CurrentAcls::from(lists)
         }
     }
 }

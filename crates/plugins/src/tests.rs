@@ -6,7 +6,7 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::sync::Arc;
 
-use mezzo_access::{AclsFlag, Lists};
+use mezzo_access::{AclsFlag, CurrentAcls};
 use mezzo_authorization::{Acls, Action};
 use mezzo_proto::plugin::v1::ResolveRequest;
 use mezzo_proto::plugin::v1::secret_resolver_client::SecretResolverClient;
@@ -23,7 +23,7 @@ fn policy(permissive: bool) -> String {
     format!(r#"{{"permissive": {permissive}}}"#)
 }
 
-async fn until(lists: &mut Lists, allowed: bool) {
+async fn until(lists: &mut CurrentAcls, allowed: bool) {
     while lists.now().allow(Some("ann"), Action::RunTasks, Some("www")) != allowed {
         lists.changed().await;
     }

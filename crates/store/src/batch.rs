@@ -9,11 +9,11 @@ use crate::layout::{FORMAT_KEY, Marker};
 /// Families are the constants of the [`Layout`](crate::Layout) that the store was opened with.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Batch {
-    pub(crate) changes: Vec<Change>,
+    pub(crate) changes: Vec<BatchOp>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Change {
+pub(crate) enum BatchOp {
     Put {
         family: &'static str,
         key: Vec<u8>,
@@ -62,7 +62,7 @@ impl Batch {
         key: impl Into<Vec<u8>>,
         value: impl Into<Vec<u8>>,
     ) {
-        self.changes.push(Change::Put { family, key: key.into(), value: value.into() });
+        self.changes.push(BatchOp::Put { family, key: key.into(), value: value.into() });
     }
 
     /// Raises the store's format version. Use it in the batch with the first change that needs the new format;
@@ -74,7 +74,7 @@ impl Batch {
 
     /// Adds a delete in place. Deleting a missing key is not an error.
     pub fn add_delete(&mut self, family: &'static str, key: impl Into<Vec<u8>>) {
-        self.changes.push(Change::Delete { family, key: key.into() });
+        self.changes.push(BatchOp::Delete { family, key: key.into() });
     }
 
     /// Deletes every key in `from..to` (`to` excluded). Costs the same for one key and for a million.
@@ -86,7 +86,7 @@ impl Batch {
     ) {
         let (from, to) = (from.into(), to.into());
         if from < to {
-            self.changes.push(Change::DeleteRange { family, from, to });
+            self.changes.push(BatchOp::DeleteRange { family, from, to });
         }
     }
 
@@ -95,7 +95,7 @@ impl Batch {
     pub fn add_delete_prefix(&mut self, family: &'static str, prefix: impl Into<Vec<u8>>) {
         let from = prefix.into();
         let to = prefix_end(&from).expect("a prefix to delete has a byte below 0xff");
-        self.changes.push(Change::DeleteRange { family, from, to });
+        self.changes.push(BatchOp::DeleteRange { family, from, to });
     }
 
     /// Appends the changes of `other`.
@@ -105,10 +105,10 @@ impl Batch {
 
     /// Returns the total size of the keys and values.
     pub(crate) fn bytes(&self) -> usize {
-        let of = |change: &Change| match change {
-            Change::Put { key, value, .. } => key.len() + value.len(),
-            Change::Delete { key, .. } => key.len(),
-            Change::DeleteRange { from, to, .. } => from.len() + to.len(),
+        let of = |change: &BatchOp| match change {
+            BatchOp::Put { key, value, .. } => key.len() + value.len(),
+            BatchOp::Delete { key, .. } => key.len(),
+            BatchOp::DeleteRange { from, to, .. } => from.len() + to.len(),
         };
         self.changes.iter().map(of).sum()
     }

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use rocksdb::{DB, WriteBatch, WriteOptions};
 
-use crate::batch::{Batch, Change};
+use crate::batch::{Batch, BatchOp};
 use crate::directory::DirectoryIdentity;
 use crate::disk_space::{Shortage, SpaceMonitor};
 use crate::error::{OutOfSpace, WriteError};
@@ -235,13 +235,13 @@ impl GroupCommit {
         }
         for change in &batch.changes {
             match change {
-                Change::Put { family, key, value } => {
+                BatchOp::Put { family, key, value } => {
                     compiled.put_cf(view::handle(&self.db, family), key, value);
                 }
-                Change::Delete { family, key } => {
+                BatchOp::Delete { family, key } => {
                     compiled.delete_cf(view::handle(&self.db, family), key);
                 }
-                Change::DeleteRange { family, from, to } => {
+                BatchOp::DeleteRange { family, from, to } => {
                     compiled.delete_range_cf(view::handle(&self.db, family), from, to);
                 }
             }

@@ -64,12 +64,12 @@ impl ServiceManager {
 
     /// Reports that the daemon is ready. `status` is a human-readable line.
     pub fn ready(&self, status: &str) {
-        self.tell(&format!("READY=1\nSTATUS={status}"));
+        self.notify(&format!("READY=1\nSTATUS={status}"));
     }
 
     /// Reports that the daemon is shutting down.
     pub fn stopping(&self) {
-        self.tell("STOPPING=1\nSTATUS=ending");
+        self.notify("STOPPING=1\nSTATUS=ending");
     }
 
     /// Returns the watchdog heartbeat for the daemon's main loop.
@@ -85,9 +85,9 @@ impl ServiceManager {
         }
     }
 
-    fn tell(&self, message: &str) {
+    fn notify(&self, message: &str) {
         if let Some(peer) = &self.peer {
-            peer.tell(message);
+            peer.notify(message);
         }
     }
 }
@@ -104,7 +104,7 @@ impl Peer {
         Ok(Self { socket, address })
     }
 
-    fn tell(&self, message: &str) {
+    fn notify(&self, message: &str) {
         if let Err(error) = self.socket.send_to_addr(message.as_bytes(), &self.address) {
             tracing::debug!(%error, "could not notify the service manager");
         }
@@ -122,7 +122,7 @@ impl Heartbeat {
         match &mut self.0 {
             Some((ticks, peer)) => {
                 ticks.tick().await;
-                peer.tell("WATCHDOG=1");
+                peer.notify("WATCHDOG=1");
             }
             None => std::future::pending().await,
         }
@@ -184,7 +184,7 @@ mod tests {
         let name = format!("mezzo-telemetry-{}", std::process::id());
         let address = SocketAddr::from_abstract_name(&name).unwrap();
         let socket = UnixDatagram::bind_addr(&address).unwrap();
-        Peer::new(&format!("@{name}").into()).unwrap().tell("x");
+        Peer::new(&format!("@{name}").into()).unwrap().notify("x");
         assert_eq!(socket.recv(&mut [0; 8]).unwrap(), 1);
     }
 

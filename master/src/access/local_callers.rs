@@ -12,7 +12,7 @@ use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
-use mezzo_access::{Ends, Owner, Principal, TrustedUsers, is_grpc};
+use mezzo_access::{Owner, Principal, SocketAddresses, TrustedUsers, is_grpc};
 use tonic::Status;
 
 /// Kind of request that requires a trusted user.
@@ -74,7 +74,7 @@ async fn pass(trusted: TrustedUsers, request: Request, next: Next) -> Response {
     let Some(demand) = RequestKind::of(request.uri().path()).filter(|_| !is_proven) else {
         return next.run(request).await;
     };
-    let caller = match request.extensions().get::<Ends>() {
+    let caller = match request.extensions().get::<SocketAddresses>() {
         Some(ends) => ends.peer_owner(Duration::ZERO).await,
         None => Ok(Owner::Nobody),
     };

@@ -3,7 +3,7 @@
 use axum::response::Response;
 use bytes::Bytes;
 use http::StatusCode;
-use mezzo_http_server::{log_order, query_value};
+use mezzo_http_server::{parse_log_toggle, query_value};
 use mezzo_proto::json::{self, JsonMessage};
 use mezzo_proto::v1;
 use mezzo_proto::v1::master::Call;
@@ -51,7 +51,8 @@ fn about<M: JsonMessage>(list: &str, body: &Bytes) -> Result<M, Response> {
 /// level.
 #[expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
 pub(super) fn toggle(query: Option<&str>) -> Result<Option<Call>, Response> {
-    let order = log_order(query).map_err(|message| refuse(StatusCode::BAD_REQUEST, message))?;
+    let order =
+        parse_log_toggle(query).map_err(|message| refuse(StatusCode::BAD_REQUEST, message))?;
     let Some((level, duration)) = order else { return Ok(None) };
     let nanoseconds = i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX);
     let duration = v1::DurationInfo { nanoseconds };

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use mezzo_access::Lists;
+use mezzo_access::CurrentAcls;
 use mezzo_http_server::{Budget, ConnectionLimiter, Limits};
 use mezzo_proto::v1;
 use mezzo_telemetry::{Heartbeat, Timer};
@@ -47,7 +47,7 @@ pub(crate) struct SharedState {
     /// Time taken to load the registry.
     pub(crate) fetch: Timer,
     /// Access control lists.
-    pub(crate) lists: Lists,
+    pub(crate) lists: CurrentAcls,
     /// API routes that do not depend on the term.
     pub(crate) static_routes: Routes,
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use crate::batch::{Batch, Change, prefix_end};
+use crate::batch::{Batch, BatchOp, prefix_end};
 
 /// A key and its value.
 pub(crate) type Record = (Box<[u8]>, Box<[u8]>);
@@ -34,13 +34,13 @@ impl Tables {
     pub fn apply(&mut self, batch: Batch) {
         for change in batch.changes {
             match change {
-                Change::Put { family, key, value } => {
+                BatchOp::Put { family, key, value } => {
                     self.table_mut(family).insert(key.into(), value.into());
                 }
-                Change::Delete { family, key } => {
+                BatchOp::Delete { family, key } => {
                     self.table_mut(family).remove(key.as_slice());
                 }
-                Change::DeleteRange { family, from, to } => {
+                BatchOp::DeleteRange { family, from, to } => {
                     let range = from.into_boxed_slice()..to.into_boxed_slice();
                     self.table_mut(family).extract_if(range, |_, _| true).for_each(drop);
                 }

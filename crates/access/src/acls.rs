@@ -7,29 +7,29 @@ use tokio::sync::watch;
 
 /// ACLs that may be replaced at any time. Cheap to clone; each clone tracks changes separately.
 #[derive(Debug, Clone)]
-pub struct Lists(watch::Receiver<Arc<Acls>>);
+pub struct CurrentAcls(watch::Receiver<Arc<Acls>>);
 
 /// Allows everything.
-impl Default for Lists {
+impl Default for CurrentAcls {
     fn default() -> Self {
         Self::from(Arc::default())
     }
 }
 
 /// Creates ACLs that never change.
-impl From<Arc<Acls>> for Lists {
+impl From<Arc<Acls>> for CurrentAcls {
     fn from(acls: Arc<Acls>) -> Self {
         Self(watch::channel(acls).1)
     }
 }
 
-impl From<watch::Receiver<Arc<Acls>>> for Lists {
+impl From<watch::Receiver<Arc<Acls>>> for CurrentAcls {
     fn from(told: watch::Receiver<Arc<Acls>>) -> Self {
         Self(told)
     }
 }
 
-impl Lists {
+impl CurrentAcls {
     pub fn now(&self) -> Arc<Acls> {
         Arc::clone(&self.0.borrow())
     }

@@ -11,7 +11,7 @@ use crate::query_value;
 ///
 /// # Errors
 /// The query is invalid. The message ends with a newline, as in libprocess.
-pub fn log_order(query: Option<&str>) -> Result<Option<(u32, Duration)>, String> {
+pub fn parse_log_toggle(query: Option<&str>) -> Result<Option<(u32, Duration)>, String> {
     let (level, duration) = match (query_value(query, "level"), query_value(query, "duration")) {
         (None, None) => return Ok(None),
         // With `--jsonp` pages of other sites may send such requests.
@@ -37,10 +37,10 @@ mod tests {
 
     #[test]
     fn queries_are_read_as_libprocess_reads_them() {
-        assert_eq!(log_order(None), Ok(None));
-        assert_eq!(log_order(Some("jsonp=x")), Ok(None));
+        assert_eq!(parse_log_toggle(None), Ok(None));
+        assert_eq!(parse_log_toggle(Some("jsonp=x")), Ok(None));
         let expected = (2, Duration::from_secs(5));
-        assert_eq!(log_order(Some("level=2&duration=5secs")), Ok(Some(expected)));
+        assert_eq!(parse_log_toggle(Some("level=2&duration=5secs")), Ok(Some(expected)));
         for (query, sentence) in [
             (
                 "level=1&duration=1secs&jsonp=f",
@@ -51,9 +51,9 @@ mod tests {
             ("level=x&duration=1secs", "Failed to convert 'x' to number.\n"),
             ("level=-1&duration=1secs", "Invalid level '-1': 0 is as the process was started.\n"),
         ] {
-            assert_eq!(log_order(Some(query)), Err(sentence.to_owned()), "{query}");
+            assert_eq!(parse_log_toggle(Some(query)), Err(sentence.to_owned()), "{query}");
         }
-        let unit = log_order(Some("level=1&duration=5")).expect_err("no unit");
+        let unit = parse_log_toggle(Some("level=1&duration=5")).expect_err("no unit");
         assert!(unit.contains("has no unit"), "{unit}");
     }
 }

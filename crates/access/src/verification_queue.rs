@@ -17,7 +17,7 @@ pub(crate) const WAITING_MAX: usize = 16;
 
 /// The queued secrets. `C` is the reply channel of a caller.
 #[derive(Debug)]
-pub(crate) struct Guesses<C> {
+pub(crate) struct VerificationQueue<C> {
     /// Principals with waiting secrets, the next one first.
     turns: VecDeque<Turn<C>>,
 }
@@ -40,13 +40,13 @@ pub(crate) struct Guess<C> {
     rank: usize,
 }
 
-impl<C> Default for Guesses<C> {
+impl<C> Default for VerificationQueue<C> {
     fn default() -> Self {
         Self { turns: VecDeque::new() }
     }
 }
 
-impl<C> Guesses<C> {
+impl<C> VerificationQueue<C> {
     /// Queues a caller's secret. `principal` is `None` if unknown. If the principal's queue overflows, returns
     /// the latest guess from the busiest network; its callers must be rejected.
     pub(crate) fn push(
@@ -109,14 +109,14 @@ mod tests {
     const FAR: Option<IpAddr> = Some(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)));
 
     /// Pops up to `count` secrets.
-    fn taken(guesses: &mut Guesses<()>, count: usize) -> Vec<String> {
+    fn taken(guesses: &mut VerificationQueue<()>, count: usize) -> Vec<String> {
         let mut next = || guesses.pop().map(|(_, guess)| guess.secret);
         (0..count).filter_map(|_| next()).collect()
     }
 
     #[test]
     fn guesses_at_one_principal_delay_others_by_one_check() {
-        let mut guesses = Guesses::default();
+        let mut guesses = VerificationQueue::default();
         for number in 0..300 {
             guesses.push(Some("a"), &number.to_string(), NEAR, ());
         }
@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     fn guesses_do_not_lock_out_the_same_principal_elsewhere() {
-        let mut guesses = Guesses::default();
+        let mut guesses = VerificationQueue::default();
         for number in 0..300 {
             // A local process can choose among many addresses.
             let address = Ipv4Addr::from_bits(Ipv4Addr::LOCALHOST.to_bits() + number);
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn callers_with_the_same_secret_share_its_check() {
-        let mut guesses = Guesses::default();
+        let mut guesses = VerificationQueue::default();
         for caller in 0..1000 {
             assert!(guesses.push(Some("agent"), "right", FAR, caller).is_none());
         }

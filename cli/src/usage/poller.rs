@@ -24,7 +24,7 @@ type Answer = Result<(Agent, StatisticsResponse), OperatorError>;
 
 /// Connections and measurements from the previous poll.
 #[derive(Debug, Default)]
-pub(crate) struct Survey {
+pub(crate) struct Poller {
     connections: HashMap<String, Agent>,
     before: HashMap<Key, TaskStatistics>,
     asked: bool,
@@ -45,7 +45,7 @@ pub(crate) struct Sample {
     pub(crate) compared: bool,
 }
 
-impl Survey {
+impl Poller {
     /// Polls all registered agents, or only the agent with the id or host name `only`.
     pub(crate) async fn poll(
         &mut self,
