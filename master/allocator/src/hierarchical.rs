@@ -6,7 +6,6 @@
 //!
 //! A shared volume is offered to one framework at a time, regardless of the tasks that use it.
 
-mod agenda;
 mod agent_set;
 mod agents;
 mod amounts;
@@ -24,21 +23,22 @@ mod roles;
 #[cfg(test)]
 mod tests;
 mod trace;
+mod work_queue;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mezzo_types::{AgentId, FrameworkId, IdMap, Now, Resources};
 
-use self::agenda::Agenda;
 use self::agents::{AgentNo, Agents};
 use self::amounts::Amounts;
 use self::hold_back::HoldBack;
 use self::offer_cache::OfferCache;
 use self::preferences::{Preferences, suffices};
-use self::quotas::{Quotas, Standing, open};
+use self::quotas::{QuotaPriority, Quotas, open};
 use self::refusals::Refusals;
 use self::roles::{NodeId, RoleTree};
+use self::work_queue::WorkQueue;
 use crate::{AllocatorConfig, FrameworkOptions, Violation};
 
 /// The built-in [`Allocator`](crate::Allocator). The module documentation describes the algorithm.
@@ -54,7 +54,7 @@ pub struct HierarchicalAllocator {
     custom_minimums: u64,
     agents: Agents,
     numbers: IdMap<AgentId, AgentNo>,
-    agenda: Agenda,
+    work_queue: WorkQueue,
     offer_cache: OfferCache,
     hold_back: HoldBack,
     /// Time of the next pass; `Some` if and only if the agenda is not empty.
@@ -98,7 +98,7 @@ impl HierarchicalAllocator {
             custom_minimums: 0,
             agents: Agents::default(),
             numbers: IdMap::default(),
-            agenda: Agenda::default(),
+            work_queue: WorkQueue::default(),
             offer_cache: OfferCache::default(),
             due: None,
             last_pass: None,
@@ -108,7 +108,7 @@ impl HierarchicalAllocator {
 
     /// Puts the agent on the agenda if it has resources to offer.
     fn mark(&mut self, now: Now, agent: AgentNo) {
-        self.agenda.add(agent);
+        self.work_queue.add(agent);
         self.schedule(now);
     }
 
@@ -121,7 +121,7 @@ impl HierarchicalAllocator {
     fn schedule_clients(&mut self, now: Now, clients: Vec<NodeId>) {
         for client in clients {
             if self.tree.who(client).is_some_and(|who| who.preferences.is_some()) {
-                self.agenda.start_round(client);
+                self.work_queue.start_round(client);
             }
         }
         self.schedule(now);
@@ -130,15 +130,16 @@ impl HierarchicalAllocator {
     /// Brings the tree and the agenda up to date with the quotas.
     fn follow_quotas(&mut self) {
         for role in self.quotas.relieved() {
-            let is_full = self.quotas.standing(role) == Standing::Full && self.custom_minimums == 0;
+            let is_full = self.quotas.quota_priority(role) == QuotaPriority::Full
+                && self.custom_minimums == 0;
             if !is_full && self.tree.is_live(role) {
-                self.agenda.start_round(role);
+                self.work_queue.start_round(role);
             }
         }
-        for (role, standing) in self.quotas.turned() {
-            self.tree.set_standing(role, standing);
-            if standing == Standing::Full && self.custom_minimums == 0 {
-                self.agenda.end_round(role);
+        for (role, quota_priority) in self.quotas.turned() {
+            self.tree.set_quota_priority(role, quota_priority);
+            if quota_priority == QuotaPriority::Full && self.custom_minimums == 0 {
+                self.work_queue.end_round(role);
             }
         }
     }
@@ -147,14 +148,14 @@ impl HierarchicalAllocator {
     fn wake(&mut self, now: Now) {
         self.follow_quotas();
         for agent in self.quotas.woken() {
-            self.agenda.add(agent);
+            self.work_queue.add(agent);
         }
         self.schedule(now);
     }
 
     /// Schedules a pass: immediately after an idle period, otherwise `coalesce` after the previous pass.
     fn schedule(&mut self, now: Now) {
-        if self.agenda.is_empty() {
+        if self.work_queue.is_empty() {
             self.due = None;
             return;
         }
@@ -177,11 +178,11 @@ impl HierarchicalAllocator {
                 0 => suffices(&left.amounts, &self.minimum, !left.resources.is_empty()),
                 _ => !left.resources.is_empty(),
             };
-        self.agenda.set_candidate(number, is);
+        self.work_queue.set_candidate(number, is);
         if !is {
             self.quotas.forget_agent(number);
         }
-        if self.agenda.is_empty() {
+        if self.work_queue.is_empty() {
             self.due = None;
         }
     }
@@ -219,7 +220,7 @@ impl HierarchicalAllocator {
     /// Ends the client's wait for a large offer, and releases the agent that was held back for it.
     fn end_hold_back(&mut self, client: NodeId) {
         if let Some(agent) = self.hold_back.end(client) {
-            self.agenda.add(agent);
+            self.work_queue.add(agent);
         }
     }
 

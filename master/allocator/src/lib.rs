@@ -10,7 +10,7 @@
 //! - `explain`: reasons why a framework is or is not offered resources.
 //! - `hierarchical`: the built-in implementation, a role tree ordered by share, at random or by priority.
 //!   - `hierarchical::events`: handlers for the master's calls.
-//!   - `hierarchical::agenda`: the work queue for passes.
+//!   - `hierarchical::work_queue`: the work queue for passes.
 //!   - `hierarchical::pass`: one allocation pass.
 //!   - `hierarchical::roles`: the role tree, with siblings in allocation order.
 //!   - `hierarchical::amounts`: sums of scalars, and dominant shares.

@@ -6,24 +6,24 @@
 //! | `table` | all known agents, with their indexes and budgets |
 //! | `registration` | agents that register: new ones, and those that return |
 //! | `admission` | agents that may not join |
-//! | `settlement` | the tasks that a returning agent reports, compared with the registry |
+//! | `reconciliation` | the tasks that a returning agent reports, compared with the registry |
 //! | `description` | agents that return with a digest of their tasks |
 //! | `missed_messages` | messages that an agent missed while it was disconnected |
-//! | `absence` | agents that are marked unreachable |
+//! | `unreachable` | agents that are marked unreachable |
 //! | `departure` | agents that are removed |
 //! | `drain` | agents that operators take out of service |
 //! | `pruning` | unreachable and gone agents that the registry forgets |
 
-mod absence;
 mod admission;
 mod departure;
 mod description;
 mod drain;
 mod missed_messages;
 mod pruning;
+mod reconciliation;
 mod registration;
-mod settlement;
 mod table;
+mod unreachable;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,10 +35,10 @@ use mezzo_proto::storage::v1::{AgentRecord, PutAgent, agent_record};
 use mezzo_proto::v1::scheduler::{Event, event};
 use mezzo_types::{AgentId, Now, Position};
 
-pub(crate) use self::absence::RemovalRate;
 pub(crate) use self::departure::machine_down_message;
 pub(crate) use self::description::Descriptions;
 pub(crate) use self::table::{Agent, Agents, identity};
+pub(crate) use self::unreachable::RemovalRate;
 use crate::input::LinkId;
 use crate::master::Master;
 use crate::timers::Timer;

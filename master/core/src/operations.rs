@@ -11,13 +11,13 @@
 //! | `operation` | the master's record of an operation |
 //! | `updates` | status updates and acknowledgements |
 //! | `reconcile` | RECONCILE_OPERATIONS |
-//! | `settlement` | agents that reregister, become unreachable or are removed |
+//! | `agent_changes` | agents that reregister, become unreachable or are removed |
 //! | `operator` | operations that operators request |
 
+mod agent_changes;
 mod operation;
 mod operator;
 mod reconcile;
-mod settlement;
 mod table;
 mod updates;
 

@@ -58,7 +58,7 @@ async fn answer(context: Context, path: &str, request: Request) -> Result<Respon
     let (parts, body) = request.into_parts();
     let caller = Caller::of(&parts.extensions);
     let settings = &context.settings;
-    let order = match (path, &parts.method) {
+    let command = match (path, &parts.method) {
         ("/flags", _) => {
             let seen = caller.check(Action::ViewFlags, None);
             seen.map_err(|denied| refuse(StatusCode::FORBIDDEN, denied.to_string()))?;
@@ -136,7 +136,7 @@ async fn answer(context: Context, path: &str, request: Request) -> Result<Respon
             return Err(not_allowed(&["POST"], other));
         }
         ("/logging/toggle", &Method::GET) => match form::toggle(parts.uri.query())? {
-            Some(order) => order,
+            Some(command) => command,
             None => return Ok(form::level().into_response()),
         },
         ("/logging/toggle", other) => return Err(not_allowed(&["GET"], other)),
@@ -150,8 +150,8 @@ async fn answer(context: Context, path: &str, request: Request) -> Result<Respon
         (_, other) => return Err(not_allowed(&["DELETE"], other)),
     };
     // Operations complete later, on the agent.
-    let code = if is_operation(&order) { StatusCode::ACCEPTED } else { StatusCode::OK };
-    match invoke(&context, order, &caller).await {
+    let code = if is_operation(&command) { StatusCode::ACCEPTED } else { StatusCode::OK };
+    match invoke(&context, command, &caller).await {
         Ok(_) => Ok(code.into_response()),
         Err(CallError { code, message }) => {
             Err(refuse(StatusCode::from_u16(code).unwrap_or(StatusCode::BAD_REQUEST), message))

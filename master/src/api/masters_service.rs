@@ -69,9 +69,9 @@ impl Api {
         masters.into_values().map(describe).collect()
     }
 
-    async fn order(&self, caller: &Caller, order: OperatorCommand) -> Result<Answer, Status> {
+    async fn execute(&self, caller: &Caller, order: OperatorCommand) -> Result<Answer, Status> {
         let told = Audited::new(caller, format!("{order:?}"));
-        let result = self.context.handle.order(order).await.map_err(unavailable)?;
+        let result = self.context.handle.execute(order).await.map_err(unavailable)?;
         self.membership.members_changed();
         told.ended(&result);
         result.map_err(|refusal| status(refusal.http_code(), refusal.to_string()))
@@ -123,7 +123,7 @@ impl MastersApi for Api {
         let address = master_address(&address).map_err(Status::invalid_argument)?;
         let newcomer = MasterRecord { node_id: 0, address, release, format };
         let Answer::Master { node_id } =
-            self.order(&caller, OperatorCommand::AddMaster(newcomer)).await?
+            self.execute(&caller, OperatorCommand::AddMaster(newcomer)).await?
         else {
             return Err(Status::internal("the new master was given no number"));
         };
@@ -139,7 +139,7 @@ impl MastersApi for Api {
         request: Request<RemoveMasterRequest>,
     ) -> Result<Response<RemoveMasterResponse>, Status> {
         let caller = manager(&request)?;
-        self.order(&caller, OperatorCommand::RemoveMaster(request.into_inner().node_id)).await?;
+        self.execute(&caller, OperatorCommand::RemoveMaster(request.into_inner().node_id)).await?;
         Ok(Response::new(RemoveMasterResponse {}))
     }
 

@@ -41,7 +41,7 @@ use crate::view::MasterFacts;
 
 pub(crate) use operator::MESOS_VERSION;
 #[cfg(test)]
-pub(crate) use operator::order;
+pub(crate) use operator::parse_command;
 pub(crate) use readers::Readers;
 #[cfg(test)]
 pub(crate) use reservations::operation_of;

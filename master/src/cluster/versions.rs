@@ -15,7 +15,7 @@ pub(crate) async fn pass_on(masters: Masters, handle: Handle) {
     let mut hearing = masters.hearing();
     loop {
         hearing.mark_unchanged();
-        match handle.order(OperatorCommand::RecordMasterVersions(masters.said())).await {
+        match handle.execute(OperatorCommand::RecordMasterVersions(masters.said())).await {
             Ok(Ok(_)) => {
                 if hearing.changed().await.is_err() {
                     return;

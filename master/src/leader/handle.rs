@@ -212,11 +212,11 @@ impl Handle {
     }
 
     /// Executes an operator command for roles, machines, agents or masters.
-    pub(crate) async fn order(
+    pub(crate) async fn execute(
         &self,
-        order: OperatorCommand,
+        command: OperatorCommand,
     ) -> Result<Result<Answer, Refusal>, Gone> {
-        self.request(|request| Input::Command { request, command: Box::new(order) }).await
+        self.request(|request| Input::Command { request, command: Box::new(command) }).await
     }
 
     /// Explains the offer decisions for a framework, role or agent.
@@ -264,7 +264,7 @@ impl Handle {
     }
 
     /// Sends an input from a spawned task. For destructors, which cannot wait for channel capacity.
-    fn tell_later(inbox: &mpsc::Sender<Message>, input: Input) {
+    fn send_later(inbox: &mpsc::Sender<Message>, input: Input) {
         let inbox = inbox.clone();
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             // If the loop has ended, there is nothing left to close.
@@ -286,7 +286,7 @@ pub(crate) struct Subscription {
 impl Drop for Subscription {
     fn drop(&mut self) {
         self.handle.names.remove(&self.name);
-        Handle::tell_later(&self.handle.calls, Input::StreamClosed { stream: self.stream });
+        Handle::send_later(&self.handle.calls, Input::StreamClosed { stream: self.stream });
     }
 }
 
@@ -316,6 +316,6 @@ impl LinkSender {
 
 impl Drop for LinkSender {
     fn drop(&mut self) {
-        Handle::tell_later(&self.handle.agents, Input::LinkClosed { link: self.link });
+        Handle::send_later(&self.handle.agents, Input::LinkClosed { link: self.link });
     }
 }

@@ -191,7 +191,7 @@ impl Replica {
         role: &watch::Sender<Role>,
     ) -> Result<u64, ReplicaError> {
         loop {
-            self.tell_leader(role);
+            self.publish_leader(role);
             // Receiving an event is cancel-safe.
             let event = match self.stranded {
                 false => self.events.recv().await,
@@ -228,7 +228,7 @@ impl Replica {
     }
 
     /// Publishes the leader's address for redirects, or that it is unknown.
-    fn tell_leader(&self, role: &watch::Sender<Role>) {
+    fn publish_leader(&self, role: &watch::Sender<Role>) {
         let address = self.leader.and_then(|leader| self.masters.address(leader));
         role.send_if_modified(|role| match role {
             Role::Following { leader } if *leader == address => false,

@@ -10,8 +10,8 @@ use mezzo_types::{FrameworkId, Quantities};
 use prost::Message;
 
 use super::agent::{Counts, count, state_counts};
+use super::entries::OfferEntry;
 use super::pages::{Entry, Form, Pages};
-use super::small::OfferEntry;
 use super::sum::Sum;
 use super::task::TaskEntry;
 use mezzo_legacy_json as legacy;

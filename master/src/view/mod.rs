@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `state` | the mutable state |
 //! | `pages` | paged copy-on-write lists with cached encodings |
-//! | `task`, `agent`, `framework`, `small` | entries of the lists |
+//! | `task`, `agent`, `framework`, `entries` | entries of the lists |
 //! | `sum`, `role`, `totals` | incrementally updated resource sums |
 //! | `snapshot` | snapshots and v1 responses |
 //! | `endpoints` | responses of the legacy Mesos endpoints |
@@ -18,6 +18,7 @@
 
 mod agent;
 mod endpoints;
+mod entries;
 mod event;
 mod framework;
 mod idle;
@@ -25,7 +26,6 @@ mod pages;
 mod parts;
 mod role;
 mod scan;
-mod small;
 mod snapshot;
 mod state;
 mod sum;
@@ -54,7 +54,7 @@ pub(crate) use watch::{CloseReason, Watch};
 use idle::Asked;
 use role::RoleUse;
 use state::State;
-use watch::Hub;
+use watch::Broadcaster;
 
 use crate::leader::settings::OperatorSettings;
 
@@ -65,7 +65,7 @@ pub(crate) const SUBSCRIBERS_MAX: usize = 1000;
 #[derive(Debug, Clone)]
 pub(crate) struct View {
     state: Arc<Mutex<State>>,
-    hub: Arc<Hub>,
+    hub: Arc<Broadcaster>,
     asked: Arc<Asked>,
     settings: OperatorSettings,
 }
@@ -80,7 +80,7 @@ impl View {
     pub(crate) fn new(memory: HistoryLimits, subscribers_max: usize) -> View {
         View {
             state: Arc::new(Mutex::new(State::new(memory))),
-            hub: Arc::new(Hub::new(subscribers_max)),
+            hub: Arc::new(Broadcaster::new(subscribers_max)),
             asked: Arc::default(),
             settings: OperatorSettings::default(),
         }

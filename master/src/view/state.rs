@@ -2,10 +2,10 @@
 //! state's size.
 
 mod agents;
+mod executors_and_operations;
 mod frameworks;
 mod history;
 mod offers;
-mod others;
 mod tasks;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -207,7 +207,7 @@ impl State {
         }
     }
 
-    fn tell(&mut self, event_data: EventData) {
+    fn publish(&mut self, event_data: EventData) {
         if !self.watched {
             return;
         }

@@ -58,7 +58,7 @@ pub(crate) enum CloseReason {
 
 /// The shared event buffer and its subscribers.
 #[derive(Debug)]
-pub(super) struct Hub {
+pub(super) struct Broadcaster {
     kept: Mutex<Kept>,
     /// Sequence number of the last published event.
     newest: watch::Sender<u64>,
@@ -115,9 +115,9 @@ impl Batch {
     }
 }
 
-impl Hub {
-    pub(super) fn new(listeners_max: usize) -> Hub {
-        Hub {
+impl Broadcaster {
+    pub(super) fn new(listeners_max: usize) -> Broadcaster {
+        Broadcaster {
             kept: Mutex::default(),
             newest: watch::Sender::new(0),
             noted: Notify::new(),

@@ -173,7 +173,7 @@ impl Allocator for HierarchicalAllocator {
                 if self.quotas.get(node).is_none() { consumed() } else { Amounts::default() };
             self.quotas.set(node, quota, consumed);
         }
-        self.agenda.add_all();
+        self.work_queue.add_all();
         self.schedule(now);
     }
 

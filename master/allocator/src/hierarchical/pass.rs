@@ -8,13 +8,13 @@ use mezzo_types::{Now, Resources};
 use smallvec::SmallVec;
 
 use super::HierarchicalAllocator;
-use super::agenda::Item;
 use super::agents::{Agent, AgentNo};
 use super::amounts::Amounts;
 use super::preferences::{Preferences, suffices};
-use super::quotas::{Standing, open};
+use super::quotas::{QuotaPriority, open};
 use super::roles::{Client, NodeId, ROOT};
 use super::trace;
+use super::work_queue::Item;
 use crate::{Allocation, Capabilities, Obstacle};
 
 /// Maximum offers per pass. This keeps a pass within milliseconds even when a large cluster is entirely free. The next
@@ -34,11 +34,11 @@ struct Pick {
 impl HierarchicalAllocator {
     pub(super) fn pass(&mut self, now: Now) -> Vec<Allocation> {
         for (agent, client) in self.refusals.expire(now.mono_ns) {
-            self.agenda.ask(agent, client);
+            self.work_queue.ask(agent, client);
             self.schedule(now);
         }
         for agent in self.hold_back.expire(now) {
-            self.agenda.add(agent);
+            self.work_queue.add(agent);
             self.schedule(now);
         }
         if self.due.is_none_or(|due| due > now.mono_ns) {
@@ -47,10 +47,10 @@ impl HierarchicalAllocator {
         self.last_pass = Some(now.mono_ns);
         self.tree.refresh();
         self.follow_quotas();
-        let mut offers = Vec::with_capacity(self.agenda.changed().min(OFFERS));
+        let mut offers = Vec::with_capacity(self.work_queue.changed().min(OFFERS));
         let mut checks = 0;
         while offers.len() < OFFERS && checks < CHECKS {
-            let Some(item) = self.agenda.next() else { break };
+            let Some(item) = self.work_queue.next() else { break };
             let (number, mut among) = match item {
                 Item::Everybody(number) => (number, vec![]),
                 Item::Some(number, clients) => (number, clients),
@@ -68,7 +68,7 @@ impl HierarchicalAllocator {
         self.quotas.allow_more();
         self.due = None;
         // Remaining work is due immediately. Agents that quotas release now wait for the next regular pass.
-        if !self.agenda.is_empty() {
+        if !self.work_queue.is_empty() {
             self.due = Some(now.mono_ns);
         }
         self.wake(now);
@@ -84,7 +84,7 @@ impl HierarchicalAllocator {
         among: &mut [NodeId],
         checks: &mut usize,
     ) -> Option<Pick> {
-        if !self.agenda.is_candidate(number) {
+        if !self.work_queue.is_candidate(number) {
             return None;
         }
         let agent = self.agents.get(number)?;
@@ -166,7 +166,7 @@ impl HierarchicalAllocator {
         !self.quotas.is_empty()
             && self.custom_minimums == 0
             && agent.left().plain
-            && self.quotas.standing(client.top) == Standing::Full
+            && self.quotas.quota_priority(client.top) == QuotaPriority::Full
     }
 
     /// Returns the agent's free resources that the client's role, capabilities and quota allow.

@@ -40,7 +40,7 @@ pub(super) struct Quotas {
     /// Minimum offer size. A role whose limit leaves less is full.
     minimum: Arc<[Amounts]>,
     headroom: Withheld,
-    /// Roles whose standing changed.
+    /// Roles whose quota priority changed.
     turned: Vec<NodeId>,
     /// Roles that were restricted by their limit and have regained room.
     relieved: BTreeSet<NodeId>,
@@ -48,7 +48,7 @@ pub(super) struct Quotas {
 
 /// The effect of a role's quota on its position in the allocation order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Standing {
+pub(super) enum QuotaPriority {
     /// The guarantee is unmet, so the role is served first.
     Owed,
     #[default]
@@ -65,7 +65,7 @@ struct RoleQuota {
     consumed: Amounts,
     /// Unmet part of the guarantees.
     unmet: Amounts,
-    standing: Standing,
+    quota_priority: QuotaPriority,
     /// True if the limit reduced an offer since the role's consumption last decreased.
     limited: bool,
 }
@@ -83,12 +83,12 @@ impl RoleQuota {
         }
         self.unmet = unmet;
         let has_room = minimum.iter().any(|least| self.has_room(least));
-        self.standing = if !minimum.is_empty() && !has_room {
-            Standing::Full
+        self.quota_priority = if !minimum.is_empty() && !has_room {
+            QuotaPriority::Full
         } else if !self.unmet.is_zero() {
-            Standing::Owed
+            QuotaPriority::Owed
         } else {
-            Standing::Usual
+            QuotaPriority::Usual
         };
     }
 
@@ -180,8 +180,8 @@ impl Quotas {
         !self.owed.is_zero() || self.books.contains_key(&role)
     }
 
-    pub(super) fn standing(&self, role: NodeId) -> Standing {
-        self.books.get(&role).map(|book| book.standing).unwrap_or_default()
+    pub(super) fn quota_priority(&self, role: NodeId) -> QuotaPriority {
+        self.books.get(&role).map(|book| book.quota_priority).unwrap_or_default()
     }
 
     pub(super) fn get(&self, role: NodeId) -> Option<&Quota> {
@@ -217,12 +217,12 @@ impl Quotas {
     fn change(&mut self, role: NodeId, change: impl FnOnce(&mut RoleQuota)) {
         let Some(book) = self.books.get_mut(&role) else { return };
         change(book);
-        let (unmet, standing) = (std::mem::take(&mut book.unmet), book.standing);
+        let (unmet, quota_priority) = (std::mem::take(&mut book.unmet), book.quota_priority);
         book.recount(&self.minimum);
         self.headroom.owes_more |= !unmet.covers(&book.unmet);
         self.owed.subtract(&unmet);
         self.owed.add(&book.unmet);
-        if standing != book.standing {
+        if quota_priority != book.quota_priority {
             self.turned.push(role);
         }
     }
@@ -242,7 +242,7 @@ impl Quotas {
 
     /// Lowers the role's consumption, and marks the role as relieved if its limit had restricted it.
     fn relieve(&mut self, role: NodeId, change: impl FnOnce(&mut Amounts)) {
-        let was_full = self.standing(role) == Standing::Full;
+        let was_full = self.quota_priority(role) == QuotaPriority::Full;
         self.change(role, |book| change(&mut book.consumed));
         let Some(book) = self.books.get_mut(&role) else { return };
         if was_full || std::mem::take(&mut book.limited) {
@@ -355,10 +355,10 @@ impl Quotas {
         }
     }
 
-    /// Returns the roles whose standing changed since the last call, with their new standing.
-    pub(super) fn turned(&mut self) -> Vec<(NodeId, Standing)> {
+    /// Returns the roles whose quota priority changed since the last call, with their new priority.
+    pub(super) fn turned(&mut self) -> Vec<(NodeId, QuotaPriority)> {
         let turned = std::mem::take(&mut self.turned);
-        turned.into_iter().map(|role| (role, self.standing(role))).collect()
+        turned.into_iter().map(|role| (role, self.quota_priority(role))).collect()
     }
 
     pub(super) fn has_turned(&self) -> bool {

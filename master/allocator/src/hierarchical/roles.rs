@@ -27,7 +27,7 @@ use self::order::Rank;
 use self::siblings::Siblings;
 use super::amounts::{Amounts, Cluster, Weight};
 use super::preferences::Preferences;
-use super::quotas::{Standing, top};
+use super::quotas::{QuotaPriority, top};
 use crate::Sorter;
 
 /// Index of a tree node. Indexes are reused.
@@ -93,7 +93,7 @@ struct Node {
     turn: f64,
     time: f64,
     /// The quota's effect on the allocation order; used for top-level roles only.
-    standing: Standing,
+    quota_priority: QuotaPriority,
     /// True for a top-level role with a quota, which stays in the tree even when empty.
     kept: bool,
     /// Children of any kind, live or not.
@@ -258,9 +258,9 @@ impl RoleTree {
         self.weights.get(role).copied().unwrap_or(Weight::ONE)
     }
 
-    pub(super) fn set_standing(&mut self, role: NodeId, standing: Standing) {
+    pub(super) fn set_quota_priority(&mut self, role: NodeId, quota_priority: QuotaPriority) {
         if let Some(node) = self.nodes.get_mut(role.at()) {
-            node.standing = standing;
+            node.quota_priority = quota_priority;
             self.file(role);
         }
     }
@@ -336,7 +336,7 @@ impl RoleTree {
             served: 0,
             turn: 0.0,
             time: 0.0,
-            standing: Standing::Usual,
+            quota_priority: QuotaPriority::Usual,
             kept: false,
             children: BTreeMap::new(),
             order: Siblings::default(),

@@ -10,7 +10,7 @@ use mezzo_types::deliberate_bug::{Bug, is_on};
 use mezzo_types::{AgentId, FrameworkId, Now, Position, Resources};
 
 use super::departure::gone_message;
-use super::settlement::{Return, Settlement};
+use super::reconciliation::{Reconciliation, RegistrationContext};
 use crate::agents::Agent;
 use crate::input::LinkId;
 use crate::master::Master;
@@ -133,10 +133,10 @@ impl Master {
             admitted = admitted.max(self.persist_agent(now, &id, agent_record::State::Admitted));
         }
         admitted = admitted.max(self.adopt_frameworks(now, &register));
-        let back = Return { last: last_launch(&register), rebooted, given_up };
+        let back = RegistrationContext { last: last_launch(&register), rebooted, given_up };
         let settlement = match register.task_digest.is_empty() {
             true => self.settle_tasks(now, &id, &register.tasks, &back),
-            false => Settlement::default(),
+            false => Reconciliation::default(),
         };
         self.settle_executors(&id, &register.executors);
         self.settle_ending(&id, &register);

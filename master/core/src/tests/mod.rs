@@ -1,6 +1,5 @@
 //! Tests that drive the whole core through a small scripted cluster.
 
-mod absence;
 mod accept;
 mod admission;
 mod agent_budgets;
@@ -27,4 +26,5 @@ mod statistics;
 mod stored_values;
 mod throttle;
 mod unattended;
+mod unreachable;
 mod updates;

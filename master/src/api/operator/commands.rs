@@ -29,12 +29,12 @@ pub(super) async fn carry_out(
             let mark = call.mark_agent_gone.ok_or_else(|| missing("mark_agent_gone"))?;
             done(handle.mark_agent_gone(AgentId::from(&mark.agent_id)).await)
         }
-        other => done(handle.order(order(other, call)?).await),
+        other => done(handle.execute(parse_command(other, call)?).await),
     }
 }
 
 /// Converts a call to a command for the core.
-pub(crate) fn order(kind: Type, call: Call) -> Result<OperatorCommand, CallError> {
+pub(crate) fn parse_command(kind: Type, call: Call) -> Result<OperatorCommand, CallError> {
     Ok(match kind {
         Type::UpdateWeights => {
             let update = call.update_weights.ok_or_else(|| missing("update_weights"))?;

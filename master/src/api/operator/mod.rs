@@ -30,7 +30,7 @@ use prost::Message;
 use super::scheduler_http::{Encoding, receive, refuse, unavailable};
 use super::{Context, files, reads as state_reads, reservations};
 #[cfg(test)]
-pub(crate) use commands::order;
+pub(crate) use commands::parse_command;
 
 /// Returns the log level; 0 is the level at startup.
 pub(super) fn logging_level() -> u32 {

@@ -466,7 +466,7 @@ fn leader_survives_oversized_operator_calls() {
         let templates: Vec<_> = bodies.map(|call| template(call).encode_to_vec()).collect();
         if templates.is_empty() {
             let empty = master::Call { r#type: Some(kind as i32), ..master::Call::default() };
-            let refused = api::order(kind, empty).expect_err("it has no body");
+            let refused = api::parse_command(kind, empty).expect_err("it has no body");
             assert_eq!(refused.code, 501, "{name} has no template: add one");
         }
         schema.enlarge(".mezzo.v1.master.Call", &templates, &mut |path, bytes| {
@@ -496,7 +496,7 @@ fn input_of(kind: master::call::Type, call: master::Call, request: RequestId) ->
             }
             Err(_) => Input::Command {
                 request,
-                command: Box::new(api::order(kind, call).expect("an order")),
+                command: Box::new(api::parse_command(kind, call).expect("an order")),
             },
         },
     }

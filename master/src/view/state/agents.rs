@@ -25,8 +25,8 @@ impl State {
         self.agent_index.insert(id.clone(), (shelf, at));
         let was_registered = before.map(AgentList::from) == Some(AgentList::Registered);
         match (was_registered, shelf == AgentList::Registered) {
-            (false, true) => self.tell(EventData::AgentAdded(entry)),
-            (true, false) => self.tell(EventData::AgentRemoved(id)),
+            (false, true) => self.publish(EventData::AgentAdded(entry)),
+            (true, false) => self.publish(EventData::AgentRemoved(id)),
             _ => {}
         }
     }
@@ -53,7 +53,7 @@ impl State {
             self.unknown_agents.insert(id.clone(), entry.load.clone());
         }
         if AgentList::from(entry.facts.state) == AgentList::Registered {
-            self.tell(EventData::AgentRemoved(id.clone()));
+            self.publish(EventData::AgentRemoved(id.clone()));
         }
     }
 

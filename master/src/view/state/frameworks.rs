@@ -6,11 +6,11 @@ use std::sync::Arc;
 use mezzo_types::{AgentId, FrameworkId, TaskId};
 
 use super::{FrameworkIndex, State, with_load};
+use crate::view::entries::OfferEntry;
 use crate::view::event::EventData;
 use crate::view::framework::{FrameworkEntry, FrameworkFacts};
 use crate::view::pages::Pages;
 use crate::view::role::Direction;
-use crate::view::small::OfferEntry;
 use crate::view::sum::Sum;
 
 impl State {
@@ -23,7 +23,7 @@ impl State {
             let at = self.frameworks.push(Arc::new(entry));
             let index = FrameworkIndex { at, tasks: HashMap::new(), executors: HashMap::new() };
             self.framework_index.insert(id, index);
-            return self.tell(EventData::FrameworkAdded(facts));
+            return self.publish(EventData::FrameworkAdded(facts));
         };
         if entry.facts == facts {
             return;
@@ -31,7 +31,7 @@ impl State {
         let before = std::mem::replace(&mut entry.facts, Arc::clone(&facts));
         self.roles.subscribed(&before.info, Direction::Subtract);
         self.roles.subscribed(&facts.info, Direction::Add);
-        self.tell(EventData::FrameworkUpdated(facts));
+        self.publish(EventData::FrameworkUpdated(facts));
     }
 
     pub(super) fn complete_framework(&mut self, id: &FrameworkId, unix_ns: i64) {
@@ -96,6 +96,6 @@ impl State {
             let oldest = self.completed.pop_front();
             self.history_bytes -= oldest.map_or(0, |oldest| oldest.completed_bytes);
         }
-        self.tell(EventData::FrameworkRemoved(facts));
+        self.publish(EventData::FrameworkRemoved(facts));
     }
 }

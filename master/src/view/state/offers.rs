@@ -7,8 +7,8 @@ use mezzo_proto::v1;
 use mezzo_types::{FrameworkId, OfferId};
 
 use super::State;
+use crate::view::entries::OfferEntry;
 use crate::view::role::Direction;
-use crate::view::small::OfferEntry;
 
 impl State {
     pub(super) fn put_offer(&mut self, offer: NewOffer) {

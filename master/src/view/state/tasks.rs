@@ -26,7 +26,7 @@ impl State {
             Some(known) if known.agent != agent => self.complete_task(&framework, &id),
             Some(_) => {
                 let status = task.statuses.last().cloned().map(Arc::new);
-                let change = Change { framework: &framework, id: &id, state, status };
+                let change = TaskChange { framework: &framework, id: &id, state, status };
                 return self.change_task(change, |before| TaskEntry::new(task, Some(before)));
             }
             None => {}
@@ -57,13 +57,13 @@ impl State {
             }
         });
         if let Some(added) = added {
-            self.tell(added);
+            self.publish(added);
         }
     }
 
     /// Applies an update to a task. Ignores unknown tasks.
     pub(super) fn apply_delta(&mut self, news: &TaskDelta) {
-        let change = Change {
+        let change = TaskChange {
             framework: &news.framework,
             id: &news.task,
             state: news.state as i32,
@@ -73,8 +73,8 @@ impl State {
     }
 
     /// Replaces a known task with the result of `make`.
-    fn change_task(&mut self, change: Change<'_>, make: impl FnOnce(&TaskEntry) -> TaskEntry) {
-        let Change { framework, id, state, status } = change;
+    fn change_task(&mut self, change: TaskChange<'_>, make: impl FnOnce(&TaskEntry) -> TaskEntry) {
+        let TaskChange { framework, id, state, status } = change;
         let Some(index) = self.framework_index.get_mut(framework) else { return };
         let Some(known) = index.tasks.get_mut(id) else { return };
         let Some(entry) = self.frameworks.get_mut(index.at).map(Arc::make_mut) else { return };
@@ -124,7 +124,7 @@ impl State {
             });
         }
         if let Some(updated) = updated {
-            self.tell(updated);
+            self.publish(updated);
         }
     }
 
@@ -175,7 +175,7 @@ impl State {
 }
 
 /// New state and status of a known task.
-struct Change<'a> {
+struct TaskChange<'a> {
     framework: &'a FrameworkId,
     id: &'a TaskId,
     state: i32,

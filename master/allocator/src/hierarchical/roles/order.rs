@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use smallvec::SmallVec;
 
 use super::super::amounts::Weight;
-use super::super::quotas::Standing;
+use super::super::quotas::QuotaPriority;
 use super::{Client, Kind, Node, NodeId, ROOT, RoleTree};
 use crate::Sorter;
 
@@ -18,7 +18,7 @@ const LEVELS: usize = 4;
 /// dozen ranks, most of which start with equal numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
-    /// Upper half: quota standing, then priority if that sorter is used. Lower half: the share or the random turn, as
+    /// Upper half: quota priority, then priority if that sorter is used. Lower half: the share or the random turn, as
     /// the bits of a non-negative `f64`, which sort like its value.
     pub(super) turn_and_share: u128,
     /// Upper half: number of allocations, so that tied nodes alternate. Lower half: name order.
@@ -158,10 +158,10 @@ impl RoleTree {
                 (u64::MAX - node.weight.to_order(), self.cluster.share(&node.held, Weight::ONE))
             }
         };
-        let turn = match node.standing {
-            Standing::Owed => 0,
-            Standing::Usual => turn,
-            Standing::Full => u64::MAX,
+        let turn = match node.quota_priority {
+            QuotaPriority::Owed => 0,
+            QuotaPriority::Usual => turn,
+            QuotaPriority::Full => u64::MAX,
         };
         Rank {
             turn_and_share: pair(turn, share.to_bits()),

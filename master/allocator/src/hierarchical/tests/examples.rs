@@ -11,7 +11,7 @@ use mezzo_proto::v1::scheduler::attribute_constraint::{self, Selector};
 use mezzo_proto::v1::scheduler::offer_constraints::{RoleConstraints, role_constraints::Group};
 
 use super::*;
-use crate::hierarchical::agenda::Item;
+use crate::hierarchical::work_queue::Item;
 use crate::{Constraints, ExpressionMemory};
 
 const NONE: [&str; 0] = [];
@@ -48,8 +48,8 @@ fn recovery_requeues_only_its_agent_and_offers_all_free_resources() {
     assert_eq!(allocate(&mut a, at(0)).len(), 3);
     recover(&mut a, at(10), "A", "s2", &room(1, 100).allocate("r"), None);
     recover(&mut a, at(10), "A", "s2", &room(2, 200).allocate("r"), None);
-    assert!(matches!(a.agenda.next(), Some(Item::Everybody(_))));
-    assert_eq!(a.agenda.next(), None);
+    assert!(matches!(a.work_queue.next(), Some(Item::Everybody(_))));
+    assert_eq!(a.work_queue.next(), None);
     recover(&mut a, at(10), "A", "s2", &room(1, 100).allocate("r"), None);
     assert_eq!(allocate(&mut a, at(10)), ["A r s2 cpus:4; mem:400"]);
 }

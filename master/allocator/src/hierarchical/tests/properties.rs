@@ -424,6 +424,6 @@ proptest! {
             play.ms = play.ms.max(next.div_ceil(1_000_000));
             play.allocate()?;
         }
-        prop_assert!(play.allocator.agenda.has_no_candidates(), "{:?}", play.log);
+        prop_assert!(play.allocator.work_queue.has_no_candidates(), "{:?}", play.log);
     }
 }

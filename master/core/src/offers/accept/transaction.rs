@@ -99,7 +99,7 @@ impl AcceptTransaction {
 }
 
 /// Resources that an ACCEPT has not used.
-pub(super) struct Rest {
+pub(super) struct UnusedResources {
     pub(super) agent: AgentId,
     /// Resources that operations created.
     pub(super) made: Resources,
@@ -171,7 +171,7 @@ impl Master {
     }
 
     /// Commits the results of an ACCEPT together, then sends the messages to the agent. Returns the unused resources.
-    pub(super) fn commit_transaction(&mut self, transaction: AcceptTransaction) -> Rest {
+    pub(super) fn commit_transaction(&mut self, transaction: AcceptTransaction) -> UnusedResources {
         let AcceptTransaction {
             agent,
             remaining,
@@ -207,7 +207,7 @@ impl Master {
         }
         let made = (&remaining + &resized).without(&offered);
         let declined = remaining.without(&made);
-        Rest { agent, made, declined }
+        UnusedResources { agent, made, declined }
     }
 
     /// Returns the position for the agent's next launch or operation, which must be applied only once.

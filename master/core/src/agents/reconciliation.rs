@@ -18,7 +18,7 @@ use crate::master::Master;
 use crate::tasks::{LaunchPosition, Task, from_master, lost_or};
 
 /// The circumstances of a registration that affect the agent's tasks.
-pub(super) struct Return {
+pub(super) struct RegistrationContext {
     /// The last launch that the agent received.
     pub(super) last: LaunchPosition,
     /// True if the host rebooted, so that no earlier process survived.
@@ -29,7 +29,7 @@ pub(super) struct Return {
 
 /// The result of reconciling an agent's tasks.
 #[derive(Default)]
-pub(super) struct Settlement {
+pub(super) struct Reconciliation {
     /// Log position that adds the missing tasks to the ledger.
     pub(super) position: Position,
     /// Reported tasks whose ids have since been reused on other agents.
@@ -43,9 +43,9 @@ impl Master {
         now: Now,
         id: &AgentId,
         reported: &[AgentTask],
-        back: &Return,
-    ) -> Settlement {
-        let mut settlement = Settlement::default();
+        back: &RegistrationContext,
+    ) -> Reconciliation {
+        let mut settlement = Reconciliation::default();
         let mut seen = BTreeSet::new();
         let mut added = Vec::new();
         for task in reported {
@@ -85,7 +85,7 @@ impl Master {
         key: &(FrameworkId, TaskId),
         info: v1::TaskInfo,
         reported: &AgentTask,
-        back: &Return,
+        back: &RegistrationContext,
     ) -> Option<Placement> {
         let (framework_id, id) = key;
         // A task without a status is waiting for its executor.
@@ -148,7 +148,7 @@ impl Master {
         agent: &AgentId,
         (framework, id): &(FrameworkId, TaskId),
         latest: &v1::TaskStatus,
-        back: &Return,
+        back: &RegistrationContext,
     ) {
         if !back.given_up || mezzo_types::is_terminal(latest.state()) {
             return;
@@ -167,7 +167,13 @@ impl Master {
     /// Ends a task that is in the ledger but unknown to the agent: the launch never arrived, or the agent lost the task
     /// with its host. Acknowledged terminal tasks cannot get here, because the ledger forgets them first. A terminal
     /// state that was already reported is kept.
-    fn settle_missing(&mut self, now: Now, framework_id: &FrameworkId, id: &TaskId, back: &Return) {
+    fn settle_missing(
+        &mut self,
+        now: Now,
+        framework_id: &FrameworkId,
+        id: &TaskId,
+        back: &RegistrationContext,
+    ) {
         if is_on(Bug::MasterMissesNoLaunch) {
             return;
         }

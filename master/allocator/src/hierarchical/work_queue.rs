@@ -15,7 +15,7 @@ const ROUNDS: usize = 16;
 
 /// Agents and clients that the next passes must consider.
 #[derive(Default)]
-pub(super) struct Agenda {
+pub(super) struct WorkQueue {
     /// Active agents with enough free resources for an offer. Only these agents are queued.
     candidates: AgentSet,
     /// Agents to consider for all clients. They are taken round-robin from `next_changed`, so that a frequently
@@ -37,7 +37,7 @@ pub(super) enum Item {
     Some(AgentNo, Vec<NodeId>),
 }
 
-impl Agenda {
+impl WorkQueue {
     pub(super) fn is_empty(&self) -> bool {
         self.changed.is_empty() && self.asked.is_empty() && self.rounds.is_empty()
     }
@@ -151,51 +151,51 @@ mod tests {
         AgentNo::from(number)
     }
 
-    fn agenda(candidates: u32) -> Agenda {
-        let mut agenda = Agenda::default();
-        (0..candidates).for_each(|number| agenda.set_candidate(agent(number), true));
-        agenda
+    fn work_queue(candidates: u32) -> WorkQueue {
+        let mut work_queue = WorkQueue::default();
+        (0..candidates).for_each(|number| work_queue.set_candidate(agent(number), true));
+        work_queue
     }
 
     #[test]
     fn yields_changed_agents_then_expired_refusals_then_rounds() {
-        let mut agenda = agenda(3);
+        let mut work_queue = work_queue(3);
         let (one, other) = (NodeId::from(1), NodeId::from(2));
-        assert!(agenda.is_empty(), "becoming a candidate does not queue an agent");
-        agenda.start_round(one);
-        agenda.ask(agent(1), other);
-        agenda.ask(agent(2), other);
-        agenda.add(agent(2));
-        agenda.add(agent(9));
-        assert_eq!(agenda.next(), Some(Item::Everybody(agent(2))));
-        assert_eq!(agenda.next(), Some(Item::Some(agent(1), vec![other])));
-        assert_eq!(agenda.next(), Some(Item::Some(agent(0), vec![one])));
+        assert!(work_queue.is_empty(), "becoming a candidate does not queue an agent");
+        work_queue.start_round(one);
+        work_queue.ask(agent(1), other);
+        work_queue.ask(agent(2), other);
+        work_queue.add(agent(2));
+        work_queue.add(agent(9));
+        assert_eq!(work_queue.next(), Some(Item::Everybody(agent(2))));
+        assert_eq!(work_queue.next(), Some(Item::Some(agent(1), vec![other])));
+        assert_eq!(work_queue.next(), Some(Item::Some(agent(0), vec![one])));
         // A later round starts at the current position and still visits every agent.
-        agenda.start_round(other);
-        assert_eq!(agenda.next(), Some(Item::Some(agent(1), vec![one, other])));
-        assert_eq!(agenda.next(), Some(Item::Some(agent(2), vec![one, other])));
-        assert_eq!(agenda.next(), Some(Item::Some(agent(0), vec![other])));
-        assert!(agenda.is_empty());
-        assert_eq!(agenda.next(), None);
+        work_queue.start_round(other);
+        assert_eq!(work_queue.next(), Some(Item::Some(agent(1), vec![one, other])));
+        assert_eq!(work_queue.next(), Some(Item::Some(agent(2), vec![one, other])));
+        assert_eq!(work_queue.next(), Some(Item::Some(agent(0), vec![other])));
+        assert!(work_queue.is_empty());
+        assert_eq!(work_queue.next(), None);
     }
 
     #[test]
     fn skips_removed_candidates() {
-        let mut agenda = agenda(2);
-        agenda.add_all();
-        agenda.set_candidate(agent(0), false);
-        assert_eq!(agenda.next(), Some(Item::Everybody(agent(1))));
-        agenda.ask(agent(1), NodeId::from(1));
-        agenda.start_round(NodeId::from(1));
-        agenda.set_candidate(agent(1), false);
-        assert!(agenda.is_empty());
+        let mut work_queue = work_queue(2);
+        work_queue.add_all();
+        work_queue.set_candidate(agent(0), false);
+        assert_eq!(work_queue.next(), Some(Item::Everybody(agent(1))));
+        work_queue.ask(agent(1), NodeId::from(1));
+        work_queue.start_round(NodeId::from(1));
+        work_queue.set_candidate(agent(1), false);
+        assert!(work_queue.is_empty());
     }
 
     #[test]
     fn too_many_rounds_queue_agents_for_all_clients() {
-        let mut agenda = agenda(1);
-        (0..=ROUNDS as u32).for_each(|node| agenda.start_round(NodeId::from(node)));
-        assert_eq!(agenda.next(), Some(Item::Everybody(agent(0))));
-        assert!(agenda.is_empty());
+        let mut work_queue = work_queue(1);
+        (0..=ROUNDS as u32).for_each(|node| work_queue.start_round(NodeId::from(node)));
+        assert_eq!(work_queue.next(), Some(Item::Everybody(agent(0))));
+        assert!(work_queue.is_empty());
     }
 }
