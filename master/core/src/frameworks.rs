@@ -6,12 +6,14 @@
 //! | `subscribe` | subscription, resubscription and updates |
 //! | `calls` | validation and dispatch of scheduler calls |
 //! | `throttle` | rate limits for calls |
+//! | `heartbeat` | heartbeats to connected frameworks |
 //! | `disconnected` | disconnection and failover timeouts |
 //! | `removal` | permanent removal |
 //! | `unattended` | frameworks that run without a scheduler |
 
 mod calls;
 mod disconnected;
+mod heartbeat;
 mod removal;
 mod subscribe;
 mod table;

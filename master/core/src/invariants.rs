@@ -38,8 +38,8 @@ impl Master {
     /// Returns the size of the descriptions of a framework's executors.
     fn executor_bytes(&self, framework: &Framework) -> usize {
         let executors = framework.executors().iter().filter_map(|(agent, executor)| {
-            let key = (framework.id.clone(), executor.clone());
-            Some(memory_of(&self.agents.get(agent)?.executors.get(&key)?.info))
+            let key = (framework.id().clone(), executor.clone());
+            Some(memory_of(&self.agents.get(agent)?.executors().get(&key)?.info))
         });
         executors.sum()
     }
@@ -53,7 +53,7 @@ impl Master {
         for agent in self.agents.iter().filter(|agent| agent.link().is_some()) {
             let mut used = Resources::default();
             let mut shared = Resources::default();
-            for offer in agent.offers.iter() {
+            for offer in agent.offers().iter() {
                 if let Some(offer) = self.offers.get(offer) {
                     used += &offer.resources.non_shared().unallocated();
                     shared += &offer.resources.shared().unallocated();
@@ -65,23 +65,25 @@ impl Master {
                     used += &task.resources.non_shared().unallocated();
                 }
             }
-            for executor in agent.executors.values() {
+            for executor in agent.executors().values() {
                 used += &executor.resources.unallocated();
             }
-            for resources in agent.ending.values() {
+            for resources in agent.ending() {
                 used += &resources.non_shared().unallocated();
             }
-            let enough = if agent.doubtful {
-                agent.total.quantities().contains(&used.quantities())
+            let enough = if agent.is_doubtful() {
+                agent.total().quantities().contains(&used.quantities())
             } else {
-                agent.total.contains(&used) && agent.total.contains(&shared)
+                agent.total().contains(&used) && agent.total().contains(&shared)
             };
             if !enough {
                 return Err(Violation {
                     name: "no-double-offer",
                     detail: format!(
                         "agent '{}' has {} but {} is offered or in use",
-                        agent.id, agent.total, used
+                        agent.id(),
+                        agent.total(),
+                        used
                     ),
                 });
             }
@@ -96,14 +98,14 @@ impl Master {
         for operation in self.operations.iter() {
             let uuid = &operation.uuid;
             let agent = self.agents.get(&operation.agent);
-            if agent.and_then(|a| a.operations.get(&operation.order)) != Some(uuid) {
+            if agent.and_then(|a| a.operations().get(&operation.order)) != Some(uuid) {
                 return broken(format!("agent '{}' lacks operation {uuid}", operation.agent));
             }
             let framework = operation.framework.as_ref().and_then(|id| self.frameworks.get(id));
             if let (Some(framework), Some(id)) = (framework, operation.id())
-                && framework.operations.get(id) != Some(uuid)
+                && framework.operations().get(id) != Some(uuid)
             {
-                return broken(format!("framework '{}' lacks operation '{id}'", framework.id));
+                return broken(format!("framework '{}' lacks operation '{id}'", framework.id()));
             }
             if operation.unacknowledged.is_some() && !operation.ended() {
                 return broken(format!("operation {uuid} is in flight and was reported"));
@@ -111,19 +113,21 @@ impl Master {
         }
         for framework in self.frameworks.iter() {
             let lost = |uuid: &&Uuid16| self.operations.get(uuid).is_none();
-            if let Some(uuid) = framework.operations.iter().find(lost) {
-                return broken(format!("framework '{}' lists unknown {uuid}", framework.id));
+            if let Some(uuid) = framework.operations().iter().find(lost) {
+                return broken(format!("framework '{}' lists unknown {uuid}", framework.id()));
             }
         }
         for agent in self.agents.iter() {
             let lost = |uuid: &&Uuid16| self.operations.get(uuid).is_none();
-            if let Some(uuid) = agent.operations.iter().find(lost) {
-                return broken(format!("agent '{}' lists unknown {uuid}", agent.id));
+            if let Some(uuid) = agent.operations().iter().find(lost) {
+                return broken(format!("agent '{}' lists unknown {uuid}", agent.id()));
             }
-            if agent.total.quantities() != agent.confirmed.quantities() {
+            if agent.total().quantities() != agent.confirmed().quantities() {
                 return broken(format!(
                     "agent '{}' has the confirmed total {} but the speculative total {}",
-                    agent.id, agent.confirmed, agent.total
+                    agent.id(),
+                    agent.confirmed(),
+                    agent.total()
                 ));
             }
         }
@@ -135,7 +139,7 @@ impl Master {
         let broken = |detail: String| Err(Violation { name: "no-task-lost", detail });
         for framework in self.frameworks.iter() {
             for task in framework.tasks().iter() {
-                let key = (framework.id.clone(), task.id.clone());
+                let key = (framework.id().clone(), task.id.clone());
                 if !self.agents.get(&task.agent).is_some_and(|agent| agent.tasks().contains(&key)) {
                     return broken(format!("agent '{}' lacks task '{}'", task.agent, task.id));
                 }
@@ -143,35 +147,38 @@ impl Master {
             if !framework.tasks().is_consistent() {
                 return broken(format!(
                     "framework '{}' would not be sent the updates that it has not acknowledged",
-                    framework.id
+                    framework.id()
                 ));
             }
-            for offer in framework.offers.iter() {
-                if self.offers.get(offer).is_none_or(|o| o.framework != framework.id) {
-                    return broken(format!("framework '{}' has no offer '{offer}'", framework.id));
+            for offer in framework.offers().iter() {
+                if self.offers.get(offer).is_none_or(|o| o.framework != *framework.id()) {
+                    return broken(format!(
+                        "framework '{}' has no offer '{offer}'",
+                        framework.id()
+                    ));
                 }
             }
-            if framework.stream().is_none() && !framework.offers.is_empty() {
+            if framework.stream().is_none() && !framework.offers().is_empty() {
                 return broken(format!(
                     "framework '{}' is disconnected and has offers",
-                    framework.id
+                    framework.id()
                 ));
             }
         }
         for agent in self.agents.iter() {
             for (framework, task) in agent.tasks() {
                 if !self.frameworks.get(framework).is_some_and(|f| f.tasks().contains(task)) {
-                    return broken(format!("agent '{}' lists unknown task '{task}'", agent.id));
+                    return broken(format!("agent '{}' lists unknown task '{task}'", agent.id()));
                 }
             }
-            if agent.link().is_none() && !agent.offers.is_empty() {
-                return broken(format!("agent '{}' is disconnected and offered", agent.id));
+            if agent.link().is_none() && !agent.offers().is_empty() {
+                return broken(format!("agent '{}' is disconnected and offered", agent.id()));
             }
-            if agent.deactivated && !agent.offers.is_empty() {
-                return broken(format!("agent '{}' is deactivated and offered", agent.id));
+            if agent.is_deactivated() && !agent.offers().is_empty() {
+                return broken(format!("agent '{}' is deactivated and offered", agent.id()));
             }
-            if agent.drain.is_some() && !agent.deactivated {
-                return broken(format!("agent '{}' is drained and in service", agent.id));
+            if agent.drain().is_some() && !agent.is_deactivated() {
+                return broken(format!("agent '{}' is drained and in service", agent.id()));
             }
         }
         if let Some(detail) = self.inverse_offers.contradiction() {

@@ -179,17 +179,6 @@ impl Master {
         }
     }
 
-    fn heartbeat(&mut self, now: Now, stream: StreamId) {
-        let Some(id) = self.frameworks.of_stream(stream).cloned() else { return };
-        let due = now.plus(self.config.heartbeat_interval);
-        if let Some(framework) = self.frameworks.get_mut(&id) {
-            framework.heartbeat_due_ns = due;
-        }
-        self.timers.set(due, Timer::Heartbeat(stream));
-        let event = Event { r#type: Some(event::Type::Heartbeat as i32), ..Event::default() };
-        self.send_event(stream, event, Position(0));
-    }
-
     /// Sends an event, and counts it if the stream is that of a framework.
     pub(crate) fn send_event(&mut self, stream: StreamId, event: Event, after: Position) {
         let framework =
@@ -242,17 +231,7 @@ impl Master {
 
     pub(crate) fn view_framework(&mut self, id: &FrameworkId) {
         let Some(framework) = self.frameworks.get(id) else { return };
-        let connected = framework.stream().is_some();
-        let change = ViewChange::Framework {
-            info: framework.info().clone(),
-            offer_constraints: Arc::clone(&framework.offer_constraints),
-            connected,
-            active: connected,
-            recovered: framework.recovered,
-            registered_unix_ns: framework.registered_unix_ns,
-            reregistered_unix_ns: framework.reregistered_unix_ns,
-        };
-        self.output.view(change);
+        self.output.view(framework.to_view());
     }
 
     pub(crate) fn view_agent(&mut self, id: &AgentId) {

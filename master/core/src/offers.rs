@@ -67,11 +67,11 @@ impl Master {
                 id: (&id).into(),
                 framework_id: (&allocation.framework).into(),
                 agent_id: (&allocation.agent).into(),
-                hostname: agent.info.hostname.clone(),
+                hostname: agent.info().hostname.clone(),
                 url: Some(agent_url(agent)),
-                domain: agent.info.domain.clone(),
+                domain: agent.info().domain.clone(),
                 resources: on_the_wire(framework.info(), &allocation.resources),
-                attributes: agent.info.attributes.clone(),
+                attributes: agent.info().attributes.clone(),
                 allocation_info: Some(v1::resource::AllocationInfo {
                     role: Some(allocation.role.to_string()),
                 }),
@@ -83,7 +83,8 @@ impl Master {
             };
             let encoded = offer.encode_to_vec();
             let excess_bytes = encoded.len().saturating_sub(ORDINARY_BYTES);
-            if excess_bytes > 0 && framework.offers.excess_bytes() + excess_bytes > EXCESS_BYTES_MAX
+            if excess_bytes > 0
+                && framework.offers().excess_bytes() + excess_bytes > EXCESS_BYTES_MAX
             {
                 // As if the framework had declined it.
                 let Allocation { framework, agent, resources, .. } = allocation;
@@ -99,7 +100,7 @@ impl Master {
                 self.timers.set(due, Timer::OfferTimeout(id.clone()));
             }
             let (after, batches) = by_framework.entry(allocation.framework.clone()).or_default();
-            *after = agent.admitted.max(*after);
+            *after = agent.admitted().max(*after);
             let news = NewOffer {
                 id: id.clone(),
                 framework: allocation.framework.clone(),
@@ -129,7 +130,7 @@ impl Master {
                 },
             );
             self.statistics.offers_sent += 1;
-            if let Some(counts) = self.statistics.framework(&framework.id) {
+            if let Some(counts) = self.statistics.framework(framework.id()) {
                 counts.offers_sent.add(1);
             }
             self.output.view(ViewChange::Offer(news));
@@ -209,7 +210,7 @@ impl Master {
     /// Removes the offers of a disconnected framework without sending RESCIND.
     pub(crate) fn remove_offers_of_framework(&mut self, now: Now, id: &FrameworkId) {
         let offers: Vec<OfferId> = match self.frameworks.get(id) {
-            Some(framework) => framework.offers.iter().cloned().collect(),
+            Some(framework) => framework.offers().iter().cloned().collect(),
             None => return,
         };
         for id in offers {
@@ -225,7 +226,8 @@ impl Master {
         let left = |offer: &OfferId| {
             self.offers.get(offer).is_some_and(|offer| !framework.roles().contains(&offer.role))
         };
-        let offers: Vec<OfferId> = framework.offers.iter().filter(|id| left(id)).cloned().collect();
+        let offers: Vec<OfferId> =
+            framework.offers().iter().filter(|id| left(id)).cloned().collect();
         for id in offers {
             self.rescind_offer(now, &id);
         }
@@ -234,7 +236,7 @@ impl Master {
     /// Rescinds all offers of an agent.
     pub(crate) fn rescind_offers_of_agent(&mut self, now: Now, id: &AgentId) {
         let offers: Vec<OfferId> = match self.agents.get(id) {
-            Some(agent) => agent.offers.iter().cloned().collect(),
+            Some(agent) => agent.offers().iter().cloned().collect(),
             None => return,
         };
         for id in offers {
@@ -269,13 +271,13 @@ fn as_known_to(info: &v1::FrameworkInfo, mut offer: v1::Offer) -> v1::Offer {
 
 /// Returns the URL of an agent's API.
 pub(crate) fn agent_url(agent: &Agent) -> v1::Url {
-    let Agent { info, ip, .. } = agent;
+    let (info, ip) = (agent.info(), agent.ip());
     v1::Url {
         scheme: "http".to_owned(),
         address: v1::Address {
             hostname: Some(info.hostname.clone()),
             // Unknown until the agent has registered.
-            ip: (!ip.is_empty()).then(|| ip.clone()),
+            ip: (!ip.is_empty()).then(|| ip.to_owned()),
             port: info.port.unwrap_or(5051),
         },
         path: Some("/slave(1)".to_owned()),

@@ -49,10 +49,7 @@ impl Master {
         let steps = operation.unallocated().conversions();
         let order = self.next_launch_position(agent_id)?;
         let uuid = self.operations.next_uuid(self.term);
-        let agent = self.agents.get_mut(agent_id)?;
-        if let Ok(total) = agent.total.convert(&steps) {
-            agent.total = total;
-        }
+        self.agents.get_mut(agent_id)?.begin_operation(&steps);
         let info = v1::offer::Operation { id: id.clone(), ..operation.to_proto() };
         let (framework_id, agent_id) = (framework.cloned(), agent_id.clone());
         let operation = Operation::begin(uuid, framework_id, agent_id, info, steps, order);
@@ -74,7 +71,7 @@ impl Master {
     /// Delays offers of the agent until `position` is committed.
     pub(crate) fn offer_after(&mut self, id: &AgentId, position: Position) {
         if let Some(agent) = self.agents.get_mut(id) {
-            agent.admitted = agent.admitted.max(position);
+            agent.depend_on(position);
         }
     }
 
@@ -116,15 +113,11 @@ impl Master {
         self.agents.work_ended(&agent_id);
         let Some(agent) = self.agents.get_mut(&agent_id) else { return };
         if finished {
-            match agent.confirmed.convert(&steps) {
-                Ok(confirmed) => agent.confirmed = confirmed,
-                // The result does not match the agent's known resources. Its next registration corrects them.
-                Err(_) => agent.doubtful = true,
-            }
+            agent.confirm_operation(&steps);
             self.persist_total(now, &agent_id);
             return;
         }
-        agent.doubtful = true;
+        agent.fail_operation();
         let total = self.total_in_flight(&agent_id);
         self.replace_total(now, &agent_id, total);
     }
@@ -132,8 +125,8 @@ impl Master {
     /// Returns the agent's total if all pending operations that are still applicable succeed.
     fn total_in_flight(&self, id: &AgentId) -> Resources {
         let Some(agent) = self.agents.get(id) else { return Resources::default() };
-        let mut total = agent.confirmed.clone();
-        let operations = agent.operations.iter().filter_map(|uuid| self.operations.get(uuid));
+        let mut total = agent.confirmed().clone();
+        let operations = agent.operations().iter().filter_map(|uuid| self.operations.get(uuid));
         for operation in operations.filter(|operation| !operation.ended()) {
             if let Ok(converted) = total.convert(&operation.steps) {
                 total = converted;
@@ -145,10 +138,9 @@ impl Master {
     /// Corrects the agent's speculative total, and rescinds its offers if the total changed.
     fn replace_total(&mut self, now: Now, id: &AgentId, total: Resources) {
         let Some(agent) = self.agents.get_mut(id) else { return };
-        if agent.total == total {
+        if !agent.correct_total(&total) {
             return;
         }
-        agent.total = total.clone();
         self.rescind_offers_of_agent(now, id);
         self.allocator.update_agent(now, id, total);
         self.view_agent(id);
@@ -160,7 +152,7 @@ impl Master {
         if agent.is_unreachable() {
             return;
         }
-        let since = Now { unix_ns: agent.registered_unix_ns, ..now };
+        let since = Now { unix_ns: agent.registered_unix_ns(), ..now };
         self.persist_agent(since, id, agent_record::State::Admitted);
     }
 

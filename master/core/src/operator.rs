@@ -58,7 +58,7 @@ impl Master {
                 .frameworks
                 .iter()
                 .filter(|f| f.tasks().contains(task))
-                .map(|f| f.id.clone())
+                .map(|f| f.id().clone())
                 .collect(),
         };
         if owners.len() > 1 {

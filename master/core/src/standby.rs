@@ -129,7 +129,7 @@ impl Standby {
         master.config.master_info = info;
         let floor = master.config.agent_reregister_timeout;
         let frameworks: Vec<FrameworkId> =
-            master.frameworks.iter().map(|framework| framework.id.clone()).collect();
+            master.frameworks.iter().map(|framework| framework.id().clone()).collect();
         for id in frameworks {
             master.start_failover(now, &id, floor);
         }
@@ -163,7 +163,7 @@ impl Standby {
         let principal = (!record.principal.is_empty()).then(|| record.principal.clone());
         let constraints = ConstraintsOfRoles::default();
         let mut framework = Framework::new(id.clone(), info, principal, &constraints);
-        framework.registered_unix_ns = record.since_unix_ns;
+        framework.restore(record);
         if let Some(before) = before {
             framework.keep_tasks(before);
         }
@@ -200,10 +200,7 @@ impl Standby {
         let changed = if unreachable { &[][..] } else { &record.total_resources };
         let principal = (!record.principal.is_empty()).then(|| record.principal.as_str().into());
         let mut agent = Agent::new(id.clone(), info, total, changed, principal);
-        agent.boot_id = record.boot_id.clone();
-        agent.registered_unix_ns = record.since_unix_ns;
-        agent.deactivated = record.deactivated;
-        agent.drain = record.drain_info.map(|info| (info, record.drain_started_unix_ns));
+        agent.restore(record);
         if let Some(before) = before {
             agent.keep_tasks(before);
         }
@@ -242,7 +239,7 @@ impl Standby {
             return;
         }
         let Some(agent) = master.agents.get(&placement.agent_id) else { return };
-        let agent = agent.id.clone();
+        let agent = agent.id().clone();
         let key = (framework_id, id);
         master.agents.insert_task(&agent, key.clone());
         let resources = Resources::from_proto(&placement.resources).unwrap_or_default();

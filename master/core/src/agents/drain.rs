@@ -115,7 +115,7 @@ impl Master {
         let position = self.persist_agent(Now { unix_ns: since_unix_ns, ..now }, id, state);
         if let Some(agent) = self.agents.get_mut(id) {
             // Later offers and messages about the agent must wait for this entry too.
-            agent.admitted = agent.admitted.max(position);
+            agent.depend_on(position);
         }
         if deactivated {
             self.allocator.deactivate_agent(id);

@@ -40,7 +40,7 @@ impl Master {
             let known = info.id.as_ref().and_then(|id| self.frameworks.get(id.value.as_str()));
             // Send only frameworks that changed while the agent was disconnected.
             let Some(known) = known.filter(|known| known.info() != info) else { continue };
-            let (framework_info, after) = (Some(known.info().clone()), known.admitted);
+            let (framework_info, after) = (Some(known.info().clone()), known.admitted());
             let update = master_to_agent::Message::UpdateFramework(Box::new(UpdateFramework {
                 framework_info,
             }));

@@ -12,11 +12,13 @@
 //! An operator can mark an agent gone in each of these states, which removes the agent and bans its id. Only [`Agents`]
 //! can change the state of an agent, so that the indexes stay consistent.
 
+mod accessors;
 mod agent;
 mod budget;
 mod removals;
 #[cfg(test)]
 mod tests;
+mod transitions;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -86,10 +86,10 @@ impl Master {
             };
             let Some(unavailability) = self.maintenance.unavailability(agent) else { continue };
             let Some(machine) = self.maintenance.machine_of(agent) else { continue };
-            let (url, admitted) = (agent_url(agent), agent.admitted);
+            let (url, admitted) = (agent_url(agent), agent.admitted());
             let mut holders: BTreeSet<FrameworkId> =
                 agent.tasks().iter().map(|(framework, _)| framework.clone()).collect();
-            let offers = agent.offers.iter().filter_map(|offer| self.offers.get(offer));
+            let offers = agent.offers().iter().filter_map(|offer| self.offers.get(offer));
             holders.extend(offers.map(|offer| offer.framework.clone()));
             for framework in holders {
                 let connected =

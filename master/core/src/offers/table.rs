@@ -83,7 +83,7 @@ impl Offers {
         id: OfferId,
         offer: Offer,
     ) {
-        for list in [&mut agent.offers, &mut framework.offers] {
+        for list in [agent.offers_mut(), framework.offers_mut()] {
             list.ids.insert(id.clone());
             list.excess_bytes += offer.excess_bytes;
         }
@@ -98,10 +98,10 @@ impl Offers {
     ) -> Option<Offer> {
         let offer = self.by_id.swap_remove(id)?;
         if let Some(framework) = frameworks.get_mut(&offer.framework) {
-            framework.offers.forget(id, &offer);
+            framework.offers_mut().forget(id, &offer);
         }
         if let Some(agent) = agents.get_mut(&offer.agent) {
-            agent.offers.forget(id, &offer);
+            agent.offers_mut().forget(id, &offer);
         }
         Some(offer)
     }

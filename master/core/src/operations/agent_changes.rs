@@ -41,7 +41,7 @@ impl Master {
             .iter()
             .filter_map(|o| Some((Uuid16::from_slice(&o.operation_uuid)?, o.latest.as_ref())))
             .collect();
-        let expected: Vec<Uuid16> = agent.operations.iter().copied().collect();
+        let expected: Vec<Uuid16> = agent.operations().iter().copied().collect();
         let mut dropped = Vec::new();
         for uuid in expected {
             let Some(operation) = self.operations.get_mut(&uuid) else { continue };
@@ -97,7 +97,7 @@ impl Master {
     /// Reports pending operations as unreachable. They may have been applied, and the agent may return to confirm that.
     pub(crate) fn operations_unreachable(&mut self, id: &AgentId, after: Position) {
         let Some(agent) = self.agents.get(id) else { return };
-        let operations = agent.operations.iter().filter_map(|uuid| self.operations.get(uuid));
+        let operations = agent.operations().iter().filter_map(|uuid| self.operations.get(uuid));
         let words: Vec<_> = operations
             .filter(|operation| !operation.ended() && self.wants_feedback(operation))
             .filter_map(|operation| {
@@ -118,7 +118,7 @@ impl Master {
         agent: &Agent,
         told: Option<(OperationState, &str)>,
     ) -> Position {
-        let uuids: Vec<Uuid16> = agent.operations.iter().copied().collect();
+        let uuids: Vec<Uuid16> = agent.operations().iter().copied().collect();
         // Count the terminal state here; the operations are removed below.
         if let Some((state, _)) = told.filter(|(state, _)| is_terminal(*state)) {
             let operations = uuids.iter().filter_map(|uuid| self.operations.get(uuid));

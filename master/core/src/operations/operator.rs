@@ -43,7 +43,7 @@ impl Master {
         })?;
         let agent = self.agents.get(id).filter(|a| !a.is_unreachable());
         let nothing = Resources::default();
-        let total = agent.map_or(&nothing, |agent| &agent.total);
+        let total = agent.map_or(&nothing, |agent| agent.total());
         may_operate(&self.acls, principal, &operation, total)?;
         let Some(agent) = agent else {
             return Err(Refusal::BadRequest(format!(
@@ -54,7 +54,7 @@ impl Master {
         let context = validation::operation::Context {
             caller: validation::operation::Caller::Operator,
             principal,
-            total: &agent.total,
+            total: agent.total(),
             used: &self.used_volumes(id),
         };
         validation::operation::check(&operation, &context).map_err(|message| {
@@ -90,7 +90,7 @@ impl Master {
     /// Converts unallocated resources, rescinding as many offers as necessary.
     fn free(&mut self, now: Now, id: &AgentId, steps: &[Conversion]) -> Result<(), String> {
         let Some(agent) = self.agents.get(id) else { return Ok(()) };
-        let mut offers: Vec<OfferId> = agent.offers.iter().cloned().collect();
+        let mut offers: Vec<OfferId> = agent.offers().iter().cloned().collect();
         loop {
             let error = match self.allocator.convert_available(now, id, steps) {
                 Ok(()) => return Ok(()),

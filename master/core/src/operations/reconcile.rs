@@ -21,10 +21,10 @@ impl Master {
     ) {
         let Some(framework) = self.frameworks.get(framework_id) else { return };
         let known =
-            |id: &str| framework.operations.get(id).and_then(|uuid| self.operations.get(uuid));
+            |id: &str| framework.operations().get(id).and_then(|uuid| self.operations.get(uuid));
         let answers: Vec<v1::OperationStatus> = if call.operations.is_empty() {
             framework
-                .operations
+                .operations()
                 .iter()
                 .filter_map(|uuid| self.operations.get(uuid))
                 .map(|o| self.latest(o))

@@ -142,7 +142,11 @@ impl Operations {
         let (uuid, bytes) = (operation.uuid, memory_of(&operation.info));
         if let Some(agent) = agents.get_mut(&operation.agent) {
             let framework = operation.framework.as_ref().and_then(|id| frameworks.get(id));
-            agent.operations.insert(&operation, framework.and_then(|of| of.acl_principal()), bytes);
+            agent.operations_mut().insert(
+                &operation,
+                framework.and_then(|of| of.acl_principal()),
+                bytes,
+            );
         }
         if let (Some(framework), Some(id)) = (&operation.framework, operation.id()) {
             frameworks.change_operations(framework, |list| {
@@ -164,7 +168,7 @@ impl Operations {
         let operation = self.by_uuid.remove(uuid)?;
         let bytes = memory_of(&operation.info);
         if let Some(agent) = agents.get_mut(&operation.agent) {
-            agent.operations.remove(&operation, bytes);
+            agent.operations_mut().remove(&operation, bytes);
         }
         if let (Some(framework), Some(id)) = (&operation.framework, operation.id()) {
             frameworks.change_operations(framework, |list| {

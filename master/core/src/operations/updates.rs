@@ -56,7 +56,7 @@ impl Master {
         call: &call::AcknowledgeOperationStatus,
     ) {
         let framework = self.frameworks.get(framework_id);
-        let uuid = framework.and_then(|f| f.operations.get(&call.operation_id.value).copied());
+        let uuid = framework.and_then(|f| f.operations().get(&call.operation_id.value).copied());
         let operation = uuid.and_then(|uuid| self.operations.get_mut(&uuid));
         let waiting = operation.filter(|operation| {
             let asked = call.agent_id.as_ref().map(AgentId::from);
@@ -80,7 +80,7 @@ impl Master {
     /// Resends unacknowledged operation statuses to a framework that resubscribed.
     pub(crate) fn resend_operations(&mut self, framework: &FrameworkId) {
         let Some(known) = self.frameworks.get(framework) else { return };
-        let operations = known.operations.iter().filter_map(|uuid| self.operations.get(uuid));
+        let operations = known.operations().iter().filter_map(|uuid| self.operations.get(uuid));
         let waiting: Vec<_> = operations
             .filter_map(|operation| operation.unacknowledged.as_deref().cloned())
             .collect();

@@ -54,11 +54,11 @@ impl Maintenance {
     }
 
     pub(crate) fn machine_of(&self, agent: &Agent) -> Option<MachineKey> {
-        self.find(&agent.info.hostname, &agent.ip).map(|(key, _)| key.clone())
+        self.find(&agent.info().hostname, agent.ip()).map(|(key, _)| key.clone())
     }
 
     pub(crate) fn unavailability(&self, agent: &Agent) -> Option<v1::Unavailability> {
-        self.find(&agent.info.hostname, &agent.ip).map(|(_, machine)| machine.unavailability)
+        self.find(&agent.info().hostname, agent.ip()).map(|(_, machine)| machine.unavailability)
     }
 
     fn is_down(&self, hostname: &str, ip: &str) -> bool {
@@ -129,10 +129,10 @@ impl Master {
             }
         }
         let mut position = self.put_maintenance();
-        let down = |agent: &&Agent| self.maintenance.is_down(&agent.info.hostname, &agent.ip);
+        let down = |agent: &&Agent| self.maintenance.is_down(&agent.info().hostname, agent.ip());
         // Unreachable agents are rejected when they return.
         let present = self.agents.iter().filter(|a| !a.is_unreachable());
-        let agents: Vec<AgentId> = present.filter(down).map(|agent| agent.id.clone()).collect();
+        let agents: Vec<AgentId> = present.filter(down).map(|agent| agent.id().clone()).collect();
         for agent in agents {
             self.remove_downed(now, &agent);
             position = self.output.last_position();
@@ -185,7 +185,7 @@ impl Master {
             .agents
             .iter()
             .filter(|agent| before.unavailability(agent) != self.maintenance.unavailability(agent))
-            .map(|agent| agent.id.clone())
+            .map(|agent| agent.id().clone())
             .collect();
         for agent in changed {
             self.rescind_offers_of_agent(now, &agent);

@@ -114,7 +114,7 @@ impl Master {
         let mut consumed = Quantities::new();
         let present = |agent: &&crate::agents::Agent| !agent.is_unreachable();
         for agent in self.agents.iter().filter(present) {
-            let reserved = agent.total.filter(|resource| {
+            let reserved = agent.total().filter(|resource| {
                 let holder = resource.reservation_role();
                 !resource.revocable && holder.is_some_and(|holder| is_same_or_subrole(holder, role))
             });
@@ -140,7 +140,7 @@ impl Master {
         let mut capacity = Quantities::new();
         // Disconnected agents count; unreachable agents do not.
         for agent in self.agents.iter().filter(|a| !a.is_unreachable()) {
-            capacity.add_all(&agent.total.non_revocable().quantities());
+            capacity.add_all(&agent.total().non_revocable().quantities());
         }
         for (name, amount) in guaranteed.iter() {
             if amount > capacity.get(name) {
@@ -218,7 +218,7 @@ impl Master {
     /// Counts a recovered agent's reservations and tasks towards quotas, based on the ledger.
     pub(crate) fn charge_recovered_agent(&mut self, id: &AgentId) {
         let Some(agent) = self.agents.get(id) else { return };
-        self.allocator.await_agent(id, agent.total.clone());
+        self.allocator.await_agent(id, agent.total().clone());
         for (framework, task) in agent.tasks() {
             let task = self.frameworks.task(framework, task);
             let Some(task) = task.filter(|task| task.holds_resources) else { continue };

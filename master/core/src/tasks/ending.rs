@@ -22,8 +22,8 @@ impl Master {
         id: &AgentId,
         resources: &Resources,
     ) {
-        match self.agents.get_mut(id).filter(|agent| agent.reports_ended_frameworks) {
-            Some(agent) => *agent.ending.entry(framework.clone()).or_default() += resources,
+        match self.agents.get_mut(id).filter(|agent| agent.reports_ended_frameworks()) {
+            Some(agent) => agent.add_ending(framework, resources),
             None => self.allocator.recover(now, framework, id, resources, None),
         }
     }
@@ -31,7 +31,7 @@ impl Master {
     /// Handles an agent's report that all tasks and executors of a removed framework have ended.
     pub(crate) fn framework_ended(&mut self, now: Now, id: &AgentId, framework: &FrameworkId) {
         let Some(agent) = self.agents.get_mut(id) else { return };
-        let Some(resources) = agent.ending.remove(framework) else { return };
+        let Some(resources) = agent.take_ending(framework) else { return };
         self.agents.work_ended(id);
         self.allocator.recover(now, framework, id, &resources, None);
     }
@@ -58,7 +58,7 @@ impl Master {
             }
         }
         if let Some(agent) = self.agents.get_mut(id) {
-            agent.ending = ending;
+            agent.replace_ending(ending);
         }
     }
 }

@@ -54,7 +54,7 @@ impl Agent {
         framework: &FrameworkId,
     ) -> impl Iterator<Item = (&ExecutorId, &Executor)> {
         let first = (framework.clone(), ExecutorId::from(""));
-        self.executors
+        self.executors()
             .range(first..)
             .take_while(|(key, _)| key.0 == *framework)
             .map(|(key, executor)| (&key.1, executor))
@@ -70,13 +70,13 @@ impl Master {
         }
         let info = executor.info.clone();
         let change = ViewChange::Executor { framework: key.0.clone(), agent: id.clone(), info };
-        agent.executors.insert(key, executor);
+        agent.insert_executor(key, executor);
         self.output.view(change);
     }
 
     /// Removes an executor. The caller must recover its resources.
     fn take_executor(&mut self, id: &AgentId, key: &ExecutorKey) -> Option<Executor> {
-        let executor = self.agents.get_mut(id)?.executors.remove(key)?;
+        let executor = self.agents.get_mut(id)?.remove_executor(key)?;
         self.frameworks.remove_executor(key, id, memory_of(&executor.info));
         self.view_executor_gone(id, key);
         Some(executor)
@@ -119,7 +119,7 @@ impl Master {
             Some((FrameworkId::from(executor.framework_id.as_str()), ExecutorId::from(of)))
         };
         let there: BTreeSet<ExecutorKey> = reported.iter().filter_map(key).collect();
-        let counted = self.agents.get(id).map(|agent| &agent.executors);
+        let counted = self.agents.get(id).map(|agent| agent.executors());
         let missing: Vec<ExecutorKey> = counted
             .into_iter()
             .flat_map(|executors| executors.keys())
@@ -134,7 +134,8 @@ impl Master {
             let (Some(key), Some(info)) = (key(executor), executor.executor_info.clone()) else {
                 continue;
             };
-            let known = self.agents.get(id).is_some_and(|agent| agent.executors.contains_key(&key));
+            let known =
+                self.agents.get(id).is_some_and(|agent| agent.executors().contains_key(&key));
             if known || !self.frameworks.contains(&key.0) {
                 continue;
             }
@@ -165,7 +166,7 @@ impl Master {
 
     /// Removes an agent's executors without recovering resources, because the allocator drops the whole agent.
     pub(crate) fn drop_executors_of_agent(&mut self, id: &AgentId) {
-        let keys = self.agents.get(id).map(|agent| agent.executors.keys().cloned().collect());
+        let keys = self.agents.get(id).map(|agent| agent.executors().keys().cloned().collect());
         let keys: Vec<ExecutorKey> = keys.unwrap_or_default();
         for key in keys {
             self.take_executor(id, &key);
@@ -180,7 +181,7 @@ impl Master {
     ) -> BTreeSet<AgentId> {
         let mut agents = BTreeSet::new();
         for (agent_id, executor_id) in framework.executors() {
-            let key = (framework.id.clone(), executor_id.clone());
+            let key = (framework.id().clone(), executor_id.clone());
             let Some(executor) = self.take_executor(agent_id, &key) else { continue };
             self.release_when_ended(now, &key.0, agent_id, &executor.resources);
             agents.insert(agent_id.clone());
@@ -192,7 +193,7 @@ impl Master {
     pub(crate) fn message_to_executor(&mut self, framework: &FrameworkId, message: call::Message) {
         let agent = self.agents.get(AgentId::from(&message.agent_id));
         let executor = (framework.clone(), ExecutorId::from(&message.executor_id));
-        let agent = agent.filter(|agent| agent.executors.contains_key(&executor));
+        let agent = agent.filter(|agent| agent.executors().contains_key(&executor));
         let Some(link) = agent.and_then(|agent| agent.link()) else {
             self.statistics.messages_to_executors_invalid += 1;
             return;
@@ -217,7 +218,7 @@ impl Master {
         let stream = self.frameworks.stream_of(&framework);
         let executor = (framework, ExecutorId::from(message.executor_id.as_str()));
         let is_there =
-            self.agents.get(agent).is_some_and(|agent| agent.executors.contains_key(&executor));
+            self.agents.get(agent).is_some_and(|agent| agent.executors().contains_key(&executor));
         // An agent can only pass on messages of executors that it runs.
         let Some(stream) = stream.filter(|_| is_there) else {
             self.statistics.messages_of_executors_invalid += 1;
@@ -257,19 +258,19 @@ impl Master {
         let broken = |detail: String| Err(Violation { name: "no-task-lost", detail });
         for framework in self.frameworks.iter() {
             for (agent, executor) in framework.executors() {
-                let key = (framework.id.clone(), executor.clone());
-                if !self.agents.get(agent).is_some_and(|a| a.executors.contains_key(&key)) {
+                let key = (framework.id().clone(), executor.clone());
+                if !self.agents.get(agent).is_some_and(|a| a.executors().contains_key(&key)) {
                     return broken(format!("agent '{agent}' lacks executor '{executor}'"));
                 }
             }
         }
         for agent in self.agents.iter() {
-            for (framework, executor) in agent.executors.keys() {
-                let key = (agent.id.clone(), executor.clone());
+            for (framework, executor) in agent.executors().keys() {
+                let key = (agent.id().clone(), executor.clone());
                 if !self.frameworks.get(framework).is_some_and(|f| f.executors().contains(&key)) {
                     return broken(format!(
                         "agent '{}' lists unknown executor '{executor}'",
-                        agent.id
+                        agent.id()
                     ));
                 }
             }

@@ -134,7 +134,7 @@ fn keeps_only_the_identity_of_unreachable_agents() {
     for _ in 0..2 {
         let record = &cluster.registry.agents[id.as_str()];
         assert!(record.encoded_len() < 100, "{record:?}");
-        assert!(cluster.master.agents.get(&id).expect("known").info.encoded_len() < 100);
+        assert!(cluster.master.agents.get(&id).expect("known").info().encoded_len() < 100);
         assert_eq!(record.info.as_ref().expect("info").hostname, "host");
         cluster = cluster.fail_over();
     }

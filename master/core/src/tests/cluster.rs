@@ -82,12 +82,18 @@ fn known(master: &Master) -> String {
     for framework in master.frameworks.iter() {
         known += &format!("{framework:?}\n");
     }
-    let agents: BTreeMap<_, _> = master.agents.iter().map(|agent| (&agent.id, agent)).collect();
+    let agents: BTreeMap<_, _> = master.agents.iter().map(|agent| (agent.id(), agent)).collect();
     for agent in agents.into_values() {
-        known += &format!("{} {:?} {:?} {:?} ", agent.id, agent.info, agent.boot_id, agent.total);
-        known += &format!("{:?} {:?} ", agent.confirmed, agent.registered_unix_ns);
-        known += &format!("{:?} {:?} ", agent.unreachable_since_unix_ns(), agent.operations);
-        known += &format!("{:?} {:?} {:?}\n", agent.tasks(), agent.deactivated, agent.drain);
+        known += &format!(
+            "{} {:?} {:?} {:?} ",
+            agent.id(),
+            agent.info(),
+            agent.boot_id(),
+            agent.total()
+        );
+        known += &format!("{:?} {:?} ", agent.confirmed(), agent.registered_unix_ns());
+        known += &format!("{:?} {:?} ", agent.unreachable_since_unix_ns(), agent.operations());
+        known += &format!("{:?} {:?} {:?}\n", agent.tasks(), agent.is_deactivated(), agent.drain());
     }
     known += &format!("{:?}\n{:?}\n", master.frameworks.completed(), master.agents.recovered());
     known += &format!("{:?}\n{:?}\n", master.agents.unreachable(), master.agents.gone());
@@ -218,7 +224,7 @@ impl Cluster {
         let placed: Vec<_> = self.registry.placements.keys().cloned().collect();
         let frameworks = self.master.frameworks.iter();
         let known: Vec<_> = frameworks
-            .flat_map(|f| f.tasks().iter().map(|task| (f.id.clone(), task.id.clone())))
+            .flat_map(|f| f.tasks().iter().map(|task| (f.id().clone(), task.id.clone())))
             .collect();
         assert_eq!(placed, known, "the ledger has the tasks that the master knows");
         let placed: Vec<_> = self.registry.operations.keys().map(|uuid| uuid.to_vec()).collect();

@@ -83,7 +83,7 @@ fn compares_tasks_with_the_normalized_executor() {
     };
     cluster.launch(stream, &id, &[&offer], vec![padded("large", 1), padded("tiny", 50_000)]);
     assert_eq!(cluster.take_statuses(stream), []);
-    let executors = cluster.master.agents.iter().flat_map(|agent| agent.executors.values());
+    let executors = cluster.master.agents.iter().flat_map(|agent| agent.executors().values());
     let bytes: usize = executors.map(|executor| memory_of(&executor.info)).sum();
     assert!((1..10_000).contains(&bytes), "{bytes} bytes");
 }

@@ -14,39 +14,40 @@ use crate::operations::OperationsOfAgent;
 use crate::size;
 use crate::tasks::{Executor, ExecutorKey, LaunchPosition};
 
-/// An admitted agent. Only [`Agents`](super::Agents) sets the state fields, because it indexes them.
+/// An admitted agent. Only [`Agents`](super::Agents) sets the state fields, because it indexes them. Other parts of the
+/// master use the methods in `accessors` and `transitions`.
 #[derive(Debug)]
 pub(crate) struct Agent {
-    pub(crate) id: AgentId,
+    pub(in crate::agents) id: AgentId,
     /// Only the identity if the agent is unreachable.
-    pub(crate) info: v1::AgentInfo,
+    pub(in crate::agents) info: v1::AgentInfo,
     /// Bytes that the agent takes of its principal's budget.
     pub(super) bytes: usize,
-    pub(crate) version: String,
-    pub(crate) boot_id: String,
+    pub(in crate::agents) version: String,
+    pub(in crate::agents) boot_id: String,
     /// Resources if all operations in flight succeed.
-    pub(crate) total: Resources,
+    pub(in crate::agents) total: Resources,
     /// Resources after the operations that have succeeded.
-    pub(crate) confirmed: Resources,
+    pub(in crate::agents) confirmed: Resources,
     /// An operation failed: tasks may hold resources that do not exist, and the agent refuses them.
-    pub(crate) doubtful: bool,
-    pub(crate) operations: OperationsOfAgent,
+    pub(in crate::agents) doubtful: bool,
+    pub(in crate::agents) operations: OperationsOfAgent,
     /// Connection of the agent, if there is one.
     pub(super) link: Option<LinkId>,
     /// Position on which all messages to the agent and all offers of its resources depend.
-    pub(crate) admitted: Position,
-    pub(crate) registered_unix_ns: i64,
+    pub(in crate::agents) admitted: Position,
+    pub(in crate::agents) registered_unix_ns: i64,
     /// Position of the last launch or operation that was sent.
-    pub(crate) last_launch: LaunchPosition,
-    pub(crate) ping_due_ns: u64,
+    pub(in crate::agents) last_launch: LaunchPosition,
+    pub(in crate::agents) ping_due_ns: u64,
     /// True if any message arrived since the last ping was sent.
-    pub(crate) heard: bool,
+    pub(in crate::agents) heard: bool,
     /// Number of ping intervals in a row in which nothing arrived.
-    pub(crate) silent_intervals: u32,
+    pub(in crate::agents) silent_intervals: u32,
     /// Place in the queue of agents to be marked unreachable.
     pub(super) removal: Option<Ticket>,
     /// Monotonic time at which a disconnected agent is marked unreachable.
-    pub(crate) reregister_due_ns: Option<u64>,
+    pub(in crate::agents) reregister_due_ns: Option<u64>,
     /// Time since which the agent is connected or disconnected.
     pub(super) since_unix_ns: i64,
     /// Time since which the agent is unreachable.
@@ -55,21 +56,21 @@ pub(crate) struct Agent {
     pub(super) away_since_unix_ns: Option<i64>,
     pub(super) tasks: BTreeSet<(FrameworkId, TaskId)>,
     /// Executors that have not ended. They hold resources beside those of their tasks.
-    pub(crate) executors: BTreeMap<ExecutorKey, Executor>,
+    pub(in crate::agents) executors: BTreeMap<ExecutorKey, Executor>,
     /// Resources of tasks and executors whose framework was removed, until the agent reports their end.
-    pub(crate) ending: BTreeMap<FrameworkId, Resources>,
+    pub(in crate::agents) ending: BTreeMap<FrameworkId, Resources>,
     /// False for agents of earlier releases, which do not report the end of these tasks.
-    pub(crate) reports_ended_frameworks: bool,
-    pub(crate) offers: OfferIds,
+    pub(in crate::agents) reports_ended_frameworks: bool,
+    pub(in crate::agents) offers: OfferIds,
     /// Address that the agent reports. Together with the hostname it identifies the machine in the maintenance
     /// schedule. Empty until the agent has registered.
-    pub(crate) ip: String,
+    pub(in crate::agents) ip: String,
     /// An operator deactivated the agent: its resources are not offered.
-    pub(crate) deactivated: bool,
+    pub(in crate::agents) deactivated: bool,
     /// Principal that registered the agent, if it is known. No other principal can register under this id.
     pub(super) principal: Option<Arc<str>>,
     /// State of a drain with its start, in nanoseconds since the epoch.
-    pub(crate) drain: Option<(v1::DrainInfo, i64)>,
+    pub(in crate::agents) drain: Option<(v1::DrainInfo, i64)>,
 }
 
 impl Agent {

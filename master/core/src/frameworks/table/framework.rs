@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use mezzo_proto::storage::v1::FrameworkRecord;
 use mezzo_proto::v1;
 use mezzo_proto::v1::framework_info::capability::Type as Capability;
 use mezzo_proto::v1::scheduler::OfferConstraints;
 use mezzo_types::{AgentId, ExecutorId, FrameworkId, Position, TaskId};
 
 use super::{FrameworkBytes, Frameworks};
+use crate::effect::ViewChange;
 use crate::input::StreamId;
 use crate::offers::OfferIds;
 use crate::operations::OperationsOfFramework;
@@ -19,7 +21,7 @@ use crate::validation::ConstraintsOfRoles;
 /// fields, because its indexes and budgets depend on them.
 #[derive(Debug)]
 pub(crate) struct Framework {
-    pub(crate) id: FrameworkId,
+    pub(in crate::frameworks) id: FrameworkId,
     pub(super) info: v1::FrameworkInfo,
     pub(super) principal: Option<String>,
     /// Bytes that the framework takes of its principal's budget.
@@ -27,26 +29,26 @@ pub(crate) struct Framework {
     /// Derived from `info`.
     pub(super) roles: BTreeSet<String>,
     /// Empty until the framework subscribes.
-    pub(crate) offer_constraints: Arc<OfferConstraints>,
+    pub(in crate::frameworks) offer_constraints: Arc<OfferConstraints>,
     /// Stream of events, while the framework is connected.
     pub(super) stream: Option<StreamId>,
     /// Monotonic time of the next HEARTBEAT, while the framework is connected.
-    pub(crate) heartbeat_due_ns: u64,
+    pub(in crate::frameworks) heartbeat_due_ns: u64,
     /// Monotonic time at which a disconnected framework is removed.
-    pub(crate) failover_due_ns: Option<u64>,
+    pub(in crate::frameworks) failover_due_ns: Option<u64>,
     /// Monotonic time since which the framework is disconnected.
     pub(super) disconnected_ns: Option<u64>,
     /// The framework is known from the registry or from an agent, and has not subscribed yet.
-    pub(crate) recovered: bool,
-    pub(crate) registered_unix_ns: i64,
+    pub(in crate::frameworks) recovered: bool,
+    pub(in crate::frameworks) registered_unix_ns: i64,
     /// Time of the newest subscription, if it was not the first.
-    pub(crate) reregistered_unix_ns: Option<i64>,
+    pub(in crate::frameworks) reregistered_unix_ns: Option<i64>,
     /// Position on which SUBSCRIBED depends.
-    pub(crate) admitted: Position,
+    pub(in crate::frameworks) admitted: Position,
     pub(super) tasks: Tasks,
     pub(super) executors: BTreeSet<(AgentId, ExecutorId)>,
-    pub(crate) offers: OfferIds,
-    pub(crate) operations: OperationsOfFramework,
+    pub(in crate::frameworks) offers: OfferIds,
+    pub(in crate::frameworks) operations: OperationsOfFramework,
 }
 
 impl Framework {
@@ -82,6 +84,49 @@ impl Framework {
     /// Inherits the tasks of the previous record when the registry updates the framework.
     pub(crate) fn keep_tasks(&mut self, before: Self) {
         self.tasks = before.tasks;
+    }
+
+    pub(crate) fn id(&self) -> &FrameworkId {
+        &self.id
+    }
+
+    /// Returns the position on which SUBSCRIBED depends.
+    pub(crate) fn admitted(&self) -> Position {
+        self.admitted
+    }
+
+    /// Returns the outstanding offers to the framework.
+    pub(crate) fn offers(&self) -> &OfferIds {
+        &self.offers
+    }
+
+    /// Returns the framework's operations that have an id.
+    pub(crate) fn operations(&self) -> &OperationsOfFramework {
+        &self.operations
+    }
+
+    /// Returns the list of offers, which only the table of offers can change.
+    pub(crate) fn offers_mut(&mut self) -> &mut OfferIds {
+        &mut self.offers
+    }
+
+    /// Restores the registration time from the registry.
+    pub(crate) fn restore(&mut self, record: &FrameworkRecord) {
+        self.registered_unix_ns = record.since_unix_ns;
+    }
+
+    /// Returns the framework as readers see it.
+    pub(crate) fn to_view(&self) -> ViewChange {
+        let connected = self.stream.is_some();
+        ViewChange::Framework {
+            info: self.info.clone(),
+            offer_constraints: Arc::clone(&self.offer_constraints),
+            connected,
+            active: connected,
+            recovered: self.recovered,
+            registered_unix_ns: self.registered_unix_ns,
+            reregistered_unix_ns: self.reregistered_unix_ns,
+        }
     }
 
     pub(crate) fn info(&self) -> &v1::FrameworkInfo {

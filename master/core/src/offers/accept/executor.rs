@@ -145,7 +145,8 @@ impl Master {
             id_taken: false,
         };
         let key: ExecutorKey = (transaction.framework.clone(), (&executor.executor_id).into());
-        let known = self.agents.get(&transaction.agent).and_then(|agent| agent.executors.get(&key));
+        let known =
+            self.agents.get(&transaction.agent).and_then(|agent| agent.executors().get(&key));
         let of = ExecutorContext {
             framework: &transaction.framework,
             known: known.map(|known| (&known.info, known.role.as_str())),

@@ -58,20 +58,20 @@ impl Master {
         let Some(agent) = self.agents.get(&transaction.agent) else { return Ok(()) };
         if let Some(id) = &message.id {
             validation::id::check("operation id", &id.value)?;
-            if framework.operations.len() >= OPERATIONS_MAX {
+            if framework.operations().len() >= OPERATIONS_MAX {
                 return Err(format!(
                     "the framework has {OPERATIONS_MAX} operations with an id whose terminal status it has not \
                      acknowledged: acknowledge them first"
                 ));
             }
             for (owner, bytes, most) in [
-                ("framework", framework.operations.bytes(), FRAMEWORK_BYTES_MAX),
+                ("framework", framework.operations().bytes(), FRAMEWORK_BYTES_MAX),
                 (
                     "principal",
-                    agent.operations.bytes_of(framework.acl_principal()),
+                    agent.operations().bytes_of(framework.acl_principal()),
                     FRAMEWORK_BYTES_MAX,
                 ),
-                ("agent", agent.operations.bytes(), AGENT_BYTES_MAX),
+                ("agent", agent.operations().bytes(), AGENT_BYTES_MAX),
             ] {
                 if bytes >= most {
                     return Err(format!(
@@ -81,7 +81,7 @@ impl Master {
                 }
             }
             self.frameworks.check_task_budget(&transaction.framework, [], None)?;
-            if framework.operations.get(&id.value).is_some() {
+            if framework.operations().get(&id.value).is_some() {
                 return Err(format!(
                     "operation id '{}' is in use: the framework already has an operation of this id whose \
                      terminal status it has not acknowledged",
@@ -91,7 +91,7 @@ impl Master {
         }
         let operation =
             ResourceOperation::from_proto(message).map_err(|fault| fault.to_string())?;
-        let may = framework.may_operate(&self.acls, &operation, &agent.total);
+        let may = framework.may_operate(&self.acls, &operation, agent.total());
         may.map_err(|denied| denied.to_string())?;
         // Frameworks may omit the allocation role of the resources.
         let operation = operation.map(|resource| {
@@ -101,7 +101,7 @@ impl Master {
         let context = validation::operation::Context {
             caller: validation::operation::Caller::Framework(framework, &transaction.role),
             principal: framework.info().principal.as_deref(),
-            total: &agent.total,
+            total: agent.total(),
             used: &used,
         };
         validation::operation::check(&operation, &context)?;
@@ -163,7 +163,7 @@ impl Master {
             let offer = self.offers.get(id).map(|offer| offer.resources.unallocated());
             offer.is_some_and(|offer| volumes.iter().any(|volume| offer.contains_resource(volume)))
         };
-        let offers: Vec<OfferId> = agent.offers.iter().filter(holds).cloned().collect();
+        let offers: Vec<OfferId> = agent.offers().iter().filter(holds).cloned().collect();
         for offer in offers {
             self.rescind_offer(now, &offer);
         }

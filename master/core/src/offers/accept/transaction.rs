@@ -212,16 +212,7 @@ impl Master {
 
     /// Returns the position for the agent's next launch or operation, which must be applied only once.
     pub(crate) fn next_launch_position(&mut self, agent: &AgentId) -> Option<LaunchPosition> {
-        let agent = self.agents.get_mut(agent)?;
-        agent.last_launch = LaunchPosition {
-            term: self.term,
-            sequence: if agent.last_launch.term == self.term {
-                agent.last_launch.sequence.saturating_add(1)
-            } else {
-                1
-            },
-        };
-        Some(agent.last_launch)
+        Some(self.agents.get_mut(agent)?.next_launch(self.term))
     }
 }
 

@@ -30,7 +30,7 @@ impl Master {
         let offer = accept.offer_ids.first().and_then(|id| self.offers.get(&OfferId::from(id)));
         let agent = offer.and_then(|offer| self.agents.get(&offer.agent));
         let Some(agent) = agent else { return Ok(()) };
-        let mut resources = weight(&agent.total.to_proto());
+        let mut resources = weight(&agent.total().to_proto());
         let mut work = 0;
         for operation in changes {
             let named: usize = resource_lists(operation).map(<[_]>::len).sum();

@@ -1,0 +1,96 @@
+//! All changes that the other parts of the master can make to an [`Agent`].
+
+use std::collections::BTreeMap;
+
+use mezzo_proto::storage::v1::AgentRecord;
+use mezzo_types::{Conversion, FrameworkId, Position, Resources};
+
+use super::Agent;
+use crate::offers::OfferIds;
+use crate::operations::OperationsOfAgent;
+use crate::tasks::{Executor, ExecutorKey, LaunchPosition};
+
+impl Agent {
+    /// Restores the boot id, the registration time and the operator-set state from the registry.
+    pub(crate) fn restore(&mut self, record: &AgentRecord) {
+        self.boot_id = record.boot_id.clone();
+        self.registered_unix_ns = record.since_unix_ns;
+        self.deactivated = record.deactivated;
+        self.drain = record.drain_info.map(|info| (info, record.drain_started_unix_ns));
+    }
+
+    /// Holds back later messages to the agent, and offers of its resources, until `position` is committed.
+    pub(crate) fn depend_on(&mut self, position: Position) {
+        self.admitted = self.admitted.max(position);
+    }
+
+    /// Returns the position for the next launch or operation that the leader of `term` sends.
+    pub(crate) fn next_launch(&mut self, term: u64) -> LaunchPosition {
+        let previous = if self.last_launch.term == term { self.last_launch.sequence } else { 0 };
+        self.last_launch = LaunchPosition { term, sequence: previous.saturating_add(1) };
+        self.last_launch
+    }
+
+    /// Applies an operation to the total, on the assumption that the operation will succeed.
+    pub(crate) fn begin_operation(&mut self, steps: &[Conversion]) {
+        if let Ok(total) = self.total.convert(steps) {
+            self.total = total;
+        }
+    }
+
+    /// Applies an operation that has succeeded to the confirmed resources.
+    pub(crate) fn confirm_operation(&mut self, steps: &[Conversion]) {
+        match self.confirmed.convert(steps) {
+            Ok(confirmed) => self.confirmed = confirmed,
+            // The result does not match the agent's known resources. Its next registration corrects them.
+            Err(_) => self.doubtful = true,
+        }
+    }
+
+    /// Records that an operation failed. The caller must then correct the total.
+    pub(crate) fn fail_operation(&mut self) {
+        self.doubtful = true;
+    }
+
+    /// Replaces the total, and returns whether it changed.
+    pub(crate) fn correct_total(&mut self, total: &Resources) -> bool {
+        let is_changed = self.total != *total;
+        if is_changed {
+            self.total = total.clone();
+        }
+        is_changed
+    }
+
+    pub(crate) fn insert_executor(&mut self, key: ExecutorKey, executor: Executor) {
+        self.executors.insert(key, executor);
+    }
+
+    pub(crate) fn remove_executor(&mut self, key: &ExecutorKey) -> Option<Executor> {
+        self.executors.remove(key)
+    }
+
+    /// Keeps resources of a removed framework allocated until [`take_ending`](Self::take_ending).
+    pub(crate) fn add_ending(&mut self, framework: &FrameworkId, resources: &Resources) {
+        *self.ending.entry(framework.clone()).or_default() += resources;
+    }
+
+    /// Removes and returns the resources that a removed framework held.
+    pub(crate) fn take_ending(&mut self, framework: &FrameworkId) -> Option<Resources> {
+        self.ending.remove(framework)
+    }
+
+    /// Replaces the resources of removed frameworks with those that the agent reports at its registration.
+    pub(crate) fn replace_ending(&mut self, ending: BTreeMap<FrameworkId, Resources>) {
+        self.ending = ending;
+    }
+
+    /// Returns the list of offers, which only the table of offers can change.
+    pub(crate) fn offers_mut(&mut self) -> &mut OfferIds {
+        &mut self.offers
+    }
+
+    /// Returns the list of operations, which only the table of operations can change.
+    pub(crate) fn operations_mut(&mut self) -> &mut OperationsOfAgent {
+        &mut self.operations
+    }
+}
