@@ -1,4 +1,4 @@
-//! Checks the dependency rules between crates.
+//! Checks the dependency rules between crates, and the ownership of the master's state.
 //!
 //! 1. *Pure*: the cores, the allocator, types and status updates do no I/O, so nothing that could
 //!    is among their transitive dependencies.
@@ -9,6 +9,7 @@
 //! 4. *Thin xtask*: it depends on no product crate.
 //! 5. *Lints*: every crate inherits the workspace's lints, or is listed here with the reason.
 //! 6. *Layers*: the parts of the agent depend on each other only as [`AGENT_LAYERS`] allows.
+//! 7. *Ownership*: the fields of the [`OWNED_RECORDS`] are visible only to the part that owns them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -93,13 +94,33 @@ const OWN_LINTS: &[(&str, &str)] = &[
     ("mezzo-agent-launcher", "its child runs between fork and exec, and its init has no libc"),
 ];
 
+/// Files and names of the structs that other parts of the master's core must access through methods.
+const OWNED_RECORDS: &[(&str, &str)] = &[
+    ("master/core/src/agents/table.rs", "Agents"),
+    ("master/core/src/agents/table/agent.rs", "Agent"),
+    ("master/core/src/frameworks/table.rs", "Frameworks"),
+    ("master/core/src/frameworks/table/framework.rs", "Framework"),
+    ("master/core/src/offers/table.rs", "Offers"),
+    ("master/core/src/operations/table.rs", "Operations"),
+    ("master/core/src/tasks/table.rs", "Tasks"),
+];
+
 /// `cargo xtask law`.
 ///
 /// # Errors
 /// Fails with a list of all violations, or if cargo cannot report the dependencies.
 pub fn run() -> Result<()> {
     let workspace = Workspace::read()?;
-    let breaches = workspace.breaches();
+    let mut breaches = workspace.breaches();
+    for (path, record) in OWNED_RECORDS {
+        let source = std::fs::read_to_string(cargo::root().join(path))
+            .with_context(|| format!("cannot read {path}"))?;
+        let fields = shared_fields(&source, record)
+            .with_context(|| format!("{path} has no struct {record}; update OWNED_RECORDS"))?;
+        breaches.extend(fields.iter().map(|field| {
+            format!("{path}: `{record}::{field}` is visible to other parts; add a method instead")
+        }));
+    }
     if !breaches.is_empty() {
         bail!("the dependency law is broken:\n  {}", breaches.join("\n  "));
     }
@@ -215,6 +236,16 @@ fn is_lower_layer(name: &str, dependency: &str) -> bool {
     AGENT_LAYERS.iter().any(|(layer, allowed)| *layer == name && allowed.contains(&part))
 }
 
+/// Returns the `pub` and `pub(crate)` fields of a struct in formatted source code, or `None` if there is no such struct.
+fn shared_fields<'a>(source: &'a str, record: &str) -> Option<Vec<&'a str>> {
+    let (body, _) = source.split_once(&format!("struct {record} {{\n"))?.1.split_once("\n}")?;
+    let shared = body.lines().map(str::trim).filter_map(|line| {
+        let field = line.strip_prefix("pub ").or(line.strip_prefix("pub(crate) "))?;
+        Some(field.split_once(':')?.0)
+    });
+    Some(shared.collect())
+}
+
 fn is_impure(name: &str) -> bool {
     IMPURE.iter().any(|impure| {
         name.strip_prefix(impure).is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
@@ -281,6 +312,14 @@ mod tests {
             assert_eq!(breaches.len(), 1, "{name} -> {dependency}: {breaches:?}");
             assert!(breaches[0].contains(expected), "{breaches:?} does not say `{expected}`");
         }
+    }
+
+    #[test]
+    fn finds_fields_that_other_parts_can_access() {
+        let source = "struct A {\n    pub a: u8,\n    pub(crate) b: u8,\n    pub(in crate::a) c: u8,\n    d: u8,\n}\n\
+                      struct B {\n    pub e: u8,\n}\n";
+        assert_eq!(shared_fields(source, "A"), Some(vec!["a", "b"]));
+        assert_eq!(shared_fields(source, "C"), None);
     }
 
     #[test]
