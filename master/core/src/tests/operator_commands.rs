@@ -267,14 +267,8 @@ fn drain(agent: &str, mark_gone: bool) -> OperatorCommand {
 
 fn drain_state(cluster: &Cluster, agent: &str) -> Option<DrainState> {
     let recorded = cluster.registry.agents[agent].drain_info.map(|info| info.state());
-    let known = cluster
-        .master
-        .agents
-        .get(agent)
-        .expect("known")
-        .drain
-        .as_ref()
-        .map(|(info, _)| info.state());
+    let known =
+        cluster.master.agents.get(agent).expect("known").drain().map(|(info, _)| info.state());
     assert_eq!(recorded, known, "the drain state is persisted");
     known
 }
