@@ -63,8 +63,9 @@ const IN_FLIGHT_BYTES_MAX: usize = 4 << 20;
 /// Maximum number of positions in `Leader::unlogged`.
 const UNLOGGED_MAX: usize = 4096;
 
-/// Time for which task removals wait to share another log entry, so that a task's end needs no extra sync. Only
-/// the agent waits for a removal, and it resends an unacknowledged update only after ten seconds.
+/// Time for which the removal of a task from the registry is delayed, so that it can share a log entry with other
+/// commands and needs no disk sync of its own. Only the acknowledgement to the agent waits for the removal, and the
+/// agent resends an unacknowledged update only after ten seconds.
 const REMOVALS_WAIT: Duration = Duration::from_millis(200);
 
 /// Maximum number of delayed removals; well below the capacity of an entry.
@@ -119,7 +120,7 @@ pub(crate) trait Log {
 /// An entry that was appended and is not committed yet.
 #[derive(Debug)]
 struct InFlight {
-    /// The last position that this entry completes.
+    /// Once this entry is committed, all commands up to this position are committed.
     completes: Position,
     bytes: usize,
     since: Instant,
@@ -134,7 +135,7 @@ pub(crate) struct Leader<L> {
     statistics: watch::Sender<Statistics>,
     inbox: Inbox,
     streams: HashMap<StreamId, queue::Sender<Event>>,
-    /// Bytes of events that were sent since all queues were measured.
+    /// Bytes of events that were queued since the total size of all event queues was last checked.
     unmeasured_bytes: usize,
     links: HashMap<LinkId, queue::Sender<MasterToAgent>>,
     requests: HashMap<RequestId, oneshot::Sender<Result<Answer, Refusal>>>,
@@ -516,8 +517,8 @@ impl<L: Log> Leader<L> {
             (Destination::Link(link) | Destination::Removals(link), Outgoing::Agent(message)) => {
                 mezzo_fault_points::hit!("master.agent.sending");
                 let Some(messages) = self.links.get(&link) else { return };
-                // Frameworks could fill the queue with messages for executors. The link would end, and the agent would
-                // drop the tasks that were on their way to it.
+                // Drop messages for executors when the queue is half full. Otherwise a framework could overflow the
+                // queue, which would close the link and lose the queued launches.
                 let of_executor =
                     matches!(message.message, Some(master_to_agent::Message::ExecutorMessage(_)));
                 if of_executor && messages.is_half_full() {
@@ -541,7 +542,7 @@ impl<L: Log> Leader<L> {
             (Destination::Request(request), Outgoing::Answer(result)) => {
                 mezzo_fault_points::hit!("master.answer.sending");
                 if let Some(answer) = self.requests.remove(&request) {
-                    // The caller may have hung up; the call was carried out all the same.
+                    // The caller may have disconnected; the call was executed regardless.
                     answer.send(result).ok();
                 }
             }

@@ -65,8 +65,8 @@ impl Dispatcher {
     /// Builds the router: the raft service, with this handler as the fallback.
     pub(crate) fn router(self, inbox: Inbox) -> Router {
         let log = tonic::service::Routes::new(service(inbox)).prepare().into_axum_router();
-        // Only masters pass the access checks. Give them priority, because a leader that misses their messages
-        // steps down.
+        // Only masters pass the access checks of the raft service. Give their requests priority, because a leader that
+        // misses their messages steps down.
         let log = log.layer(map_request(async |request: Request| {
             Priority::raise(request.extensions());
             request
@@ -114,7 +114,7 @@ fn elsewhere(request: &Request, leader: Option<&str>) -> Response {
     let Some(leader) = leader else {
         return (StatusCode::SERVICE_UNAVAILABLE, "No leader elected\n").into_response();
     };
-    // Without a scheme, as Mesos writes it and its clients read it.
+    // The `Location` header has no scheme (`//host:port/path`), as in Mesos, whose clients expect that form.
     let path = match request.uri().path_and_query() {
         Some(path) if !api::idle::is_redirect(path.path()) => path.as_str(),
         _ => "",

@@ -82,8 +82,8 @@ pub trait Allocator: Send {
     /// every guarantee. Existing allocations are not revoked.
     fn set_quota(&mut self, now: Now, role: &str, quota: Quota);
 
-    /// Records an agent that is known from before a failover and has not reregistered yet. Its reservations and the
-    /// resources charged to it count towards quotas until the agent is added or removed.
+    /// Records an *awaited* agent: an agent that is known from before a failover and has not reregistered yet. Its
+    /// reservations and the resources charged to it count towards quotas until the agent is added or removed.
     fn await_agent(&mut self, agent: &AgentId, total: Resources);
 
     /// Adds to the resources that `role` uses on an awaited agent.
@@ -181,9 +181,9 @@ pub struct FrameworkOptions {
 pub struct Capabilities {
     /// `GPU_RESOURCES`: the framework is offered agents that have GPUs.
     pub gpu: bool,
-    /// `REVOCABLE_RESOURCES`
+    /// `REVOCABLE_RESOURCES`: the framework is offered revocable resources.
     pub revocable: bool,
-    /// `SHARED_RESOURCES`
+    /// `SHARED_RESOURCES`: the framework is offered shared volumes.
     pub shared: bool,
     /// `RESERVATION_REFINEMENT`: reservations within reservations.
     pub reservation_refinement: bool,
@@ -238,9 +238,10 @@ pub enum Sorter {
 #[derive(Clone, Debug, PartialEq)]
 pub struct AllocatorConfig {
     pub roles: Sorter,
-    /// Frameworks have no weights: with [`Sorter::Priority`] they are served by their shares.
+    /// Order of the frameworks in a role. Frameworks have no weights, so [`Sorter::Priority`] orders them by dominant
+    /// share.
     pub frameworks: Sorter,
-    /// Minimum interval between two passes. The first event after an idle period is handled immediately.
+    /// Minimum interval between two allocation passes. The first event after an idle period is handled immediately.
     pub coalesce: Duration,
     /// Minimum duration of a refusal; shorter durations are raised to this value. Otherwise a framework that declines
     /// every offer for zero seconds would keep the master busy.

@@ -16,11 +16,12 @@ use crate::AgentOptions;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Constraints {
     groups: Vec<Vec<Constraint>>,
-    /// Memory of the regular expressions.
+    /// Memory of the compiled regular expressions, in bytes.
     expression_bytes: usize,
 }
 
-/// Size of compiled regular expressions, in bytes, that costs as much to match as one plain agent-framework check.
+/// Converts the size of regular expressions to a cost. Matching this many bytes of compiled expressions takes about as
+/// long as checking one agent for one framework without expressions.
 const CHECK_BYTES: usize = 128;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -34,7 +35,7 @@ enum Subject {
     Hostname,
     Region,
     Zone,
-    /// The first attribute of that name.
+    /// The agent's first attribute with this name.
     Attribute(String),
 }
 
@@ -91,7 +92,8 @@ impl Constraints {
         Ok(Constraints { groups, expression_bytes: before - memory.left() })
     }
 
-    /// Returns the cost of matching the regular expressions against one agent, in plain agent-framework checks.
+    /// Returns the cost of matching the regular expressions against one agent. The unit is the cost of checking one
+    /// agent for one framework without expressions.
     pub(crate) fn extra_work(&self) -> usize {
         self.expression_bytes / CHECK_BYTES
     }
@@ -211,7 +213,7 @@ mod tests {
         ]
     }
 
-    /// The table of Mesos' `AttributeConstraintPredicate`.
+    /// Checks the predicates against the truth table of Mesos' `AttributeConstraintPredicate`.
     #[test]
     fn predicates_match_mesos() {
         let agent = AgentOptions {

@@ -32,7 +32,7 @@ pub struct Explanation {
     pub inactive_agents: u64,
 }
 
-/// One framework in one role.
+/// The allocation state of one framework in one role.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Claim {
     pub framework: FrameworkId,
@@ -51,7 +51,8 @@ pub struct Claim {
 /// The offer state of a framework in a role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClaimStanding {
-    /// The framework waits for offers, with `before` claims ahead of it.
+    /// The framework waits for offers. `before` is the number of claims that precede this claim in the allocation
+    /// order.
     Waiting {
         before: u64,
     },

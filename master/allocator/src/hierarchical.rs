@@ -1,8 +1,9 @@
 //! Event-driven hierarchical allocation.
 //!
-//! Each event updates the state and puts the affected parties on the agenda: an agent when resources are freed, a
-//! framework when a refusal expires or offers are revived. A pass processes only the agenda. The client (one framework
-//! in one role) with the smallest share is served first, and gets all eligible free resources of an agent.
+//! A *client* is one framework in one role. Each event updates the state and adds the affected agents or clients to the
+//! work queue: an agent when resources are freed, a client when a refusal expires or offers are revived. An allocation
+//! *pass* processes only the work queue. The client with the smallest share is served first, and gets all eligible free
+//! resources of an agent.
 //!
 //! A shared volume is offered to one framework at a time, regardless of the tasks that use it.
 
@@ -44,7 +45,7 @@ use crate::{AllocatorConfig, FrameworkOptions, Violation};
 /// The built-in [`Allocator`](crate::Allocator). The module documentation describes the algorithm.
 pub struct HierarchicalAllocator {
     config: AllocatorConfig,
-    /// [`AllocatorConfig::min_allocatable`].
+    /// The default minimum offer size, from [`AllocatorConfig::min_allocatable`].
     minimum: Arc<[Amounts]>,
     tree: RoleTree,
     refusals: Refusals,
@@ -57,10 +58,11 @@ pub struct HierarchicalAllocator {
     work_queue: WorkQueue,
     offer_cache: OfferCache,
     hold_back: HoldBack,
-    /// Time of the next pass; `Some` if and only if the agenda is not empty.
+    /// Time of the next pass; `Some` if and only if the work queue is not empty.
     due: Option<u64>,
     last_pass: Option<u64>,
-    /// The first call that was inconsistent with the allocator's state.
+    /// The first inconsistency that a caller caused, such as recovering resources that were not allocated.
+    /// `check_invariants` reports it.
     fault: Option<Violation>,
 }
 
@@ -106,7 +108,7 @@ impl HierarchicalAllocator {
         }
     }
 
-    /// Puts the agent on the agenda if it has resources to offer.
+    /// Adds the agent to the work queue if it has resources to offer.
     fn mark(&mut self, now: Now, agent: AgentNo) {
         self.work_queue.add(agent);
         self.schedule(now);
@@ -127,7 +129,8 @@ impl HierarchicalAllocator {
         self.schedule(now);
     }
 
-    /// Brings the tree and the agenda up to date with the quotas.
+    /// Applies changes in quota consumption: reorders the affected roles, queues the roles that are below their limit
+    /// again, and dequeues the roles that reached their limit.
     fn follow_quotas(&mut self) {
         for role in self.quotas.relieved() {
             let is_full = self.quotas.quota_priority(role) == QuotaPriority::Full
@@ -164,7 +167,8 @@ impl HierarchicalAllocator {
         self.due.get_or_insert(now.mono_ns.max(earliest));
     }
 
-    /// Recomputes whether the agent is a candidate, after its resources, its state or the minimum offer changed.
+    /// Recomputes whether the agent is active and has enough free resources for an offer. Call this after its
+    /// resources, its state or the minimum offer size changed.
     fn reindex(&mut self, number: AgentNo) {
         let Some(agent) = self.agents.get_mut(number) else { return };
         let free = if agent.active { agent.left().open.clone() } else { Amounts::default() };

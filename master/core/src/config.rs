@@ -39,7 +39,8 @@ pub struct Config {
     pub registry_gc_interval: Duration,
     /// Maximum age of entries in the lists of unreachable and gone agents.
     pub registry_max_agent_age: Duration,
-    /// Maximum length of each of those lists; the oldest entries are dropped first.
+    /// Maximum length of the list of unreachable agents, and of the list of gone agents. The oldest entries are dropped
+    /// first.
     pub registry_max_agent_count: usize,
 }
 
@@ -59,7 +60,7 @@ impl RateLimit {
 }
 
 impl Config {
-    /// The defaults of Mesos 1.11 for a master described by `master_info`.
+    /// Returns the defaults of Mesos 1.11 for a master described by `master_info`.
     pub fn new(master_info: v1::MasterInfo) -> Self {
         Self {
             master_info,

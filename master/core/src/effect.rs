@@ -20,19 +20,19 @@ use crate::input::{LinkId, RequestId, StreamId};
 pub enum Effect {
     /// Append a command to the replicated log. The n-th command has position n.
     Persist(Box<Command>),
-    /// An event for a framework.
+    /// Send an event to a framework.
     Event { stream: StreamId, event: Box<Event>, after: Position },
     /// Close a framework's stream after all earlier events are sent.
     CloseStream { stream: StreamId, after: Position },
-    /// A message for an agent.
+    /// Send a message to an agent.
     Agent { link: LinkId, message: Box<MasterToAgent>, after: Position },
     /// Close an agent's connection after all earlier messages are sent.
     CloseLink { link: LinkId, after: Position },
-    /// The answer to a call.
+    /// Send the reply to a call.
     Reply { request: RequestId, result: Result<Answer, Refusal>, after: Position },
-    /// A change for the copy of the state that readers see.
+    /// Update the view, the copy of the state that serves read requests.
     View(Box<ViewChange>),
-    /// A line for the audit log.
+    /// Write a record to the audit log.
     Audit(Box<Decision>),
     /// Stop leading and exit with this reason, because continuing would exceed a safety limit.
     Halt(String),
@@ -86,7 +86,7 @@ impl From<Denied> for Refusal {
 }
 
 impl Refusal {
-    /// The status that the HTTP API answers with.
+    /// Returns the HTTP status code for this error.
     pub fn http_code(&self) -> u16 {
         match self {
             Self::BadRequest(_) => 400,

@@ -9,14 +9,15 @@ use mezzo_types::{AgentId, FrameworkId, Now, Position};
 
 use crate::master::Master;
 
-/// Largest distance between the next free number and the number of an unknown id. Without a limit one client could use
-/// up all numbers.
+/// Maximum amount by which the number in an unknown id may be ahead of the counter, unless [`number_of_clock`] allows
+/// more. The counter skips past such numbers, so without a limit one client could exhaust it.
 const SKIPPED_MAX: u64 = 1 << 20;
 
-/// A counter above this value was advanced by a forged agent id, which earlier releases accepted.
+/// A counter above this value was advanced by a forged agent id, which earlier releases accepted. Such a counter is
+/// reset to a value derived from the clock.
 const LOST: u64 = 1 << 62;
 
-/// The cluster's id, and the numbers that come next.
+/// The cluster's id, and the counters from which new ids are numbered.
 #[derive(Debug, Default)]
 pub(crate) struct Ids {
     counters: Counters,
@@ -44,13 +45,14 @@ impl Ids {
 
     /// Returns whether this cluster cannot have issued the agent id.
     pub(crate) fn is_invented_agent(&self, now: Now, id: &AgentId) -> bool {
-        // Without this comparison `S7` and `S007` would be two agents.
+        // Accept only the canonical spelling of the number. Otherwise `S7` and `S007` would be two agents with the same
+        // number.
         let number = self.number_in(id.as_str(), "-S");
         let number = number.filter(|number| id.as_str().ends_with(&format!("-S{number}")));
         number.is_none_or(|number| number >= end_of_numbers(now, self.counters.next_agent))
     }
 
-    /// Returns the number in an id of this cluster; `mark` stands between the cluster's id and the number.
+    /// Returns the number in an id of this cluster. `mark` is the separator between the cluster's id and the number.
     fn number_in(&self, id: &str, mark: &str) -> Option<u64> {
         id.strip_prefix(&self.counters.cluster_id)?.strip_prefix(mark)?.parse().ok()
     }
@@ -84,8 +86,8 @@ impl Master {
         node_id
     }
 
-    /// Advances the counter past the framework's number. A forged number is ignored, because the counter never reaches
-    /// it.
+    /// Advances the counter past the number in the framework's id, so that the id is not issued again. A number that is
+    /// too high to be genuine is ignored, because the counter never reaches it.
     pub(crate) fn skip_framework_id(&mut self, now: Now, id: &FrameworkId) {
         if self.ids.is_invented_framework(now, id) {
             return;
@@ -117,7 +119,7 @@ fn end_of_numbers(now: Now, next: u64) -> u64 {
     next.saturating_add(SKIPPED_MAX).max(number_of_clock(now))
 }
 
-/// Returns the number at which the masters continue after a restore: a thousand for each second since 1970.
+/// Returns the Unix time in milliseconds. After a restore, the id counters continue from this number.
 fn number_of_clock(now: Now) -> u64 {
     u64::try_from(now.unix_ns).unwrap_or_default() / 1_000_000
 }

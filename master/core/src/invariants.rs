@@ -108,7 +108,9 @@ impl Master {
                 return broken(format!("framework '{}' lacks operation '{id}'", framework.id()));
             }
             if operation.unacknowledged.is_some() && !operation.ended() {
-                return broken(format!("operation {uuid} is in flight and was reported"));
+                return broken(format!(
+                    "operation {uuid} is pending but has an unacknowledged status"
+                ));
             }
         }
         for framework in self.frameworks.iter() {
@@ -178,7 +180,10 @@ impl Master {
                 return broken(format!("agent '{}' is deactivated and offered", agent.id()));
             }
             if agent.drain().is_some() && !agent.is_deactivated() {
-                return broken(format!("agent '{}' is drained and in service", agent.id()));
+                return broken(format!(
+                    "agent '{}' has a drain state but is not deactivated",
+                    agent.id()
+                ));
             }
         }
         if let Some(detail) = self.inverse_offers.contradiction() {

@@ -24,7 +24,10 @@
 //! | `invariants` | checks that must pass after every input |
 //!
 //! # Terms
+//! - The *registry* is the state that the masters replicate through the raft log.
 //! - The *ledger* is the part of the registry that records which task is placed on which agent.
+//! - A *placement* is the registry's record that a task or an operation was sent to an agent.
+//! - A *recovered* agent or framework is known from before a failover and has not reconnected to this leader yet.
 //! - A *link* is an agent's connection; a *stream* is a framework's event stream.
 //! - The *view* is the shell's copy of the state, which serves *readers* (read-only API requests).
 //!

@@ -1,4 +1,4 @@
-//! [`Master`]: the parts of the state, and how inputs and timers reach them.
+//! [`Master`]: the components of the state, and the dispatch of inputs and timers to them.
 
 use std::sync::Arc;
 
@@ -21,10 +21,11 @@ use crate::output::Output;
 use crate::statistics::Statistics;
 use crate::timers::{Timer, Timers};
 
-/// The leading master. See the crate's documentation for how it is driven.
+/// The state machine of the leading master. The crate's documentation describes how to drive it.
 ///
-/// Each part owns its fields: it changes them together with the indexes over them. The methods of `Master`, which are
-/// in the modules of the parts, coordinate between them.
+/// The state is divided into parts, such as agents, frameworks and offers. Each part keeps its fields private and
+/// updates them together with its indexes. The methods of `Master` coordinate the parts, and are defined in the parts'
+/// modules.
 pub struct Master {
     pub(crate) config: Config,
     /// Permissions of frameworks and operators.
@@ -36,7 +37,7 @@ pub struct Master {
     pub(crate) frameworks: Frameworks,
     pub(crate) agents: Agents,
     pub(crate) removal_rate: RemovalRate,
-    /// Agents whose tasks are known by their digest only.
+    /// Agents that reregistered with a task digest and have not sent the details of their tasks yet.
     pub(crate) descriptions: Descriptions,
     pub(crate) offers: Offers,
     pub(crate) operations: Operations,
@@ -48,13 +49,13 @@ pub struct Master {
     pub(crate) timers: Timers,
     pub(crate) throttle: Throttle,
     pub(crate) statistics: Statistics,
-    /// Reason for which launches and admissions are refused while the disk is full.
+    /// Error message with which launches and admissions are rejected; set while the disk is full.
     pub(crate) shortage: Option<String>,
     pub(crate) output: Output,
 }
 
 impl Master {
-    /// An empty master of `term`; [`Master::recover`] fills it from the registry.
+    /// Creates an empty master for `term`. [`Master::recover`] fills it from the registry.
     pub(crate) fn empty(config: Config, term: u64, allocator: Box<dyn Allocator>) -> Self {
         let throttle = Throttle::new(&config.call_rates);
         Self {
@@ -136,7 +137,8 @@ impl Master {
         self.follow_up(now);
     }
 
-    /// Runs the work that inputs postpone: drains, descriptions, allocation, inverse offers.
+    /// Runs the work that is deferred until an input is fully handled: completing drains, requesting task lists from
+    /// agents, allocation, and inverse offers.
     fn follow_up(&mut self, now: Now) {
         self.settle_drains(now);
         self.ask_for_descriptions();
@@ -157,7 +159,7 @@ impl Master {
         self.output.poll()
     }
 
-    /// Counts for the metrics endpoints.
+    /// Returns the counters and gauges for the metrics endpoints.
     pub fn statistics(&self) -> Statistics {
         let (connected, disconnected) = self.frameworks.count();
         let agents = self.agents.count();
@@ -179,7 +181,7 @@ impl Master {
         }
     }
 
-    /// Sends an event, and counts it if the stream is that of a framework.
+    /// Sends an event, and counts it in the statistics of the stream's framework, if the stream has a framework.
     pub(crate) fn send_event(&mut self, stream: StreamId, event: Event, after: Position) {
         let framework =
             self.frameworks.of_stream(stream).and_then(|id| self.statistics.framework(id));
@@ -240,7 +242,7 @@ impl Master {
         }
     }
 
-    /// Tells readers the state of a task and its newest status.
+    /// Updates the view with the task's state and its newest status.
     pub(crate) fn view_task(&mut self, framework: &FrameworkId, task: &TaskId) {
         let task = self.frameworks.task(framework, task);
         if let Some(task) = task {

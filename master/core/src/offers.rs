@@ -22,7 +22,7 @@ use crate::frameworks::has_capability;
 use crate::master::Master;
 use crate::timers::Timer;
 
-/// Size of an ordinary offer, as it is sent.
+/// Encoded size of a typical offer, in bytes. Only the bytes beyond it count towards [`EXCESS_BYTES_MAX`].
 const ORDINARY_BYTES: usize = 640;
 
 /// Maximum total bytes by which a framework's outstanding offers may exceed the ordinary size. An agent's description
@@ -46,7 +46,7 @@ pub(crate) fn refuse_duration(filters: Option<&v1::Filters>) -> Duration {
     Duration::try_from_secs_f64(seconds).unwrap_or(MAXIMUM_REFUSAL).min(MAXIMUM_REFUSAL)
 }
 
-/// Offers of one event.
+/// The offers that are sent in one OFFERS event.
 #[derive(Default)]
 struct Batch {
     offers: Vec<v1::Offer>,
@@ -86,7 +86,8 @@ impl Master {
             if excess_bytes > 0
                 && framework.offers().excess_bytes() + excess_bytes > EXCESS_BYTES_MAX
             {
-                // As if the framework had declined it.
+                // The framework already has too many bytes of large offers. Return the resources to the allocator as if
+                // the framework had declined the offer.
                 let Allocation { framework, agent, resources, .. } = allocation;
                 self.allocator.offer_ended(now, &agent, &resources);
                 self.allocator.recover(now, &framework, &agent, &resources, Some(DEFAULT_REFUSE));
@@ -177,7 +178,7 @@ impl Master {
         self.send_event(stream, event, Position(0));
     }
 
-    /// DECLINE, or an ACCEPT without operations.
+    /// Handles DECLINE, or an ACCEPT without operations.
     pub(crate) fn decline(
         &mut self,
         now: Now,
@@ -250,8 +251,8 @@ impl Master {
     }
 }
 
-/// Resources in the format that the framework understands: without RESERVATION_REFINEMENT that is
-/// Mesos' old one, with `role` (`*` where nothing is reserved).
+/// Converts resources to the format that the framework understands. Without RESERVATION_REFINEMENT, that is Mesos' old
+/// format with the `role` field, which is `*` for unreserved resources.
 fn on_the_wire(info: &v1::FrameworkInfo, resources: &Resources) -> Vec<v1::Resource> {
     if has_capability(info, Capability::ReservationRefinement) {
         return resources.to_proto();
@@ -276,7 +277,7 @@ pub(crate) fn agent_url(agent: &Agent) -> v1::Url {
         scheme: "http".to_owned(),
         address: v1::Address {
             hostname: Some(info.hostname.clone()),
-            // Unknown until the agent has registered.
+            // The IP address is unknown until the agent has registered.
             ip: (!ip.is_empty()).then(|| ip.to_owned()),
             port: info.port.unwrap_or(5051),
         },

@@ -75,7 +75,7 @@ impl Master {
         }
     }
 
-    /// Lists an operation with its agent and its framework.
+    /// Adds an operation to the table, to the indexes of its agent and framework, and to the statistics.
     pub(crate) fn insert_operation(&mut self, operation: Operation) {
         self.statistics.operations.count_new(operation.info.r#type(), operation.latest().state());
         self.operations.insert(&mut self.agents, &mut self.frameworks, operation);

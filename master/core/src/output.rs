@@ -1,4 +1,4 @@
-//! Effects of the master, in order, and the position of the log that they lead to.
+//! The queue of the master's effects, and the counter of log positions.
 
 use std::collections::VecDeque;
 
@@ -11,8 +11,8 @@ use mezzo_types::Position;
 use crate::effect::{Answer, Decision, Effect, Refusal, ViewChange};
 use crate::input::{LinkId, RequestId, StreamId};
 
-/// Effects that the shell has not taken yet. Positions count the commands among all effects so far, therefore only this
-/// module adds effects.
+/// Effects that the shell has not taken yet. The n-th `Persist` effect has log position n. Only this module adds
+/// effects, so that the count stays correct.
 #[derive(Debug, Default)]
 pub(crate) struct Output {
     effects: VecDeque<Effect>,
@@ -32,7 +32,8 @@ impl Output {
         self.position
     }
 
-    /// Returns the position of the newest command: a message that depends on it depends on every decision so far.
+    /// Returns the log position of the newest command. A message that waits for this position is sent only after all
+    /// commands so far are committed.
     pub(crate) fn last_position(&self) -> Position {
         self.position
     }
@@ -72,7 +73,7 @@ impl Output {
         self.effects.push_back(Effect::Reply { request, result, after });
     }
 
-    /// Tells readers of the state what changed.
+    /// Queues an update of the view.
     pub(crate) fn view(&mut self, change: ViewChange) {
         self.effects.push_back(Effect::View(Box::new(change)));
     }
@@ -82,7 +83,7 @@ impl Output {
         self.effects.push_back(Effect::Audit(Box::new(decision)));
     }
 
-    /// Stops the master and says why.
+    /// Queues the effect that stops the master with this reason.
     pub(crate) fn halt(&mut self, reason: String) {
         self.effects.push_back(Effect::Halt(reason));
     }

@@ -27,7 +27,8 @@ pub(crate) const AGENT_INFO_BYTES_MAX: usize = 128 << 10;
 /// agent disconnects, and matches regular expressions against some of them. DNS names have at most 253 bytes.
 const AGENT_NAME_BYTES_MAX: usize = 255;
 
-/// Maximum size of a FrameworkInfo that an agent reports after the registry was lost. It may predate the lower limit.
+/// Maximum size of a FrameworkInfo that an agent reports after the registry was lost. It exceeds
+/// [`FRAMEWORK_INFO_BYTES_MAX`], because the framework may have subscribed before that limit was introduced.
 const RETURNED_FRAMEWORK_BYTES_MAX: usize = 4 << 20;
 
 /// Maximum size of an agent's resources, including reservations and volumes.
@@ -40,7 +41,8 @@ const AGENT_RESOURCES_MAX: usize = 2000;
 /// so one role could otherwise use up the agent's limit and block all other roles.
 const ROLE_RESOURCES_MAX: usize = 500;
 
-/// Maximum size of those reservations and volumes, for the same reason.
+/// Maximum size of the reservations and volumes of a top-level role's subtree on one agent, so that one role cannot use
+/// up the agent's limit.
 const ROLE_RESOURCES_BYTES_MAX: usize = AGENT_RESOURCES_BYTES_MAX / 4;
 
 /// Maximum size of a task, including its executor. The agent must checkpoint it.
@@ -184,7 +186,8 @@ pub(crate) fn converted_resources(before: &Resources, after: &Resources) -> Resu
         resources_of_roles(&messages, measure)
     };
     match check(after, resource_bytes) {
-        // Earlier releases limited only the encoded length. Their reservations must not block all operations.
+        // Earlier releases limited only the encoded length, so the agent may already exceed the memory-based limit.
+        // Apply the old limit to such an agent; otherwise every operation on it would fail.
         Err(_) if check(before, resource_bytes).is_err() => check(after, Message::encoded_len),
         checked => checked,
     }
@@ -261,14 +264,16 @@ pub(crate) fn of_agent(info: &v1::AgentInfo, total_resources: &[v1::Resource]) -
     let memory = |resource: &v1::Resource| {
         RESOURCE_BYTES + VALUE_BYTES * value_count(resource) + resource_bytes(resource)
     };
-    // An agent names the same resources twice when it registers.
+    // A registration lists the same resources twice: as configured, and as the total after operations. Count only the
+    // larger list.
     let started: usize = info.resources.iter().map(memory).sum();
     let total: usize = total_resources.iter().map(memory).sum();
     AGENT_BYTES + memory_of(info) + started.max(total)
 }
 
-/// Maximum number of ranges, mostly ports, in the unknown tasks and the executors that a registering agent reports.
-/// Ranges are summed for each task. Known tasks were limited at launch.
+/// Maximum number of ranges, mostly of ports, that a registering agent may report in its executors and in tasks that
+/// the master does not know. The limit bounds the cost of adding up their resources. Known tasks were checked at
+/// launch.
 const USED_RANGES_MAX: usize = 5000;
 
 fn used_ranges(register: &Register, is_known: impl Fn(&str, &str) -> bool) -> usize {
@@ -299,7 +304,8 @@ pub(crate) fn registration(
         ));
     }
     agent_resources(&register.total_resources, Message::encoded_len)?;
-    // Frameworks may have been admitted before their size was limited. They are written to the log if it was lost.
+    // The agent may report frameworks that were admitted before the size of a FrameworkInfo was limited. If the
+    // registry has lost them, the master writes them to the log, so each must fit into a log entry.
     let largest = register.frameworks.iter().map(Message::encoded_len).max().unwrap_or_default();
     if largest > RETURNED_FRAMEWORK_BYTES_MAX {
         return Err(format!(
@@ -417,9 +423,9 @@ pub(crate) fn operator_command(command: &OperatorCommand) -> Result<(), String> 
     ))
 }
 
-/// Upper bound of the size of the record that the command becomes. A new command has to be added here.
+/// Returns an upper bound on the size of the command's log record. Every new operator command needs a case here.
 fn log_bytes(command: &OperatorCommand) -> usize {
-    /// Keys and lengths of the fields around an element.
+    /// Upper bound on the protobuf tags and lengths around a list element, in bytes.
     const FRAME: usize = 16;
     fn total<M: Message>(messages: &[M]) -> usize {
         messages.iter().map(|message| message.encoded_len() + FRAME).sum()
@@ -427,7 +433,7 @@ fn log_bytes(command: &OperatorCommand) -> usize {
     match command {
         OperatorCommand::UpdateWeights(weights) => total(weights),
         OperatorCommand::UpdateQuotas { quotas, .. } => total(quotas),
-        // The guarantee becomes the limit, too.
+        // SET_QUOTA stores the amounts twice: as the guarantee and as the limit.
         OperatorCommand::SetQuota(request) => 2 * request.encoded_len(),
         OperatorCommand::RemoveQuota { role } => role.len() + FRAME,
         OperatorCommand::UpdateSchedule(schedule) => {

@@ -22,7 +22,7 @@ use crate::validation::ConstraintsOfRoles;
 
 /// A master that follows the log. It must receive every committed command, in order.
 pub struct Standby {
-    /// Agents, frameworks and tasks; it takes no inputs yet.
+    /// Holds the agents, frameworks and tasks. It receives no inputs until this master becomes the leader.
     master: Master,
     /// The rest of the registry, which is small.
     rest: Registry,
@@ -145,7 +145,8 @@ impl Standby {
     fn put_framework(&mut self, now: Now, id: &FrameworkId, record: &FrameworkRecord) {
         let Some(mut info) = record.info.clone() else { return };
         if !record.principal.is_empty() {
-            // Earlier releases recorded only the claimed principal in `info`.
+            // Prefer the authenticated principal. In records of earlier releases, `info` has only the principal that
+            // the framework claimed.
             info.principal = Some(record.principal.clone());
         }
         if record.state() == framework_record::State::Completed {

@@ -91,7 +91,7 @@ pub struct AgentMessages {
     pub executor_exited: u64,
 }
 
-/// Counters since this master took the lead, and gauges of what it holds now.
+/// Counters since this master became the leader, and gauges of its current state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Statistics {
     /// Tasks now in each state, by `TaskState` number, 0 to 13.
@@ -113,7 +113,7 @@ pub struct Statistics {
     pub removals_unhealthy: u64,
     pub removals_unregistered: u64,
     pub removals_gone: u64,
-    /// Agents that were known from the registry only and did not come back in time.
+    /// Agents recovered from the registry that did not reregister in time after a failover.
     pub recovery_removals: u64,
     pub updates_valid: u64,
     pub updates_invalid: u64,

@@ -51,7 +51,7 @@ pub(crate) struct SharedKey {
 impl Drop for SharedKey {
     fn drop(&mut self) {
         let mut connected = self.keys.lock();
-        // The agent may have registered anew over another connection.
+        // Remove only this guard's key: the agent may have reregistered over another connection and got a new key.
         if connected.get(&self.agent_id) == Some(&self.key) {
             connected.remove(&self.agent_id);
         }

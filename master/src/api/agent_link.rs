@@ -53,11 +53,11 @@ impl AgentLink for Api {
     }
 }
 
-/// Messages of the leader's loop on their way to one agent.
+/// Stream of the messages that the leader loop sends to one agent.
 struct Outgoing {
     messages: queue::Receiver<MasterToAgent>,
     keys: AgentKeys,
-    /// Held for as long as the agent is connected.
+    /// Guard of the agent's token key, which is removed when this stream is dropped.
     key: Option<SharedKey>,
 }
 

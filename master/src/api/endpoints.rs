@@ -28,7 +28,7 @@ enum Endpoint {
     Roles,
 }
 
-/// Answers a request if it is for one of these endpoints; `path` is without prefixes.
+/// Answers a request if it is for one of these endpoints. `path` has been stripped of the `/master` prefix.
 pub(super) async fn answer(context: &Context, path: &str, request: &Parts) -> Option<Response> {
     let query = request.uri.query();
     let endpoint = endpoint(path, query)?;

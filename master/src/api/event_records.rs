@@ -29,12 +29,12 @@ impl<S> EventRecords<S> {
         Self { subscription, events, encoding, last: Type::Heartbeat }
     }
 
-    /// The next record; `None` when the stream is over.
+    /// Returns the next RecordIO record, or `None` when the stream has ended.
     pub(super) async fn next(&mut self) -> Option<Bytes> {
         let events = (self.events)(&mut self.subscription);
         let is_heartbeat_due = match self.last {
             Type::Subscribed => true,
-            // ERROR is the last event of a stream.
+            // No heartbeat follows a heartbeat, or ERROR, which is the last event of a stream.
             Type::Heartbeat | Type::Error => false,
             _ => events.is_empty(),
         };

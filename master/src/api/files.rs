@@ -11,12 +11,12 @@ use mezzo_proto::v1::master::call::Type;
 use super::endpoints::{script, wrap};
 use super::operator::CallError;
 
-/// Answers a request for `/files/…`; `path` is without prefixes.
+/// Answers a request for `/files/…`. `path` has been stripped of the `/master` prefix.
 pub(super) fn answer(path: &str, request: &Parts) -> Option<Response> {
     let name = path.strip_prefix("/files/")?;
     let query = request.uri.query();
     Some(match name.strip_suffix(".json").unwrap_or(name) {
-        // The map from virtual paths to real paths, which is empty.
+        // In Mesos, `/files/debug` lists the mapping from virtual paths to real paths. Here that mapping is empty.
         "debug" => match script(query) {
             Ok(script) => {
                 let (answer, kind) = wrap(b"{}".to_vec().into(), script);

@@ -125,7 +125,7 @@ impl MastersApi for Api {
         let Answer::Master { node_id } =
             self.execute(&caller, OperatorCommand::AddMaster(newcomer)).await?
         else {
-            return Err(Status::internal("the new master was given no number"));
+            return Err(Status::internal("the new master was not assigned a node id"));
         };
         Ok(Response::new(AddMasterResponse {
             node_id,

@@ -174,8 +174,8 @@ impl ServerStreamingService<Call> for List {
             let make =
                 move |view: &crate::view::View| reads::snapshot(view, &caller, read).pieces(read);
             let pieces = context.readers.make(make).await.map_err(failed)?;
-            // The list stays in memory until the caller has read it. Count the unshared parts: callers with
-            // restricted permissions get their own copy.
+            // The response stays in memory until the caller has read it, so charge that memory. Count only the parts
+            // that are not shared with the cache; callers with restricted permissions get their own copy.
             let own = pieces.iter().flat_map(|piece| &piece.parts).filter(|part| part.is_unique());
             let memory = AnswerMemory::count(&extensions, own.map(Bytes::len).sum());
             let pieces = pieces.into_iter().map(move |piece| {
@@ -216,7 +216,7 @@ impl ServerStreamingService<SubscribeRequest> for Subscribe {
             let (watch, first) = made.await.map_err(failed)?;
             let state = (Some(watch), vec![Encoded(first.parts)].into_iter());
             let events = futures::stream::unfold(state, |(watch, mut waiting)| async move {
-                // There is no watch once the stream has ended.
+                // `watch` is `None` after the final error was sent, which ends the stream.
                 let mut watch = watch?;
                 loop {
                     if let Some(event) = waiting.next() {

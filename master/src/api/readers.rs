@@ -25,7 +25,7 @@ const PACKERS: usize = 4;
 const PACK_MIN: usize = 1024;
 /// Chunk size for the compressor and the connection, in bytes.
 const PACK_PIECE: usize = 64 * 1024;
-/// Compressed pieces that wait for the connection.
+/// Maximum number of compressed chunks that are buffered for the connection.
 const PACKED_AHEAD: usize = 4;
 
 /// Limits how many cluster-wide responses are built at once. Waiting requests reuse the encodings of earlier
@@ -102,7 +102,7 @@ impl Readers {
     }
 }
 
-/// A body that is compressed as it is read.
+/// Returns a body that is compressed with gzip while the caller reads it.
 fn packed(parts: Vec<Bytes>, turn: OwnedSemaphorePermit) -> Body {
     let (sender, pieces) = mpsc::channel::<std::io::Result<Bytes>>(PACKED_AHEAD);
     tokio::task::spawn_blocking(move || {

@@ -81,7 +81,7 @@ struct Events {
 }
 
 impl Events {
-    /// The next piece of the answer; `None` when the stream is over.
+    /// Returns the next chunk of the response, or `None` when the stream has ended.
     async fn next(&mut self) -> Option<Bytes> {
         loop {
             if let Some(piece) = self.pieces.next() {

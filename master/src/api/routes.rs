@@ -50,7 +50,7 @@ pub(crate) fn static_routes() -> anyhow::Result<Routes> {
     Ok(Routes::new(reflection))
 }
 
-/// The whole API of a leading master.
+/// Builds the router for all APIs of a leading master.
 pub(crate) async fn router(context: Context, static_routes: Routes) -> axum::Router {
     let (health, health_service) = tonic_health::server::health_reporter();
     let scheduler = SchedulerService::new(scheduler_grpc::Api::new(context.clone()));

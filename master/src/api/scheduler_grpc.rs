@@ -22,8 +22,9 @@ use crate::leader::handle::{Gone, PendingRequest, Subscription};
 /// Maximum number of a client's calls that are in progress or have an unread result. At the limit, reading
 /// pauses.
 const CALLS_MAX: usize = 256;
-/// Memory limit for one client's calls in progress, in KiB. Hundreds of clients still fit the global budget, so
-/// a busy client waits and no call is rejected. A larger call runs alone.
+/// Memory limit for one client's calls in progress, in KiB. At the limit, reading from that client pauses. The limit is
+/// small enough that hundreds of clients fit into the global request budget, so no call has to be rejected. A call
+/// above the limit runs while the client has no other call in progress.
 const CALLS_KIB: u32 = 2048;
 
 #[derive(Debug, Clone)]
@@ -40,7 +41,7 @@ impl Api {
 pub(crate) type Responses = Pin<Box<dyn Stream<Item = Result<ConnectResponse, Status>> + Send>>;
 
 impl Api {
-    /// Opens a stream: events and answers one way, encoded `ConnectRequest`s the other.
+    /// Opens a stream. The client sends encoded `ConnectRequest`s, and receives events and call results.
     pub(crate) async fn connect(
         &self,
         request: Request<Streaming<Bytes>>,
@@ -97,8 +98,8 @@ impl Pending {
     }
 }
 
-/// Events and answers on one stream, which ends when the events have ended and every call that was
-/// read has been answered.
+/// Merges events and call results into one stream. It ends when the events have ended and every call that was read has
+/// its result.
 fn responses(
     subscription: Subscription,
     ended: oneshot::Sender<()>,
@@ -176,7 +177,7 @@ struct Received {
     seq: u64,
     call: Call,
     task_infos: Vec<Bytes>,
-    /// Counts the memory of the call while it is carried out.
+    /// Holds the call's share of the request memory budget until the call has been processed.
     charge: Charge,
 }
 

@@ -185,7 +185,8 @@ fn decode(
     Ok(decoded)
 }
 
-/// The answer to SUBSCRIBE: events as RecordIO, each record one chunk, until either side closes.
+/// Builds the response to SUBSCRIBE: a RecordIO stream of events, with one HTTP chunk per record, until either side
+/// closes.
 fn stream(subscription: Subscription, encoding: Encoding) -> Response {
     let name = subscription.name.clone();
     let records =

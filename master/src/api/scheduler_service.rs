@@ -17,7 +17,7 @@ use tonic::{Status, Streaming};
 use super::MAX_MESSAGE_BYTES;
 use super::scheduler_grpc::{Api, Responses};
 
-/// The one method of the service.
+/// Path of the service's only method.
 const CONNECT: &str = "/mezzo.v1.scheduler.Scheduler/Connect";
 
 #[derive(Debug, Clone)]

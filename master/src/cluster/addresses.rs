@@ -118,8 +118,8 @@ impl Masters {
     pub(crate) fn said(&self) -> Vec<MasterRecord> {
         let heard = self.heard.borrow();
         let others = heard.iter().map(|(node_id, about)| {
-            // The first release announces nothing. Its empty record still replaces that of a newer release
-            // after a downgrade.
+            // Masters of Mezzo's first release announce no record, which decodes as an empty record. Keep that record:
+            // after a downgrade it must replace the record of the newer release.
             let said = MasterRecord::decode(&**about).unwrap_or_default();
             MasterRecord { node_id: *node_id, ..said }
         });

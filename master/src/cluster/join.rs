@@ -54,7 +54,7 @@ pub(crate) struct StoredIdentity {
 #[derive(Debug)]
 pub(crate) struct Joined {
     pub(crate) node_id: u64,
-    /// All masters, with their numbers.
+    /// Node ids and addresses of all masters.
     pub(crate) masters: Vec<(u64, String)>,
 }
 

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use mezzo_replicated_log::{DropReason, Leadership, Log, MembershipChange, ProposeError, Status};
 use tokio::sync::{Notify, oneshot, watch};
 
-/// First token of these requests. Log entries and reads use lower tokens.
+/// First token for these requests. A token identifies a request to the log; appends and reads use lower tokens.
 const FIRST: u64 = 1 << 63;
 /// Maximum number of tracked requests. Only one is in progress at a time, so the rest are obsolete.
 const WAITING_MAX: usize = 64;
@@ -59,7 +59,8 @@ impl MembershipRequests {
         self.shared.log.leadership()
     }
 
-    /// Waits for a membership change or a rejected request, including any since the last call.
+    /// Waits for a membership change or a rejected request. Returns immediately if either has happened since the last
+    /// call.
     pub(crate) async fn changed(&self) {
         self.shared.changed.notified().await;
     }

@@ -86,7 +86,8 @@ impl NodeIdentity {
                 return Err(NodeIdentityError::NotNamed { cluster, own: node.address });
             }
         };
-        // A master that joined later may still be started with `--initial-cluster`.
+        // A master that joined later may still be started with `--initial-cluster`, so only the listed node ids are
+        // founders. Without the flag, a master founds a cluster only if it has no stored node id.
         node.founds = match founders.is_empty() {
             true => stored.is_none(),
             false => founders.iter().any(|(founder, _)| *founder == node.node_id),

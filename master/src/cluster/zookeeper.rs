@@ -63,7 +63,7 @@ impl ZooKeeperRegistration {
         }
     }
 
-    /// Removes the node; takes a second or two at most.
+    /// Removes this master's znode, which takes at most a second or two.
     pub(crate) async fn close(self) {
         match self {
             Self::Announced(board) => board.close().await,
@@ -90,11 +90,12 @@ async fn compete(
             _ = &mut ended => break,
             changed = leadership.changed() => match changed {
                 Ok(()) => contender.raft(view(*leadership.borrow_and_update())),
-                // The log has ended, and the process with it.
+                // The replicated log has stopped, so the process is about to exit.
                 Err(_) => break,
             },
             () = contender.turn() => {
-                // Report the campaign first: it may be lost before the watch shows it.
+                // Tell the contender first. The election may be lost so quickly that the `leadership` watch never shows
+                // the campaign.
                 contender.raft(RaftView::Campaigning);
                 if let Err(error) = membership.campaign() {
                     tracing::warn!(%error, "could not start an election");

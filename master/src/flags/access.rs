@@ -103,8 +103,8 @@ impl AccessFlags {
         can_know && readwrite && frameworks && agents && masters
     }
 
-    /// Returns whether authentication is required by default. During a migration to TLS, some callers have no
-    /// certificate yet.
+    /// Returns whether authentication is required by default. It is not required during a migration to TLS if
+    /// certificates are the only credentials, because some callers have no certificate yet.
     fn asks_for_proof(&self) -> bool {
         self.can_know() || !self.allow_plaintext
     }
@@ -149,7 +149,7 @@ impl AccessFlags {
         Ok(Access { authenticator: Some(authenticator), acceptor, identity })
     }
 
-    /// Every flag that is set.
+    /// Returns the flags that are set, for GET_FLAGS.
     pub(crate) fn flag_values(&self) -> impl Iterator<Item = v1::Flag> {
         let is_on = |flag: Option<bool>| flag.map(|is_on| is_on.to_string());
         let set = [

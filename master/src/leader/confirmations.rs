@@ -27,7 +27,7 @@ pub(crate) struct Confirmations {
 #[derive(Debug)]
 struct Round {
     token: u64,
-    /// Last position that was visible when the round began.
+    /// Last log position whose changes were in the view when the round began. The readers wait for its commit.
     promised: Position,
     confirmed: bool,
     readers: Vec<oneshot::Sender<()>>,

@@ -16,12 +16,12 @@ const IDLE_MAX: usize = 1024;
 #[derive(Debug)]
 pub(crate) struct FairQueue<C, M> {
     callers: HashMap<C, Queue<M>>,
-    /// Callers with waiting messages, by the time that they have used.
+    /// Callers with waiting messages, ordered by the processing time that they have used.
     waiting: BTreeSet<(Duration, C)>,
     /// Virtual time: the time used by the caller that was served last. New and idle callers start here, so they
     /// cannot accumulate credit.
     reached: Duration,
-    /// Size of `callers` at which idle ones are forgotten.
+    /// When `callers` grows beyond this size, the callers without waiting messages are removed from it.
     crowded: usize,
 }
 

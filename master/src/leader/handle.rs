@@ -96,7 +96,7 @@ pub(crate) struct Handle {
 }
 
 impl Handle {
-    /// A handle, and the loop's end of its channel.
+    /// Creates a handle, and the inbox from which the leader loop receives its messages.
     pub(crate) fn new() -> (Self, Inbox) {
         let (calls, of_calls) = mpsc::channel(INPUT_QUEUE);
         let (agents, of_agents) = mpsc::channel(INPUT_QUEUE);
@@ -232,7 +232,7 @@ impl Handle {
         confirmed.await.map_err(|_| Gone)
     }
 
-    /// Waits until the loop is gone.
+    /// Waits until the leader loop has ended.
     pub(crate) async fn gone(&self) {
         self.calls.closed().await;
     }
@@ -252,8 +252,8 @@ impl Handle {
         Ok(PendingRequest(receiver))
     }
 
-    /// Opens the link of an agent with this principal, if that is known. Messages for the agent come on the receiver until it
-    /// closes.
+    /// Opens a link for an agent. `principal` is the agent's authenticated principal, if any. Messages for the agent
+    /// arrive on the link's receiver until it closes.
     pub(crate) async fn link(&self, principal: Option<&str>) -> Result<Link, Gone> {
         let link = LinkId(self.id());
         let (messages, receiver) = queue(LINK_QUEUE);

@@ -1,7 +1,8 @@
-//! Messages that wait for the leader's loop.
+//! The input queues of the leader loop.
 //!
-//! Messages of agents have a channel of their own: ten thousand agents that register at once must not hold up the frameworks,
-//! whose acknowledgements they wait for. Frameworks and operators take turns, see [`FairQueue`].
+//! Agents have a separate channel. Otherwise ten thousand agents that register at once would delay the calls of
+//! frameworks, including the acknowledgements that these agents wait for. Frameworks and operators take turns, see
+//! [`FairQueue`].
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use tokio::sync::mpsc;
 use crate::leader::fair_queue::FairQueue;
 use crate::leader::handle::Message;
 
-/// Sender of messages that share a queue.
+/// The identity under which messages are queued in the [`FairQueue`]. Each caller has its own queue.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 enum Caller {
     /// All connections that authenticated with this principal.
@@ -30,11 +31,12 @@ pub(crate) struct Inbox {
     calls: mpsc::Receiver<Message>,
     agents: mpsc::Receiver<Message>,
     agents_next: bool,
-    /// Callers wait for the answer to each message, so this is bounded by their number.
+    /// Waiting messages of frameworks and operators. Callers wait for the answer to each message, so the number of
+    /// callers bounds the length.
     fair_queue: FairQueue<Caller, Message>,
     /// Number of messages in `fair_queue`, for the metrics.
     in_turn: Arc<AtomicUsize>,
-    /// Callers of the open streams.
+    /// The caller that opened each framework stream.
     streams: HashMap<StreamId, Caller>,
     /// Sender of the message that was taken last; `None` if that was an agent.
     last: Option<Caller>,

@@ -22,14 +22,15 @@ const ENTRY_BYTES: usize = COMMAND_BYTES_MAX;
 /// Upper bound on the protobuf tags and lengths around a list element or a command.
 const FRAME_BYTES: usize = 16;
 
-/// An entry has at most `ENTRY_BYTES`, or one command alone.
+/// Checks that every entry fits into the log. An entry is either at most `ENTRY_BYTES` long or consists of a single
+/// command.
 const _: () = assert!(COMMAND_BYTES_MAX + 2 * FRAME_BYTES <= MAX_PAYLOAD_BYTES);
 
 /// Limits on the number and size of waiting commands, at which the loop stops taking input.
 const WAITING_MAX: usize = 16_384;
 const WAITING_BYTES_MAX: usize = 32 << 20;
 
-/// A command that the log cannot take.
+/// Error for a command that is too large for the log.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the request needs a record of {bytes} bytes, but the replicated log allows at most \
@@ -43,7 +44,7 @@ pub(crate) struct TooLarge {
 struct Waiting {
     command: Command,
     bytes: usize,
-    /// Everything up to this position is in the log once this command is.
+    /// Once this command is appended, all commands up to this position are in the log.
     completes: Position,
 }
 

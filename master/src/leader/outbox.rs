@@ -13,8 +13,8 @@ pub(crate) enum Destination {
     Stream(StreamId),
     Link(LinkId),
     /// A separate queue to an agent, for acknowledgements that wait for their task's removal from the registry.
-    /// Removals are committed lazily and would delay other messages. A launch cannot overtake them, because it
-    /// waits for a later position.
+    /// Removals are committed after a delay, so in the normal queue these acknowledgements would hold up other
+    /// messages. A later launch cannot overtake them, because it waits for a later log position.
     Removals(LinkId),
     Request(RequestId),
 }

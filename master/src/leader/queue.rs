@@ -16,14 +16,14 @@ pub(crate) struct QueueLimits {
 /// Capacity to which an empty queue shrinks after a burst.
 const KEPT_ROOM: usize = 64;
 
-/// The loop's end. After it is dropped, the receiver still gets the queued messages.
+/// The sending end, which the leader loop holds. After it is dropped, the receiver still gets the queued messages.
 #[derive(Debug)]
 pub(crate) struct Sender<M> {
     shared: Arc<Shared<M>>,
     limits: QueueLimits,
 }
 
-/// The connection's end. After it is dropped, all messages are discarded.
+/// The receiving end, which the connection holds. After it is dropped, all messages are discarded.
 #[derive(Debug)]
 pub(crate) struct Receiver<M> {
     shared: Arc<Shared<M>>,
@@ -40,11 +40,11 @@ struct Waiting<M> {
     /// Messages are boxed: each takes kilobytes inline, and tens of thousands of queues keep spare capacity.
     messages: VecDeque<(usize, Box<M>)>,
     bytes: usize,
-    /// Either end is gone.
+    /// True once the sender or the receiver has been dropped.
     closed: bool,
 }
 
-/// Backlog of a queue; the error if the queue is full.
+/// Number and total size of the queued messages. Also the error that `send` returns if the queue is full.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Full {
     pub(crate) messages: usize,
@@ -53,7 +53,7 @@ pub(crate) struct Full {
 
 #[cfg(test)]
 impl QueueLimits {
-    /// For tests in which bytes do not matter.
+    /// Returns limits for tests in which only the number of messages matters.
     pub(crate) fn messages(messages: usize) -> Self {
         QueueLimits { messages, bytes: 64 << 20 }
     }

@@ -15,9 +15,9 @@ const EVENTS_BYTES_MAX: usize = 256 << 20;
 /// Bytes of events sent between two checks of the total. A check visits every framework.
 const MEASURED_EVERY: usize = 16 << 20;
 
-/// Returns whether an agent caused the event and the framework loses nothing without it: executors' messages are best
-/// effort, and agents repeat their status updates until these are acknowledged. So an agent cannot fill the queue of a
-/// framework, which would end its subscription.
+/// Returns whether the event comes from an agent and can safely be dropped: executor messages are best effort, and
+/// agents resend status updates until they are acknowledged. Dropping such events keeps an agent from overflowing a
+/// framework's queue, which would end the subscription.
 fn may_be_dropped(event: &Event) -> bool {
     let update = event.update.as_ref();
     event.message.is_some() || update.is_some_and(|update| update.status.uuid.is_some())
@@ -59,7 +59,7 @@ impl<L: Log> Leader<L> {
             tracing::debug!(stream = stream.0, "dropped an event: the framework reads too slowly");
             return;
         }
-        // A small event takes more memory than bytes on the wire.
+        // Add the size of the struct, because a small event takes more memory than its encoding.
         let bytes = encoded + size_of::<Event>();
         if let Err(full) = events.send(event, bytes) {
             return self.end_slow_stream(stream, full);

@@ -82,7 +82,7 @@ fn frameworks_that_do_not_read_are_disconnected_greediest_first() {
     assert_eq!(disconnected, 401 - leader.streams.len(), "each is told why");
 }
 
-/// An agent could end the subscription of any framework with messages of an executor.
+/// Otherwise an agent could end the subscription of any framework by flooding it with executor messages.
 #[test]
 fn messages_and_updates_of_agents_do_not_fill_the_queue_of_a_framework() {
     let (mut leader, _) = leader(&Registry::default());
@@ -97,7 +97,7 @@ fn messages_and_updates_of_agents_do_not_fill_the_queue_of_a_framework() {
         leader.deliver_event(stream, Box::new(Event { message, ..Event::default() }));
         leader.deliver_event(stream, Box::new(update(Some(Bytes::from_static(&[7; 16])))));
     }
-    // The master does not repeat its own updates.
+    // An update without a UUID comes from the master and is never resent, so it must not be dropped.
     leader.deliver_event(stream, Box::new(update(None)));
     let mut received = Vec::new();
     while let Some(Some(event)) = reader.recv().now_or_never() {

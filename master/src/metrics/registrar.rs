@@ -17,7 +17,7 @@ const SIZE_HOLDS: Duration = Duration::from_secs(60);
 pub(crate) struct Meters {
     /// Number of notices from the log that the loop has not processed yet.
     pub(crate) dispatches: Gauge,
-    /// Commands that wait to become part of an entry.
+    /// Number of commands that are not appended to the log yet.
     pub(crate) queued: Gauge,
     /// Time from appending an entry until the loop learns that it is committed and applied.
     pub(crate) store: Timer,

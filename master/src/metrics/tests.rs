@@ -26,7 +26,7 @@ struct Rig {
     statistics: watch::Sender<Statistics>,
     clock: Clock,
     meters: Meters,
-    /// Keeps the queues alive, which the metrics do not.
+    /// Keeps the input queues open, because the metrics hold only weak references to them.
     _handle: Handle,
 }
 
@@ -129,7 +129,7 @@ const WANTED: &str = "
     system/cpus_total system/load_{1,5,15}min system/mem_{total,free}_bytes
 ";
 
-/// `a/{b,c}` is `a/b` and `a/c`.
+/// Expands braces like a shell: `a/{b,c}` becomes `a/b` and `a/c`.
 fn expand(pattern: &str) -> Vec<String> {
     let Some((before, rest)) = pattern.split_once('{') else { return vec![pattern.to_owned()] };
     let (choices, after) = rest.split_once('}').expect("is closed");

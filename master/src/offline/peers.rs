@@ -13,7 +13,7 @@ const FIRST: u64 = 1;
 /// A stopped master and its peers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct StoredMembership {
-    /// This master's own number.
+    /// This master's node id.
     pub(crate) node_id: u64,
     /// This master's address, if known.
     pub(crate) address: Option<String>,

@@ -29,7 +29,7 @@ pub enum RecoveryError {
     Alone(PathBuf),
     #[error(
         "this master joined a cluster but has no data yet; use `mezzo log inspect` to find a \
-         master with more"
+         master that has data"
     )]
     Nothing,
     #[error(

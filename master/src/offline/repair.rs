@@ -105,7 +105,7 @@ fn repair_log(
         return;
     }
     let applied = meta.get(APPLIED_KEY).and_then(|value| value.as_slice().try_into().ok());
-    // Before the first entry is applied there is no index.
+    // A store that has not applied any entry has no applied index, which counts as 0.
     let applied = applied.map(u64::from_be_bytes).or(meta.is_empty().then_some(0));
     let (applied, lost) = mezzo_replicated_log::repair(state, entries, node_id, applied);
     if applied > 0 {

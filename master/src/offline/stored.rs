@@ -30,7 +30,7 @@ pub struct Stored {
 pub struct Summary {
     pub cluster_id: String,
     pub group_id: Option<String>,
-    /// This master's number.
+    /// This master's node id.
     pub node_id: u64,
     /// All masters of the group.
     pub masters: Vec<MasterLine>,
@@ -130,7 +130,7 @@ impl Stored {
         }
     }
 
-    /// The kept entries from index `from` on.
+    /// Returns the retained log entries, starting at index `from`.
     pub fn entries(&self, from: u64) -> impl Iterator<Item = EntryLine> + '_ {
         let entries = self.log.entries.iter().filter(move |entry| entry.index >= from);
         entries.map(|entry| EntryLine::of(entry, self.applied))

@@ -90,7 +90,7 @@ pub(crate) struct Replica {
     stranded: bool,
 }
 
-/// The appending end of the log.
+/// The leader loop's handle for appending entries to the log and confirming reads.
 #[derive(Debug)]
 pub(crate) struct ReplicatedLog {
     node_id: u64,
@@ -357,7 +357,7 @@ impl Replica {
         Ok(batch)
     }
 
-    /// Ends the log and waits until it has let go of the store.
+    /// Stops the log and waits until it has released the store.
     #[cfg(test)]
     pub(crate) async fn end(self) {
         let Self { log, mut events, store, masters, membership, .. } = self;

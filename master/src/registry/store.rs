@@ -26,7 +26,7 @@ pub(crate) const OPERATIONS: &str = "operations";
 pub(crate) const WEIGHTS: &str = "weights";
 /// Key: role. Value: `QuotaConfig`.
 pub(crate) const QUOTAS: &str = "quotas";
-/// Key: the master's number, 8 bytes big-endian. Value: `MasterRecord`.
+/// Key: the master's node id, 8 bytes big-endian. Value: `MasterRecord`.
 pub(crate) const MASTERS: &str = "masters";
 /// Column family for the fixed keys below.
 pub(crate) const META: &str = "registry";
@@ -78,8 +78,9 @@ pub(crate) fn store_path(work_dir: &Path) -> PathBuf {
     work_dir.join("store")
 }
 
-/// The registry's column families. Add a new family at the end here, but after the log's families in
-/// [`layout`]. Masters may write to it once the cluster's format shows that all masters support it.
+/// The registry's column families. Add a new family at the end of this list; in [`layout`], it must come after all
+/// existing families, including those of the log. Masters may write to the new family once the cluster's format shows
+/// that all masters support it.
 pub(crate) const REGISTRY: [&str; 8] =
     [AGENTS, FRAMEWORKS, PLACEMENTS, OPERATIONS, WEIGHTS, QUOTAS, MASTERS, META];
 
@@ -134,7 +135,7 @@ impl RegistryStore {
         self.known
     }
 
-    /// The store itself, for the log.
+    /// Returns the underlying store, which the log shares.
     pub(crate) fn store(&self) -> &Store {
         &self.store
     }
@@ -163,7 +164,8 @@ impl RegistryStore {
         Ok((registry, applied))
     }
 
-    /// Checks the registry's format and marks the store with it. Snapshots and repairs do not set that mark.
+    /// Records the registry's format in the store's format marker, and fails if this master does not support that
+    /// format. The marker must be set here because installing a snapshot or repairing a store does not set it.
     fn check_format(&self, registry: &Registry) -> Result<(), RegistryError> {
         let found = registry.format();
         if found > FIRST_FORMAT {

@@ -32,7 +32,8 @@ pub(super) struct Load {
     pub(super) offered: Sum,
     /// Task counts by state, including completed tasks.
     pub(super) counts: Counts,
-    /// Number of those tasks per framework. A `Vec` suffices, because an agent serves few frameworks.
+    /// Number of tasks per framework, including completed tasks. A `Vec` suffices, because an agent serves few
+    /// frameworks.
     pub(super) frameworks: Vec<(FrameworkId, u32)>,
 }
 
@@ -50,7 +51,7 @@ impl Load {
         }
     }
 
-    /// The opposite of [`show`](Self::show).
+    /// Stops counting a task that was removed from the view; the opposite of [`show`](Self::show).
     pub(super) fn hide(&mut self, framework: &FrameworkId, state: i32) {
         count(&mut self.counts, state, false);
         if let Some(at) = self.frameworks.iter().position(|(id, _)| id == framework) {
@@ -209,7 +210,7 @@ impl AgentEntry {
     }
 }
 
-/// `"TASK_RUNNING":3`, in the order and for the states of Mesos.
+/// Writes one field per task state, such as `"TASK_RUNNING":3`. The states and their order are those of Mesos.
 pub(super) fn state_counts(object: &mut Object<'_>, counts: &Counts) {
     use v1::TaskState::{
         TaskError, TaskFailed, TaskFinished, TaskKilled, TaskKilling, TaskLost, TaskRunning,

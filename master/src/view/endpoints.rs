@@ -37,7 +37,7 @@ pub(crate) struct TasksQuery {
 }
 
 impl Snapshot {
-    /// `/state`.
+    /// Builds the response of `/state`.
     pub(crate) fn state(&self, master: &MasterFacts) -> Answer {
         self.asked.note(Form::Legacy);
         let mut parts = Parts::default();
@@ -55,7 +55,7 @@ impl Snapshot {
         parts.finish()
     }
 
-    /// `/frameworks`.
+    /// Builds the response of `/frameworks`.
     pub(crate) fn frameworks(&self, only: Option<&str>) -> Answer {
         self.asked.note(Form::Legacy);
         let mut parts = Parts::default();
@@ -73,7 +73,7 @@ impl Snapshot {
         frameworks(parts, self.completed.iter().map(|framework| &**framework).filter(wanted));
     }
 
-    /// `/slaves`.
+    /// Builds the response of `/slaves`.
     pub(crate) fn slaves(&self, only: Option<&str>) -> Answer {
         self.asked.note(Form::Full);
         let mut parts = Parts::default();
@@ -95,7 +95,7 @@ impl Snapshot {
         parts.finish()
     }
 
-    /// `/state-summary`.
+    /// Builds the response of `/state-summary`.
     pub(crate) fn summary(&self, master: &MasterFacts) -> Answer {
         self.asked.note(Form::Summary);
         let mut parts = Parts::default();
@@ -127,7 +127,7 @@ impl Snapshot {
         parts.finish()
     }
 
-    /// `/tasks`: a range of the tasks, sorted by start time.
+    /// Builds the response of `/tasks`: a range of the tasks, sorted by start time.
     pub(crate) fn tasks(&self, query: &TasksQuery) -> Answer {
         let mut tasks: Vec<Dated<'_>> = Vec::new();
         for framework in self.all_frameworks() {
@@ -165,7 +165,7 @@ impl Snapshot {
         parts.finish()
     }
 
-    /// `/roles`.
+    /// Builds the response of `/roles`.
     pub(crate) fn roles(&self) -> Answer {
         let mut out = Vec::new();
         let mut answer = Object::begin(&mut out);

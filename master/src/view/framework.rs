@@ -70,7 +70,8 @@ impl FrameworkEntry {
     /// Returns the values for the metrics.
     pub(super) fn figures(&self) -> FrameworkFigures {
         let mut tasks = self.counts.map(u64::from);
-        // `counts` also includes unreachable tasks that were moved to the history.
+        // Count the currently unreachable tasks separately, because `counts` also includes completed tasks whose last
+        // state was TASK_UNREACHABLE.
         tasks[v1::TaskState::TaskUnreachable as usize] = self.unreachable.len() as u64;
         let mut held = self.allocated.total().quantities();
         held.add_all(&self.offered.total().quantities());
@@ -225,7 +226,7 @@ impl Entry for Arc<FrameworkEntry> {
             return;
         }
         out.extend_from_slice(&json::to_vec(&self.to_proto()));
-        // Reopen the object to append the paged lists.
+        // Remove the closing brace, to append the lists of offers to the object.
         if out.pop().is_some() {
             let mut object = Object::resume(out);
             append(&mut object, "offers", &self.offers);

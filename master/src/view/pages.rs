@@ -33,9 +33,10 @@ pub(super) const FORMS: usize = 5;
 
 /// An element of a list. Must be cheap to clone.
 pub(super) trait Entry: Clone {
-    /// The encoded message, made in `scratch` (which is empty) or kept by the entry.
+    /// Returns the protobuf encoding. An entry either encodes itself into `scratch`, which is empty, or returns bytes
+    /// that it stores.
     fn protobuf<'a>(&'a self, scratch: &'a mut Vec<u8>) -> &'a [u8];
-    /// Appends the JSON of a form. Nothing is appended for a form in which such an entry does not occur.
+    /// Appends the entry's JSON in this form. Appends nothing if the form does not include this kind of entry.
     fn json(&self, form: Form, out: &mut Vec<u8>);
 }
 
@@ -64,7 +65,8 @@ impl<T> Page<T> {
 }
 
 impl<T: Entry> Page<T> {
-    /// All entries in a form: protobuf with the key of field `number` before each, JSON with commas between.
+    /// Returns the cached encoding of all entries. In protobuf, each entry is a field with the tag `number`. In JSON,
+    /// the entries are separated by commas.
     pub(super) fn encoded(&self, form: Form, number: u32) -> Bytes {
         let mut encoded = self.encoded.lock().unwrap_or_else(PoisonError::into_inner);
         let place = &mut encoded[form as usize];
@@ -106,7 +108,7 @@ impl<T> Clone for Node<T> {
     }
 }
 
-/// A list without order: removing an entry puts the last one in its place.
+/// An unordered list. Removing an entry moves the last entry into its place.
 #[derive(Debug)]
 pub(super) struct Pages<T> {
     nodes: Vec<Arc<Node<T>>>,

@@ -51,7 +51,7 @@ impl Parts {
         Answer { parts: self.parts, bytes: self.bytes }
     }
 
-    // Protobuf.
+    // Methods that write protobuf.
 
     /// Appends all entries as the repeated field `number`.
     pub(super) fn fields<T: Entry>(&mut self, number: u32, pages: &Pages<T>) {
@@ -73,13 +73,13 @@ impl Parts {
         }
     }
 
-    // JSON.
+    // Methods that write JSON.
 
     pub(super) fn literal(&mut self, text: &str) {
         self.tail.extend_from_slice(text.as_bytes());
     }
 
-    /// `"name":`, after a comma unless the object was just opened.
+    /// Appends `"name":`, preceded by a comma unless it is the object's first field.
     pub(super) fn name(&mut self, name: &str) {
         if self.tail.last() != Some(&b'{') {
             self.tail.push(b',');
@@ -88,7 +88,7 @@ impl Parts {
         self.tail.push(b':');
     }
 
-    /// `"name":[…]` of all entries in all lists.
+    /// Appends `"name":[…]`, an array with the entries of all `lists`.
     pub(super) fn list<'a, T: Entry + 'a>(
         &mut self,
         name: &str,

@@ -192,7 +192,7 @@ fn roles_of(info: &v1::FrameworkInfo) -> Vec<&str> {
     vec![role.unwrap_or("*")]
 }
 
-/// `a/b/c`, `a/b`, `a`.
+/// Iterates over a role and its ancestors, for example `a/b/c`, `a/b`, `a`.
 fn self_and_ancestors(role: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(Some(role), |role| role.rsplit_once('/').map(|(above, _)| above))
 }

@@ -53,7 +53,7 @@ pub(super) fn fields(bytes: &[u8]) -> impl Iterator<Item = Field> + '_ {
     })
 }
 
-/// The content of the first field of that number.
+/// Returns the content of the first field with that number.
 pub(super) fn content(bytes: &[u8], number: u64) -> Option<&[u8]> {
     fields(bytes).find(|field| field.number == number).map(|field| &bytes[field.content])
 }
@@ -63,7 +63,7 @@ pub(super) fn number(bytes: &[u8], number: u64) -> Option<u64> {
     fields(bytes).find(|field| field.number == number).map(|field| field.varint)
 }
 
-/// The eight bytes of the first field of that number, read as a double.
+/// Returns the value of the first field with that number, read as a double.
 pub(super) fn double(bytes: &[u8], number: u64) -> Option<f64> {
     let field = fields(bytes).find(|field| field.number == number)?;
     let bytes = bytes.get(field.whole.end.checked_sub(8)?..field.whole.end)?;

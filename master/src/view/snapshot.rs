@@ -64,7 +64,7 @@ impl Read {
         }
     }
 
-    /// Number and name of its field in the response.
+    /// Returns the number and name of the `Response` field that holds this part.
     fn field(self) -> (u32, &'static str) {
         match self {
             Read::State => (9, "get_state"),
@@ -108,7 +108,7 @@ impl Snapshot {
         self.all_frameworks().map(shelf)
     }
 
-    /// The whole `Response` to a call.
+    /// Builds the complete `Response` to a read call.
     pub(crate) fn response(&self, read: Read, encoding: Encoding) -> Answer {
         let (number, name) = read.field();
         let mut parts = Parts::default();

@@ -56,13 +56,13 @@ pub(super) struct State {
     pub(super) memory: HistoryLimits,
     pub(super) frameworks: Pages<Arc<FrameworkEntry>>,
     framework_index: HashMap<FrameworkId, FrameworkIndex>,
-    /// Oldest first.
+    /// Completed frameworks, oldest first.
     pub(super) completed: VecDeque<Arc<FrameworkEntry>>,
     /// Size of the ended tasks of all frameworks.
     history_bytes: usize,
     pub(super) agents: Agents,
     agent_index: HashMap<AgentId, (AgentList, usize)>,
-    /// Load of agents that are not in the view, or not yet.
+    /// Allocations, offers and task counts that refer to agents which are not in the view yet, or not any more.
     unknown_agents: HashMap<AgentId, Load>,
     offers: HashMap<OfferId, (FrameworkId, usize)>,
     inverse_offers: HashMap<String, (FrameworkId, usize)>,

@@ -29,7 +29,8 @@ const STATUS_TIMESTAMP: u64 = 6;
 /// dropped.
 const STATUSES_MAX: usize = 16;
 
-/// Maximum size of a task's statuses before the newest status. No budget is charged for them.
+/// Maximum total size of a task's stored statuses, excluding the newest status. They need their own limit because they
+/// do not count against the principal's memory budget.
 const EARLIER_STATUSES_BYTES_MAX: usize = 8 << 10;
 
 /// Returns the part of a status to store. Drops `data`, and reduces a very large status to its essential fields
@@ -121,7 +122,8 @@ impl TaskEntry {
         TaskEntry::of(Bytes::from(bytes.into_boxed_slice()))
     }
 
-    /// Returns the byte ranges of the statuses to keep when `more` are added, the first with the state `next`.
+    /// Returns the byte ranges of the stored statuses that remain when `more` new statuses are added. `next` is the
+    /// state of the first new status, which replaces the last stored status if that has the same state.
     fn kept_statuses(
         &self,
         next: Option<i32>,
@@ -246,7 +248,7 @@ mod tests {
         assert_eq!(entry.began(), 1.0);
         assert_eq!((entry.task_id(), entry.agent_id()), ("t", "a"));
         assert_eq!(entry.state(), TaskState::TaskFinished as i32);
-        // A change without a status keeps them all.
+        // An update without a status keeps all earlier statuses.
         let silent = v1::Task { statuses: Vec::new(), ..task(TaskState::TaskFinished, 0.0) };
         assert_eq!(TaskEntry::new(silent, Some(&entry)).decode().statuses.len(), 3);
         for at in 0..40 {

@@ -63,7 +63,7 @@ pub(super) struct Broadcaster {
     /// Sequence number of the last published event.
     newest: watch::Sender<u64>,
     pub(super) noted: Notify,
-    /// Oldest first.
+    /// The subscribers, oldest first.
     listeners: Mutex<VecDeque<Listener>>,
     listeners_max: usize,
     next_id: AtomicU64,
@@ -199,7 +199,8 @@ impl View {
             self.hub.keep(batch);
             tokio::task::yield_now().await;
         }
-        // The lock keeps new subscribers out, and later subscribers need only later events.
+        // Free the buffer if there are no subscribers. The lock prevents a subscription in the meantime, and later
+        // subscribers need only later events.
         let listeners = self.hub.listeners();
         if listeners.is_empty() {
             *self.hub.kept() = Kept::default();
@@ -255,7 +256,8 @@ impl View {
     }
 }
 
-/// Removes the oldest listener of the principal that has the most. Callers without a principal count as one.
+/// Removes the oldest listener of the principal that has the most listeners. All callers without a principal count as
+/// one principal.
 fn take_surplus(listeners: &mut VecDeque<Listener>) -> Option<Listener> {
     let mut counts = HashMap::<Option<&str>, usize>::new();
     for listener in &*listeners {
@@ -381,7 +383,7 @@ impl Drop for Watch {
     }
 }
 
-/// The SUBSCRIBED event with the whole state in it, without its length.
+/// Encodes the SUBSCRIBED event, which contains the whole state, without the RecordIO length prefix.
 fn subscribed(snapshot: &Snapshot, encoding: Encoding) -> Answer {
     let mut parts = Parts::default();
     match encoding {
@@ -389,7 +391,7 @@ fn subscribed(snapshot: &Snapshot, encoding: Encoding) -> Answer {
             parts.number(1, Type::Subscribed as i32);
             let mut inner = Parts::default();
             inner.nested(1, snapshot.protobuf(Read::State));
-            // A double, field 2.
+            // The heartbeat interval in seconds: field 2, a double.
             put_varint(inner.tail(), 2 << 3 | 1);
             inner.tail().extend_from_slice(&HEARTBEAT.as_secs_f64().to_le_bytes());
             let inner = inner.finish();
@@ -410,7 +412,7 @@ fn subscribed(snapshot: &Snapshot, encoding: Encoding) -> Answer {
     parts.finish()
 }
 
-/// A record without its RecordIO length.
+/// Strips the RecordIO length prefix from a record.
 fn message(record: &Bytes) -> Bytes {
     let begin = record.iter().position(|byte| *byte == b'\n').map_or(0, |at| at + 1);
     record.slice(begin..)

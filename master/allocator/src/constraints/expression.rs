@@ -13,8 +13,8 @@ use super::ConstraintError;
 /// Maximum memory of one expression, in bytes. Every expression is matched against every agent.
 const EXPRESSION_BYTES: usize = 64 << 10;
 
-/// Memory that a framework's expressions may still take, in bytes. They are compiled, which can make a short text
-/// large.
+/// Remaining memory budget for a framework's regular expressions, in bytes. The compiled size counts, because a short
+/// pattern can compile to a large automaton.
 #[derive(Debug)]
 pub struct ExpressionMemory(usize);
 
@@ -41,7 +41,7 @@ pub(super) struct Expression {
     automaton: Arc<sparse::DFA<Vec<u8>>>,
 }
 
-/// Expressions are the same if they are written the same.
+/// Two expressions are equal if their source text is equal.
 impl PartialEq for Expression {
     fn eq(&self, other: &Self) -> bool {
         self.text == other.text
@@ -59,7 +59,8 @@ impl Expression {
 
     pub(super) fn matches(&self, text: &str) -> bool {
         let input = Input::new(text).anchored(Anchored::Yes);
-        // A search fails only on a quit byte, and these DFAs have no quit bytes.
+        // A DFA search fails only at a "quit byte", a byte that the DFA is configured to give up on. These DFAs have no
+        // such bytes.
         matches!(self.automaton.try_search_fwd(&input), Ok(Some(_)))
     }
 }

@@ -96,9 +96,9 @@ pub(super) struct Agent {
     pub(super) options: AgentOptions,
     /// False if the agent is deactivated: it keeps its allocations but is not offered.
     pub(super) active: bool,
-    /// The agent's contribution to the free resources that quotas count.
+    /// The agent's contribution to the cluster's free resources, against which quota guarantees are checked.
     pub(super) counted_free: Amounts,
-    /// The total resources, in the form that `left` has while nothing is allocated.
+    /// The total resources. They have the type of `left`, which equals them while nothing is allocated.
     whole: Arc<FreeResources>,
     /// Allocations by client, in insertion order. The list is usually short.
     held: Vec<(NodeId, Resources)>,
@@ -114,7 +114,7 @@ pub(super) struct FreeResources {
     pub(super) amounts: Amounts,
     /// The unreserved, non-revocable part, to which quotas apply.
     pub(super) open: Amounts,
-    /// True if nothing is reserved, revocable or shared, so that any client is eligible.
+    /// True if nothing is reserved, revocable or shared, so that every client may use all of these resources.
     pub(super) plain: bool,
 }
 

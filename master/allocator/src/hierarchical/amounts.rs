@@ -82,7 +82,7 @@ impl Amounts {
             && other.others.iter().all(|(name, least)| self.get(name) >= *least)
     }
 
-    /// Every amount that is not zero.
+    /// Iterates over the non-zero amounts.
     pub(super) fn iter(&self) -> impl Iterator<Item = (ResourceName, i64)> + '_ {
         let common = self.common.iter().enumerate();
         let common =
@@ -144,7 +144,8 @@ impl Weight {
 pub(super) struct Cluster {
     total: Amounts,
     excluded: BTreeSet<String>,
-    /// The total from which the current ranks were computed.
+    /// The cluster's total at the time when the allocation order was last recomputed. Shares are relative to this
+    /// value.
     scale: Amounts,
     /// `scale` as floating-point divisors; infinite for resources that do not count towards shares.
     divisors: [f64; ResourceName::ORDINALS],

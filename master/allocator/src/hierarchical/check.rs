@@ -61,7 +61,7 @@ fn check_agent(agent: &Agent) -> Result<(), Violation> {
     };
     require(sound, "no-double-offer", || {
         format!(
-            "agent {}: {} left and {used} used of {}",
+            "agent {} has {} free and {used} allocated, but its total is {}",
             agent.id,
             agent.left().resources,
             agent.total()
@@ -70,7 +70,11 @@ fn check_agent(agent: &Agent) -> Result<(), Violation> {
     // A shared volume may have any number of users, but is in one offer at a time.
     let offerable = agent.left().resources.shared() + agent.lent().clone();
     require(agent.total().shared().contains(&offerable), "no-double-offer", || {
-        format!("agent {}: {offerable} is offered or may be, of {}", agent.id, agent.total())
+        format!(
+            "agent {}: offered and free shared volumes {offerable} exceed the total {}",
+            agent.id,
+            agent.total()
+        )
     })
 }
 

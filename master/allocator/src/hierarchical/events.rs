@@ -1,4 +1,4 @@
-//! The `Allocator` implementation: each event updates the state and the agenda.
+//! The `Allocator` implementation: each event updates the state and the work queue.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -127,7 +127,8 @@ impl Allocator for HierarchicalAllocator {
                 }
             }
         }
-        // The agent's resources no longer count against any quota. A time in the past means immediately.
+        // The agent's resources no longer count against any quota, so more may be offered. This call has no `now`; time
+        // zero is in the past, which schedules the pass immediately.
         self.wake(Now::default());
     }
 

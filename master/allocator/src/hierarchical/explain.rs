@@ -10,8 +10,8 @@ use super::agents::{Agent, AgentNo};
 use super::roles::{Client, NodeId, ROOT};
 use crate::{Claim, ClaimStanding, Explanation, Obstacle, QuotaUsage, Subject, Verdict};
 
-/// Maximum agent-framework checks per explanation. They take tens of milliseconds, during which no offers are made.
-/// Clients at the end of the allocation order are omitted.
+/// Maximum number of (agent, framework) pairs that one explanation checks. That many checks take tens of milliseconds,
+/// during which no offers are made. Beyond the limit, the clients at the end of the allocation order are omitted.
 const CHECKS: usize = 128 * 1024;
 
 impl HierarchicalAllocator {

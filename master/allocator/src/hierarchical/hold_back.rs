@@ -13,7 +13,7 @@ use mezzo_types::Now;
 use super::agents::AgentNo;
 use super::roles::NodeId;
 
-/// The limit on held-back agents is one per `SHARE` agents, and at least one.
+/// At most one in `SHARE` agents is held back at a time. A smaller cluster may still hold back one agent.
 const SHARE: usize = 20;
 
 /// Cooldown before an agent can be held back again, as a multiple of the hold-back time. Without it, unsatisfiable

@@ -7,7 +7,8 @@ use smallvec::{SmallVec, smallvec};
 
 /// Maximum number of cached roles.
 ///
-/// Clients choose the names. Even if all of them are made to collide, a lookup takes only microseconds.
+/// Frameworks choose the role names. With this limit, a lookup takes only microseconds even if all names have the same
+/// hash.
 const ROLES: usize = 4096;
 
 /// Cache of the last offer in each role, without and with the allocation role. Identical agents produce identical

@@ -1,4 +1,4 @@
-//! The allocation pass: offers each agent on the agenda to the first eligible client in the allocation order.
+//! The allocation pass: offers each agent in the work queue to the first eligible client in the allocation order.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -20,14 +20,14 @@ use crate::{Allocation, Capabilities, Obstacle};
 /// Maximum offers per pass. This keeps a pass within milliseconds even when a large cluster is entirely free. The next
 /// pass is due immediately if work remains.
 const OFFERS: usize = 1024;
-/// Maximum agent-framework checks per pass, for the same reason. A framework with regular expressions counts more than
-/// once.
+/// Maximum number of (agent, framework) pairs that one pass checks, which also keeps passes short. A framework whose
+/// constraints have regular expressions counts more than once.
 const CHECKS: usize = 16 * 1024;
 
 /// The client chosen for an agent, and the resources that it gets.
 struct Pick {
     client: NodeId,
-    /// `None` means all free resources.
+    /// The resources to offer; `None` means all free resources of the agent.
     part: Option<Resources>,
 }
 
@@ -67,7 +67,8 @@ impl HierarchicalAllocator {
         }
         self.quotas.allow_more();
         self.due = None;
-        // Remaining work is due immediately. Agents that quotas release now wait for the next regular pass.
+        // Work that this pass left in the queue is due immediately. If the queue is empty, the agents that `wake`
+        // requeues below wait for the next regular pass.
         if !self.work_queue.is_empty() {
             self.due = Some(now.mono_ns);
         }
@@ -161,7 +162,9 @@ impl HierarchicalAllocator {
         minimum.any(|least| whole.covers(least) && self.quotas.has_room(client.top, least))
     }
 
-    /// Returns whether the search can stop at this client. Full roles sort last and get no open resources.
+    /// Returns whether neither this client nor any later client can get resources of the agent. That is so if the
+    /// client's role has reached its quota limit, because such roles sort last, and quotas apply to all free resources
+    /// of the agent.
     fn has_no_more_takers(&self, agent: &Agent, client: &Client) -> bool {
         !self.quotas.is_empty()
             && self.custom_minimums == 0

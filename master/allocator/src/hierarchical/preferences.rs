@@ -43,7 +43,8 @@ impl Preferences {
             && (capabilities.reservation_refinement || resource.reservations.len() < 2)
     }
 
-    /// Returns the cost of matching the regular expressions, in plain agent-framework checks.
+    /// Returns the cost of matching the constraints' regular expressions. The unit is the cost of checking one agent
+    /// for one framework without expressions.
     pub(super) fn extra_work(&self) -> usize {
         self.constraints.as_ref().map_or(0, |constraints| constraints.extra_work())
     }

@@ -37,12 +37,12 @@ pub(super) struct Quotas {
     free: Amounts,
     /// Sum of all unmet guarantees.
     owed: Amounts,
-    /// Minimum offer size. A role whose limit leaves less is full.
+    /// Minimum offer size. A role counts as *full* if the remainder of its limit is below this size.
     minimum: Arc<[Amounts]>,
     headroom: Withheld,
     /// Roles whose quota priority changed.
     turned: Vec<NodeId>,
-    /// Roles that were restricted by their limit and have regained room.
+    /// Roles that were restricted by their limit and whose consumption has decreased since.
     relieved: BTreeSet<NodeId>,
 }
 
@@ -53,7 +53,8 @@ pub(super) enum QuotaPriority {
     Owed,
     #[default]
     Usual,
-    /// The limit leaves too little for an offer. The role is served last, for its reserved resources.
+    /// The remainder of the limit is too small for an offer. The role is served last, and can still get its reserved
+    /// resources.
     Full,
 }
 
@@ -113,7 +114,7 @@ struct Awaited {
 /// Agents with resources that were withheld as headroom.
 #[derive(Default)]
 struct Withheld {
-    /// Agents visited since the headroom was last relaxed.
+    /// Agents that were visited since the last change that could make withheld resources available.
     seen: BTreeSet<AgentNo>,
     /// Agents to revisit, round-robin from `next`.
     unseen: BTreeSet<AgentNo>,
@@ -240,7 +241,7 @@ impl Quotas {
         }
     }
 
-    /// Lowers the role's consumption, and marks the role as relieved if its limit had restricted it.
+    /// Lowers the role's consumption. Adds the role to `relieved` if its limit had restricted it.
     fn relieve(&mut self, role: NodeId, change: impl FnOnce(&mut Amounts)) {
         let was_full = self.quota_priority(role) == QuotaPriority::Full;
         self.change(role, |book| change(&mut book.consumed));
@@ -255,7 +256,7 @@ impl Quotas {
         for (role, amounts) in self.reserved(total, tree) {
             self.change(role, |book| book.consumed.add(&amounts));
         }
-        // The unmet guarantees may have shrunk.
+        // Reservations count towards guarantees, so less may have to be withheld now.
         self.headroom.relax();
     }
 
@@ -402,8 +403,9 @@ impl Quotas {
         chopped
     }
 
-    /// Returns the free amount beyond all unmet guarantees, plus the unmet guarantee of `own`. Returns `None` if no
-    /// guarantee for the resource is unmet.
+    /// Returns how much of a resource a role may get without endangering the guarantees of other roles. That is the
+    /// free amount beyond all unmet guarantees, plus the unmet part of the role's own guarantee (`own`). Returns `None`
+    /// if no guarantee for the resource is unmet.
     fn spare(&self, own: Option<&RoleQuota>, name: &ResourceName) -> Option<i64> {
         let owed = self.owed.get(name);
         if owed == 0 {
@@ -413,7 +415,7 @@ impl Quotas {
         Some(self.free.get(name).saturating_sub(owed).max(0).saturating_add(own))
     }
 
-    /// Records that resources were withheld as headroom on an agent that has `open` free.
+    /// Records that resources of the agent were withheld as headroom. `open` is the agent's free open resources.
     pub(super) fn withhold(&mut self, agent: AgentNo, open: &Amounts) {
         self.headroom.add(agent);
         for (name, left) in open.iter() {
@@ -441,8 +443,8 @@ impl Quotas {
         self.headroom.forget(agent);
     }
 
-    /// Returns agents to revisit because the headroom was relaxed. The list is empty while no withheld resource can be
-    /// offered. That is common, because freed resources are usually reallocated immediately.
+    /// Returns agents to revisit because less may have to be withheld now. The list is empty while no withheld resource
+    /// can be offered. That is common, because freed resources are usually reallocated immediately.
     pub(super) fn woken(&mut self) -> Vec<AgentNo> {
         let mut names = self.headroom.names.iter();
         let gives = names.any(|name| self.spare(None, name).is_none_or(|spare| spare > 0));
@@ -454,7 +456,8 @@ impl Quotas {
         self.headroom.allowed = WOKEN_PER_PASS;
     }
 
-    /// Compares the running totals with recomputed values: `consumed` and `free` cover the registered agents.
+    /// Compares the running totals with recomputed values. The caller computes `consumed` and `free` from the
+    /// registered agents; this method adds the consumption on awaited agents.
     pub(super) fn check(
         &self,
         tree: &RoleTree,
@@ -475,10 +478,13 @@ impl Quotas {
             owed.add(&book.unmet);
         }
         require(self.owed == owed, "owed-is-the-sum", || {
-            format!("{owed:?} is owed, {:?} is counted", self.owed)
+            format!(
+                "the unmet guarantees sum to {owed:?}, but the running total is {:?}",
+                self.owed
+            )
         })?;
         require(self.free == *free, "headroom-is-the-sum", || {
-            format!("{free:?} is free, {:?} is counted", self.free)
+            format!("the free resources sum to {free:?}, but the running total is {:?}", self.free)
         })
     }
 }
@@ -497,7 +503,7 @@ pub(super) fn reserved_below(role: &str, total: &Resources) -> Amounts {
     Amounts::of(total, |resource| reserved_for(resource).is_some_and(|other| top(other) == role))
 }
 
-/// The role whose quota the reservation counts for.
+/// Returns the role whose quota the resource counts towards, or `None` if it is unreserved or revocable.
 fn reserved_for(resource: &Resource) -> Option<&str> {
     resource.reservation_role().filter(|_| !resource.revocable)
 }

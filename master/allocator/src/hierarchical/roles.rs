@@ -89,7 +89,8 @@ struct Node {
     held: Amounts,
     /// Number of allocations that `allocate` made to the subtree.
     served: u64,
-    /// Virtual time of the node's next turn in the random order. `time` is that of the last turn of any child.
+    /// For [`Sorter::Random`]: the virtual time at which this node is served next. The field `time` below is the
+    /// virtual time at which a child of this node was last served.
     turn: f64,
     time: f64,
     /// The quota's effect on the allocation order; used for top-level roles only.
@@ -127,7 +128,7 @@ pub(super) struct RoleTree {
     roles: Sorter,
     frameworks: Sorter,
     random: IdSource,
-    /// Number of nodes whose sort key was reassigned to make room.
+    /// Number of nodes whose sort key was reassigned to make room for a new sibling.
     #[cfg(test)]
     moved: usize,
 }
@@ -271,7 +272,8 @@ impl RoleTree {
         self.walk_up(client, |node| node.held.add(held));
     }
 
-    /// Like `charge`, but also counts a turn. Used for allocations that `allocate` makes.
+    /// Like `charge`, but also records that the client was served, which affects the random order and breaks ties. Used
+    /// for allocations that `allocate` makes.
     pub(super) fn serve(&mut self, client: NodeId, held: &Amounts, new: bool) {
         self.spread(client, |spread| spread + u32::from(new));
         if self.roles == Sorter::Random || self.frameworks == Sorter::Random {

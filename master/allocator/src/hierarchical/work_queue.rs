@@ -10,7 +10,8 @@ use super::agent_set::AgentSet;
 use super::agents::AgentNo;
 use super::roles::NodeId;
 
-/// Maximum number of concurrent rounds. Beyond it, considering all agents for all clients is cheaper.
+/// Maximum number of concurrent rounds; a round considers every candidate agent for one subtree of clients. Beyond this
+/// number, considering all agents for all clients is cheaper.
 const ROUNDS: usize = 16;
 
 /// Agents and clients that the next passes must consider.
@@ -55,7 +56,8 @@ impl WorkQueue {
     pub(super) fn set_candidate(&mut self, agent: AgentNo, is: bool) {
         if is {
             if self.candidates.insert(agent) {
-                // The new candidate may sort before the agents that a round has yet to visit.
+                // The rounds may reach the new candidate before the agents that they still have to visit. Extend each
+                // round by one agent, so that it misses no agent.
                 self.rounds.iter_mut().for_each(|(_, left)| *left += 1);
             }
         } else if self.candidates.remove(agent) {
@@ -108,7 +110,7 @@ impl WorkQueue {
         }
     }
 
-    /// The next agent to look at.
+    /// Takes the next agent to consider, with the clients to consider it for.
     pub(super) fn next(&mut self) -> Option<Item> {
         let first = AgentNo::default();
         let changed = self.changed.next(self.next_changed).or_else(|| self.changed.next(first));

@@ -41,7 +41,7 @@ impl Master {
     ) -> Option<String> {
         let agent = self.agents.get(known?)?;
         let (owner, caller) = (agent.principal()?, principal?);
-        // A drained, disconnected agent has no tasks or secrets to protect.
+        // Allow a new principal for a drained, disconnected agent, which has no tasks or secrets to protect.
         let is_drained = agent.deactivated
             && agent.link().is_none()
             && agent.tasks().is_empty()

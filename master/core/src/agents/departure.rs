@@ -162,7 +162,8 @@ impl Master {
         self.attend_all(now, agent.tasks());
     }
 
-    /// Rechecks frameworks without a scheduler, which may have lost their last task.
+    /// Runs `attend` for the frameworks of the `lost` tasks. A framework that runs without a scheduler is removed once
+    /// its last task is gone.
     fn attend_all(&mut self, now: Now, lost: &BTreeSet<(FrameworkId, TaskId)>) {
         let frameworks: BTreeSet<&FrameworkId> =
             lost.iter().map(|(framework, _)| framework).collect();

@@ -38,15 +38,18 @@ impl Master {
     /// has the current `FrameworkInfo` of their frameworks.
     pub(super) fn digest_matches(&self, id: Option<&AgentId>, register: &Register) -> bool {
         let Some(agent) = id.and_then(|id| self.agents.get(id)) else { return false };
-        // In these cases the frameworks need an update for each task.
+        // After an agent was unreachable or rebooted, frameworks need an update for each task, so a digest is not
+        // enough.
         if agent.is_unreachable() || agent.boot_id != register.boot_id {
             return false;
         }
         let last = last_launch(register);
         let mut tasks = agent.tasks().iter().map(|(owner, id)| self.frameworks.task(owner, id));
-        // A launch that reuses a task id may be in flight; the agent would then have the earlier task.
+        // The agent must have received the launch of every task. If a launch that reuses a task id never arrived, the
+        // same id in the digest would stand for the earlier task.
         let arrived = tasks.all(|task| task.is_some_and(|t| t.holds_resources && t.launch <= last));
-        // Every executor must be known already, because the ledger has neither its resources nor its role.
+        // The master must already know every executor that the agent reports. The ledger does not record executors, so
+        // it cannot supply their resources or roles.
         let mut executors = register.executors.iter().map(|executor| {
             let info = executor.executor_info.as_ref()?;
             let key: ExecutorKey =
@@ -125,7 +128,9 @@ impl Master {
         {
             Some(id) => Err(Violation {
                 name: "no-task-lost",
-                detail: format!("agent '{id}' is asked for its tasks and should not be"),
+                detail: format!(
+                    "the task list of agent '{id}' is requested twice or while it is disconnected"
+                ),
             }),
             None => Ok(()),
         }

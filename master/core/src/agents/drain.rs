@@ -156,8 +156,8 @@ impl Master {
 }
 
 impl Master {
-    /// Returns whether nothing runs on the agent: all tasks and operations have ended. Whether their frameworks have
-    /// acknowledged that does not matter, as a framework that does not would keep the agent from being drained.
+    /// Returns whether all tasks and operations on the agent have ended. Acknowledgements are not required, because a
+    /// framework that never acknowledges would otherwise block the drain.
     fn is_idle(&self, agent: &Agent) -> bool {
         let runs = |(framework, task): &(FrameworkId, TaskId)| {
             let task = self.frameworks.task(framework, task);

@@ -22,8 +22,9 @@ impl Master {
     ) {
         let of_tasks = register.tasks.iter().map(|t| t.framework_id.as_str());
         let of_executors = register.executors.iter().map(|e| e.framework_id.as_str());
-        // The agent may have reported the end of these frameworks before this link was registered. It will report that
-        // again.
+        // Include the frameworks whose tasks the agent is already shutting down. Its report that they ended may have
+        // been sent before this link was registered, and then was lost. Another `ShutdownFramework` makes the agent
+        // report again.
         let of_ending_tasks = register.ending_tasks.iter().map(|t| t.framework_id.as_str());
         let owners: BTreeSet<&str> = of_tasks.chain(of_executors).chain(of_ending_tasks).collect();
         for owner in owners {

@@ -19,7 +19,7 @@ use crate::tasks::{LaunchPosition, Task, from_master, lost_or};
 
 /// The circumstances of a registration that affect the agent's tasks.
 pub(super) struct RegistrationContext {
-    /// The last launch that the agent received.
+    /// Position of the last launch that the agent received.
     pub(super) last: LaunchPosition,
     /// True if the host rebooted, so that no earlier process survived.
     pub(super) rebooted: bool,
@@ -30,7 +30,7 @@ pub(super) struct RegistrationContext {
 /// The result of reconciling an agent's tasks.
 #[derive(Default)]
 pub(super) struct Reconciliation {
-    /// Log position that adds the missing tasks to the ledger.
+    /// Log position of the command that adds the missing tasks to the ledger.
     pub(super) position: Position,
     /// Reported tasks whose ids have since been reused on other agents.
     pub(super) duplicates: Vec<(FrameworkId, TaskId)>,
@@ -77,7 +77,8 @@ impl Master {
         settlement
     }
 
-    /// Adopts a reported task. Returns its placement if the ledger lacked it.
+    /// Updates the master's state with a task that the agent reports. Returns the placement to persist if the ledger
+    /// lacked the task.
     fn adopt(
         &mut self,
         now: Now,

@@ -107,7 +107,8 @@ impl Master {
         let old_link = was.and_then(|a| a.link());
         let was_unreachable = was.is_some_and(|a| a.is_unreachable());
         let rebooted = was.is_some_and(|a| a.boot_id != register.boot_id);
-        // This includes an agent that was unreachable for so long that the registry forgot it.
+        // Frameworks consider the agent's tasks lost if it was marked unreachable. That includes an agent that was
+        // unreachable for so long that the registry forgot it.
         let given_up = was_unreachable || returns && was.is_none();
         let old_info = was.map(|a| a.info.clone());
         let old_total = was.map(|a| a.confirmed.clone());
@@ -153,7 +154,8 @@ impl Master {
             // The shell fills in the key, because it must be random.
             token_key: Bytes::new(),
         };
-        // Wait until the format is committed. Otherwise the next leader might not support digests.
+        // `Registered` tells the agent whether it may reregister with a task digest, which depends on the registry
+        // format. Wait until that format is committed; otherwise the next leader might not support digests.
         let admitted = admitted.max(self.format_since());
         self.output.send_agent(link, master_to_agent::Message::Registered(registered), admitted);
         self.resend_missed_messages(link, &id, &register, settlement.duplicates);
@@ -178,7 +180,8 @@ impl Master {
                 }
                 agent.inherit_from(before);
             }
-            // Continue the launch sequence from where this master stopped before it forgot the agent.
+            // The master has no record of the agent, but may have sent it launches in this term before forgetting it.
+            // Continue after the last launch that the agent reports, because it ignores positions that it has seen.
             None => {
                 let last = last_launch(register);
                 agent.last_launch =
@@ -195,7 +198,8 @@ impl Master {
         self.agents.insert_connected(now, link, agent);
     }
 
-    /// Makes room for an agent that registers and needs `bytes`. Returns why it has to be refused, if there is no room.
+    /// Frees `bytes` of the principal's memory budget for a registering agent, by forgetting idle, disconnected agents.
+    /// Returns the rejection message if that is not enough, or if the principal registers new agents too fast.
     fn make_room_for_agent(
         &mut self,
         now: Now,
@@ -214,7 +218,8 @@ impl Master {
         Ok(())
     }
 
-    /// Adds, as disconnected, frameworks that only the agent knows because the registry was lost.
+    /// Adds the frameworks that run work on the agent but are unknown to the master, for example because the registry
+    /// was lost. They start disconnected.
     fn adopt_frameworks(&mut self, now: Now, register: &Register) -> Position {
         let floor = self.config.agent_reregister_timeout;
         let mut position = Position(0);
@@ -263,7 +268,7 @@ impl Master {
     }
 }
 
-/// The last launch that arrived at the agent.
+/// Returns the position of the last launch that the agent received.
 pub(super) fn last_launch(register: &Register) -> LaunchPosition {
     let last = register.last_launch.unwrap_or_default();
     LaunchPosition { term: last.term, sequence: last.sequence }

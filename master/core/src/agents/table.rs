@@ -159,7 +159,7 @@ impl Agents {
         Some(agent)
     }
 
-    /// Remembers how many agents have to return to a master that takes the lead.
+    /// Records the number of recovered agents at the time when this master becomes the leader.
     pub(crate) fn begin_recovery(&mut self) {
         self.recovered_at_first = self.recovered.len();
     }
@@ -195,7 +195,7 @@ impl Agents {
         self.gone.contains_key(id.as_ref())
     }
 
-    /// Returns the agents marked gone; the first that was marked comes first.
+    /// Returns the agents marked gone, in the order in which they were marked.
     pub(crate) fn gone(&self) -> &BTreeSet<(i64, AgentId)> {
         &self.gone_by_age
     }
@@ -228,7 +228,7 @@ impl Agents {
         self.maybe_drained.pop_first()
     }
 
-    /// Describes an agent to readers.
+    /// Returns the update that writes the agent's current state to the view.
     pub(crate) fn to_view(&self, id: &AgentId) -> Option<ViewChange> {
         let agent = self.get(id)?;
         let (state, since_unix_ns) = match agent.unreachable_since_unix_ns {
@@ -282,7 +282,9 @@ impl Agents {
         }
         let is_away = |a: &Agent| a.link.is_none() && a.unreachable_since_unix_ns.is_none();
         if let Some(id) = self.recovered.iter().find(|id| !self.get(id).is_some_and(is_away)) {
-            return broken(format!("agent '{id}' is still awaited and should not be"));
+            return broken(format!(
+                "agent '{id}' is listed as recovered but is connected, unreachable or unknown"
+            ));
         }
         let gone = self.gone.iter().map(|(id, since)| (*since, id.clone()));
         if self.gone_by_age != gone.collect() {

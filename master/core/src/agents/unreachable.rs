@@ -137,7 +137,8 @@ impl Master {
         let Some(mut task) = framework.task_mut(id) else { return };
         // The allocator drops all allocations of the agent together.
         task.holds_resources = false;
-        // A terminal state is final; the agent still has the pending update.
+        // Do not report a terminal task as unreachable. The agent still has its terminal update and resends it on
+        // return.
         if mezzo_types::is_terminal(task.state) {
             return;
         }

@@ -147,7 +147,7 @@ impl Master {
             Some(Type::Shutdown) => {
                 self.shut_executor_down(id, &call.shutdown.unwrap_or_default());
             }
-            // Accepted and ignored, as by Mesos' allocator.
+            // REQUEST is accepted and has no effect, as in Mesos.
             Some(Type::Request) => {}
             Some(Type::Subscribe) => {
                 return Err(Refusal::BadRequest(
@@ -209,8 +209,9 @@ impl Master {
         Ok(self.replace_info(now, id, info, &update.suppressed_roles, constraints))
     }
 
-    /// Handles KILL. An unknown task is answered as in explicit reconciliation. So is a task on an unreachable agent,
-    /// which is also killed when the agent returns. As in Mesos, the call is ignored if it names the wrong agent.
+    /// Handles KILL. For an unknown task, the framework gets the status that explicit reconciliation would send. The
+    /// same holds for a task on an unreachable agent, and that task is killed when the agent returns. As in Mesos, the
+    /// call is ignored if it names the wrong agent.
     fn kill(&mut self, now: Now, id: &FrameworkId, kill: call::Kill) {
         let task = TaskId::from(&kill.task_id);
         let named = kill.agent_id.as_ref().map(|agent| agent.value.as_str());
@@ -228,8 +229,8 @@ impl Master {
         }
     }
 
-    /// Sends the kill to the task's agent, now or when it comes back. Returns whether the task is
-    /// known. A terminal task is left alone: its update is on the way.
+    /// Sends the kill to the task's agent, now or when the agent reconnects. Returns whether the task is known. No kill
+    /// is sent for a terminal task, because its terminal update is already being delivered.
     pub(crate) fn request_kill(
         &mut self,
         framework: &FrameworkId,

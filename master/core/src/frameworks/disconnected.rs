@@ -1,5 +1,5 @@
-//! Frameworks that disconnect: each is removed when its failover timeout passes, or earlier if its principal has left
-//! too many behind.
+//! Disconnected frameworks. Each is removed when its failover timeout expires, or earlier if its principal has too many
+//! disconnected frameworks.
 
 use std::time::Duration;
 
@@ -55,7 +55,7 @@ impl Master {
         }
     }
 
-    /// Removes idle frameworks of the principal while too many are disconnected.
+    /// Removes disconnected frameworks without running work while the principal has too many disconnected frameworks.
     fn forget_disconnected(&mut self, now: Now, principal: &Option<String>) {
         while let Some(id) = self.disconnected_to_remove(now, principal) {
             self.remove_framework(now, &id);

@@ -58,7 +58,8 @@ impl Master {
                     self.assign_principal(now, &id, principal);
                     self.resubscribe(now, &id, *subscribe, constraints);
                 } else {
-                    // The id is from an earlier incarnation of the cluster. Mesos admits it too.
+                    // The id is unknown, for example because the registry was lost or restored from a backup. Mesos
+                    // also admits such a framework.
                     self.admit(now, id.clone(), *subscribe, principal, constraints);
                 }
                 self.connect(now, &id, stream, Position(0));
@@ -143,7 +144,8 @@ impl Master {
         self.frameworks.insert(framework);
     }
 
-    /// Adds a framework that only an agent reported. It has at least `floor` to subscribe.
+    /// Adds, as disconnected, a framework that is known only from an agent's report. Its failover timeout is at least
+    /// `floor`.
     pub(crate) fn admit_disconnected(
         &mut self,
         now: Now,

@@ -107,14 +107,14 @@ impl Frameworks {
         Some(stream)
     }
 
-    /// Counts a framework among the disconnected ones of its principal until it subscribes again.
+    /// Adds a framework to its principal's list of disconnected frameworks, where it stays until it resubscribes.
     pub(crate) fn await_return(&mut self, now: Now, id: &FrameworkId) {
         if let Some(framework) = self.by_id.get_mut(id) {
             self.disconnected.add(now.mono_ns, framework);
         }
     }
 
-    /// Bans the id of a framework that was removed before this master knew it.
+    /// Bans the id of a framework that the registry lists as removed.
     pub(crate) fn ban(&mut self, id: FrameworkId) {
         self.completed.insert(id);
     }

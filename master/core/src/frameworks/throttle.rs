@@ -103,7 +103,8 @@ impl Throttle {
         throttle
     }
 
-    /// The limit for frameworks of a principal, if there is one.
+    /// Returns the index in `limits` of the rate limit for this principal's frameworks, or `None` if they are
+    /// unlimited.
     fn of(&self, principal: Option<&str>) -> Option<usize> {
         match principal.and_then(|principal| self.by_principal.get(principal)) {
             Some(limit) => *limit,
@@ -188,7 +189,7 @@ impl Master {
     fn carry_out(&mut self, now: Now, waiting: Waiting) {
         let Waiting { request, stream, call, task_infos, .. } = waiting;
         let id = call.framework_id.as_ref().map(FrameworkId::from);
-        // Looked up first: the call may remove the framework.
+        // Count the call before processing it, because the call may remove the framework and with it the counters.
         let principal = id.and_then(|id| self.principal_of(&id));
         let counts = principal.and_then(|principal| self.statistics.messages.get(&principal));
         if let Some(counts) = counts {

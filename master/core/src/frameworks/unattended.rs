@@ -1,4 +1,4 @@
-//! Frameworks whose scheduler does not come back, such as those of `mezzo run --detach`.
+//! Unattended frameworks, which run without a scheduler, such as those of `mezzo run --detach`.
 //!
 //! The master acknowledges the updates of their tasks in the scheduler's place, and removes the framework when its last
 //! task has ended.
@@ -17,7 +17,8 @@ impl Framework {
 }
 
 impl Master {
-    /// Does what the scheduler of an unattended framework would do. Frameworks with a scheduler are left alone.
+    /// For an unattended framework, acknowledges the pending status updates, and removes the framework once its last
+    /// task has ended. Does nothing for other frameworks.
     pub(crate) fn attend(&mut self, now: Now, id: &FrameworkId) {
         let Some(framework) = self.frameworks.get(id).filter(|of| of.is_unattended()) else {
             return;

@@ -65,7 +65,7 @@ impl Master {
             return;
         }
         if let Some(shortage) = self.shortage.clone() {
-            // Apply the filter, to avoid a busy loop of offers and failed launches.
+            // The disk is full. Apply the decline filter, to avoid a busy loop of offers and failed launches.
             for offer in &offers {
                 let resources = &offer.resources;
                 self.allocator.recover(now, framework, &offer.agent, resources, Some(refuse));

@@ -13,9 +13,9 @@ pub(crate) struct Offer {
     pub(crate) framework: FrameworkId,
     pub(crate) agent: AgentId,
     pub(crate) role: String,
-    /// Allocated to `role`.
+    /// The offered resources, with `role` as their allocation role.
     pub(crate) resources: Resources,
-    /// Bytes beyond the size of an ordinary offer.
+    /// Amount by which the encoded offer exceeds the size of a typical offer, in bytes.
     pub(crate) excess_bytes: usize,
     /// Monotonic time at which the offer is rescinded.
     pub(crate) due_ns: Option<u64>,
@@ -49,14 +49,14 @@ impl OfferIds {
         self.ids.is_empty()
     }
 
-    /// Returns the bytes of all these offers beyond the ordinary size.
+    /// Returns the sum of `excess_bytes` over these offers.
     pub(crate) fn excess_bytes(&self) -> usize {
         self.excess_bytes
     }
 }
 
 impl Offers {
-    /// Returns a new id for an offer or an inverse offer of the master.
+    /// Returns a new id for an offer or an inverse offer. The id starts with `master_id`.
     pub(crate) fn next_id(&mut self, master_id: &str) -> OfferId {
         let id = OfferId::from(format!("{master_id}-O{}", self.next));
         self.next += 1;

@@ -1,4 +1,4 @@
-//! An operation on an agent's resources as the master knows it.
+//! The master's record of an operation on an agent's resources.
 
 use mezzo_proto::storage::v1::OperationPlacement;
 use mezzo_proto::v1;
@@ -8,8 +8,8 @@ use mezzo_types::{AgentId, Conversion, FrameworkId, ResourceOperation, Uuid16};
 use crate::statistics::OperationCounts;
 use crate::tasks::LaunchPosition;
 
-/// An operation, from the commit of its placement until its end is known and, if the framework wants feedback,
-/// acknowledged.
+/// An operation. The master tracks it from the commit of its placement until it has ended. If the framework requested
+/// feedback, the terminal status must also be acknowledged.
 #[derive(Debug)]
 pub(crate) struct Operation {
     /// Identifies the operation between master and agent.
@@ -19,7 +19,7 @@ pub(crate) struct Operation {
     pub(crate) agent: AgentId,
     /// The operation, with the resources as offered. `id` is set if the framework requested feedback.
     pub(crate) info: v1::offer::Operation,
-    /// Changes to the agent's resources, without their allocation.
+    /// The conversions that the operation applies to the agent's resources, without allocation roles.
     pub(crate) steps: Vec<Conversion>,
     /// Position among the launches and operations that were sent to the agent.
     pub(crate) order: LaunchPosition,
@@ -29,7 +29,7 @@ pub(crate) struct Operation {
 }
 
 impl Operation {
-    /// Returns the operation as the registry has it. Its outcome is not known yet.
+    /// Restores an operation from its registry record. The registry has no outcome, so the operation starts as pending.
     pub(crate) fn of_placement(placement: &OperationPlacement) -> Option<Self> {
         let info = placement.info.clone()?;
         let operation = ResourceOperation::from_proto(&info).ok()?;
@@ -61,7 +61,7 @@ impl Operation {
         }
     }
 
-    /// Returns an operation that is sent to the agent.
+    /// Creates a pending operation that is about to be sent to the agent.
     pub(crate) fn begin(
         uuid: Uuid16,
         framework: Option<FrameworkId>,

@@ -30,7 +30,8 @@ impl Master {
                 .map(|o| self.latest(o))
                 .collect()
         } else {
-            // Answer once per known operation, because each answer copies the converted resources.
+            // Answer only once for a known operation that the call lists repeatedly, because each answer copies the
+            // converted resources.
             let mut answered = BTreeSet::new();
             let asked = call.operations.iter();
             asked
@@ -47,7 +48,8 @@ impl Master {
         }
     }
 
-    /// Returns the latest status. A pending operation on an unreachable or recovered agent reports that condition.
+    /// Returns the latest status. If the operation is pending and its agent is unreachable, or has not reregistered
+    /// after a failover, the status says so instead.
     fn latest(&self, operation: &Operation) -> v1::OperationStatus {
         let id = &operation.agent;
         let agent = self.agents.get(id);

@@ -25,7 +25,8 @@ pub(crate) struct Operations {
 /// Operations on one agent, in the order in which they were sent. Only [`Operations`] changes this list.
 #[derive(Debug, Default)]
 pub(crate) struct OperationsOfAgent {
-    /// Each operation with the principal that is charged for it, which outlives the framework.
+    /// The UUID of each operation, and the principal that is charged for it. The principal is stored here because an
+    /// operation can outlive its framework.
     uuids: BTreeMap<LaunchPosition, (Uuid16, String)>,
     /// Memory by principal. The empty name stands for callers without a principal.
     bytes: BTreeMap<String, usize>,
@@ -39,7 +40,7 @@ pub(crate) struct OperationsOfFramework {
 }
 
 impl OperationsOfAgent {
-    /// Returns the memory of one copy of the operations.
+    /// Returns the memory of the operations in bytes, counting each once instead of [`COPIES`] times.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.values().sum()
     }
@@ -80,7 +81,7 @@ impl OperationsOfAgent {
 }
 
 impl OperationsOfFramework {
-    /// Returns the memory of one copy of the operations.
+    /// Returns the memory of the operations in bytes, counting each once instead of [`COPIES`] times.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }

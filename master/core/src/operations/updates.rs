@@ -19,7 +19,8 @@ impl Master {
         };
         let known = self.operations.get(&uuid).filter(|operation| operation.agent == *agent);
         let Some(operation) = known else {
-            // The acknowledgement was lost, or the framework is gone.
+            // The master has already forgotten the operation: an earlier acknowledgement was lost, or the framework was
+            // removed. Acknowledge the status so that the agent stops retrying.
             self.statistics.operation_updates_invalid += 1;
             let after = self.output.last_position();
             self.acknowledge_to_agent(agent, None, uuid, status.uuid.map(|u| u.value), after);
@@ -48,8 +49,9 @@ impl Master {
         self.acknowledge_to_agent(agent, framework.as_ref(), uuid, status_uuid, after);
     }
 
-    /// Handles ACKNOWLEDGE_OPERATION_STATUS, which must match the pending status. The registry forgets the operation
-    /// before the agent does, so an operation that neither knows was never applied or is finished.
+    /// Handles ACKNOWLEDGE_OPERATION_STATUS, which must match the pending status. A finished operation is removed from
+    /// the registry before the agent may forget it. So if it is in the registry but unknown to the agent, it was never
+    /// applied.
     pub(crate) fn acknowledge_operation(
         &mut self,
         framework_id: &FrameworkId,

@@ -113,7 +113,7 @@ impl Master {
         Ok(position)
     }
 
-    /// START_MAINTENANCE of machines that drain.
+    /// Handles START_MAINTENANCE. The machines must be draining.
     pub(crate) fn start_maintenance(&mut self, now: Now, ids: &[v1::MachineId]) -> Outcome {
         let keys = self.scheduled(ids)?;
         let is_down =
@@ -141,7 +141,7 @@ impl Master {
         Ok(position)
     }
 
-    /// STOP_MAINTENANCE of machines that are down.
+    /// Handles STOP_MAINTENANCE. The machines must be down.
     pub(crate) fn stop_maintenance(&mut self, ids: &[v1::MachineId]) -> Outcome {
         let keys = self.scheduled(ids)?;
         let is_up = |key: &&MachineKey| self.maintenance.machines.get(*key).is_none_or(|m| !m.down);

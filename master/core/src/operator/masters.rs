@@ -93,7 +93,8 @@ impl Master {
         }
         self.masters.by_node.remove(&node_id);
         self.output.persist(CommandKind::RemoveMaster(RemoveMaster { node_id }));
-        // The removed master may have been holding back the format.
+        // The removed master may have been the only master that did not support a newer registry format, so try to
+        // raise the format.
         self.record_master_versions(Vec::new())
     }
 }

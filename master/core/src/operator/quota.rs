@@ -16,7 +16,7 @@ use crate::operator::Outcome;
 use crate::registry::is_no_quota;
 use crate::validation;
 
-/// Quotas by role. Roles without a quota are not here.
+/// Quotas by role. Roles without a quota have no entry.
 #[derive(Debug, Default)]
 pub(crate) struct Quotas {
     by_role: BTreeMap<String, QuotaConfig>,
@@ -34,7 +34,7 @@ impl Quotas {
 }
 
 impl Master {
-    /// UPDATE_QUOTA, by the rules of Mesos 1.11 (`src/master/quota_handler.cpp`).
+    /// Handles UPDATE_QUOTA by the rules of Mesos 1.11 (`src/master/quota_handler.cpp`).
     pub(crate) fn update_quotas(
         &mut self,
         now: Now,
@@ -75,7 +75,7 @@ impl Master {
         Ok(self.put_quotas(now, vec![quota]))
     }
 
-    /// REMOVE_QUOTA.
+    /// Handles REMOVE_QUOTA.
     pub(crate) fn remove_quota(&mut self, now: Now, role: &str) -> Outcome {
         mezzo_types::validate_role(role).map_err(|error| {
             Refusal::BadRequest(format!("remove_quota.role '{role}' is invalid: {error}"))
@@ -129,7 +129,7 @@ impl Master {
         consumed
     }
 
-    /// All guarantees together must fit into the cluster.
+    /// Checks that the sum of all guarantees, with the `changed` quotas applied, fits into the cluster's capacity.
     fn check_capacity(&self, changed: &[QuotaConfig]) -> Result<(), String> {
         let mut guaranteed = Quantities::new();
         let kept =

@@ -12,7 +12,7 @@ use crate::master::Master;
 use crate::operator::Outcome;
 use crate::registry::{Registry, is_default_weight};
 
-/// Weights by role. Roles of weight 1 are not here.
+/// Weights by role. Roles with the default weight of 1 have no entry.
 #[derive(Debug, Default)]
 pub(crate) struct Weights {
     by_role: BTreeMap<String, f64>,

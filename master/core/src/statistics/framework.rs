@@ -2,16 +2,16 @@
 
 use super::Count;
 
-/// One more than the largest number of a call's type.
+/// Number of call types: the largest enum value plus one.
 pub const CALL_TYPES: usize = 18;
-/// One more than the largest number of an event's type.
+/// Number of event types: the largest enum value plus one.
 pub const EVENT_TYPES: usize = 12;
-/// One more than the largest number of an operation's type.
+/// Number of operation types: the largest enum value plus one.
 pub const OPERATION_TYPES: usize = 15;
 /// Number of task states.
 const TASK_STATES: usize = 14;
 
-/// Counts of one framework, from its first subscription with this master on.
+/// Counters of one framework, since its first subscription to this master.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct FrameworkCounts {
     calls: [Count; CALL_TYPES],
@@ -25,12 +25,12 @@ pub struct FrameworkCounts {
 }
 
 impl FrameworkCounts {
-    /// Calls, by the number of their type.
+    /// Returns the numbers of calls, indexed by the enum value of the call type.
     pub fn calls(&self) -> &[Count; CALL_TYPES] {
         &self.calls
     }
 
-    /// Events that were sent, by the number of their type.
+    /// Returns the numbers of sent events, indexed by the enum value of the event type.
     pub fn events(&self) -> &[Count; EVENT_TYPES] {
         &self.events
     }
@@ -40,7 +40,7 @@ impl FrameworkCounts {
         &self.operations
     }
 
-    /// Tasks that ended, by the number of the state.
+    /// Returns the numbers of ended tasks, indexed by the enum value of their state.
     pub fn endings(&self) -> &[Count; TASK_STATES] {
         &self.endings
     }

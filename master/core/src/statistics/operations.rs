@@ -17,7 +17,7 @@ pub const OPERATION_STATES: usize = 10;
 pub struct OperationCounts([[AtomicI64; OPERATION_STATES]; OPERATION_TYPES]);
 
 impl OperationCounts {
-    /// Operations of a kind, by the number of their state.
+    /// Returns the numbers of operations of this type, indexed by the enum value of their state.
     pub fn of(&self, kind: Type) -> [i64; OPERATION_STATES] {
         let counts = usize::try_from(kind as i32).ok().and_then(|i| self.0.get(i));
         counts.map_or([0; OPERATION_STATES], read)

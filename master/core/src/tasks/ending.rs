@@ -63,14 +63,15 @@ impl Master {
     }
 }
 
-/// Returns what a task holds, unless it has ended.
+/// Returns the resources of a task, or `None` if the task has ended.
 fn resources_of(task: &AgentTask) -> Option<Vec<v1::Resource>> {
     let has_ended = task.latest.as_ref().is_some_and(|s| mezzo_types::is_terminal(s.state()));
     let info = v1::TaskInfo::decode(task.task_info.as_ref()).ok().filter(|_| !has_ended)?;
     Some(info.resources)
 }
 
-/// Returns the resources with the role that they are allocated to. Frameworks with a single role do not name it.
+/// Parses the resources and gives all of them the first allocation role found. That is `*` if no resource has a role,
+/// as with frameworks that have a single role.
 fn allocated(resources: &[v1::Resource]) -> Result<Resources, mezzo_types::ResourceError> {
     let mut roles = resources.iter().filter_map(|r| r.allocation_info.as_ref()?.role.clone());
     let role = roles.next().unwrap_or_else(|| "*".to_owned());

@@ -48,7 +48,7 @@ impl Executor {
 }
 
 impl Agent {
-    /// The executors of a framework, in order.
+    /// Returns the executors of a framework, in sorted order.
     pub(crate) fn executors_of(
         &self,
         framework: &FrameworkId,
@@ -219,7 +219,7 @@ impl Master {
         let executor = (framework, ExecutorId::from(message.executor_id.as_str()));
         let is_there =
             self.agents.get(agent).is_some_and(|agent| agent.executors().contains_key(&executor));
-        // An agent can only pass on messages of executors that it runs.
+        // Drop the message unless the framework is connected and this agent runs the executor.
         let Some(stream) = stream.filter(|_| is_there) else {
             self.statistics.messages_of_executors_invalid += 1;
             return;

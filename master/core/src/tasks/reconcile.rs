@@ -37,7 +37,8 @@ impl Master {
         }
     }
 
-    /// Answers for one task, or stays silent while an agent that may know it is still expected.
+    /// Reconciles one task. Sends nothing for an unknown task while an agent that may run it has yet to reregister
+    /// after a failover.
     pub(crate) fn reconcile_one(
         &mut self,
         now: Now,

@@ -9,7 +9,7 @@ use mezzo_types::{AgentId, Now, TaskId, essential_status};
 
 use crate::size::shortened;
 
-/// A status made by the master for `task`.
+/// Creates a master-generated status for `task`.
 pub(crate) fn from_master(
     now: Now,
     task: &TaskId,
@@ -30,22 +30,23 @@ pub(crate) fn from_master(
     }
 }
 
-/// Wall-clock time as Mesos writes it: seconds since the epoch, as a double.
+/// Returns the wall-clock time in Mesos' format: seconds since the epoch, as a double.
 pub(crate) fn seconds(now: Now) -> f64 {
     now.unix_ns as f64 / 1e9
 }
 
-/// Nanoseconds since the epoch as a message.
+/// Converts nanoseconds since the epoch to a `TimeInfo`.
 pub(crate) fn time_info(unix_ns: i64) -> v1::TimeInfo {
     v1::TimeInfo { nanoseconds: unix_ns }
 }
 
-/// The state that tells a framework of a loss: `precise` for PARTITION_AWARE ones, else TASK_LOST.
+/// Returns the state in which a lost task is reported: `precise` to a PARTITION_AWARE framework, otherwise TASK_LOST.
 pub(crate) fn lost_or(partition_aware: bool, precise: TaskState) -> TaskState {
     if partition_aware { precise } else { TaskState::TaskLost }
 }
 
-/// Largest status update that the master keeps as a whole, for its readers and for frameworks that subscribe again.
+/// Maximum size of a status that the master stores in full, for the view and for frameworks that resubscribe. The
+/// stored copy of a larger status is truncated.
 pub const STATUS_BYTES_MAX: usize = 16 << 10;
 
 /// Truncates a large status to its essential fields and the start of its message.

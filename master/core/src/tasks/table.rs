@@ -42,8 +42,8 @@ impl Tasks {
         self.by_id.values()
     }
 
-    /// Returns the tasks with an update that the framework has not acknowledged. It is sent again when the framework
-    /// returns.
+    /// Returns the tasks with an update that the framework has not acknowledged. These updates are resent when the
+    /// framework resubscribes.
     pub(crate) fn unacknowledged(&self) -> impl Iterator<Item = &Task> {
         self.unacknowledged.iter().filter_map(|id| self.by_id.get(id))
     }
@@ -81,7 +81,7 @@ impl IntoIterator for Tasks {
     }
 }
 
-/// A task that can be changed, with the index over its updates.
+/// Mutable access to a task that also keeps the index of unacknowledged updates consistent.
 pub(crate) struct TaskMut<'a> {
     task: &'a mut Task,
     unacknowledged: &'a mut BTreeSet<TaskId>,

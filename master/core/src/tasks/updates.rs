@@ -16,7 +16,8 @@ use crate::input::LinkId;
 use crate::master::Master;
 use crate::tasks::{STATUS_BYTES_MAX, beginning};
 
-/// Size up to which a stored status is not charged, so that ordinary updates skip the budget.
+/// Size up to which a stored status does not count against the principal's memory budget, so that ordinary updates need
+/// no budget check.
 const UNCHARGED_STATUS_BYTES: usize = 1024;
 
 impl Master {
@@ -105,8 +106,8 @@ impl Master {
         }
     }
 
-    /// Records the newest state of a task; a terminal one gives the resources back at once, before
-    /// the framework acknowledges (as Mesos does).
+    /// Records the newest state of a task. As in Mesos, a terminal state releases the task's resources immediately,
+    /// before the framework acknowledges the update.
     pub(crate) fn set_task_state(
         &mut self,
         now: Now,
@@ -152,8 +153,8 @@ impl Master {
         self.output.send_agent(link, master_to_agent::Message::Acknowledge(acknowledge), after);
     }
 
-    /// Handles ACKNOWLEDGE, which must match the pending update. The ledger forgets a task before the agent does, so a
-    /// task that neither knows has certainly ended.
+    /// Handles ACKNOWLEDGE, which must match the pending update. A terminal task is removed from the ledger before the
+    /// agent may forget it. So a task that is unknown to both the ledger and the agent has certainly ended.
     pub(crate) fn acknowledge(&mut self, framework: &FrameworkId, call: &call::Acknowledge) {
         let id = TaskId::from(&call.task_id);
         let agent_id = AgentId::from(&call.agent_id);

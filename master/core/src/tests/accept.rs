@@ -10,7 +10,7 @@ use super::cluster::{Cluster, framework_info, task};
 
 const AGENT: &str = "cpus:4;mem:1024;ports:[31000-31010]";
 
-/// One framework, one agent, one offer of all of it.
+/// Sets up one framework and one agent, and returns the offer of all the agent's resources.
 fn start(aware: bool) -> (Cluster, crate::StreamId, v1::FrameworkId, crate::LinkId, v1::Offer) {
     let mut cluster = Cluster::new();
     let (link, _) = cluster.agent(AGENT);
@@ -35,7 +35,7 @@ fn launch_waits_for_commit_of_placement() {
     let (ToAgent::RunTask(run), after) = &sent[0] else { panic!("not RunTask: {sent:?}") };
     assert_eq!(after.0, persisted as u64 + 1, "waits for its placement");
     assert_eq!(run.framework_info.as_ref().and_then(|f| f.id.clone()), Some(id));
-    // The rest is offered again once the filter of the ACCEPT has passed.
+    // The unused resources are offered again once the decline filter of the ACCEPT has expired.
     assert!(cluster.take_statuses(stream).is_empty());
     cluster.advance(std::time::Duration::from_secs(6));
     let rest = cluster.take_offers(stream);
@@ -44,7 +44,7 @@ fn launch_waits_for_commit_of_placement() {
     assert_eq!(rest.mem_mb().to_f64(), 960.0);
 }
 
-/// Agents give a task the secrets of the role that its resources are allocated to.
+/// The role matters because agents give a task the secrets of the role that its resources are allocated to.
 #[test]
 fn task_without_role_inherits_role_of_offer() {
     let mut cluster = Cluster::new();

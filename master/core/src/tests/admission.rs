@@ -23,7 +23,7 @@ fn room(cluster: &mut Cluster, shortage: Option<&str>) {
     cluster.input(Input::DiskSpace { shortage: shortage.map(str::to_owned) });
 }
 
-/// The launches that an agent was sent.
+/// Takes the messages sent to the agent and returns the number of launches among them.
 fn launches(cluster: &mut Cluster, link: LinkId) -> usize {
     let messages = cluster.take_messages(link);
     messages.iter().filter(|message| matches!(message, ToAgent::RunTask(_))).count()

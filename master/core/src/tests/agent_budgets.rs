@@ -58,7 +58,7 @@ pub(super) fn register(
     }
 }
 
-/// Registers an agent that disconnects at once and leaves time for the next one.
+/// Registers an agent, disconnects it immediately and advances the clock by a second. Returns the agent's id.
 fn leave_behind(cluster: &mut Cluster, link: u64, principal: &str) -> String {
     let id = register(cluster, link, principal, None).expect("admitted");
     cluster.input(Input::LinkClosed { link: LinkId(link) });
@@ -138,7 +138,7 @@ fn keeps_only_the_identity_of_unreachable_agents() {
         assert_eq!(record.info.as_ref().expect("info").hostname, "host");
         cluster = cluster.fail_over();
     }
-    // The agent brings its description again.
+    // The agent sends its full AgentInfo again when it reregisters.
     assert_eq!(register(&mut cluster, 2, "bob", Some(&id)), Ok(id.clone()));
     let info = cluster.registry.agents[id.as_str()].info.as_ref().expect("info");
     assert_eq!(info.attributes, large().attributes);

@@ -40,7 +40,8 @@ pub(super) fn reported(id: &v1::FrameworkId, agent: &str, state: TaskState) -> A
     }
 }
 
-/// The ledger has no task states, so an answer could contradict updates from the previous leader.
+/// The ledger has no task states, so answering RECONCILE before the agent returns could contradict updates from the
+/// previous leader.
 #[test]
 fn new_leader_defers_reconciliation_until_agent_returns() {
     let (mut cluster, _, id, link, agent) = with_task(true);

@@ -1,4 +1,4 @@
-//! Small requests that made the master copy one large value many times.
+//! Regression tests for small requests that made the master copy one large value many times.
 
 use mezzo_proto::v1::offer::operation::{LaunchGroup, Type};
 use mezzo_proto::v1::scheduler::call;

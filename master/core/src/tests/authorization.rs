@@ -33,7 +33,7 @@ fn cluster() -> Cluster {
     cluster
 }
 
-/// A framework of `principal`, with its id.
+/// Subscribes a framework as `principal`, and returns its stream and id.
 fn framework(cluster: &mut Cluster, principal: &str) -> (StreamId, v1::FrameworkId) {
     let stream = cluster.subscribe_as(Some(principal), framework_info(true));
     let first = cluster.take_events(stream).remove(0);

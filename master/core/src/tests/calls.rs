@@ -209,7 +209,7 @@ fn a_framework_may_come_back_within_its_failover_timeout_only() {
     let stream = cluster.subscribe(again.clone());
     let error = cluster.take_events(stream)[0].error.clone().expect("ERROR");
     assert!(error.message.starts_with("Framework has been removed"), "{}", error.message);
-    // The next master knows it, too.
+    // The next leader also rejects the removed framework.
     let mut cluster = cluster.fail_over();
     let stream = cluster.subscribe(again);
     assert!(cluster.take_events(stream)[0].error.is_some());
@@ -319,7 +319,7 @@ fn teardown_removes_tasks_and_closes_stream() {
     assert!(cluster.registry.placements.is_empty());
 }
 
-/// Earlier releases did not limit the length of roles.
+/// Earlier releases did not limit the length of role names. A framework that already has a longer role may keep it.
 #[test]
 fn frameworks_with_long_roles_can_come_back() {
     let mut cluster = Cluster::new();

@@ -308,7 +308,7 @@ impl Cluster {
         self.input(Input::AgentMessage { link, principal: None, message });
     }
 
-    /// A new agent with `text` resources; returns its link and id.
+    /// Registers a new agent with the resources in `text`, and returns its link and id.
     pub(crate) fn agent(&mut self, text: &str) -> (LinkId, String) {
         self.register(None, text, LaunchPosition::default(), vec![], "boot-1")
     }
@@ -324,7 +324,7 @@ impl Cluster {
         self.register_with(id, text, last_launch, tasks, boot, Vec::new(), Vec::new())
     }
 
-    /// An agent that comes back without tasks, and knows these frameworks.
+    /// Reregisters an agent that reports these frameworks but no tasks.
     pub(crate) fn register_knowing(
         &mut self,
         id: &str,
@@ -405,7 +405,7 @@ impl Cluster {
             .collect()
     }
 
-    /// The statuses that came on a stream; other events are dropped.
+    /// Takes the task statuses from a stream, discarding other events.
     pub(crate) fn take_statuses(&mut self, stream: StreamId) -> Vec<v1::TaskStatus> {
         let events = self.take_events(stream).into_iter();
         events
@@ -473,7 +473,7 @@ impl Cluster {
         );
     }
 
-    /// An operator's operation on an agent.
+    /// Applies an operation to an agent's resources as an operator.
     pub(crate) fn operate(
         &mut self,
         agent: &str,
@@ -543,7 +543,7 @@ pub(crate) fn task(id: &str, agent: &str, text: &str) -> v1::TaskInfo {
     }
 }
 
-/// A framework with a running task `t` of one processor, on an agent that has four.
+/// A framework with a running task `t` that uses one CPU, on an agent with four CPUs.
 pub(super) struct Running {
     pub(super) cluster: Cluster,
     pub(super) stream: StreamId,

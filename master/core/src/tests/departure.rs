@@ -154,7 +154,7 @@ fn prunes_oldest_agents_beyond_count_limit() {
     assert_eq!(left, [&gone[1], &gone[2], &away[1].1, &away[2].1].map(Clone::clone));
 }
 
-/// Forgotten tasks come back with their agent, even to a master that lost the framework, too.
+/// The tasks of a forgotten agent are restored when it reregisters, even if the master has also lost their framework.
 #[test]
 fn a_forgotten_agent_returns_with_its_tasks() {
     let (mut cluster, stream, id, link, agent) = with_task(true);
@@ -206,7 +206,7 @@ fn a_forgotten_agent_returns_with_its_tasks() {
     assert_eq!(free.cpus().to_f64(), 3.0, "the task's share is not offered");
 }
 
-/// While its agent was forgotten, the framework used the id again.
+/// The framework reused a task id after the master had forgotten the agent that runs the original task.
 #[test]
 fn kills_older_task_with_duplicate_id() {
     let (mut cluster, stream, id, link, agent) = with_task(true);

@@ -62,7 +62,7 @@ fn keeps_a_limited_number_of_disconnected_frameworks_per_principal() {
     leave_behind(&mut cluster, "bob");
     assert!(!knows(&cluster, &busy) && knows(&cluster, &next));
 
-    // A framework that returns does not count.
+    // A framework that resubscribes no longer counts towards the limit on disconnected frameworks.
     let info = v1::FrameworkInfo {
         id: Some(next.clone()),
         failover_timeout: Some(YEAR_SECS),

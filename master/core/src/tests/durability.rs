@@ -11,7 +11,7 @@ use prost::Message;
 use super::cluster::{Cluster, framework_info, resources, task};
 use crate::{Effect, Input, LinkId, RequestId};
 
-/// Everything that an input leads to, in order.
+/// Passes an input to the master and returns all resulting effects, in order.
 fn effects(cluster: &mut Cluster, input: Input) -> Vec<Effect> {
     cluster.master.handle(cluster.now, input);
     std::iter::from_fn(|| cluster.master.poll_effect()).collect()

@@ -14,7 +14,7 @@ use crate::{Answer, LinkId};
 
 const LAST: LaunchPosition = LaunchPosition { term: 1, sequence: 1 };
 
-/// Processors that are offered to a new framework.
+/// Returns the number of CPUs that a new framework is offered.
 fn offered(cluster: &mut Cluster) -> f64 {
     let (stream, id) = cluster.framework(framework_info(true));
     cluster.advance(Duration::from_secs(1));
@@ -41,7 +41,7 @@ fn resources_stay_allocated_until_the_agent_reports_the_end() {
     }
 }
 
-/// The framework was removed while the agent was away, or by a master that does not lead any more.
+/// The framework was removed while the agent was disconnected, or by a previous leader.
 #[test]
 fn an_agent_that_returns_with_tasks_of_a_removed_framework_keeps_their_resources() {
     let Running { mut cluster, link, agent, stream, id } = running();

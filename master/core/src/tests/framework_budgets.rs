@@ -50,7 +50,7 @@ fn refuses_frameworks_beyond_the_budget_of_their_principal() {
     assert!(refused.starts_with("the frameworks of principal 'bob'"), "{refused}");
     subscribe(&mut cluster, "ann", info.clone()).expect("another principal");
 
-    // Frameworks that are known come back, also to a new leader, but cannot grow.
+    // Known frameworks can resubscribe, even to a new leader, but their FrameworkInfo cannot grow.
     let mut cluster = cluster.fail_over();
     *cluster.master.frameworks.budget_bytes_max() = 1 << 20;
     let known = v1::FrameworkInfo { id: Some(ids[0].clone()), ..info.clone() };
@@ -135,7 +135,7 @@ fn refuses_agents_whose_unknown_frameworks_exceed_budget() {
     assert!(register(200, 0), "an agent without such frameworks");
 }
 
-/// Jenkins and Spark have many frameworks, and tasks by the hundred thousand are usual.
+/// Jenkins and Spark create many frameworks, and hundreds of thousands of tasks are common.
 #[test]
 fn budget_suffices_for_a_large_cluster() {
     let budget = *Cluster::new().master.frameworks.budget_bytes_max();
@@ -144,7 +144,8 @@ fn budget_suffices_for_a_large_cluster() {
     assert!(10_000 * framework + 500_000 * 1024 <= budget, "it fits");
 }
 
-/// An empty label has 4 bytes on the wire. A framework with 15,000 took 1.6 MB of each master.
+/// An empty label takes only 4 bytes when encoded. A framework with 15,000 empty labels used 1.6 MB of memory on each
+/// master.
 #[test]
 fn budget_counts_memory_overhead_of_empty_labels() {
     let labels = Some(v1::Labels { labels: vec![v1::Label::default(); 15_000] });

@@ -41,12 +41,12 @@ struct Rig {
     link: LinkId,
     agent: String,
     offer: v1::Offer,
-    /// Offers that came with other events.
+    /// Offers that [`Rig::events`] set aside for [`Rig::next_offer`].
     offers: Vec<v1::Offer>,
 }
 
 impl Rig {
-    /// One framework, one agent, one offer of all of it.
+    /// Sets up one framework and one agent, with an offer of all the agent's resources.
     fn new() -> Rig {
         let mut cluster = Cluster::new();
         let (link, agent) = cluster.agent(AGENT);
@@ -57,7 +57,7 @@ impl Rig {
         rig
     }
 
-    /// Waits for the next offer, past every filter.
+    /// Advances the time until all decline filters have expired, and returns the next offer's resources.
     fn next_offer(&mut self) -> Resources {
         self.cluster.advance(Duration::from_secs(6));
         self.events();
@@ -412,7 +412,7 @@ fn feedback_is_held_until_it_is_acknowledged() {
     };
     assert_eq!(acknowledged.operation_uuid, sent[0].operation_uuid);
     assert_eq!(after.0, rig.cluster.log.len() as u64, "forgotten before the agent may");
-    // The acknowledgement was lost: the agent asks again.
+    // The acknowledgement was lost, so the agent resends the status.
     rig.finish(&sent[0], 7);
     assert!(rig.take_statuses().is_empty());
     let again = rig.cluster.take_messages(rig.link);

@@ -53,7 +53,7 @@ fn quota(role: &str, guarantee: f64, limit: f64) -> QuotaConfig {
     QuotaConfig { role: role.to_owned(), guarantees: cpus(guarantee), limits: cpus(limit) }
 }
 
-/// No guarantee, or no limit.
+/// Placeholder amount that stands for no guarantee or no limit.
 const NONE: f64 = -1.0;
 
 fn quotas(quotas: Vec<QuotaConfig>) -> OperatorCommand {
@@ -166,7 +166,7 @@ fn quota_limit_applies_across_failover() {
     cluster.update(link, &id, "ended", TaskState::TaskFinished, 1);
     cluster.acknowledge(stream, &id, &agent, "ended", 1);
 
-    // The new leader does not know yet what runs on the agent, but the ledger does.
+    // The agent has not reregistered with the new leader, which takes the role's consumption from the ledger.
     let mut cluster = cluster.fail_over();
     let back = v1::FrameworkInfo { id: Some(id), ..in_role("eng/web") };
     let (stream, _) = cluster.framework(back);
@@ -439,7 +439,7 @@ pub(super) fn schedule(hostnames: &[&str], start: i64) -> OperatorCommand {
 fn scheduled_maintenance_sends_inverse_offers() {
     let mut cluster = Cluster::new();
     let (stream, id) = cluster.framework(framework_info(true));
-    // Its host name is "host".
+    // The agent's hostname is "host"; the schedule below must match it regardless of case.
     let (_, agent) = cluster.agent("cpus:8;mem:1024");
     cluster.take_events(stream);
     done(&mut cluster, schedule(&["HOST"], 100));

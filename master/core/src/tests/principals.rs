@@ -13,7 +13,7 @@ use super::cluster::{Cluster, framework_info, task};
 use super::operator_commands::order;
 use crate::{Input, LinkId, OperatorCommand};
 
-/// The id that the subscription got, or why it was refused.
+/// Subscribes a framework, and returns its id or the error message.
 fn subscribe(
     cluster: &mut Cluster,
     principal: Option<&str>,
@@ -99,7 +99,7 @@ fn agents_receive_authenticated_principal() {
     assert_eq!(Vec::from_iter(heard), [Some("ann".to_owned()), Some("ann".to_owned())]);
 }
 
-/// The id that the agent got, or why it was refused.
+/// Registers an agent, and returns its id or the rejection message.
 fn register(
     cluster: &mut Cluster,
     link: u64,
@@ -122,8 +122,8 @@ fn register(
     }
 }
 
-/// A framework may bring its own id, as after a restored backup. The master gives this id to no other framework, and no
-/// framework can use up all numbers.
+/// A framework may subscribe with an id that the master does not know, as after restoring a backup. The master then
+/// never issues that id, and no framework can exhaust the id counter.
 #[test]
 fn framework_ids_are_never_reissued() {
     let mut cluster = Cluster::new();
@@ -143,7 +143,8 @@ fn framework_ids_are_never_reissued() {
     assert!(far.expect_err("never given").contains("never issued"));
 }
 
-/// An agent may be younger than a restored backup. The master gives its id to no other agent.
+/// An agent may have got its id after the backup from which the cluster was restored. The master never issues that id
+/// to another agent.
 #[test]
 fn agent_ids_are_never_reissued() {
     let mut cluster = Cluster::new();
@@ -161,7 +162,7 @@ fn agent_ids_are_never_reissued() {
     assert_eq!(register(&mut cluster, 6, None, None), Ok("c-S10".to_owned()));
 }
 
-/// Another principal would get the agent's tasks with their secrets.
+/// Otherwise the other principal would get the agent's tasks and their secrets.
 #[test]
 fn rejects_agent_reregistration_by_other_principal() {
     let mut cluster = Cluster::new();
@@ -271,7 +272,8 @@ fn rejects_registration_with_too_many_unknown_roles() {
     assert!(matches!(register(20), ToAgent::Registered(_)));
 }
 
-/// Regression test: such an id overflowed the framework counter and crashed every master at the next subscription.
+/// Regression test: a framework id with the number `u64::MAX` overflowed the framework counter and crashed every master
+/// at the next subscription.
 #[test]
 fn forged_framework_id_does_not_exhaust_counter() {
     let mut cluster = Cluster::new();

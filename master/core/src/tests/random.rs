@@ -54,7 +54,7 @@ enum Step {
     Teardown {
         framework: usize,
     },
-    /// Minutes pass.
+    /// Advances the time by this many minutes.
     Wait(u8),
     Pong {
         agent: usize,
@@ -226,7 +226,7 @@ fn play(steps: &[Step]) -> String {
                     format!("t{}", launched % 12)
                 });
                 let agent = offer.agent_id.value.clone();
-                // Every third kind of task is for an executor.
+                // Tasks whose number of CPUs is a multiple of three use an executor.
                 let tasks = names.map(|n| {
                     let info = task(&n, &agent, &format!("cpus:{cpus}"));
                     match cpus % 3 {

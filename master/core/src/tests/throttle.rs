@@ -8,7 +8,7 @@ use mezzo_proto::v1::scheduler::{Call, call, event};
 use super::cluster::{Cluster, framework_info};
 use crate::{Answer, CallRate, CallRates, Input, Refusal, RequestId, StreamId};
 
-/// Calls per second, and how many may wait.
+/// A rate limit: calls per second, and the capacity of the queue.
 type Limit = (f64, Option<u64>);
 
 fn cluster(principals: &[(&str, Option<Limit>)], others: Option<f64>) -> Cluster {
@@ -24,7 +24,7 @@ fn framework(cluster: &mut Cluster, principal: Option<&str>) -> (StreamId, v1::F
     cluster.framework(v1::FrameworkInfo { principal, ..framework_info(true) })
 }
 
-/// Sends a call that has no consequences; its answer is found under the request.
+/// Sends a call that has no side effects. Its reply is stored in `cluster.replies` under the id `request`.
 fn send(cluster: &mut Cluster, who: &(StreamId, v1::FrameworkId), request: u64) {
     send_with(cluster, who, request, 0);
 }
@@ -69,7 +69,7 @@ fn calls_are_carried_out_at_the_rate_and_in_order() {
     cluster.advance(ms(200));
     assert_eq!(answered(&cluster, 0..6), [0, 1, 2, 3, 4, 5]);
     assert!(cluster.replies.values().all(|reply| *reply == Ok(Answer::Accepted)));
-    // Idle time is not saved up.
+    // An idle period does not allow a burst of calls afterwards.
     cluster.advance(Duration::from_secs(60));
     (10..13).for_each(|request| send(&mut cluster, &slow, request));
     assert_eq!(answered(&cluster, 10..13), [10]);

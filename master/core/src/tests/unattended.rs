@@ -1,4 +1,4 @@
-//! Frameworks whose scheduler does not come back.
+//! Tests of unattended frameworks, which run without a scheduler.
 
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
 use mezzo_proto::v1::scheduler::call;

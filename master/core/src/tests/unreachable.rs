@@ -146,7 +146,7 @@ fn unreachable_agent_is_not_offered() {
     let (other, _) = scene.cluster.framework(framework_info(true));
     scene.cluster.advance(secs(60));
     assert!(scene.cluster.take_events(other).iter().all(|event| event.offers.is_none()));
-    // Offers follow the registration at once; they must not be taken for statuses here.
+    // The agent is offered again as soon as it reregisters. Collect only the offers, and ignore the status updates.
     let tasks = vec![reported(&scene.id, &scene.agent, TaskState::TaskRunning)];
     scene.cluster.register(Some(&scene.agent), RESOURCES, LAST, tasks, "boot-1");
     scene.cluster.advance(secs(1));
@@ -223,7 +223,7 @@ fn rate_limit_paces_marking_agents_unreachable() {
     assert_eq!(unreachable(&cluster), 1);
     cluster.advance(secs(1));
     assert_eq!(unreachable(&cluster), 2);
-    // The third is back in time.
+    // The third agent reregisters before its turn to be marked unreachable.
     let (_, third) = &agents[2];
     cluster.register(Some(third), RESOURCES, LaunchPosition::default(), vec![], "boot-1");
     cluster.advance(secs(14));
@@ -237,7 +237,8 @@ fn late_pong_cancels_queued_removal() {
     let mut scene = scene(true, slow);
     let (first, _) = scene.cluster.agent(RESOURCES);
     scene.cluster.input(Input::LinkClosed { link: first });
-    // The other agent disconnected earlier and takes the first permit at 600 s. Then this agent falls silent.
+    // The agent on `first` is marked unreachable at 600 s, which uses up the rate limit. The scene's agent answers
+    // pings until then and falls silent afterwards, so it has to wait in the queue.
     for _ in 0..40 {
         scene.cluster.advance(secs(15));
         scene.pong();
@@ -290,7 +291,7 @@ fn agents_get_reregister_timeout_after_failover() {
     assert_eq!(statuses[0].reason(), Reason::AgentReregistered);
 }
 
-/// The framework's own timeout is 60 s.
+/// The framework's failover timeout is 60 s, so it gets the longer of 60 s and the agents' reregister timeout.
 #[test]
 fn frameworks_get_at_least_reregister_timeout_after_failover() {
     for (agents_have, framework_has) in [(600, 600), (30, 60)] {

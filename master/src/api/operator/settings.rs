@@ -10,7 +10,7 @@ use mezzo_proto::v1::master::response::{
 use super::{CallError, not_answered};
 use crate::api::Context;
 
-/// Answers such a call once the read is confirmed as linearizable.
+/// Answers one of these calls, after a quorum has confirmed that this master still leads (a linearizable read).
 pub(super) async fn answer(
     context: &Context,
     caller: &Caller,

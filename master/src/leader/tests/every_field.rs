@@ -246,7 +246,7 @@ impl World {
         let request = RequestId(77);
         let (answer, answered) = oneshot::channel();
         self.take(Message::Request { request, answer, input: input(request) });
-        // Whether it is refused depends on the field.
+        // Any reply will do: whether the request is rejected depends on which field is huge.
         let _ = answered.now_or_never().expect("is answered").expect("is answered");
     }
 
@@ -324,7 +324,8 @@ impl Schema {
         };
         for add_parts in [false, true] {
             for template in templates {
-                // Bodies of other calls are not added.
+                // At the top level, enlarge only the submessages that the template has. The other submessages belong to
+                // other call types.
                 for field in &self.0[name].field {
                     if let Some(part) = part_of(template, field)
                         && field.r#type() == Type::Message
@@ -518,7 +519,8 @@ fn leader_survives_oversized_agent_registrations() {
         task_info: task.encode_to_vec().into(),
         ..AgentTask::default()
     };
-    // Whether something was too large for the log, and whether the link is still open.
+    // Sends the message on a new link. Returns whether a command was too large for the log, and whether the link is
+    // still open.
     let bring = |message: AgentToMaster, path: &str| {
         let mut world = World::new();
         let link = LinkId(5);

@@ -138,7 +138,7 @@ fn retain(records: &mut Records, family: &str, report: &mut RepairReport) -> boo
     records.len() < before
 }
 
-/// Agents that may have tasks.
+/// Returns the ids of the agents that are not marked gone, and so may have tasks.
 fn admitted(agents: &Records) -> BTreeSet<&[u8]> {
     let is_gone = |value: &Vec<u8>| {
         let record = AgentRecord::decode(value.as_slice());
@@ -147,7 +147,7 @@ fn admitted(agents: &Records) -> BTreeSet<&[u8]> {
     agents.iter().filter(|(_, value)| !is_gone(value)).map(|(key, _)| key.as_slice()).collect()
 }
 
-/// Frameworks that may have tasks.
+/// Returns the ids of the frameworks that are not completed, and so may have tasks.
 fn active(frameworks: &Records) -> BTreeSet<&[u8]> {
     let is_over = |value: &Vec<u8>| {
         let record = FrameworkRecord::decode(value.as_slice());

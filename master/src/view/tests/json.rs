@@ -27,8 +27,8 @@ pub(super) fn master() -> MasterFacts {
     }
 }
 
-/// A framework with a running task, an ended one, an executor and an offer, on one agent; another agent that is
-/// expected back.
+/// Builds a view with one framework that has a running task, an ended task, an executor and an offer on one agent. A
+/// second agent has yet to reregister.
 fn cluster() -> View {
     let view = View::default();
     view.apply(framework("f"));

@@ -70,6 +70,6 @@ fn reads_are_consistent_and_do_not_block_writer() {
     let median = |times: &[Duration]| times[times.len() / 2];
     let (alone, beside) = (median(&alone), median(&beside));
     println!("a change takes {alone:?} alone and {beside:?} beside readers (median)");
-    // A reader that held the lock while it encodes would make it milliseconds.
+    // If readers held the lock while encoding, a change would take milliseconds.
     assert!(beside < alone * 10 + Duration::from_micros(100), "{alone:?} alone, {beside:?} beside");
 }

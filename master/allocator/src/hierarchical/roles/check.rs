@@ -22,7 +22,7 @@ impl RoleTree {
             }
             let name = &node.name;
             require(places.is_sorted_by(|one, next| one < next), "places-follow-names", || {
-                format!("the children of `{name}` are at {places:?}")
+                format!("the sort keys of the children of `{name}` do not ascend: {places:?}")
             })?;
             let listed = Vec::from_iter(node.order.iter());
             let is_right = listed.len() == node.order.len() && listed.iter().eq(order.values());
@@ -31,18 +31,21 @@ impl RoleTree {
             })?;
             let is_client = matches!(node.kind, Kind::Client(_));
             require(is_client || node.held == held, "held-adds-up", || {
-                format!("below `{name}` {held:?} is held, it counts {:?}", node.held)
+                format!("the children of `{name}` hold {held:?}, but its total is {:?}", node.held)
             })?;
             if id == ROOT {
                 continue;
             }
             require(node.is_live() == node.filed.is_some(), "the-live-are-filed", || {
-                format!("`{name}` is filed as {:?}", node.filed)
+                format!(
+                    "`{name}` has the rank {:?}, but exactly the live nodes must have a rank",
+                    node.filed
+                )
             })?;
             let alone = self.nodes[node.parent.at()].order.len() == 1;
             let rank = node.is_live().then(|| self.rank(node));
             require(alone || rank == node.filed, "filed-by-rank", || {
-                format!("`{name}` should be {rank:?}, is {:?}", node.filed)
+                format!("`{name}` should have the rank {rank:?}, but has {:?}", node.filed)
             })?;
         }
         Ok(())

@@ -9,7 +9,7 @@ use super::super::quotas::QuotaPriority;
 use super::{Client, Kind, Node, NodeId, ROOT, RoleTree};
 use crate::Sorter;
 
-/// Number of branching levels that suffices for most trees.
+/// Expected maximum number of tree levels at which a node has several children. Most trees have fewer.
 const LEVELS: usize = 4;
 
 /// A node's unique sort key among its siblings. The smallest rank is served first.
@@ -18,8 +18,9 @@ const LEVELS: usize = 4;
 /// dozen ranks, most of which start with equal numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
-    /// Upper half: quota priority, then priority if that sorter is used. Lower half: the share or the random turn, as
-    /// the bits of a non-negative `f64`, which sort like its value.
+    /// Upper half: the quota priority or, under [`Sorter::Priority`], the inverted weight if the quota does not decide.
+    /// Lower half: the share, or the time of the next turn in the random order. That number is stored as the bits of a
+    /// non-negative `f64`, which sort like its value.
     pub(super) turn_and_share: u128,
     /// Upper half: number of allocations, so that tied nodes alternate. Lower half: name order.
     pub(super) served_and_place: u128,
@@ -97,7 +98,8 @@ impl RoleTree {
         self.nodes.get(node.at()).is_some_and(Node::is_live)
     }
 
-    /// Puts the node where it belongs among its siblings, or takes it out when it is not live.
+    /// Moves the node to its position in its parent's allocation order, or removes it from that order if it is not
+    /// live.
     pub(super) fn file(&mut self, id: NodeId) {
         let node = &self.nodes[id.at()];
         if id == ROOT {
@@ -196,7 +198,7 @@ impl RoleTree {
     }
 
     fn wait(&mut self, weight: Weight) -> f64 {
-        // From the top 53 bits, and never zero.
+        // A uniform random number in (0, 1], from the top 53 bits. Zero is excluded because its logarithm is infinite.
         let chance = ((self.random.next_u64() >> 11) + 1) as f64 / (1u64 << 53) as f64;
         -chance.ln() / weight.to_f64()
     }

@@ -324,7 +324,7 @@ fn invariant_check_detects_double_offer() {
     assert_eq!(a.check_invariants().unwrap_err().name, "no-double-offer");
 }
 
-/// A volume of 10 MB for `web`, shared.
+/// Returns a shared volume of 10 MB for the role `web`.
 fn shared_volume() -> Resource {
     let persistence = mezzo_types::Persistence { id: "v".into(), principal: None };
     let disk = mezzo_types::DiskInfo { persistence: Some(persistence), ..Default::default() };

@@ -251,7 +251,8 @@ impl Play {
                 };
                 let steps = std::slice::from_ref(&step);
                 let allocator = &mut self.allocator;
-                // Check this allocation itself, because the framework may hold the resource through another allocation.
+                // Check that this particular allocation contains the resource. The allocator would also accept the
+                // conversion if the framework held the resource through another allocation.
                 let here = given.resources.convert(steps).is_ok();
                 if here
                     && allocator
@@ -415,7 +416,7 @@ proptest! {
         prop_assert_eq!(Play::all(sorter, &events)?.log, Play::all(sorter, &events)?.log);
     }
 
-    /// Nothing that could be offered lies idle once every refusal has ended.
+    /// Once all refusals have expired, every resource that can be offered is offered.
     #[test]
     fn eventually_offers_all_free_resources(sorter in sorter(), events in vec(event(), 1..80)) {
         let mut play = Play::all(sorter, &events)?;

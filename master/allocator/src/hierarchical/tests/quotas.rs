@@ -1,4 +1,4 @@
-//! Limits and guarantees: by example, and over random histories.
+//! Tests of quota limits and guarantees, with examples and with random event sequences.
 
 use proptest::collection::vec;
 use proptest::prelude::*;

@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 
 use super::*;
 
-/// Dominant share over weight, as a fraction.
+/// The dominant share divided by the weight, as (numerator, denominator).
 type Fraction = (u128, u128);
 
 #[derive(Default)]

@@ -31,22 +31,23 @@ impl Agent {
         &self.boot_id
     }
 
-    /// Returns the resources if all operations in flight succeed.
+    /// Returns the agent's total resources, assuming that all pending operations succeed.
     pub(crate) fn total(&self) -> &Resources {
         &self.total
     }
 
-    /// Returns the resources after the operations that have succeeded.
+    /// Returns the agent's total resources, counting only the operations that the agent has confirmed.
     pub(crate) fn confirmed(&self) -> &Resources {
         &self.confirmed
     }
 
-    /// Returns whether an operation failed, so that tasks may hold resources that do not exist.
+    /// Returns whether an operation failed. Tasks may then hold resources, such as a reservation, that were never
+    /// created.
     pub(crate) fn is_doubtful(&self) -> bool {
         self.doubtful
     }
 
-    /// Returns the position on which all messages to the agent and all offers of its resources depend.
+    /// Returns the log position that must be committed before the agent is sent messages or is offered.
     pub(crate) fn admitted(&self) -> Position {
         self.admitted
     }
@@ -71,7 +72,7 @@ impl Agent {
         &self.executors
     }
 
-    /// Returns the resources that removed frameworks still hold.
+    /// Returns the resources that the tasks and executors of removed frameworks hold until they have shut down.
     pub(crate) fn ending(&self) -> impl Iterator<Item = &Resources> {
         self.ending.values()
     }
@@ -86,7 +87,7 @@ impl Agent {
         self.deactivated
     }
 
-    /// Returns the state of a drain with its start, in nanoseconds since the epoch.
+    /// Returns the drain state and the start time of the drain, in nanoseconds since the epoch.
     pub(crate) fn drain(&self) -> Option<&(v1::DrainInfo, i64)> {
         self.drain.as_ref()
     }

@@ -1,4 +1,4 @@
-//! An agent as the master knows it.
+//! The master's record of an agent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,22 +19,23 @@ use crate::tasks::{Executor, ExecutorKey, LaunchPosition};
 #[derive(Debug)]
 pub(crate) struct Agent {
     pub(in crate::agents) id: AgentId,
-    /// Only the identity if the agent is unreachable.
+    /// The agent's description. For an unreachable agent, only the fields that [`identity`] keeps.
     pub(in crate::agents) info: v1::AgentInfo,
     /// Bytes that the agent takes of its principal's budget.
     pub(super) bytes: usize,
     pub(in crate::agents) version: String,
     pub(in crate::agents) boot_id: String,
-    /// Resources if all operations in flight succeed.
+    /// Total resources, assuming that all pending operations succeed.
     pub(in crate::agents) total: Resources,
-    /// Resources after the operations that have succeeded.
+    /// Total resources, counting only the operations that the agent has confirmed.
     pub(in crate::agents) confirmed: Resources,
-    /// An operation failed: tasks may hold resources that do not exist, and the agent refuses them.
+    /// True if an operation failed. Tasks may then hold resources that the operation should have created; the agent
+    /// rejects such tasks.
     pub(in crate::agents) doubtful: bool,
     pub(in crate::agents) operations: OperationsOfAgent,
     /// Connection of the agent, if there is one.
     pub(super) link: Option<LinkId>,
-    /// Position on which all messages to the agent and all offers of its resources depend.
+    /// Log position that must be committed before the agent is sent messages or is offered.
     pub(in crate::agents) admitted: Position,
     pub(in crate::agents) registered_unix_ns: i64,
     /// Position of the last launch or operation that was sent.
@@ -55,11 +56,11 @@ pub(crate) struct Agent {
     /// Time since which the agent is disconnected, if it may be removed to make room for other agents of its principal.
     pub(super) away_since_unix_ns: Option<i64>,
     pub(super) tasks: BTreeSet<(FrameworkId, TaskId)>,
-    /// Executors that have not ended. They hold resources beside those of their tasks.
+    /// Executors that have not ended. They hold their own resources, in addition to the resources of their tasks.
     pub(in crate::agents) executors: BTreeMap<ExecutorKey, Executor>,
     /// Resources of tasks and executors whose framework was removed, until the agent reports their end.
     pub(in crate::agents) ending: BTreeMap<FrameworkId, Resources>,
-    /// False for agents of earlier releases, which do not report the end of these tasks.
+    /// True if the agent reports when the tasks of a removed framework have ended. Agents of earlier releases do not.
     pub(in crate::agents) reports_ended_frameworks: bool,
     pub(in crate::agents) offers: OfferIds,
     /// Address that the agent reports. Together with the hostname it identifies the machine in the maintenance
@@ -69,7 +70,7 @@ pub(crate) struct Agent {
     pub(in crate::agents) deactivated: bool,
     /// Principal that registered the agent, if it is known. No other principal can register under this id.
     pub(super) principal: Option<Arc<str>>,
-    /// State of a drain with its start, in nanoseconds since the epoch.
+    /// Drain state and start time of the drain, in nanoseconds since the epoch.
     pub(in crate::agents) drain: Option<(v1::DrainInfo, i64)>,
 }
 
@@ -202,7 +203,8 @@ impl Agent {
         self.bytes = size::of_agent(&self.info, &[]);
     }
 
-    /// Returns the resources if operations have changed them, and nothing if they are as the agent was configured.
+    /// Returns the confirmed total if operations have changed it, or an empty list if it equals the configured
+    /// resources.
     pub(crate) fn changed_total(&self) -> Vec<v1::Resource> {
         let configured = Resources::from_proto(&self.info.resources).unwrap_or_default();
         if self.confirmed == configured { Vec::new() } else { self.confirmed.to_proto() }

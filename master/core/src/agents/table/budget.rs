@@ -14,13 +14,13 @@ use super::{Agent, Agents};
 use crate::frameworks::owner;
 use crate::invariants::Violation;
 
-/// Budget of each principal, in bytes: enough for 50,000 agents, connected or not, with 2 KiB of AgentInfo and five
-/// resources each. It holds at most 102,400 agents, the default limit on remembered unreachable agents, so one
-/// principal cannot evict the agents of another principal.
+/// Memory budget of each principal, in bytes: enough for 50,000 agents, connected or not, with 2 KiB of AgentInfo and
+/// five resources each. At most 102,400 agents fit into it, which is the default limit on unreachable agents in the
+/// registry. So one principal cannot evict the agents of another principal.
 const BYTES_MAX: usize = 1000 << 20;
 
-/// Rate at which a principal may register new agents once it has registered a whole budget of them, in bytes per
-/// second: about 700 agents.
+/// Rate limit for the new agents of a principal, in bytes of its budget per second: about 700 agents per second. The
+/// limit is a token bucket whose burst size is the whole budget.
 const NEW_BYTES_PER_SECOND: u64 = 12 << 20;
 
 /// Agents by the principal that registered them. Agents that were not authenticated count together.
@@ -35,7 +35,7 @@ struct Budget {
     bytes: usize,
     /// Disconnected agents that may be forgotten; the longest disconnected comes first.
     away: BTreeSet<(i64, AgentId)>,
-    /// Monotonic time at which the principal may register a whole budget of new agents again.
+    /// Monotonic time at which the token bucket that limits the principal's new agents is full again.
     rested_ns: u64,
 }
 
@@ -78,7 +78,7 @@ impl AgentBudgets {
                 return Err(Violation {
                     name: "bounded",
                     detail: format!(
-                        "{} has {bytes} bytes of agents, not {}",
+                        "the agents of {} take {bytes} bytes, but the budget records {}",
                         owner(principal.as_deref()),
                         budget.bytes
                     ),
@@ -139,7 +139,7 @@ impl Agents {
                 ));
             };
             let Some(agent) = self.by_id.get_mut(&id) else { continue };
-            // A busy agent leaves the list too, which keeps later searches short.
+            // An agent that cannot be forgotten is also taken off the `away` list, so that later searches skip it.
             agent.away_since_unix_ns = None;
             if agent.may_be_forgotten() {
                 return Ok(Some(id));

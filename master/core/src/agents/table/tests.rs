@@ -1,4 +1,4 @@
-//! Agents that change their state, and indexes that are broken on purpose.
+//! Tests of agent state changes, and of the invariant check with deliberately corrupted indexes.
 
 use mezzo_proto::v1;
 use mezzo_types::Resources;

@@ -47,11 +47,11 @@ pub(super) struct FrameworkBudgets {
 /// Bytes that a framework takes of its principal's budget.
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct FrameworkBytes {
-    /// FrameworkInfo and constraints.
+    /// Size of the FrameworkInfo and the offer constraints.
     own: usize,
     /// The FrameworkInfo's part of `own`.
     pub(super) info: usize,
-    /// Tasks, executors and operations.
+    /// Size of the framework's tasks, executors and operations.
     tasks: usize,
 }
 
@@ -123,7 +123,7 @@ impl FrameworkBudgets {
         }
     }
 
-    /// Checks whether the principal may use more bytes.
+    /// Checks that `more` additional bytes fit into the principal's budget.
     pub(super) fn check(&self, principal: Option<&str>, more: usize) -> Result<(), String> {
         let used =
             self.by_principal.get(&principal.map(str::to_owned)).copied().unwrap_or_default();
@@ -140,7 +140,7 @@ impl FrameworkBudgets {
     }
 }
 
-/// Names the owner of a budget in a message.
+/// Formats the owner of a budget for error messages.
 pub(crate) fn owner(principal: Option<&str>) -> String {
     match principal {
         Some(principal) => format!("principal '{principal}'"),
@@ -176,7 +176,8 @@ impl Frameworks {
         self.budgets.check(framework.principal.as_deref(), more)
     }
 
-    /// Charges a task for a status of this size. Returns false if the status does not fit the budget.
+    /// Charges the principal's budget for storing a task status of `bytes` bytes. Only the excess over the task's
+    /// largest earlier status is charged. Returns false if that does not fit the budget, or if the task is unknown.
     pub(crate) fn charge_status(
         &mut self,
         framework: &FrameworkId,
@@ -208,8 +209,8 @@ impl Frameworks {
         self.budgets.keep(principal, bytes, operations.charge());
     }
 
-    /// Checks whether the master may keep frameworks that only a returning agent knows. No principal has subscribed
-    /// them.
+    /// Checks the number and size of the frameworks that a returning agent reports and that the master does not know.
+    /// They have no authenticated principal, so they count against the budget of unauthenticated callers.
     pub(crate) fn check_returned(&self, frameworks: &[v1::FrameworkInfo]) -> Result<(), String> {
         let is_unknown = |info: &&v1::FrameworkInfo| {
             let id = info.id.as_ref().map(|id| id.value.as_str());
@@ -229,8 +230,8 @@ impl Frameworks {
         if more == 0 { Ok(()) } else { self.budgets.check(None, more) }
     }
 
-    /// Checks that the budgets are the sums of what is kept. `executor_bytes` returns the size of an executor's
-    /// description.
+    /// Checks that each budget equals the sum over the stored frameworks, tasks and executors. `executor_bytes` returns
+    /// the size of an executor's description.
     pub(crate) fn check_budgets(
         &self,
         executor_bytes: impl Fn(&Framework) -> usize,

@@ -1,4 +1,4 @@
-//! A framework as the master knows it.
+//! The master's record of a framework.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ pub(crate) struct Framework {
     pub(in crate::frameworks) registered_unix_ns: i64,
     /// Time of the newest subscription, if it was not the first.
     pub(in crate::frameworks) reregistered_unix_ns: Option<i64>,
-    /// Position on which SUBSCRIBED depends.
+    /// Log position that must be committed before SUBSCRIBED is sent.
     pub(in crate::frameworks) admitted: Position,
     pub(super) tasks: Tasks,
     pub(super) executors: BTreeSet<(AgentId, ExecutorId)>,
@@ -90,7 +90,7 @@ impl Framework {
         &self.id
     }
 
-    /// Returns the position on which SUBSCRIBED depends.
+    /// Returns the log position that must be committed before SUBSCRIBED is sent.
     pub(crate) fn admitted(&self) -> Position {
         self.admitted
     }
@@ -115,7 +115,7 @@ impl Framework {
         self.registered_unix_ns = record.since_unix_ns;
     }
 
-    /// Returns the framework as readers see it.
+    /// Returns the update that writes the framework's current state to the view.
     pub(crate) fn to_view(&self) -> ViewChange {
         let connected = self.stream.is_some();
         ViewChange::Framework {
@@ -166,7 +166,7 @@ impl Framework {
         self.tasks.get_mut(id)
     }
 
-    /// Returns the tasks of a framework that was removed.
+    /// Removes and returns all tasks. Used when the framework is removed.
     pub(crate) fn take_tasks(&mut self) -> Tasks {
         std::mem::take(&mut self.tasks)
     }

@@ -1,4 +1,4 @@
-//! Frameworks that change their state, and indexes that are broken on purpose.
+//! Tests of framework state changes, and of the invariant check with deliberately corrupted indexes.
 
 use mezzo_proto::v1;
 

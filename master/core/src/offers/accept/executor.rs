@@ -16,7 +16,7 @@ use crate::size;
 use crate::tasks::{Executor, ExecutorKey, Task};
 use crate::validation::{self, Context, ExecutorContext, Wanted};
 
-/// Tag of `TaskInfo.executor`, a message.
+/// Protobuf tag of the field `TaskInfo.executor`: number 5, length-delimited.
 const TASK_INFO_EXECUTOR: u8 = 5 << 3 | 2;
 
 /// A task, and the bytes that it was received as.

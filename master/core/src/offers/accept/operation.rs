@@ -14,8 +14,8 @@ const OPERATIONS_MAX: usize = 10_000;
 /// Maximum memory of an agent's unacknowledged operations. They must fit into its registration of 64 MiB.
 const AGENT_BYTES_MAX: usize = 24 << 20;
 
-/// Maximum memory of a framework's unacknowledged operations, and of a principal's on one agent. So a single
-/// principal cannot use up an agent's limit.
+/// Maximum memory of a framework's unacknowledged operations. The same limit applies to a principal's operations on one
+/// agent, so that a single principal cannot use up [`AGENT_BYTES_MAX`].
 const FRAMEWORK_BYTES_MAX: usize = 16 << 20;
 
 impl Master {

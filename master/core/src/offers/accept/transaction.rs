@@ -20,7 +20,7 @@ pub(super) struct AcceptTransaction {
     pub(super) agent: AgentId,
     /// The role that the offers are allocated to.
     pub(super) role: String,
-    /// Allocated to `role`.
+    /// Offered resources that earlier operations have not used, with `role` as their allocation role.
     pub(super) remaining: Resources,
     /// Shared volumes in the offers, including volumes already in use: any number of tasks in this ACCEPT may use them.
     pub(super) shared: Resources,
@@ -31,7 +31,7 @@ pub(super) struct AcceptTransaction {
     pub(super) operations: Vec<OperationPlacement>,
     pub(super) placements: Vec<Placement>,
     pub(super) orders: Vec<master_to_agent::Message>,
-    /// Size of the tasks that are launched, as the agent gets them.
+    /// Total encoded size of the tasks launched so far, as they are sent to the agent.
     pub(super) task_bytes: usize,
     /// Memory of the FrameworkInfo, of which each launch carries a copy.
     framework_bytes: usize,
@@ -71,7 +71,8 @@ impl AcceptTransaction {
         self.remaining.non_shared() + self.shared.clone()
     }
 
-    /// Checks the size of each task, given with its length in bytes, and of all tasks of this ACCEPT. Returns the sum.
+    /// Checks the size limits for each task and for all tasks of this ACCEPT together. Each task comes with its encoded
+    /// length. Returns the total size.
     pub(super) fn measure<'a>(
         &self,
         tasks: impl IntoIterator<Item = (&'a v1::TaskInfo, usize)>,
@@ -103,7 +104,7 @@ pub(super) struct UnusedResources {
     pub(super) agent: AgentId,
     /// Resources that operations created.
     pub(super) made: Resources,
-    /// Resources as they were offered.
+    /// Offered resources that no operation used or changed.
     pub(super) declined: Resources,
 }
 
@@ -134,7 +135,8 @@ impl Master {
                     let tasks = operation.launch.map(|l| l.task_infos).unwrap_or_default();
                     let mut bytes = launched.into_iter();
                     for mut task in tasks {
-                        // Discard the raw bytes if inference changed the task.
+                        // If the health check type had to be inferred, the raw bytes no longer match the task, so
+                        // discard them.
                         let received = bytes.next();
                         let received = if infer_health_check(&mut task) { None } else { received };
                         self.launch(now, transaction, task, received);
@@ -195,8 +197,8 @@ impl Master {
         if is_on(Bug::MasterLaunchesEarly) {
             position = Position(0);
         }
-        // The link exists, because offers are rescinded when it closes. Even for an unsent launch, the ledger would
-        // ensure that the framework is notified.
+        // The agent is always connected here, because its offers are rescinded when its link closes. Even if a launch
+        // were not sent, the task is in the ledger, so the framework would be notified of its loss.
         if let Some(link) = self.agents.get(&agent).and_then(|a| a.link()) {
             for order in orders {
                 self.output.send_agent(link, order, position);
@@ -210,7 +212,8 @@ impl Master {
         UnusedResources { agent, made, declined }
     }
 
-    /// Returns the position for the agent's next launch or operation, which must be applied only once.
+    /// Returns the sequence position for the agent's next launch or operation. The agent uses the position to apply
+    /// each message only once.
     pub(crate) fn next_launch_position(&mut self, agent: &AgentId) -> Option<LaunchPosition> {
         Some(self.agents.get_mut(agent)?.next_launch(self.term))
     }

@@ -34,7 +34,8 @@ pub const FIRST_FORMAT: u32 = 1;
 pub(super) enum Feature {
     /// Master records include release and format, so that the next leader knows them even for masters that are down.
     MasterVersions,
-    /// Agents may reregister with a task digest instead of lists. Any master may be the leader by then.
+    /// Agents may reregister with a task digest instead of task lists. Every master must support this, because any
+    /// master may be the leader when an agent reregisters.
     Digests,
 }
 
@@ -122,7 +123,8 @@ impl Master {
                 changed.push(node_id);
             }
         }
-        // Older formats did not persist these fields, so write all records when the format is raised.
+        // Earlier registry formats did not persist `release` and `format`. So write the records of all masters when the
+        // feature first becomes available, and only the changed records afterwards.
         let were_written = self.may(Feature::MasterVersions);
         self.raise_format();
         if self.may(Feature::MasterVersions) {

@@ -1,4 +1,4 @@
-//! A task as the master knows it.
+//! The master's record of a task.
 
 use std::sync::Arc;
 
@@ -14,7 +14,8 @@ use crate::size;
 use crate::statistics::Statistics;
 use crate::tasks::from_master;
 
-/// Position of a launch among those that were sent to one agent.
+/// Sequence position of a launch or operation among those sent to one agent: the leader's term, and a counter within
+/// that term.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LaunchPosition {
     pub(crate) term: u64,
@@ -50,13 +51,13 @@ pub(crate) struct Task {
     pub(crate) last_status: Option<Arc<TaskStatus>>,
     /// Update that waits for the framework's acknowledgement. It is sent again when the framework returns.
     pub(super) unacknowledged: Option<Arc<TaskStatus>>,
-    /// True if only the agent has the whole update, because the update is large.
+    /// True if the stored update is truncated, so that only the agent can resend it in full.
     pub(crate) only_agent_has_update: bool,
     /// UUID of the update that the framework acknowledged last. The agent may not know yet.
     pub(super) acknowledged: Option<Uuid16>,
-    /// The resources are in use until the agent reports the end.
+    /// True while the task's resources count as allocated, normally until the agent reports a terminal state.
     pub(crate) holds_resources: bool,
-    /// Kill that was requested. It is sent again when the agent returns.
+    /// `Some` if a kill was requested, with its kill policy, if any. The kill is resent when the agent reregisters.
     pub(crate) kill: Option<Option<v1::KillPolicy>>,
     /// Time since which the agent is unreachable.
     pub(crate) unreachable_since_unix_ns: Option<i64>,
@@ -65,7 +66,7 @@ pub(crate) struct Task {
 }
 
 impl Task {
-    /// Returns a task as it is placed. Until it is described, only its placement is known.
+    /// Creates a task from its placement. The details are unknown until `describe` is called.
     pub(crate) fn new(
         (framework, id): (FrameworkId, TaskId),
         agent: AgentId,
