@@ -10,7 +10,7 @@ const POLICY: usize = 41 - 3;
 pub struct Conditions {
     /// The scheduling class of this process, which all measured processes inherit.
     pub class: String,
-    /// Runnable tasks on the machine, averaged over the last minute: the bench's own included.
+    /// The one-minute load average, which includes the benchmark's own processes.
     pub load: f64,
 }
 

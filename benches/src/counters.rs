@@ -76,7 +76,7 @@ pub fn memory_kib(pid: i32) -> Result<f64> {
     number.context("no PSS in smaps_rollup")
 }
 
-/// Resident memory of a process, in KiB: in a large process quicker to read than its PSS.
+/// Returns the resident memory of a process, in KiB. For a large process it is quicker to read than the PSS.
 ///
 /// # Errors
 /// When there is no such process.

@@ -58,7 +58,7 @@ const BENCHES: [(&str, Bench); 12] = [
     ("rivals", rivals::run),
 ];
 
-/// Fewer rounds of everything.
+/// The flag that selects smaller sizes and fewer rounds.
 const QUICK: &str = "--quick";
 
 /// The same memory allocator as the daemons use.

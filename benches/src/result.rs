@@ -6,14 +6,14 @@ use serde_json::json;
 
 use crate::conditions::Conditions;
 
-/// One figure.
+/// One benchmark result.
 pub struct Measurement {
     pub name: &'static str,
     pub value: f64,
     pub unit: &'static str,
     /// The target, or `None` for a purely informative figure.
     pub goal: Option<Goal>,
-    /// The floor or the rival, measured in the same run; same unit.
+    /// The result of the baseline (a minimal implementation or a rival), measured in the same run and in the same unit.
     pub baseline: Option<Baseline>,
     pub conditions: Conditions,
     pub note: String,
@@ -132,7 +132,7 @@ mod tests {
 
     #[test]
     fn ratio_is_median_of_per_round_ratios() {
-        // The machine was busy in the second round: both suffered alike.
+        // The second round simulates a busy machine, which slows both sides by the same factor.
         let paired = Baseline::paired(&[2.0, 20.0, 4.0], &[1.0, 10.0, 4.0]);
         assert_eq!((paired.value, paired.ratio), (4.0, 2.0));
     }

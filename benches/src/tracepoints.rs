@@ -76,14 +76,14 @@ impl Drop for Tracefs {
     }
 }
 
-/// Counts until it is dropped.
+/// A counter of tracepoint events. Dropping it stops the counting.
 pub struct Counter<'a> {
     instance: PathBuf,
     _tracefs: &'a Tracefs,
 }
 
 impl Counter<'_> {
-    /// Events so far.
+    /// Returns the number of events so far.
     ///
     /// # Errors
     /// When the kernel's statistics cannot be read.

@@ -18,7 +18,7 @@ use crate::output::print_text;
 /// Validity of the CA certificate. It is long because a new CA must be copied to every machine.
 const AUTHORITY_DAYS: i64 = 3650;
 
-/// The principal whose certificates are for masters.
+/// The principal that identifies a certificate's owner as a master.
 const MASTERS: &str = "master";
 
 /// Certificates are backdated by this much, to allow for clock skew.

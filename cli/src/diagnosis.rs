@@ -15,7 +15,7 @@ use crate::failure::Failure;
 
 /// Time limit for the lookup of the masters, and for their probes. The user has already waited for the request.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Bytes to read of a response. The refusal of a plaintext connection fits.
+/// Maximum number of bytes to read from a response; enough for the error that a TLS port returns to a plaintext request.
 const RESPONSE_BYTES_MAX: usize = 512;
 /// Part of a master's response to a plaintext request on a TLS port.
 const TLS_REQUIRED: &str = "this port is encrypted";
@@ -74,7 +74,8 @@ async fn probe(address: String) -> (String, Probe) {
     (address, probe)
 }
 
-/// Describes a cluster without a leader. Only the leader lists the members, so `masters` are those of `--master`.
+/// Builds the failure for a cluster without a leader. `masters` are the addresses from `--master`, because only a leader
+/// could list the real members.
 fn no_leader(masters: &[(String, Probe)]) -> Failure {
     let silent = masters.iter().filter(|(_, probe)| *probe == Probe::Silent);
     let silent = Vec::from_iter(silent.map(|(address, _)| address.as_str()));

@@ -140,7 +140,7 @@ fn rows(explanation: &ExplainResponse, about_agent: bool) -> Vec<ExplanationRow>
     rows
 }
 
-/// Returns the reason to show for a claim that lists no agents.
+/// Returns the reason why a framework is offered nothing, for a `claim` that has no verdict on any agent.
 fn nothing(claim: &Claim, explanation: &ExplainResponse, about_agent: bool) -> String {
     match claim.standing() {
         Standing::Suppressed => "the framework suppressed offers; it must call REVIVE".to_owned(),

@@ -38,7 +38,7 @@ impl Failure {
         }
     }
 
-    /// `sentence` says what failed, the error and its sources say why.
+    /// Creates a failure. `sentence` says what failed; `error` and its sources say why.
     pub(crate) fn from_error(sentence: impl Into<String>, error: &dyn Error) -> Self {
         let mut failure = Failure::new(sentence);
         failure.push_cause(error);
@@ -58,7 +58,8 @@ impl Failure {
         let mut next = Some(error);
         while let Some(cause) = next {
             let text = cause.to_string();
-            // Layers of the network stack repeat each other.
+            // Skip a cause that the previous cause already includes: network errors often repeat the text of their
+            // source.
             let known = self.causes.last().is_some_and(|last| last.contains(&text))
                 || self.sentence.contains(&text);
             if !known && text != "transport error" {
@@ -97,7 +98,7 @@ impl Failure {
     /// Prints the failure and returns the exit code.
     pub(crate) fn report(&self) -> ExitCode {
         if !self.sentence.is_empty() {
-            // Nothing is left to be done if stderr is closed.
+            // If stderr is closed, the error cannot be reported anywhere.
             let _ = std::io::stderr().write_all(self.render(colored()).as_bytes());
         }
         ExitCode::from(self.code)
@@ -184,7 +185,7 @@ impl From<OperatorError> for Failure {
     }
 }
 
-/// Failures to write to stdout.
+/// Treats every I/O error as a failure to write to stdout.
 impl From<std::io::Error> for Failure {
     fn from(error: std::io::Error) -> Self {
         if error.kind() == std::io::ErrorKind::BrokenPipe {

@@ -63,7 +63,7 @@ pub(crate) async fn fs(global: &Global, arguments: &FsArguments) -> Result<(), F
         Err(error) => error,
     };
     let message = problem.to_string();
-    // The path is a file. Older agents use the second wording.
+    // If the path is a file, print the file instead. Older agents report this case as "no directory".
     if !message.contains("not a directory") && !message.contains("no directory") {
         return Err(Failure::of(&problem));
     }

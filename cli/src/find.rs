@@ -9,7 +9,7 @@ use crate::failure::Failure;
 
 /// Number of agents queried concurrently for a task that the master has forgotten.
 const ASKED_AT_A_TIME: usize = 32;
-/// Maximum cluster size, in agents, for that query.
+/// Maximum number of agents in the cluster for that search; larger clusters are not searched.
 const ASKED: usize = 2000;
 
 /// Finds a task by id, name or id prefix. Prefers an active task, then the most recently ended task. Ids are
@@ -50,7 +50,8 @@ pub(crate) fn task<'t>(
         .hint("`mezzo ps --all` lists the tasks, also those that have ended"))
 }
 
-/// Returns whether `id` begins with `part`. `web.1` is not the beginning of `web.10`, which is another task.
+/// Returns whether `id` begins with `part` without splitting a number: `web.1` does not match `web.10`, which is another
+/// task.
 fn begins(id: &str, part: &str) -> bool {
     let Some(rest) = id.strip_prefix(part).filter(|_| !part.is_empty()) else { return false };
     // Examine the word in which the prefix ends. Letters may precede a number, as in `S10`.

@@ -15,7 +15,7 @@ use crate::failure::warn;
 /// Pause between attempts to reach an unavailable agent, for example during its restart.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// Time to wait for an unavailable agent after the task has ended. `PATIENCE` applies before that.
+/// Time to wait for an unavailable agent after the task has ended. While the task runs, `PATIENCE` applies.
 const PATIENCE_AFTER_END: Duration = Duration::from_secs(10);
 const PATIENCE: Duration = Duration::from_secs(600);
 /// Maximum number of tokens to try. An agent that has just registered may reject the first token.
@@ -23,7 +23,7 @@ const TOKENS_MAX: u32 = 10;
 /// Delay before warning about an unavailable agent, so that a restart causes no warning.
 const SILENCE: Duration = Duration::from_secs(10);
 
-/// This process's stdout, to be written without blocking a thread of the runtime.
+/// Returns this process's stdout as an async file, so that writes do not block a runtime thread.
 pub(crate) fn stdout() -> std::io::Result<File> {
     Ok(File::from_std(std::io::stdout().as_fd().try_clone_to_owned()?.into()))
 }
@@ -33,7 +33,7 @@ pub(crate) fn stderr() -> std::io::Result<File> {
     Ok(File::from_std(std::io::stderr().as_fd().try_clone_to_owned()?.into()))
 }
 
-/// Why a copy is incomplete.
+/// The reason why a copy is incomplete.
 #[derive(Debug)]
 pub(crate) enum Interrupted {
     /// The output pipe was closed.

@@ -160,7 +160,7 @@ async fn offset_of_last(
     }
 }
 
-/// Returns where the last `lines` lines of the text begin, or `None` if it has no more than these.
+/// Returns the offset at which the last `lines` lines of `text` begin, or `None` if `text` has at most that many lines.
 fn beginning_of_last(text: &[u8], lines: u32) -> Option<usize> {
     let without_end = text.strip_suffix(b"\n").unwrap_or(text);
     let ends = without_end.iter().enumerate().rev().filter(|(_, byte)| **byte == b'\n');

@@ -99,7 +99,7 @@ fn main() -> ExitCode {
             failure.code()
         }
     };
-    // Nothing is left to be done if stdout is closed.
+    // Ignore the error: stdout may be closed, and the process is about to exit.
     let _ = std::io::stdout().flush();
     // RocksDB threads may still be running. A normal exit would destroy the statics they use, and the process
     // would abort. All acknowledged writes are already on disk.

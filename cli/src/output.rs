@@ -41,7 +41,7 @@ pub(crate) fn print_text(text: &str) -> Result<(), Failure> {
     print_raw(&terminal::lines(text))
 }
 
-/// Prints text to stdout as it is: for scripts, and for text whose escape sequences are our own.
+/// Prints text to stdout without escaping: for scripts, and for text whose escape sequences this program wrote itself.
 pub(crate) fn print_raw(text: &str) -> Result<(), Failure> {
     let mut stdout = std::io::stdout().lock();
     stdout.write_all(text.as_bytes())?;
@@ -49,7 +49,7 @@ pub(crate) fn print_raw(text: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The table that [`print()`] shows to people.
+/// Formats the human-readable table that [`print()`] shows.
 pub(crate) fn table<R: Row>(rows: &[R]) -> String {
     let mut table = Table::new();
     table.load_style(NOTHING);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mezzo_sdk::v1;
 
-/// A positive finite amount.
+/// Parses a positive, finite amount.
 pub(crate) fn parse_amount(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(amount) if amount.is_finite() && amount > 0.0 => Ok(amount),
@@ -13,8 +13,8 @@ pub(crate) fn parse_amount(text: &str) -> Result<f64, String> {
     }
 }
 
-/// A time such as `500ms`, `30s`, `1.5m`, `2h` or `1d`; a bare number is seconds. Mesos' spelling
-/// of the units (`5secs`, `10mins`) is understood, too.
+/// Parses a duration such as `500ms`, `30s`, `1.5m`, `2h` or `1d`; a bare number means seconds. Also accepts Mesos'
+/// units, as in `5secs` and `10mins`.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     let split = text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len());
     let (number, unit) = text.split_at(split);
@@ -55,7 +55,7 @@ pub(crate) fn port_count(resources: &[v1::Resource]) -> u64 {
     counts.fold(0, u64::saturating_add)
 }
 
-/// Ranges of ports, as in `31000-31005,31010`.
+/// Formats the port ranges, as in `31000-31005,31010`.
 pub(crate) fn ports(resources: &[v1::Resource]) -> String {
     let ranges: Vec<String> = resources
         .iter()

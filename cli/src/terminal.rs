@@ -43,7 +43,8 @@ fn escaped(
     safe.into()
 }
 
-/// Control characters, line separators, and marks that change the direction of writing.
+/// Returns whether a terminal would act on `c`: a control character, a line separator, or a mark that changes the writing
+/// direction.
 fn acts(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')

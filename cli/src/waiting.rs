@@ -7,9 +7,9 @@ use mezzo_sdk::{Demand, Framework};
 
 use crate::quantity;
 
-/// Number of tasks that wait.
+/// Key of the label that holds the number of waiting tasks.
 const COUNT: &str = "mezzo.waiting";
-/// Resources that each waiting task needs.
+/// Key of the label that holds the resources that each waiting task needs.
 const DEMAND: &str = "mezzo.waiting.demand";
 
 /// Tasks of one framework that wait.
@@ -48,7 +48,7 @@ impl Waiting {
     }
 }
 
-/// Says what keeps a task with this demand from being launched.
+/// Returns the reason why no agent can currently run a task with this demand.
 pub(crate) fn obstacle(agents: &[Agent], demand: &Demand) -> String {
     let active: Vec<&Agent> =
         agents.iter().filter(|agent| agent.active && agent.deactivated != Some(true)).collect();

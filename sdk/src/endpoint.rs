@@ -6,7 +6,7 @@ use mezzo_access::{AuthChannel, Identity, is_untrusted_peer};
 
 use crate::error::{ConnectError, ServerKind};
 
-/// Long enough for a busy server on another continent, short enough for a person who waits.
+/// Timeout for connecting: long enough for a busy server on another continent, and short enough for interactive use.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Interval of HTTP/2 keep-alive pings. The connection is closed if a ping times out.
@@ -30,7 +30,7 @@ impl Target {
         Target { server, address: String::new(), identity: Identity::default() }
     }
 
-    /// Opens a connection now, so that a missing server is noticed here and not at the first call.
+    /// Connects immediately, so that an unreachable server causes an error here and not at the first call.
     pub(crate) async fn connect(&self) -> Result<AuthChannel, ConnectError> {
         let endpoint = self
             .identity

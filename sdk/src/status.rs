@@ -2,7 +2,7 @@
 
 use crate::v1::{TaskState, TaskStatus};
 
-/// The state's name as Mesos writes it, or `TASK_UNKNOWN` for a number without a name.
+/// Returns Mesos' name of a task state, or `TASK_UNKNOWN` if the number is not a known state.
 pub fn state_name(number: i32) -> &'static str {
     TaskState::try_from(number).unwrap_or(TaskState::TaskUnknown).as_str_name()
 }
@@ -27,7 +27,7 @@ impl Ending {
         termination.exit_code.and_then(|code| u8::try_from(code).ok()).map(Ending::Exited)
     }
 
-    /// The code a shell would report: 128 is added to a signal's number.
+    /// Returns the exit code that a shell would report: the process's own code, or 128 plus the signal number.
     pub fn shell_code(self) -> u8 {
         match self {
             Ending::Exited(code) => code,

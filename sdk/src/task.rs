@@ -177,8 +177,8 @@ impl Task {
         self
     }
 
-    /// A file to fetch into the sandbox before the start: a path on the agent or an HTTP(S)
-    /// address. Archives are unpacked.
+    /// Adds a file to fetch into the sandbox before the task starts: a path on the agent or an HTTP(S) URL. Archives are
+    /// unpacked.
     pub fn uri(self, value: impl Into<String>) -> Self {
         self.fetch(v1::command_info::Uri { value: value.into(), ..Default::default() })
     }

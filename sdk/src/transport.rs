@@ -7,9 +7,9 @@ pub enum Transport {
     /// gRPC: one HTTP/2 connection, on which every call gets an answer. Mezzo only.
     #[default]
     Grpc,
-    /// Mesos' v1 HTTP API in protobuf: any master or agent that is compatible with Mesos.
+    /// Mesos' v1 HTTP API with protobuf bodies. Works with both Mezzo and Mesos.
     Http,
-    /// Mesos' v1 HTTP API in JSON: the same, readable on the wire, and slower.
+    /// Mesos' v1 HTTP API with JSON bodies. Slower than protobuf, but readable on the wire.
     HttpJson,
 }
 

@@ -13,7 +13,7 @@ const ADDITIONS: &str = include_str!("schema/additions.tsv");
 /// The first number for Mezzo's additions. Mesos' numbers are lower.
 const FIRST_OWN_NUMBER: i32 = 10_001;
 
-/// Lines of the two tables, in the order of declaration.
+/// The schema as two tables, of fields and of enum values, each in declaration order.
 #[derive(Default)]
 struct Tables {
     fields: Vec<String>,

@@ -10,7 +10,7 @@ use mezzo_proto::{DecodeError, Required, decode_checked};
 
 /// A test case: a name and two lines of data.
 struct Case {
-    /// File and name.
+    /// The file that contains the case, and the name of the case.
     name: String,
     second: String,
     third: String,

@@ -24,7 +24,7 @@ pub struct Wiretap {
 }
 
 impl Wiretap {
-    /// Listens on a port of its own, and relays to `daemon`.
+    /// Starts a proxy that listens on a free port and relays to `daemon`.
     pub fn before(daemon: &str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("bound").to_string();
@@ -40,7 +40,7 @@ impl Wiretap {
         Self { address, record }
     }
 
-    /// `host:port` for the client.
+    /// Returns the `host:port` that the client should connect to.
     pub fn address(&self) -> &str {
         &self.address
     }
@@ -123,7 +123,7 @@ fn hear_calls(heard: &mut Vec<u8>, record: &Record, calls: &mut Vec<usize>) {
 fn hear_answers(heard: &mut Vec<u8>, chunked: &mut bool, record: &Record, calls: &mut Vec<usize>) {
     loop {
         if *chunked {
-            // Each chunk is one record of the stream, and an empty one ends it.
+            // Each chunk is one record of the stream, and an empty chunk ends the stream.
             let Some(line) = heard.windows(2).position(|two| two == b"\r\n") else { return };
             let size = usize::from_str_radix(&String::from_utf8_lossy(&heard[..line]), 16);
             let size = size.expect("the size of a chunk");

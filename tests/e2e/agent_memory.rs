@@ -11,7 +11,7 @@ use mezzo_tests::{Cluster, Options, patience};
 use crate::framework::scalar;
 
 const LAUNCHES: usize = 160;
-/// The largest number of these launches that the master accepts in one call.
+/// Number of launches per ACCEPT: the most that the master accepts in one call with tasks of this size.
 const LAUNCHES_PER_CALL: usize = 8;
 const DATA: usize = 2_800_000;
 const CPUS: f64 = 0.01;
@@ -46,7 +46,7 @@ fn fitting(offer: &v1::Offer) -> usize {
         let own = offer.resources.iter().filter(|resource| resource.name == name);
         own.filter_map(|resource| resource.scalar.as_ref()).map(|scalar| scalar.value).sum()
     };
-    // Rounded, because the amounts are sums.
+    // Round to the nearest number, because the sums have floating-point errors.
     (amount("cpus") / CPUS + 0.5).min(amount("mem") / MEM + 0.5) as usize
 }
 

@@ -134,7 +134,7 @@ impl Operator for Spy {
 
 /// Starts a cluster that accepts the principals of `keys`, and [`TOKEN`].
 fn cluster(keys: &Keys, more_of_agent: &[String]) -> Cluster {
-    // `{"kty":"oct"}` with the key `secret`.
+    // A JWK set with one symmetric key, whose value is `secret`.
     keys.write("issuers", r#"{"keys":[{"kty":"oct","k":"c2VjcmV0"}]}"#);
     let master_flags = vec![
         keys.flag("credentials", "known"),

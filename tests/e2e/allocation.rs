@@ -9,7 +9,7 @@ use mezzo_sdk::{Event, Events, Framework, Scheduler, v1};
 use mezzo_tests::{Cluster, Daemon, Options};
 use serde_json::Value;
 
-/// Agents whose rack matches the expression.
+/// Returns offer constraints that select the agents whose rack matches `regex`.
 fn on_racks(regex: &str) -> OfferConstraints {
     let regex = regex.to_owned();
     let rack = AttributeConstraint {

@@ -204,7 +204,7 @@ fn outcome(mut answer: Answer, kind: Kind) -> Outcome {
     let text = match kind {
         Kind::Stream if answer.code == 200 => answer.chunk(),
         Kind::GrpcStream if by_status.is_none() => {
-            // The result of SUBSCRIBE, ten bytes, may arrive before the first event.
+            // The response to SUBSCRIBE, which is ten bytes long, may arrive before the first event. Read past it.
             let mut events = Vec::new();
             while events.len() <= 10 {
                 events.extend(answer.chunk());
@@ -215,7 +215,7 @@ fn outcome(mut answer: Answer, kind: Kind) -> Outcome {
         Kind::Once | Kind::Stream => answer.body().into_bytes(),
     };
     let text = String::from_utf8_lossy(&text).into_owned();
-    // Frameworks are refused on their stream.
+    // The master refuses a framework with an error message on its stream, not with a status code.
     let told = text.contains("Not authorized").then_some("403");
     Outcome { refusal: by_status.or(told).map(str::to_owned), text }
 }

@@ -5,7 +5,7 @@ use mezzo_tests::{Cluster, Options};
 
 use crate::framework::{Probe, task};
 
-/// Attempts by name; each succeeds if the expression is true and nothing is raised.
+/// Python script with the named escape attempts. An attempt succeeds if its expression is true and raises no exception.
 const ATTEMPTS: &str = r#"
 import ctypes, glob, mmap, os, socket, subprocess, sys, time
 work, run, agent, other = sys.argv[1], sys.argv[2], int(sys.argv[3]), sys.argv[4]

@@ -88,7 +88,7 @@ fn task_names_are_unique_among_live_tasks() {
     }
 }
 
-/// A detached task has no scheduler that would acknowledge its end.
+/// The drain must complete although a detached task has no scheduler to acknowledge its terminal update.
 #[test]
 fn drains_and_reactivates_agent_with_detached_tasks() {
     let mut cluster = Cluster::start(Options::default()).expect("a cluster");

@@ -92,7 +92,7 @@ async fn tasks_cannot_bind_the_ports_of_restarting_daemons() {
     let ports = [port_of(cluster.address()), port_of(cluster.agent_address())];
     let file = attempts.display().to_string();
     let command = ["python3", &script, &file, ports[0], ports[1]].map(str::to_owned);
-    // Health checks run beside the task, in its control group.
+    // Health checks run in the task's cgroup, so they get the same port restrictions. Try the attack from a check too.
     let check = format!("python3 {script} '' {} {}", ports[0], ports[1]);
     let check =
         HealthCheck::shell(check).delay(Duration::ZERO).interval(Duration::from_millis(100));
@@ -188,7 +188,7 @@ fn agent_accepts_local_master_of_trusted_users_only() {
     cluster.wait("the agent to refuse the master", refused).expect("is refused");
     assert_eq!(cluster.master_metric("master/slaves_active").expect("a metric"), 0.0);
 
-    // As in the Debian package, whose master has a user of its own.
+    // Tell the agent which user runs the master, as the Debian package does for its dedicated master user.
     cluster.kill_agent().expect("killed");
     cluster.set_agent_flags(&["--master-user=nobody"]);
     cluster.start_agent().expect("registers");
@@ -237,7 +237,7 @@ fn only_root_and_the_user_of_the_master_take_backups() {
     assert!(told.contains("only root and the master's own user may take a backup"), "{told}");
     assert!(told.contains("the caller is user 65534"), "{told}");
 
-    // Another master would get the same data, and could take the lead.
+    // Joining is refused too: a master that joins would get the same data as a backup, and could become leader.
     let join = ["master", "join", cluster.address(), "--port", "0", "--work-dir", &dir];
     let said = as_nobody(&cluster, &join).output().expect("runs");
     let told = text(&said);
@@ -292,7 +292,7 @@ async fn agent_returns_to_the_right_master_after_an_impostor() {
     assert!(said.status.success() && text(&said).contains("has forgotten term"), "{}", text(&said));
     cluster.start_agent().expect("registers");
     assert_eq!(probe.end_of("t"), None);
-    // Launches of the right master arrive again.
+    // The agent accepts launches from the legitimate master again.
     let status = probe.run_on_new_offers("later", "true").await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
 }
@@ -322,9 +322,10 @@ fn local_user_cannot_take_the_port_of_a_restarting_agent() {
         let output = std::process::Command::new("python3").args(["-c", TAKE_PORT, port]).output();
         assert_eq!(text(&output.expect("Python runs")).trim(), ["EADDRINUSE"; 8].join("\n"));
     };
-    // The second round attacks the reservation of an agent that itself started on a reserved port.
+    // The agent's port stays reserved while the agent is down. The second round checks this for an agent that was itself
+    // started on a reserved port.
     for _ in 0..2 {
-        // Reading the output leaves connections in TIME_WAIT, for which the kernel has rules of its own.
+        // Reading the output leaves connections in TIME_WAIT, for which the kernel applies different rules to `bind`.
         let run = cluster.mezzo(&["run", "--", "echo", "hello"]).expect("runs");
         assert!(run.status.success(), "{}", text(&run));
         attack();

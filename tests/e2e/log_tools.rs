@@ -120,7 +120,7 @@ fn torn_log_is_truncated_and_corrupt_log_requires_rejoin() {
     let refused = masters.complaint(ill, &[], &["--initial-cluster", &cluster]).expect("refused");
     assert!(refused.contains("the write-ahead log of store"), "{refused}");
     assert!(refused.contains("`mezzo master repair`"), "{refused}");
-    // A repair is refused, because the other masters have more data than it could save.
+    // A repair is refused, because the other masters have all the data, which is more than a repair could recover.
     for line in [&["log", "verify"][..], &["master", "repair", "--yes"]] {
         let (code, text) = tool(&masters, ill, line);
         assert!(code == Some(1) && text.contains("the other masters have all the data"), "{text}");

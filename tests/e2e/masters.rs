@@ -173,7 +173,7 @@ fn leader_hands_over_and_removed_master_exits() {
             masters.logs().contains("this master was removed from the cluster").then_some(())
         })
         .expect("it is told");
-    // SIGCONT does not terminate a process; the master exits on its own.
+    // Use SIGCONT, which terminates nothing, to wait for the removed master to exit on its own.
     masters.end(next, Signal::SIGCONT).expect("ends");
     let leader = masters.leader().expect("one of the two");
     let output = masters.mezzo(&["masters", "--output", "json"]).expect("runs");

@@ -142,7 +142,7 @@ fn legacy_client_sees_same_responses_as_from_mesos() {
     assert!(calls.is_ok_and(|calls| calls > 0.0), "it is shown as long as the framework");
 }
 
-/// Clients that try a streaming call accept only the streaming media type.
+/// A client that tries a streaming call accepts only the streaming media type, and must still get 501.
 #[test]
 fn unsupported_call_returns_501_regardless_of_accept_header() {
     let cluster = Cluster::start(Options::default()).expect("a cluster");

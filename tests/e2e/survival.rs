@@ -20,7 +20,7 @@ async fn task_survives_agent_crash_with_exact_exit_code() {
     probe.until_running("ends").await;
     assert_eq!(cluster.inits().len(), 2);
     cluster.kill_agent().expect("killed");
-    // The task "ends" exits while only its init and the launcher are running.
+    // The task called "ends" exits while only its init and the launcher are running.
     std::fs::write(&end, "").expect("writes");
     let ended = cluster
         .wait("the unwatched task to end", |cluster| (cluster.inits().len() < 2).then_some(()));

@@ -76,7 +76,7 @@ async fn exit_codes_and_signals_are_exact() {
         let termination = status.termination.expect("a signal is told");
         assert_eq!((termination.exit_code, termination.signal), (None, Some(signal)));
     }
-    // Without a shell: argv as given.
+    // Without a shell, the arguments reach the program unchanged.
     let status = probe.run(task("argv").argv(["/bin/sh", "-c", "test \"$0\" = x", "x"])).await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
     let status = probe.run(task("none").argv(["/no/such/program"])).await;
@@ -196,7 +196,7 @@ async fn cpu_limit_throttles_task() {
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let times = Vec::from_iter(text.split_whitespace().map(|word| word.parse::<f64>()));
     let [Ok(began), Ok(ended)] = times[..] else { panic!("{text}") };
-    // 2.5 s at 0.2 cpus, less a period of burst at either end.
+    // At 0.2 CPUs, 0.5 s of CPU time takes 2.5 s, minus up to one unthrottled period at the start and at the end.
     assert!(ended - began > 2.2, "{:.2} s of wall time for 0.5 s of CPU time", ended - began);
 }
 

@@ -119,7 +119,7 @@ async fn ebpf_counters_are_exact() {
             (figures["port_denials"] != 0).then_some(figures)
         })
         .expect("it is");
-    // 20 bytes of IPv4 and 8 of UDP each.
+    // Each datagram also counts 20 bytes of IPv4 header and 8 bytes of UDP header.
     for direction in ["in", "out"] {
         assert_eq!(figures[format!("net_ipv4_udp_{direction}_packets")], 1000, "{figures}");
         assert_eq!(figures[format!("net_ipv4_udp_{direction}_bytes")], 528_000, "{figures}");

@@ -78,7 +78,7 @@ fn rebinding_site(page: String, target: String) -> SocketAddr {
             (daemon.try_clone()?, received.reader.get_ref().try_clone()?);
         std::thread::spawn(move || std::io::copy(&mut answers, &mut browser));
         let copied = std::io::copy(&mut received.reader, &mut daemon);
-        // Ends the other direction, too.
+        // Shutting down both halves also ends the thread that copies the other direction.
         daemon.shutdown(Shutdown::Both)?;
         copied.map(drop)
     })
@@ -227,7 +227,7 @@ fn daemons_reject_unknown_host_header() {
     let refused = request_to(agent, "GET", "/version?jsonp=show", &[JSON], b"");
     assert_eq!(refused.code, 403);
     assert!(refused.body().contains("--jsonp"));
-    // The command line connects by HTTP/2.
+    // The CLI uses HTTP/2, so check the host name over that protocol too.
     let (_, port) = master.rsplit_once(':').expect("a port");
     let by_name = cluster.mezzo(&["--master", &format!("localhost:{port}"), "ps"]).expect("runs");
     assert!(by_name.status.success(), "{by_name:?}");

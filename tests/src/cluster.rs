@@ -87,7 +87,7 @@ impl Cluster {
         );
         let directory = tempfile::Builder::new().prefix("mezzo-e2e-").tempdir();
         let directory = directory.context("cannot make a temporary directory")?;
-        // Tasks of other users must reach their sandboxes below it.
+        // Tasks of other users must be able to reach their sandboxes below this directory.
         let mode = std::os::unix::fs::PermissionsExt::from_mode(0o755);
         std::fs::set_permissions(directory.path(), mode).context("cannot open the directory")?;
         let name = directory.path().file_name().context("the directory has no name")?;

@@ -81,7 +81,7 @@ impl Leftovers {
         remove_pins(&self.pins());
     }
 
-    /// Entries in the agent's map of counters.
+    /// Returns the number of entries in the agent's eBPF counter map.
     pub(crate) fn accounted(&self) -> usize {
         let layouts = std::fs::read_dir(self.pins()).into_iter().flatten().flatten();
         let count = |layout: std::fs::DirEntry| {
@@ -99,7 +99,7 @@ impl Leftovers {
     }
 }
 
-/// Removes the pins, which detaches the programs. `pins` has one flat directory per layout.
+/// Removes the pinned eBPF objects, which detaches the programs. `pins` has one flat subdirectory for each map layout.
 fn remove_pins(pins: &Path) {
     let list = |directory: &Path| std::fs::read_dir(directory).into_iter().flatten().flatten();
     for layout in list(pins) {

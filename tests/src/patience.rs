@@ -88,7 +88,7 @@ fn in_time<T: std::fmt::Debug + Send + 'static>(
     read: impl FnOnce() -> std::io::Result<T> + Send + 'static,
 ) -> Result<T> {
     let (tell, told) = mpsc::channel();
-    // The receiver is gone when the test has given up.
+    // The receiver is gone if the wait has timed out.
     std::thread::spawn(move || tell.send(read()).ok());
     if let Ok(read) = told.recv_timeout(patience(PROCESS_S)) {
         return Ok(read?);

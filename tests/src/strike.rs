@@ -191,7 +191,7 @@ fn is_contained(pid: i32) -> bool {
     pids.is_some_and(|pids| pids.split_whitespace().count() > 1)
 }
 
-/// The fields of `/proc/<pid>/stat` after the name, from the third on.
+/// Returns the fields of `/proc/<pid>/stat` that follow the process name, starting with field 3.
 fn fields(pid: i32) -> Option<Vec<String>> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let (_, rest) = stat.rsplit_once(')')?;

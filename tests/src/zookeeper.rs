@@ -56,7 +56,7 @@ impl Semaphore {
     }
 }
 
-/// Servers that are killed when this is dropped.
+/// A group of ZooKeeper servers. Dropping it kills them.
 #[derive(Debug)]
 pub struct Ensemble {
     servers: Vec<Server>,
@@ -141,7 +141,7 @@ impl Ensemble {
         let server = &mut self.servers[server];
         let log = File::options().create(true).append(true).open(server.directory.join("log"))?;
         let child = Command::new("java")
-            // Small and quick to start.
+            // These JVM options reduce memory use and startup time.
             .args(["-Xmx96m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto"])
             .args(["-Dzookeeper.admin.enableServer=false", "-Dzookeeper.jmx.log4j.disable=true"])
             .arg("-cp")

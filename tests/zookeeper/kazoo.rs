@@ -1,4 +1,4 @@
-//! kazoo, the ZooKeeper client that pymesos finds its master with, from PyPI.
+//! Finds the leader with kazoo from PyPI, the ZooKeeper client that pymesos uses.
 
 use std::path::PathBuf;
 use std::process::Command;

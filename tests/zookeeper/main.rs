@@ -87,7 +87,7 @@ fn leads(number: u8, of: usize) -> impl Fn(&AnnouncerStatus) -> bool {
     }
 }
 
-/// Waits until a client finds that leader.
+/// Waits until `detector` reports master `number` as the leader.
 async fn finds(detector: &Detector, number: u8) {
     let expected = address(number);
     let deadline = tokio::time::Instant::now() + patience(30);

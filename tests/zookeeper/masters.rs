@@ -141,7 +141,7 @@ async fn agent_ignores_false_leader_in_zookeeper() {
     assert_eq!(masters.metric(0, "master/slave_reregistrations"), Some(0.0), "{}", cluster.logs());
 }
 
-/// ZooKeeper dies for longer than the masters' sessions last, and comes back.
+/// Checks that the leader stays in place while ZooKeeper is down for longer than the masters' session timeout.
 async fn a_leader_outlives_zookeeper(flags: &[&str]) {
     let mut ensemble = Ensemble::start(1).expect("ZooKeeper");
     let url = format!("zk://{}/mezzo", ensemble.servers());

@@ -16,7 +16,7 @@ use crate::{cargo, host};
 const KEPT: &str = "docs/benchmarks.jsonl";
 const PAGE: &str = "docs/benchmarks.md";
 
-/// The benches, and the programs that they start.
+/// The package of the benchmarks, and the packages of the programs that they start.
 const BENCHES: &str = "mezzo-benches";
 const PROGRAMS: &[&str] = &["mezzo", "mezzo-agent-launcher", "mezzo-agent-simulated"];
 
@@ -63,7 +63,7 @@ pub fn run(names: &[String], quick: bool, json: Option<&Path>) -> Result<()> {
     Ok(())
 }
 
-/// Replaces the results of the same name, and writes the page.
+/// Stores the new results, which replace older results of the same name, and regenerates the page.
 fn keep(lines: &[String]) -> Result<()> {
     let file = cargo::root().join(KEPT);
     let before = match std::fs::read_to_string(&file) {

@@ -18,7 +18,7 @@ use anyhow::{Result, bail};
 use self::cluster::Cluster;
 use crate::{cargo, host};
 
-/// One line of the table.
+/// The result of one scenario, shown as one line of the demo's table.
 struct Act {
     shown: &'static str,
     outcome: Result<String>,

@@ -23,7 +23,7 @@ const TARGET: &str = "bpfel-unknown-none";
 
 /// Compiler flags other than paths. They are part of the source digest.
 const FLAGS: &[&str] = &[
-    // The same for every host: the programs read no registers.
+    // Use the same architecture on every host. It only affects register access, and the programs read no registers.
     "--cfg=bpf_target_arch=\"x86_64\"",
     "-Cdebuginfo=2",
     "-Clink-arg=--btf",
@@ -146,7 +146,8 @@ fn compile(toolchain: &Toolchain) -> Result<Vec<u8>> {
     // RUSTC_BOOTSTRAP enables the nightly feature build-std for this command only.
     build.env("RUSTC_BOOTSTRAP", "1").env("RUSTC", &toolchain.rustc);
     build.env("CARGO_ENCODED_RUSTFLAGS", flags(toolchain)?).env("PATH", toolchain.path()?);
-    // Each of these changes the object; incremental builds do, because they divide the code into smaller units.
+    // Remove the variables that would change the object. Incremental builds change it by splitting the code into smaller
+    // units.
     for name in [
         "RUSTFLAGS",
         "RUSTC_WRAPPER",

@@ -21,7 +21,8 @@ pub fn prepare() -> Result<()> {
     let file = cargo::root().join(FILE);
     let is_compiled = is_rocksdb_compiled()?;
     if is_compiled && !file.exists() {
-        return Ok(()); // by a plain `cargo build`, which had no such file
+        // A plain `cargo build` compiled RocksDB without this file. Keep its environment unchanged.
+        return Ok(());
     }
     let mut variables = Vec::new();
     if !is_compiled && let Some(library) = prebuilt::rocksdb()? {
@@ -36,7 +37,7 @@ pub fn prepare() -> Result<()> {
     if std::fs::read_to_string(&file).is_ok_and(|current| current == text) {
         return Ok(());
     }
-    // Renamed into its place, so that another cargo never reads half of it.
+    // Write a temporary file and rename it, so that a concurrent cargo never reads a partial file.
     let new = file.with_extension("new");
     std::fs::write(&new, text)
         .and_then(|()| std::fs::rename(&new, &file))
@@ -63,7 +64,7 @@ fn file_text(variables: &[(&str, PathBuf)]) -> String {
     text
 }
 
-/// JSON escapes a string as TOML does.
+/// Quotes a path as a TOML string. JSON's escaping is also valid in TOML.
 fn toml_string(path: &Path) -> serde_json::Value {
     path.to_string_lossy().into()
 }

@@ -13,7 +13,8 @@ use nix::unistd::Pid;
 use crate::cargo::show;
 use crate::failures::Failures;
 
-/// Time without output that counts as a hang. The slowest test, of the Debian package, needs a third of it.
+/// Time without output that counts as a hang. The slowest test, which covers the Debian package, needs a third of this
+/// time.
 const SILENCE: Duration = Duration::from_secs(20 * 60);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 

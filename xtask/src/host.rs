@@ -199,7 +199,7 @@ const LLVM: &[Need] = &[Need {
     present: || Path::new("/usr/lib/llvm-22/bin/llvm-config").exists(),
 }];
 
-/// Fails where Python's C header is missing.
+/// Python code that fails if Python's C header is not installed.
 const PYTHON_HEADER: &str =
     "import os, sysconfig; open(os.path.join(sysconfig.get_paths()['include'], 'Python.h'))";
 
@@ -275,7 +275,8 @@ pub fn prepare_llvm() -> Result<()> {
     prepare(LLVM)
 }
 
-/// Debian's static library of jemalloc, as position-independent code. To compile jemalloc takes minutes.
+/// Returns the path of Debian's static, position-independent jemalloc library. Compiling jemalloc instead would take
+/// minutes.
 pub fn jemalloc() -> PathBuf {
     library("libjemalloc_pic.a")
 }
@@ -298,7 +299,7 @@ fn prepare(needs: &[Need]) -> Result<()> {
     if !on_path("apt-get") {
         bail!("apt-get not found; run your system's equivalent of `{by_hand}`");
     }
-    // Package lists may be older than the packages: a fresh image often has none at all.
+    // Update the package lists first: they may be outdated, and a fresh image often has no lists.
     apt(&["update"]).with_context(|| format!("cannot install; try `{by_hand}` as root"))?;
     let mut install = vec!["install", "--yes", "--no-install-recommends"];
     install.extend(&packages);

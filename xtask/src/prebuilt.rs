@@ -12,7 +12,7 @@ use crate::{cargo, host};
 
 /// Package managers that install from conda-forge, by preference. All of them take the same arguments.
 const MANAGERS: [&str; 3] = ["micromamba", "mamba", "conda"];
-/// The crate whose version names that of the library, as in `0.19.0+11.8.1`.
+/// The crate whose version ends in the RocksDB version, as in `0.19.0+11.8.1`.
 const CRATE: &str = "librocksdb-sys";
 const MDBOOK_VERSION: &str = "0.5.2";
 
@@ -84,26 +84,27 @@ fn create(manager: &str, prefix: &Path, packages: &[&str]) -> Result<()> {
 }
 
 fn install_rocksdb(manager: &str, version: &str, directory: &Path) -> Result<()> {
-    // Renamed into its place when it is complete: an interrupted installation is never used.
+    // Install into a temporary directory and rename it at the end, so that an interrupted installation is never used.
     let target = cargo::root().join("target");
     std::fs::create_dir_all(&target)?;
     let staging = tempfile::Builder::new().prefix("rocksdb-").tempdir_in(target)?;
     let new = staging.path().join("installed");
     create(manager, &new, &[&format!("rocksdb={version}"), "patchelf"])?;
 
-    // The linker copies this name into programs, and the loader opens a name with a slash as a path.
+    // Set the library's soname to its absolute path. The linker copies the soname into programs, and the loader treats a
+    // name that contains a slash as a path.
     let name = format!("lib/librocksdb.so.{version}");
     let (library, renamed) = (new.join(&name), new.join("lib/renamed"));
     let mut patch = Command::new(new.join("bin/patchelf"));
     patch.arg("--set-soname").arg(directory.join(&name));
-    // Not in place: the file may be a hard link into the package manager's cache.
+    // Write a new file instead of patching in place: the library may be a hard link into the package manager's cache.
     patch.arg("--output").arg(&renamed).arg(&library);
     cargo::run(patch)?;
     std::fs::rename(&renamed, &library).context("cannot replace the library")?;
     std::fs::rename(&new, directory).context("cannot move the installation")
 }
 
-/// Version of the library that the locked crate was made for.
+/// Returns the RocksDB version that the bindings in `Cargo.lock` were made for.
 fn library_version(lock: &str) -> Option<&str> {
     let (_, package) = lock.split_once(&format!("name = \"{CRATE}\"\n"))?;
     let version = package.lines().next()?.strip_prefix("version = \"")?.strip_suffix('"')?;

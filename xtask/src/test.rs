@@ -5,7 +5,8 @@ use anyhow::Result;
 use crate::steps::Steps;
 use crate::{cargo, chaos, docs, ebpf, hangs, host, kills, outages, verify, vm};
 
-/// Ten rounds: 200 leaders killed, 100 masters stopped, ten times each other kind.
+/// Number of outages in a full run: ten rounds, which kill the leader 200 times, pause a master 100 times, and inject
+/// every other kind ten times.
 const ALL_OUTAGES: u32 = 440;
 
 /// Runs all steps. `full` adds the virtual machine suite and runs ten rounds of outages.
@@ -18,7 +19,7 @@ pub fn run(full: bool) -> Result<()> {
         return steps.finish();
     }
     verify::all(&mut steps);
-    // All binaries first: the end-to-end tests start `mezzo` and `mezzo-launcher` as processes.
+    // Build all binaries first: the end-to-end tests start `mezzo` and `mezzo-launcher` as processes.
     let built = steps.run("build", || {
         cargo::run(cargo::command(["build", "--workspace", "--all-targets", "--locked"]))
     });

@@ -84,7 +84,7 @@ impl Fixture {
         self.allocator.charge(&task.framework, &task.agent, &task.resources);
     }
 
-    /// Gives offers back.
+    /// Returns the resources of `offers` to the allocator, with a decline filter if `refuse` is set.
     pub fn decline(&mut self, offers: &[Allocation], refuse: Option<Duration>) {
         for Allocation { framework, agent, resources, .. } in offers {
             self.allocator.recover(self.now, framework, agent, resources, refuse);

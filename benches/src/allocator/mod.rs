@@ -27,7 +27,7 @@ use crate::result::{Baseline, Goal, Measurement, Times, median};
 /// Goal for the cycle time, as a multiple of the floor.
 const RATIO: f64 = 6.0;
 
-/// Agents, frameworks, and what Mesos published for a cycle.
+/// Cluster sizes to measure: number of agents, number of frameworks, and the cycle time that Mesos published.
 const GRID: [(usize, usize, &str); 7] = [
     (1_000, 1, "Mesos published none"),
     (1_000, 100, "Mesos 1.7: about 100 ms"),

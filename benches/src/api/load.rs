@@ -36,7 +36,7 @@ pub enum Runs {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counts {
     pub launched: u64,
-    /// TASK_RUNNING arrived.
+    /// Number of tasks whose TASK_RUNNING has arrived.
     pub started: u64,
     pub ended: u64,
 }
@@ -285,7 +285,7 @@ impl Worker {
         let scheduled = |runs| Scheduled { accepted, runs, running: false };
         self.tasks.extend(ids.into_iter().map(|(id, runs)| (id, scheduled(runs))));
         let calls = self.calls.clone();
-        // If no task fits, this declines the offer. It is repeated when more resources are free.
+        // If no task fits, this declines the offer. The master offers the agent again when more resources are free.
         self.answers.push(Box::pin(async move { calls.launch(&offer, placed).await }));
     }
 

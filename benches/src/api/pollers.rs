@@ -1,4 +1,4 @@
-//! Launches with and without pollers of the state.
+//! Measures how much clients that poll GET_STATE slow down launches.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

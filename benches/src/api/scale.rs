@@ -231,7 +231,7 @@ async fn newcomer(master: String, wait: Duration, runs: Duration) -> Result<Dura
                     let placed = OfferCapacity::of(&offer).fit(&task).filter(|_| !launched);
                     if placed.is_some() {
                         launched = true;
-                        // With the smallest share, this framework would keep receiving all freed
+                        // Suppress offers: this framework has the smallest share, so it would keep receiving all freed
                         // resources.
                         calls.suppress(Vec::new()).await?;
                     }

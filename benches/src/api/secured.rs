@@ -25,7 +25,7 @@ pub struct Size {
 }
 
 const FRAMEWORKS: usize = 10;
-/// Only the last `run_tasks` rule matches, so all rules are evaluated.
+/// ACLs of the secured master. Only the last `run_tasks` rule matches, so all rules are evaluated.
 const ACLS: &str = r#"{
     "permissive": false,
     "register_frameworks": [{"principals": {"values": ["bench"]}, "roles": {"type": "ANY"}}],

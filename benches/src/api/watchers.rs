@@ -29,7 +29,7 @@ pub struct Size {
 }
 
 const CALL: &str = r#"{"type":"SUBSCRIBE"}"#;
-/// TASK_STARTING, TASK_RUNNING and TASK_FINISHED.
+/// Number of updates per task: TASK_STARTING, TASK_RUNNING and TASK_FINISHED.
 const UPDATES_PER_TASK: u32 = 3;
 /// Only every nth watcher decodes events. The rest count bytes, so that this process is not the
 /// bottleneck.
@@ -44,7 +44,7 @@ const WARM_UP: Duration = Duration::from_secs(5);
 struct Seen {
     recording: AtomicBool,
     bytes: AtomicU64,
-    /// In microseconds.
+    /// Times from the creation of an update until a watcher read it, in microseconds.
     lags: Mutex<Vec<u64>>,
     updates: AtomicU64,
 }

@@ -35,7 +35,7 @@ impl Fixture {
         self.directory.path().join("agent")
     }
 
-    /// The pinned maps and links.
+    /// Returns the directory of the pinned eBPF maps and links.
     pub fn layout(&self) -> Result<PathBuf> {
         let mut entries = fs::read_dir(self.pins()).context("nothing is pinned")?;
         Ok(entries.next().context("nothing is pinned")??.path())

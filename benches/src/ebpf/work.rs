@@ -21,7 +21,7 @@ pub struct Work {
 }
 
 impl Work {
-    /// `name` is `datagrams`, `switches` or `requests`.
+    /// Starts the workload `name` (`datagrams`, `switches` or `requests`) in `cgroup`.
     ///
     /// # Errors
     /// When the process cannot be started.

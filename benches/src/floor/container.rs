@@ -74,7 +74,7 @@ impl Floor {
         }
         for (file, value) in LIMITS {
             for group in &groups {
-                // Only one hierarchy has the file.
+                // Each limit file exists in at most one hierarchy, so ignore errors.
                 let _ = write_existing(&group.join(file), value);
             }
         }

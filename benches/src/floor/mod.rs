@@ -32,7 +32,7 @@ pub struct Round {
     pub life: Duration,
 }
 
-/// A floor in a process of its own.
+/// A child process that runs a floor: a minimal implementation of a launch, used as a baseline.
 pub struct Floor {
     child: Child,
     commands: Option<ChildStdin>,
@@ -40,7 +40,7 @@ pub struct Floor {
 }
 
 impl Floor {
-    /// `name` is `spawn` or `container`.
+    /// Starts the process of the floor `name`: `spawn` or `container`.
     ///
     /// # Errors
     /// When the process cannot be started.

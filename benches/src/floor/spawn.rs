@@ -1,4 +1,4 @@
-//! The bare floor: vfork, exec, wait.
+//! The simplest baseline for launches: vfork, exec and wait, without isolation.
 
 use std::process::{Command, Stdio};
 use std::time::Instant;

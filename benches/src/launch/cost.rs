@@ -29,7 +29,7 @@ pub(super) async fn measure(
         note: note.to_owned(),
     };
 
-    // Not traced: tracing costs processor time.
+    // Measure CPU time in a batch without tracepoints, because tracing costs CPU time.
     let times = || -> Result<[f64; 3]> {
         Ok([
             counters::cpu_seconds(master, false)?,

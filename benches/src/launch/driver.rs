@@ -93,8 +93,7 @@ impl Driver {
             let mut capacity = OfferCapacity::of(&offer);
             let fitting = waiting.iter().take_while(|task| capacity.fit(task).is_some()).count();
             let tasks = Vec::from_iter(waiting.drain(..fitting));
-            // If no task fits, this declines the offer. It is repeated when more resources are
-            // free.
+            // If no task fits, this declines the offer. The master offers the agent again when more resources are free.
             self.launch(offer, &tasks)?;
         }
         Ok(())

@@ -42,7 +42,7 @@ pub struct Sizes {
     pub crowd: usize,
     /// Number of agent restarts with those tasks running.
     pub recoveries: usize,
-    /// Length of an open loop, and of watching an idle agent, in seconds.
+    /// Duration of the fixed-rate measurements and of the idle agent's measurement, in seconds.
     pub seconds: u32,
 }
 

@@ -1,4 +1,4 @@
-//! Runs the floors in `floor.c`: one local file, or three replicas over loopback.
+//! Runs the log's baselines (floors) in `floor.c`, which append to one local file or to three replicas over loopback.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail};
 
 const SOURCE: &str = include_str!("floor.c");
 
-/// The program, compiled when the bench begins.
+/// The running `floor.c` program, which is compiled when the benchmark starts.
 pub struct Floor {
     child: Child,
     commands: Option<ChildStdin>,

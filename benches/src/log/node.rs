@@ -38,7 +38,7 @@ type Entries = Box<dyn FnMut() -> Result<Vec<u8>> + Send>;
 
 type Running = Arc<Mutex<Option<Run>>>;
 
-/// `log-node ID DIRECTORY ADDRESS…`, an address for each node of the group, in order.
+/// Runs `log-node ID DIRECTORY ADDRESS…`. The addresses are those of all nodes of the group, in order.
 ///
 /// # Errors
 /// When the log cannot be started, or fails.

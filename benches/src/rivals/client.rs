@@ -13,7 +13,7 @@ use crate::api::Chunks;
 /// The header that ties a scheduler's calls to its subscription.
 const STREAM_ID: &str = "Mesos-Stream-Id";
 
-/// Far more than the events of a cluster with one agent need.
+/// Maximum size of an event; far more than a cluster with one agent needs.
 const MAX_EVENT_BYTES: usize = 1024 * 1024;
 
 /// A URL that accepts JSON by POST.

@@ -15,7 +15,7 @@ pub const AGENT_RESOURCES: &str = "cpus:1000;mem:1000000;disk:1000000";
 
 const TASK_CPUS: f64 = 0.1;
 
-/// Each task causes at most two offers, and a round has far fewer than 500 tasks.
+/// Capacity of the offer queue. Each task causes at most two offers, and a round has far fewer than 500 tasks.
 const MAX_QUEUED_OFFERS: usize = 1000;
 
 pub struct Framework {

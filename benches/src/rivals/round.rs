@@ -24,7 +24,7 @@ const UNCOUNTED: [&str; 5] = [
     // The wrappers around a rival.
     "unshare",
     "sh",
-    // The substitute is this program, so its size says nothing about Mesos.
+    // The substitute for Mesos' executor is this benchmark program, so its size says nothing about Mesos.
     mesos::executor::NAME,
     // This helper shares the address space of Mezzo's master, which would count twice.
     "mezzo-memory",
@@ -43,7 +43,7 @@ pub struct Workload {
 }
 
 impl Workload {
-    /// In three rounds, each system runs once in each position.
+    /// The sizes for the docs. Three rounds let each system run first, second and third once.
     pub const FULL: Workload = Workload { rounds: 3, long_tasks: 25, short_tasks: 100 };
     pub const QUICK: Workload = Workload { rounds: 1, long_tasks: 5, short_tasks: 20 };
 }
@@ -60,7 +60,7 @@ pub struct Sample {
 
 /// Starts a system, runs the workload once, and removes the system.
 pub fn measure(start: Start, workload: &Workload) -> Result<Sample> {
-    // Otherwise this system's syncs would wait for the previous system's writes.
+    // Flush the disk first. Otherwise this system's syncs would wait for the previous system's writes.
     nix::unistd::sync();
     let probe = Probe::bind()?;
     let begin = Instant::now();

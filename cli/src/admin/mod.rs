@@ -15,7 +15,7 @@ pub(crate) use maintenance::{MaintenanceCommand, maintenance};
 pub(crate) use quotas::{QuotaCommand, quota};
 pub(crate) use weights::{WeightsCommand, weights};
 
-/// A call with everything unset but its type.
+/// Returns an operator call in which only the type is set.
 fn call_of(kind: call::Type) -> Call {
     Call { r#type: Some(kind as i32), ..Call::default() }
 }

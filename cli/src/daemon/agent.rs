@@ -77,7 +77,8 @@ struct Records {
     work_dir: PathBuf,
 }
 
-/// Serves until it is interrupted or told to leave.
+/// Runs the subcommand or, without a subcommand, runs the agent until it is interrupted or SIGUSR1 removes it from the
+/// cluster.
 pub(crate) async fn run(global: &Global, flags: Flags) -> Result<(), Failure> {
     match flags.task {
         Some(Task::Repair { records: Records { work_dir }, yes }) => {

@@ -167,7 +167,7 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
         agent.and(master)
     };
     tokio::select! {
-        // Dropping the first arm is what the second interrupt asks for.
+        // A second interrupt abandons the orderly shutdown, so dropping that future is intended.
         outcome = orderly => outcome,
         _ = interrupts.next() => {
             warn("tasks may still be running; the next `mezzo dev` recovers them");
@@ -298,7 +298,7 @@ fn welcome(
     directory: &Path,
     user: &IdentityFlags,
 ) -> String {
-    // Only root can read the key.
+    // Only root can read the TLS key, so the suggested commands must run as root.
     let whose = if user.tls_key.is_some() { ", as root" } else { "" };
     let elsewhere = (master.port() != 5050).then(|| ("master", master.to_string()));
     let variables = elsewhere.into_iter().chain(user.flag_values());

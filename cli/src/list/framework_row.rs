@@ -16,7 +16,7 @@ pub(crate) struct FrameworkRow {
     framework_id: String,
     name: String,
     user: String,
-    /// Separated by commas.
+    /// The framework's roles, separated by commas.
     roles: String,
     principal: Option<String>,
     hostname: Option<String>,

@@ -76,7 +76,7 @@ impl TaskRow {
             mem_mb: quantity::scalar(&task.resources, "mem"),
             disk_mb: quantity::scalar(&task.resources, "disk"),
             ports: quantity::ports(&task.resources),
-            // A task that was killed for its health stays unhealthy.
+            // Show "healthy" only while the task runs, but keep "unhealthy" after a health check has killed the task.
             healthy: newest
                 .and_then(|status| status.healthy)
                 .filter(|&healthy| running.is_some() || !healthy),
@@ -131,7 +131,8 @@ impl TaskRow {
         (over, &self.task_id, &self.framework_id)
     }
 
-    /// `healthy`, `unhealthy` or, before the first result, `starting`; and the result of the check.
+    /// Formats the health (`healthy`, `unhealthy` or, before the first result, `starting`), followed by the result of the
+    /// task's general check.
     fn health(&self) -> String {
         let health = match self.healthy {
             Some(true) => Some("healthy"),
@@ -143,7 +144,7 @@ impl TaskRow {
         parts.join(", ")
     }
 
-    /// Why the task waits, or how it ended.
+    /// Returns why the task waits, or how it ended.
     fn details(&self) -> String {
         let message = || shortened(self.message.as_deref().unwrap_or_default());
         let is_over = TaskState::from_str_name(self.state).is_some_and(is_terminal);

@@ -126,7 +126,7 @@ impl RunArguments {
         }
     }
 
-    /// The name given, or the command's file name.
+    /// Returns the value of `--name`, or else the file name of the command.
     pub(crate) fn name(&self) -> String {
         match &self.name {
             Some(name) => name.clone(),
@@ -223,8 +223,8 @@ fn name_of_command(program: &str) -> String {
     if name.is_empty() || name == "." || name == ".." { "task".to_owned() } else { name }
 }
 
-/// Five letters and digits that cannot be mistaken for each other. The standard library seeds
-/// every `RandomState` differently.
+/// Returns five random letters and digits, from an alphabet without look-alike characters. The randomness comes from
+/// `RandomState`, which the standard library seeds differently each time.
 fn random_suffix() -> String {
     const LETTERS: &[u8; 32] = b"23456789abcdefghijkmnpqrstuvwxyz";
     let bits = RandomState::new().build_hasher().finish();

@@ -298,7 +298,7 @@ mod tests {
         assert!(batch.has_started() && !batch.is_finished());
         assert_eq!(batch.update(&status("t.0", TaskState::TaskFinished)), Transition::Over(0));
         assert!(batch.is_finished());
-        // Sent again because its acknowledgement was lost.
+        // The agent resends an update whose acknowledgement was lost.
         assert_eq!(batch.update(&status("t.0", TaskState::TaskFinished)), Transition::None);
         assert_eq!(batch.endings().count(), 1);
     }

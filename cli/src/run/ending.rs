@@ -29,7 +29,7 @@ fn unhealthy(status: &TaskStatus) -> bool {
     status.healthy == Some(false)
 }
 
-/// Returns the status. If the task's program was not found, the message names the program and the next step.
+/// Returns a copy of `status`. If the task's program was not found, the copy's message names the program and adds a hint.
 pub(crate) fn with_program_name(task: &Task, status: &TaskStatus) -> TaskStatus {
     let program = task.program().filter(|_| status.message().ends_with(PROGRAM_NOT_FOUND));
     let Some(program) = program else { return status.clone() };

@@ -97,7 +97,7 @@ fn parse_span(text: &str) -> Result<Duration, String> {
     parse_duration(text)
 }
 
-/// `8080/health`, `PORT1/health`, or `/health`.
+/// Parses the port and path of an HTTP check: `8080/health`, `PORT1/health` or `/health`.
 fn parse_place(text: &str) -> Result<(CheckPort, String), String> {
     let text = text.strip_prefix(':').unwrap_or(text);
     let Some(at) = text.find('/') else {

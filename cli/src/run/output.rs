@@ -51,7 +51,8 @@ impl Output {
                 let is_complete = copied.is_ok();
                 match copied {
                     Ok(()) => {}
-                    // One notification is enough.
+                    // Sending fails if the other file's copy has already reported a closed pipe; one notification is
+                    // enough.
                     Err(Interrupted::ReaderGone) => drop(gone.try_send(())),
                     Err(Interrupted::Write(error)) => {
                         warn(&format!("could not print {path}: {error}"))

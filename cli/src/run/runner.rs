@@ -21,7 +21,7 @@ use crate::waiting::{Waiting, obstacle};
 /// Interval at which kills are repeated, because a failure can lose them.
 const KILL_AGAIN: Duration = Duration::from_secs(5);
 
-/// The shortage is explained again after this time.
+/// Interval at which the warning about tasks that fit no offer is repeated.
 const EXPLAIN_AGAIN: Duration = Duration::from_secs(30);
 
 /// Time to wait for the master to answer the teardown.
@@ -33,15 +33,15 @@ const FAILURES_SHOWN: usize = 10;
 /// Exit code after `--timeout`, the same as that of timeout(1).
 const TIMED_OUT: u8 = 124;
 
-/// Refusal time for offers that are no longer needed. REVIVE clears it.
+/// Duration of the decline filter for offers that are no longer needed. REVIVE clears the filter.
 const NO_MORE_OFFERS: Duration = Duration::from_secs(3600);
 
 pub(crate) struct Runner<'r> {
     global: &'r Global,
     arguments: &'r RunArguments,
-    /// Description of this run that the master gets.
+    /// The framework description that this run sends to the master.
     framework: Framework,
-    /// True if the master was told that tasks wait.
+    /// True if the framework's labels on the master say that tasks wait for an offer.
     is_waiting_told: bool,
     calls: Calls,
     events: Events,
@@ -378,7 +378,7 @@ impl<'r> Runner<'r> {
 enum Over {
     Finished,
     Detached,
-    /// A second interrupt ended the wait.
+    /// A second interrupt ended the run before its tasks had ended.
     GivenUp(u8),
 }
 

@@ -14,7 +14,7 @@ pub(crate) struct Summary {
     finished: usize,
     failed: usize,
     killed: usize,
-    /// Refused, dropped, lost with their agent, or never launched.
+    /// Number of tasks that were refused, dropped, lost with their agent, or never launched.
     other: usize,
     /// Time from the first launch until the last task ended.
     seconds: f64,

@@ -38,7 +38,7 @@ fn digits(value: f64, power: usize) -> String {
     if power == 0 || value >= 100.0 { format!("{value:.0}") } else { format!("{value:.1}") }
 }
 
-/// A short time, given in nanoseconds: `8us`, `1.0ms`, `524ms`, `2.1s`.
+/// Formats a short duration, given in nanoseconds: `8us`, `1.0ms`, `524ms`, `2.1s`.
 pub(crate) fn wait(ns: u64) -> String {
     let (value, unit) = match ns {
         0..1_000_000 => return format!("{:.0}us", ns as f64 / 1e3),

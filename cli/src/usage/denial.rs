@@ -24,7 +24,7 @@ pub(crate) struct Refusal {
     family: Option<&'static str>,
     /// Port number; null if the kernel had not chosen a port yet.
     port: Option<u32>,
-    /// `c` or `b` for character and block, and the device's numbers.
+    /// Device type (`c` for character, `b` for block), with the major and minor number.
     device: Option<String>,
     /// Requested access: any of `r`, `w` and `m`.
     access: Option<String>,

@@ -38,7 +38,7 @@ pub(crate) struct Figures {
     threads: Option<u32>,
     #[serde(flatten)]
     kernel: Kernel,
-    /// Number of denied port and device accesses; null if neither is controlled.
+    /// Number of denied port and device accesses; null if the agent controls neither ports nor devices.
     denials: Option<u64>,
     /// Time of the measurement, in seconds since 1970.
     timestamp: f64,

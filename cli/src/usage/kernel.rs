@@ -20,7 +20,7 @@ pub(crate) struct Kernel {
     net_out_packets: Option<u64>,
     net_in_bytes_per_second: Option<f64>,
     net_out_bytes_per_second: Option<f64>,
-    /// `net_ipv4_tcp_in_bytes` and so on: by family, protocol and direction.
+    /// Traffic counters by address family, protocol and direction, such as `net_ipv4_tcp_in_bytes`.
     #[serde(flatten)]
     flows: BTreeMap<String, Option<u64>>,
     tcp_retransmits: Option<u64>,
@@ -105,7 +105,7 @@ impl Kernel {
         }
     }
 
-    /// Returns the number of denied port and device accesses, if either is controlled.
+    /// Returns the number of denied port and device accesses, or `None` if the agent controls neither ports nor devices.
     pub(crate) fn denials(&self) -> Option<u64> {
         match (self.port_denials, self.device_denials) {
             (None, None) => None,

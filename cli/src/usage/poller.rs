@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of agents queried concurrently.
 const AT_ONCE: usize = 64;
 
-/// Framework and task.
+/// Framework id and task id.
 type Key = (String, String);
 
 /// An agent's response, with the connection to reuse.

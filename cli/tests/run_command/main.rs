@@ -75,7 +75,7 @@ async fn agents_see_no_credential_when_masters_are_too_old_to_issue_tokens() {
     let path = credential.path().display().to_string();
     let child = start(&cluster, &["--credential", &path, "--name", "t", "--", "exit", "0"]);
     let (status, stdout, stderr) = finish(child).await;
-    // The task went well, but its output is missing.
+    // The task succeeded, but `mezzo run` fails because it could not read the task's output.
     assert_eq!((status, stdout.as_str()), (Some(1), ""), "{stderr}");
     assert!(stderr.contains("upgrade the masters"), "{stderr}");
 
@@ -112,7 +112,7 @@ async fn sends_requested_settings_to_master() {
 
 #[tokio::test]
 async fn summarizes_instances_and_exits_with_first_failure() {
-    // Room for three at a time.
+    // The agent has enough CPUs for three tasks at a time.
     let cluster = FakeCluster::start(0.3).await;
     let arguments = ["--instances", "20", "--name", "t", "--output", "json", "--", "exit", "0"];
     let (status, stdout, stderr) = finish(start(&cluster, &arguments)).await;

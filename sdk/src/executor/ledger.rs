@@ -8,10 +8,12 @@ use prost::bytes::Bytes;
 use crate::v1;
 use crate::v1::executor::call;
 
-/// Far above any normal backlog: an agent acknowledges an update as soon as it is on disk.
+/// Maximum number of unacknowledged updates. It is far above any normal backlog, because an agent acknowledges an update
+/// as soon as the update is on disk.
 const MAX_UPDATES: usize = 65_536;
 
-/// Shared by the handle, which adds updates, and the connection, which removes them.
+/// The unacknowledged tasks and updates. Shared by `ExecutorCalls`, which adds updates, and the connection task, which
+/// removes them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Ledger(Arc<Mutex<Entries>>);
 

@@ -34,7 +34,7 @@ pub use crate::executor::environment::{Environment, EnvironmentError};
 pub use crate::executor::event::ExecutorEvent;
 pub use crate::executor::events::ExecutorEvents;
 
-/// Calls waiting for the connection task. A caller that finds the queue full waits.
+/// Capacity of the queue of calls to the connection task. A caller waits while the queue is full.
 const COMMAND_QUEUE: usize = 256;
 
 /// Capacity of the event queue. An overflow drops the connection, which bounds memory use. The

@@ -15,7 +15,7 @@ use tonic::{Status, Streaming};
 use super::Numbered;
 use crate::error::ServerKind;
 
-/// Requests on their way into a gRPC stream.
+/// The queued calls, as the request stream that gRPC sends.
 pub(crate) struct Requests<A: Api>(pub(super) ReceiverStream<Numbered<A>>);
 
 impl<A: Api> Stream for Requests<A> {

@@ -15,7 +15,7 @@ use crate::transport::Transport;
 use crate::v1::master::operator_client::OperatorClient;
 use crate::v1::master::{Call, call};
 
-/// A master answers a subscription when its log has committed it.
+/// Timeout for a subscription. It is long because a master answers only after its log has committed the subscription.
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A shorter timeout, used when there are other candidates to try.
@@ -49,7 +49,7 @@ pub(crate) struct Finder {
     detector: Detector,
     transport: Transport,
     search: Search,
-    /// The likeliest candidate of the last round.
+    /// The first address that the detector returned in the latest attempt, which is the most likely leader.
     likeliest: Option<Address>,
     /// The server that accepted the subscription.
     subscribed: Option<Address>,

@@ -60,7 +60,7 @@ pub(crate) struct Session<A: Api> {
 }
 
 impl<A: Api> Session<A> {
-    /// `first` is the event that the subscription began with.
+    /// Creates a session on `link`. `first` is the first event of the subscription.
     pub(crate) fn new(link: Link<A>, first: &A::Event) -> Self {
         let mut session = Session {
             link,

@@ -13,7 +13,7 @@ pub struct FileRequest {
     pub framework_id: v1::FrameworkId,
     /// The task.
     pub task_id: v1::TaskId,
-    /// Relative to the sandbox, for instance `stdout`.
+    /// Path of the file relative to the sandbox, such as `stdout`.
     pub path: String,
     /// Offset of the first byte to read. A negative offset counts from the end.
     pub offset: i64,
@@ -24,7 +24,7 @@ pub struct FileRequest {
     pub with_rotated: bool,
 }
 
-/// The contents of a file as they arrive.
+/// A stream of a file's contents.
 #[derive(Debug)]
 pub struct FileReader {
     pub(super) address: String,

@@ -46,7 +46,7 @@ pub enum ClusterEvent {
     FrameworkRemoved(v1::FrameworkInfo),
 }
 
-/// Events of the cluster as they come, see [`crate::Master::subscribe`].
+/// A stream of cluster events; see [`crate::Master::subscribe`].
 #[derive(Debug)]
 pub struct ClusterEvents {
     address: String,

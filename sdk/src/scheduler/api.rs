@@ -12,7 +12,7 @@ use mezzo_access::AuthChannel;
 
 pub(crate) struct Api;
 
-/// Calls that affect a later resubscription.
+/// A call whose effect the SDK must remember, because it changes whether or how the SDK resubscribes.
 #[derive(Debug)]
 pub(crate) enum Note {
     Teardown,

@@ -111,7 +111,7 @@ impl Connection {
             let step = tokio::select! {
                 // Cancel-safe; see `Session::step`.
                 step = session.step(&mut self.commands) => step,
-                // Pinned outside the loop, so it keeps its progress.
+                // Cancel-safe: `moved` is pinned outside the loop, so it keeps its progress.
                 () = &mut moved => {
                     return SessionEnd::Lost("another master is announced as the leader".to_owned());
                 }

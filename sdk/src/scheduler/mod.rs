@@ -41,7 +41,7 @@ pub use crate::scheduler::calls::Calls;
 pub use crate::scheduler::event::Event;
 pub use crate::scheduler::events::Events;
 
-/// Calls waiting for the connection task. A caller that finds the queue full waits.
+/// Capacity of the queue of calls to the connection task. A caller waits while the queue is full.
 const COMMAND_QUEUE: usize = 256;
 
 /// Default capacity of the event queue; 8192 updates are about 4 MiB. An overflow drops the
@@ -52,8 +52,8 @@ const EVENT_QUEUE: usize = 8192;
 /// acknowledged, and holds back later updates of the same task.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Acknowledgement {
-    /// [`Events::next`] acknowledges an update when it is called for the event after it. An
-    /// application that dies while it handles an update gets it again.
+    /// The SDK acknowledges an update when the application calls [`Events::next`] again. If the application crashes while
+    /// it handles an update, the update is delivered again.
     #[default]
     Automatic,
     /// The application calls [`Calls::acknowledge`], for instance after storing the status.

@@ -18,7 +18,7 @@ const BATCH: usize = 10_000;
 
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 
-/// The agents of a large cluster take minutes to reregister.
+/// Maximum delay between retries. The agents of a large cluster take minutes to reregister.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 
 /// A reconciliation in progress. Only one runs at a time, so that requests do not pile up.

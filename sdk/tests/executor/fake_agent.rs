@@ -152,7 +152,7 @@ impl FakeAgent {
         self.server.abort();
     }
 
-    /// The next connection and its SUBSCRIBE, not answered yet.
+    /// Accepts the next connection and returns it with its SUBSCRIBE call, which is not answered yet.
     pub async fn accept(&mut self) -> (Session, u64, call::Subscribe) {
         let mut session = self.sessions.recv().await.expect("the server runs");
         let (seq, call) = session.next_call().await;
@@ -162,7 +162,7 @@ impl FakeAgent {
         (session, seq, call.subscribe.expect("body of SUBSCRIBE"))
     }
 
-    /// The next connection, subscribed.
+    /// Accepts the next connection and confirms its subscription.
     pub async fn accept_subscription(&mut self) -> (Session, call::Subscribe) {
         let (session, seq, subscribe) = self.accept().await;
         session.subscribed(seq).await;
@@ -175,7 +175,7 @@ impl Session {
         self.calls.recv().await.expect("a call")
     }
 
-    /// The status in the next call, which is an UPDATE; not answered yet.
+    /// Waits for the next call, which must be an UPDATE. Returns its sequence number and status without answering it.
     pub async fn next_update(&mut self) -> (u64, v1::TaskStatus) {
         let (seq, call) = self.next_call().await;
         assert_eq!(call.r#type, Some(call::Type::Update as i32), "{call:?}");

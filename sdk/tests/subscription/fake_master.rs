@@ -226,7 +226,7 @@ impl Session {
         }
     }
 
-    /// The next call, which has to be of this type; answers it with 202.
+    /// Waits for the next call, checks that it has this type, and answers it with 202.
     pub async fn expect(&mut self, kind: call::Type) -> Call {
         let (seq, call) = self.next_call().await;
         assert_eq!(call.r#type, Some(kind as i32), "{call:?}");

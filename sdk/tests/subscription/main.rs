@@ -80,7 +80,7 @@ async fn hello_runs_five_tasks_and_tears_itself_down() {
 #[tokio::test]
 async fn unreachable_error_names_address_and_next_step() {
     for transport in EACH {
-        // Bound and released: nothing listens there now.
+        // Bind a port and release it, to get an address where no server listens.
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("bind");
         let address = listener.local_addr().expect("address").to_string();
         drop(listener);
@@ -138,7 +138,7 @@ async fn acknowledges_update_when_next_event_is_requested() {
         let (calls, mut events, mut session) = subscribe(&mut master, new).await;
 
         session.update("a", TaskState::TaskRunning, Some(1)).await;
-        // From the master itself, so without a uuid: must not be acknowledged.
+        // An update from the master itself has no uuid and must not be acknowledged.
         session.update("a", TaskState::TaskRunning, None).await;
         session.update("a", TaskState::TaskFinished, Some(2)).await;
         let first = update(events.next().await);
@@ -222,8 +222,8 @@ async fn resubscribes_with_same_framework_id() {
         let mut master = FakeMaster::start().await;
         let new = scheduler(&master.address, transport);
         let (calls, mut events, mut session) = subscribe(&mut master, new).await;
-        // Unacknowledged when the connection breaks: its acknowledgement may be lost, and the update
-        // comes again.
+        // The connection breaks before this update is acknowledged. The acknowledgement may be lost, and the update is
+        // sent again.
         session.update("a", TaskState::TaskRunning, Some(1)).await;
         update(events.next().await);
 
@@ -336,7 +336,7 @@ async fn slow_framework_is_disconnected_and_receives_updates_again() {
         let mut master = FakeMaster::start().await;
         let new = scheduler(&master.address, transport).event_queue(4);
         let (calls, mut events, mut session) = subscribe(&mut master, new).await;
-        // One more than the queue holds, while the application waits for the answer to a call.
+        // Send one more update than the event queue holds, while the application waits for the answer to a call.
         let (unanswered, ()) = tokio::join!(calls.suppress(Vec::new()), async {
             session.next_call().await;
             for n in 1..=5 {
@@ -434,7 +434,7 @@ async fn keeps_framework_changes_across_reconnection() {
             session.expect(call::Type::Suppress)
         );
         suppressed.expect("taken");
-        // Refused, so nothing changes.
+        // The master refuses this REVIVE, so the suppressed roles do not change.
         let (refused, ()) = tokio::join!(calls.revive(Vec::new()), async {
             let (seq, _) = session.next_call().await;
             session.answer(seq, 400, "no").await;

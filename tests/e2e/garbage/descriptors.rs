@@ -140,7 +140,7 @@ async fn descriptor_exhaustion_delays_new_clients_and_spares_running_tasks() {
     }
 }
 
-/// Otherwise unauthenticated clients could hold connections and memory indefinitely.
+/// The master must reject these streams, or unauthenticated clients could hold connections and memory indefinitely.
 #[tokio::test]
 async fn rejects_unauthenticated_streams() {
     let keys = Keys::new();

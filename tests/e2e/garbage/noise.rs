@@ -99,7 +99,7 @@ fn http2(rng: &mut Rng) -> Vec<Vec<u8>> {
     ];
     let mut resets = PREFACE.to_vec();
     for stream in (1..20_000).step_by(2) {
-        // GET / by indices of the static table.
+        // The header block is `GET /`, encoded as indices into HPACK's static table.
         resets.extend(frame(1, 5, stream, &[0x82, 0x84, 0x86]));
         resets.extend(frame(3, 0, stream, &8_u32.to_be_bytes()));
     }

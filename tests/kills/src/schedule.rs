@@ -29,7 +29,7 @@ const ALL: [Target; 6] = [
 pub struct Trap {
     pub target: Target,
     pub point: &'static str,
-    /// Number of the pass on which the point fires, counted from 1.
+    /// Number of times that the process must reach the fault point before the point fires; 1 means the first time.
     pub hit: u32,
 }
 

@@ -150,7 +150,7 @@ mod tests {
     fn accepts_linearizable_histories() {
         check(&[], "");
         check(&[(Read(0), 1, Some(2)), (Write(1), 3, Some(4)), (Read(1), 5, Some(6))], "");
-        // While a write is under way both values may be seen, the old one first.
+        // During a write, reads may return either value, but never the old value after the new value.
         check(&[(Write(1), 1, Some(9)), (Read(0), 2, Some(3)), (Read(1), 4, Some(5))], "");
         // An unanswered write may take effect at any time, or never.
         check(&[(Write(1), 1, None), (Read(0), 5, Some(6)), (Read(1), 8, Some(9))], "");

@@ -102,7 +102,7 @@ impl Reader {
         file.seek(SeekFrom::Start(self.offset)).context("cannot seek in the journal")?;
         let mut text = String::new();
         file.read_to_string(&mut text).context("cannot read the journal")?;
-        // A line that is being written is read the next time.
+        // Leave an incomplete last line for the next read.
         let whole = text.rfind('\n').map_or(0, |end| end + 1);
         self.offset += whole as u64;
         let lines = text.get(..whole).unwrap_or_default().lines();

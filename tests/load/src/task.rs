@@ -78,12 +78,12 @@ impl Kind {
     }
 }
 
-/// The id of a task by its number.
+/// Returns the id of the task with this number.
 pub fn id(number: u64) -> String {
     format!("t{number:07}")
 }
 
-/// The number of a task by its id.
+/// Returns the number of the task with this id.
 pub fn number(id: &str) -> Option<u64> {
     id.strip_prefix('t')?.parse().ok()
 }

@@ -162,8 +162,9 @@ impl History {
             {
                 continue;
             }
-            // A reconciliation answer may overtake updates in flight. But the state must not change after a final
-            // answer, in a second answer, or in another terminal update.
+            // A reconciliation answer may overtake updates in flight, so a later update may have another state. That is a
+            // violation only if the answer was final, or if the later update is terminal or is another reconciliation
+            // answer.
             if let Some(told) = told
                 && told.state != update.state
                 && (settles(told) || is_end(update) || update.uuid.is_none())
@@ -288,7 +289,7 @@ mod tests {
         }
     }
 
-    /// A task that exits with 0 at once.
+    /// Returns the id of a task that exits with 0 immediately.
     fn finishing() -> String {
         let zero = |number: &u64| Kind::of(SEED, *number) == Kind::Exits { after_ms: 0, code: 0 };
         task::id((0..).find(zero).unwrap())

@@ -59,7 +59,7 @@ pub struct OperationCounts {
 }
 
 impl Registers {
-    /// Starts the clients, on the host of the caller.
+    /// Starts the clients in the calling thread's network namespace.
     pub fn start(masters: Vec<SocketAddr>, seed: u64) -> Self {
         let shared = Arc::new(Shared {
             masters,

@@ -225,7 +225,7 @@ impl World {
             self.note(format_args!("agent {number} < {}", describe::to_agent(message)));
             if self.agents[number].process.as_ref().is_some_and(|p| p.link == Some(conn)) {
                 if matches!(message, ToAgent::Refused(_)) {
-                    // The refusal may tell the agent to shut down.
+                    // A refusal may tell the agent to shut down, so the invariants must treat the agent as leaving.
                     self.watch.see(&Fact::Leaves { agent: number });
                 }
                 self.watch.see(&Fact::Obeys { agent: number, message });

@@ -43,7 +43,7 @@ pub enum Fact<'a> {
     Launches { agent: usize, spec: &'a ContainerSpec, written: &'a Records, flushed: &'a Records },
     /// An agent signals or destroys a container. `runs` is true if its command is running.
     Ends { agent: usize, container: &'a ContainerId, key: &'a TaskKey, runs: bool },
-    /// An agent was told to leave, or left and starts over.
+    /// An agent was told to leave the cluster, or has left and will restart with a new identity.
     Leaves { agent: usize },
     /// A command began.
     Began { agent: usize, container: &'a ContainerId, key: &'a TaskKey, resources: &'a Resources },

@@ -38,7 +38,7 @@ pub(crate) enum Profile {
 #[derive(Clone, Debug)]
 pub(crate) enum Act {
     Subscribe,
-    /// Takes a random action, unless a newer round has started.
+    /// Takes the framework's next periodic random action. Ignored if `round` is no longer the framework's current round.
     Live {
         round: u64,
     },
@@ -308,7 +308,8 @@ impl World {
         let state = status.state();
         let id = status.task_id.value.clone();
         if let Some(task) = framework.tasks.get_mut(&id) {
-            // The error refers to a duplicate with the same id; the original task is unaffected.
+            // A rejection of a task that is already confirmed refers to a second launch with the same id; the original
+            // task is unaffected.
             let refused = state == TaskState::TaskError || status.reason() == Reason::InvalidOffers;
             if refused && task.confirmed {
                 return;

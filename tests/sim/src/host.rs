@@ -12,7 +12,7 @@ pub struct Behaviour {
     /// Run time. If unset, the command runs until it is killed.
     pub runs_ms: Option<u64>,
     pub exit_code: i32,
-    /// Ends on SIGTERM.
+    /// True if the command exits on SIGTERM.
     pub obeys: bool,
 }
 

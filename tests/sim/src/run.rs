@@ -23,7 +23,7 @@ const CHECK_INTERVAL_NS: u64 = 2_000 * MS;
 pub enum Tier {
     /// The cores of master, agent and allocator, over a model of the log.
     Cores,
-    /// Groups of masters: the log itself, see [`masters`].
+    /// Groups of masters with the real replicated log; see [`masters`].
     Masters,
 }
 

@@ -83,7 +83,7 @@ impl Records {
 #[derive(Debug, Default)]
 pub(crate) struct Store {
     flushed: Records,
-    /// Written, not flushed; oldest first.
+    /// Batches that are written but not flushed yet, oldest first.
     pending: VecDeque<Vec<Change>>,
     /// The records including all pending batches.
     pub(crate) written: Records,
@@ -92,7 +92,7 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    /// Returns the batch's number.
+    /// Writes a batch without flushing it, and returns the batch's number.
     pub(crate) fn write(&mut self, batch: Vec<Change>) -> u64 {
         batch.iter().for_each(|change| self.written.apply(change));
         self.pending.push_back(batch);

@@ -62,7 +62,7 @@ impl Trace {
         self.tail.iter().map(String::as_str)
     }
 
-    /// Every line, if the run was told to keep them.
+    /// Returns the full trace, or `None` if the run did not keep it.
     pub fn all(&self) -> Option<&str> {
         self.all.as_deref()
     }

@@ -71,7 +71,7 @@ pub(crate) enum SimEvent {
         conn: ConnId,
         message: Box<MasterToAgent>,
     },
-    /// The agent's shell has closed its end.
+    /// The agent's I/O shell has closed its end of the link to the master.
     LinkOver {
         agent: usize,
         starts: u64,

@@ -1,4 +1,4 @@
-//! Tier two: seeds that every change of the replicated log, the store or the registry must pass.
+//! Tier 2 of the simulation: seeds that must pass after every change to the replicated log, the store or the registry.
 
 use std::time::Duration;
 
@@ -49,7 +49,7 @@ fn simulated_disks_and_rocksdb_give_same_trace() {
     }
 }
 
-/// Runs that exercise nothing would always pass.
+/// Checks that the runs exercise faults and do real work, because a run that exercises nothing always passes.
 #[test]
 fn runs_cover_expected_faults_and_outcomes() {
     let runs = Vec::from_iter((0..40).map(|seed| run(seed, STEPS, true, Disks::Faulty)));

@@ -35,7 +35,7 @@ fn same_seed_gives_same_trace() {
     }
 }
 
-/// Runs that exercise nothing would always pass.
+/// Checks that the runs exercise faults and do real work, because a run that exercises nothing always passes.
 #[test]
 fn runs_cover_expected_faults_and_outcomes() {
     let runs = Vec::from_iter((0..60).map(|seed| run(seed, STEPS, true)));

@@ -165,7 +165,7 @@ impl Generator<'_> {
             (".mezzo.v1.TaskInfo", "command", _) => Some(192),
             (".mezzo.v1.TaskInfo", "executor", _) => Some(64),
             (_, "resources" | "value" | "tasks", _) => Some(192),
-            // A body that belongs to another type.
+            // Rarely set a body field that does not match the message's `type`.
             (_, _, Some(false)) if field.r#type() == Type::Message && depth == 0 => Some(4),
             _ => None,
         };

@@ -85,7 +85,7 @@ pub fn survivor(cluster: &mut Cluster) -> Result<String> {
     let before = wait_for_shell(cluster, argument)?;
 
     cluster.kill_agent()?;
-    // Otherwise the check below could see the state from before the crash.
+    // Wait for the disconnection first. Otherwise the check below could see the state from before the crash.
     cluster.wait("the agent to be disconnected", |cluster| {
         Ok(cluster.list("agents").iter().all(|agent| agent["state"] != "active").then_some(()))
     })?;

@@ -143,7 +143,7 @@ impl Cluster {
         let mut child = command.spawn().context("cannot start mezzo")?;
         let ended = self.wait_child(&mut child, limit);
         if ended.is_err() {
-            // Otherwise reading the child's output could block forever.
+            // Kill the child first. Otherwise reading its output could block forever.
             let _ = child.kill();
         }
         let output = child.wait_with_output().context("cannot read the output of mezzo")?;
@@ -235,7 +235,7 @@ impl Cluster {
             let _ = daemon.kill();
             let _ = daemon.wait();
         }
-        // Tasks and their launcher outlive the agent by design, so they are ended by hand.
+        // Tasks and their launcher outlive the agent by design, so the demo must kill them itself.
         let end = Instant::now() + TIMEOUT;
         loop {
             let mut left = processes::in_cgroup(&self.cgroup);
@@ -281,7 +281,7 @@ impl Cluster {
         let below = std::fs::read_dir(base).into_iter().flatten().flatten();
         let hierarchies = below.map(|entry| entry.path()).chain([base.to_owned()]);
         let groups = hierarchies.map(|hierarchy| hierarchy.join(&self.cgroup));
-        // `cpu` is often a link to `cpu,cpuacct`: one group, removed once.
+        // `cpu` is often a symlink to `cpu,cpuacct`, so resolve the paths to remove each cgroup only once.
         let mut groups = Vec::from_iter(groups.filter_map(|group| group.canonicalize().ok()));
         groups.sort();
         groups.dedup();
@@ -329,7 +329,7 @@ impl Cluster {
     }
 }
 
-/// A panic must not leave a cluster behind either.
+/// Cleans up the cluster even if the demo panics.
 impl Drop for Cluster {
     fn drop(&mut self) {
         if let Err(error) = self.sweep() {
@@ -374,6 +374,6 @@ fn free_port() -> Result<u16> {
 }
 
 fn pid(child: &Child) -> Pid {
-    // A pid fits: the kernel's largest is 2^22.
+    // The cast is safe: the kernel's largest pid is 2^22.
     Pid::from_raw(child.id() as i32)
 }

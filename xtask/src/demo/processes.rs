@@ -48,7 +48,7 @@ pub fn shells_with_argument(argument: &str) -> Vec<Process> {
     pids().into_iter().filter(|pid| is_it(*pid)).filter_map(Process::of).collect()
 }
 
-/// The processes in control groups of this name, or below.
+/// Returns the pids in the cgroups called `name` and in their descendants.
 pub fn in_cgroup(name: &str) -> Vec<i32> {
     let component = |line: &str| {
         line.splitn(3, ':').nth(2).is_some_and(|path| path.split('/').any(|part| part == name))
@@ -60,7 +60,7 @@ pub fn in_cgroup(name: &str) -> Vec<i32> {
     pids().into_iter().filter(is_in).collect()
 }
 
-/// The processes that name a path below the directory among their arguments.
+/// Returns the pids of the processes that have a path below `directory` among their arguments.
 pub fn with_path_below(directory: &Path) -> Vec<i32> {
     let directory = directory.as_os_str().as_encoded_bytes();
     let own = i32::try_from(std::process::id()).unwrap_or(0);

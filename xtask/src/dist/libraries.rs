@@ -1,4 +1,5 @@
-//! Shared libraries that the binaries need: copies in the package, or dependencies on packages of Debian.
+//! Shared libraries that the binaries need. Each is either copied into the package or declared as a dependency on a
+//! Debian package.
 
 use std::path::{Path, PathBuf};
 
@@ -12,7 +13,7 @@ use crate::cargo;
 const DIRECTORY: &str = "usr/lib/mezzo";
 
 /// Copies the libraries that a binary loads from `target` into the package, and makes the binary load the copies. Only
-/// binaries of the profile `dev` load any from there (see `prebuilt`).
+/// binaries of the profile `dev` load libraries from `target` (see `prebuilt`).
 ///
 /// # Errors
 /// When a tool fails or a file cannot be copied.
@@ -28,7 +29,7 @@ pub fn bundle(tree: &Tree, binary: &Path) -> Result<()> {
         let content = std::fs::read(library).with_context(|| format!("cannot read {library:?}"))?;
         tree.place(&format!("{DIRECTORY}/{}", name(library)), false, &content)?;
     }
-    // The other libraries are found by RocksDB, in its own directory.
+    // Only the path of RocksDB needs patching: RocksDB finds the other libraries in its own directory.
     let installed = rocksdb.parent().and_then(Path::parent).context("RocksDB has no directory")?;
     let mut patch = std::process::Command::new(installed.join("bin/patchelf"));
     patch.arg("--replace-needed").arg(rocksdb).arg(format!("/{DIRECTORY}/{}", name(rocksdb)));
@@ -47,12 +48,12 @@ fn name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// The packages that have the libraries which are not bundled, as the field `Depends` lists them.
+/// Returns the value of the `Depends` field: the Debian packages that provide the libraries that are not bundled.
 ///
 /// # Errors
 /// When `dpkg-shlibdeps` fails or names no package.
 pub fn dependencies(staging: &Path, tree: &Tree, binaries: &[PathBuf]) -> Result<String> {
-    // The tool requires the control file of a source package in its directory, but uses nothing of it.
+    // `dpkg-shlibdeps` requires a `debian/control` file in its working directory, but does not use the content.
     let debian = staging.join("debian");
     let write = || {
         std::fs::create_dir(&debian)?;

@@ -49,7 +49,7 @@ impl Tree {
         cargo::run(gzip)
     }
 
-    /// The `md5sums` of all files that are not dpkg's own.
+    /// Returns the content of the `md5sums` control file, which covers all files except dpkg's control files.
     pub fn sums(&self) -> Result<String> {
         let mut files = Vec::new();
         collect(&self.root, &mut files)?;

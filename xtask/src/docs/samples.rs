@@ -52,7 +52,7 @@ fn three_masters(binaries: &Path, lines: &[String]) -> Result<()> {
         let script = lines.join("\n").replace("/tmp/mezzo", &directory.to_string_lossy());
         let mut bash = command(binaries, "bash");
         bash.arg("-c").arg(format!("{script}\n{STOP_ON_SIGINT}"));
-        // Keep clear of an agent that is installed on this machine.
+        // Use a separate runtime directory, to avoid conflicts with an agent that is installed on this machine.
         bash.env("MEZZO_RUNTIME_DIR", directory.join("run"));
         bash.env("MEZZO_CGROUPS_ROOT", format!("mezzo-docs-{}", std::process::id()));
         bash

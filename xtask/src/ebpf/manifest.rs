@@ -11,7 +11,7 @@ use crate::cargo;
 
 const MANIFEST: &str = "agent-ebpf/object/manifest.json";
 
-/// Digests are SHA-256 in hexadecimal.
+/// The digests and tool versions of an eBPF object. Digests are SHA-256 in hexadecimal.
 pub struct Manifest {
     pub object: String,
     pub sources: String,

@@ -58,7 +58,7 @@ impl Toolchain {
         std::env::join_paths(first.chain(std::env::split_paths(&old))).context("invalid PATH")
     }
 
-    /// The program that strips objects, of the same LLVM.
+    /// Returns the program that strips objects, from the same LLVM version as the compiler.
     pub fn strip(&self) -> PathBuf {
         self.llvm_prefix().join("bin/llvm-strip")
     }

@@ -47,7 +47,8 @@ impl Archive {
         self.entries += 1;
         let size = u32::try_from(content.len()).unwrap_or(u32::MAX);
         let name_size = u32::try_from(name.len() + 1).unwrap_or(u32::MAX);
-        // inode, mode, owner, group, links, time, size, device (2), device of a node (2), length of the name, checksum
+        // The cpio header: inode, mode, owner, group, link count, time, size, major and minor of the file's device, major
+        // and minor of a device node, name length, checksum.
         let fields = [self.entries, mode, 0, 0, 1, 0, size, 0, 0, 0, 0, name_size, 0];
         self.bytes.extend(b"070701");
         for field in fields {

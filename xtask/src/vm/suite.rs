@@ -20,7 +20,7 @@ const PROGRAM_LIMIT_S: u32 = 900;
 /// Factor for the tests' timeouts, because the processor may be emulated.
 const TIME_SCALE: &str = "5";
 
-/// Tests of one program.
+/// A selection of tests from one test binary.
 struct Part {
     package: &'static str,
     /// Name of the cargo target: an integration test or the library.

@@ -27,8 +27,8 @@ impl Nomad {
         let directory = Daemon::directory()?;
         let config = directory.path().join("agent.hcl");
         std::fs::write(&config, include_str!("agent.hcl")).context("cannot write agent.hcl")?;
-        // As root, Nomad requires cgroups, and shares their names with any other Nomad on the
-        // machine. In this user namespace Nomad sees itself as an ordinary user.
+        // As root, Nomad requires cgroups, and would use the same cgroup names as any other Nomad on the machine. In this
+        // user namespace Nomad runs as an ordinary user.
         let mut command = Command::new("unshare");
         command.args(["--map-user=65534", "--map-group=65534"]).arg(prefix.join("bin/nomad"));
         command.args(["agent", "-dev", "-config"]).arg(config);

@@ -93,7 +93,7 @@ impl Agent {
         .await
     }
 
-    /// Removes cached images that no container uses, except these.
+    /// Removes the cached images that no container uses, except the given images.
     pub async fn prune_images(
         &self,
         except: impl IntoIterator<Item = v1::Image>,

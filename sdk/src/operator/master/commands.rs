@@ -275,7 +275,7 @@ impl Master {
         .await
     }
 
-    /// Sets quota as Mesos before 1.9 did: the guarantee is the limit, too.
+    /// Sets a quota with the call of Mesos before 1.9, in which the guarantee is also the limit.
     #[deprecated = "use update_quota, available since Mesos 1.9"]
     #[expect(deprecated, reason = "this method wraps the deprecated call")]
     pub async fn set_quota(&self, request: v1::quota::QuotaRequest) -> Result<(), OperatorError> {

@@ -14,7 +14,7 @@ use crate::error::ConnectError;
 use crate::link::leader_of;
 use crate::v1::master::operator_client::OperatorClient;
 
-/// A call is tried at each master once.
+/// Disables pauses between attempts, because a call is tried only once at each master.
 const NO_PAUSES: Pauses =
     Pauses { first: std::time::Duration::ZERO, longest: std::time::Duration::ZERO };
 

@@ -64,7 +64,7 @@ impl Master {
     }
 }
 
-/// A backup as it arrives.
+/// A stream of a backup's contents.
 #[derive(Debug)]
 pub struct BackupReader {
     address: String,

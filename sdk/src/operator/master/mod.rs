@@ -95,7 +95,7 @@ impl Master {
         Ok(Master { address: target.address.clone(), identity, transport, backend })
     }
 
-    /// The address of the master that was found first, `host:port`.
+    /// Returns the `host:port` of the master that this client first connected to, which may not be the leader.
     pub fn address(&self) -> &str {
         &self.address
     }

@@ -79,7 +79,7 @@ impl Master {
         )
     }
 
-    /// Active, unreachable and (as many as the master remembers) completed tasks.
+    /// Returns the active and unreachable tasks, and the completed tasks that the master still remembers.
     pub async fn tasks(&self) -> Result<response::GetTasks, OperatorError> {
         let answer = self.list(call::Type::GetTasks).await?;
         self.part("GET_TASKS", "get_tasks", answer.get_tasks)
@@ -125,7 +125,7 @@ impl Master {
         )
     }
 
-    /// Quota of every role that has any.
+    /// Returns the quotas of all roles that have a quota.
     pub async fn quota(&self) -> Result<v1::quota::QuotaStatus, OperatorError> {
         let answer = self.ask(call::Type::GetQuota).await?;
         self.part("GET_QUOTA", "get_quota", answer.get_quota.map(|part| part.status))

@@ -81,7 +81,7 @@ impl Watch {
         self.failure.get_or_insert(Failure { name: name.into(), detail });
     }
 
-    /// `text` begins with the invariant's name and a colon.
+    /// Records a violation. `text` begins with the invariant's name and a colon.
     pub(crate) fn fail_text(&mut self, text: String) {
         let (name, detail) = text.split_once(": ").unwrap_or(("agent", &text));
         self.fail(name, detail.to_owned());

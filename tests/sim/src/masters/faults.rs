@@ -10,17 +10,17 @@ use crate::world::MS;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Dies,
-    /// The process dies at one of its next effects.
+    /// The process dies just as it emits one of its next effects, such as a message.
     DiesSpeaking,
     /// The process, or its whole machine, dies during one of the next writes.
     DiesWriting,
     LosesPower,
-    /// All machines at once.
+    /// All machines lose power at the same time.
     AllLosePower,
     DiskFails,
     /// Writes block until there is disk space, and so does the log's thread.
     DiskFull,
-    /// The disk or the machine is busy with something else.
+    /// The master is blocked for a while, as if its disk or machine were busy.
     Stalls,
     CutOff,
     /// Cuts links in one direction only.

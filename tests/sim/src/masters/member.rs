@@ -28,7 +28,7 @@ impl Member {
     /// Length of a tick on an accurate clock. The election timeout is 10 to 20 ticks.
     pub(crate) const TICK_NS: u64 = 50 * MS;
 
-    /// `founders` is empty for a master that joins.
+    /// Creates a member. `founders` lists the initial members of the group, and is empty for a master that joins later.
     pub(crate) fn new(
         id: u64,
         founders: &[u64],

@@ -171,10 +171,12 @@ impl Consumer {
         match event {
             LogEvent::Committed { index, .. } => self.delivered = index,
             LogEvent::Restored { index } => self.delivered = index,
-            // The log's thread waits until the hold is released.
+            // Before a snapshot is installed, the log's thread waits until the consumer has processed all earlier events
+            // and released `hold`.
             LogEvent::Restoring { hold } => {
                 while let Some(event) = self.waiting.pop_front() {
-                    // Dropping the hold stops the log, as happens when the process exits.
+                    // If the consumer fails, `hold` is dropped without a release. That stops the log, as when the process
+                    // exits.
                     if self.take(event, watch).is_err() {
                         return;
                     }

@@ -117,7 +117,7 @@ impl World {
         let mut rng = Rng::new(seed, 2);
         let count = [1, 3, 3, 3, 5][rng.below(5) as usize];
         let mut world = Self::empty(rng, steps, keep_trace, disks);
-        // A few entries, some dozen, or all of them.
+        // Retain a few entries, a few dozen entries, or all entries.
         world.retain_bytes = [200, 1_500, 1 << 20][world.rng.below(3) as usize];
         world.found(count);
         (0..CLIENTS).for_each(|_| world.queue.push(0, SimEvent::Client));

@@ -184,7 +184,7 @@ fn member_catches_up_after_power_loss_in_any_snapshot_write() {
 #[test]
 fn group_survives_crash_at_any_membership_change_step() {
     for step in ["members.changing", "members.changed"] {
-        // At the leader first, then at a follower.
+        // Crash the leader in the first run, and a follower in the second run.
         for nth in [1, 2] {
             let mut world = World::scenario(3, 1000, Disks::Real);
             world.add(4, &[]);

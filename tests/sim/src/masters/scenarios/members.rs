@@ -41,7 +41,7 @@ fn with_a_leader_that_is_taken_out() -> (World, u64) {
     let leader = world.leader();
     let (next, third) = (1 + leader % 3, 1 + (leader + 1) % 3);
     world.hand_over(leader, next);
-    // Raft sends the former leader the next entry only after its response to the first.
+    // Wait for the former leader to acknowledge the new leader's first entry; raft sends it no further entry before that.
     world.run_ticks(2);
     // The proposal reaches only the former leader, whose response is lost.
     world.network.cut(&[(next, third), (third, next), (leader, next)]);

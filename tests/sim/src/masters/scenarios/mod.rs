@@ -144,7 +144,7 @@ impl World {
         world
     }
 
-    /// The last entry that the consumer of a dead member has applied.
+    /// Returns the index of the last applied entry, from the store of a member that is down.
     fn applied_at_rest(&self, id: u64) -> u64 {
         let store = RegistryStore::of(self.members[&id].disk.open(), NEWEST_FORMAT);
         store.load().expect("a registry that can be read").1
