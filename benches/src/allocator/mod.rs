@@ -29,13 +29,13 @@ const RATIO: f64 = 6.0;
 
 /// Cluster sizes to measure: number of agents, number of frameworks, and the cycle time that Mesos published.
 const GRID: [(usize, usize, &str); 7] = [
-    (1_000, 1, "Mesos published none"),
+    (1_000, 1, "no published Mesos figure"),
     (1_000, 100, "Mesos 1.7: about 100 ms"),
     (10_000, 1_000, "Mesos 1.9: 1060 ms"),
     (10_000, 3_000, "Mesos 1.9: 2600 ms"),
     (20_000, 2_000, "Mesos 1.8: 3800 ms"),
-    (50_000, 1_000, "Mesos published none"),
-    (50_000, 6_000, "Mesos published none"),
+    (50_000, 1_000, "no published Mesos figure"),
+    (50_000, 6_000, "no published Mesos figure"),
 ];
 
 /// A decline filter that outlasts the benchmark.
@@ -72,7 +72,8 @@ fn mixture(report: &mut dyn FnMut(Measurement)) -> Result<()> {
         }),
         conditions,
         note: format!(
-            "of all cores used by four frameworks of unlike habits, simulated; baseline: a cluster cut into four; tasks wait {:.0} s on average, and {:.0} s there",
+            "simulated core utilisation of four frameworks with different workloads; baseline: a static partition \
+             into quarters; tasks wait {:.0} s on average, and {:.0} s in the baseline",
             shared.wait, cut.wait
         ),
     });
@@ -104,7 +105,8 @@ fn cycles(
         unit: "ms",
         goal: Some(Goal::AtMost(rounded(RATIO * baseline.value))),
         note: format!(
-            "every one of {agents} free agents offered to the first of {frameworks} frameworks, median of {} rounds; {published}",
+            "one allocation cycle that offers {agents} free agents to {frameworks} frameworks, median of {} \
+             rounds; {published}",
             ours.len()
         ),
         baseline: Some(baseline),
@@ -125,7 +127,8 @@ fn declines(
     let times = rounds(fixture, sizes.batches.min(frameworks), Some(FOR_GOOD))?;
     let name = format!("allocator/declined-{agents}x{frameworks}").leak();
     let note = format!(
-        "the same, median of {} rounds in each of which everybody declines everything for good",
+        "one allocation cycle with decline filters, median of {} rounds; after each round the frameworks decline \
+         all offers with filters that do not expire",
         times.len()
     );
     report(time(name, &times, conditions, note));
@@ -182,7 +185,8 @@ fn events(
         "KiB/agent",
         20.0,
         format!(
-            "resident memory of the allocator with {agents} agents, all in use, and {frameworks} frameworks, beyond an empty one's"
+            "resident memory of the allocator with {agents} agents, all in use, and {frameworks} frameworks, \
+             minus that of an empty allocator"
         ),
     );
 
@@ -199,7 +203,7 @@ fn events(
         "us",
         10.0,
         format!(
-            "a cycle in which nothing has changed on {agents} agents; longest {:.1}",
+            "one allocation cycle over {agents} agents when nothing has changed; longest {:.1}",
             idle.quantile_ms(1.0) * 1e3
         ),
     );
@@ -221,7 +225,8 @@ fn events(
         "us",
         50.0,
         format!(
-            "from the end of a task of {agents} agents' to the offer of what is free there, median of {}; 99th percentile {:.1}",
+            "time from the end of one task in a cluster of {agents} agents until its resources are offered, \
+             median of {}; 99th percentile {:.1}",
             freed.len(),
             freed.quantile_ms(0.99) * 1e3
         ),
@@ -250,7 +255,8 @@ fn events(
         "ms",
         1000.0,
         format!(
-            "one of {frameworks} frameworks revives and is offered all of {agents} free agents, median of {}",
+            "time from REVIVE by one of {frameworks} frameworks until it is offered all {agents} free agents, \
+             median of {}",
             revived.len()
         ),
     );
@@ -276,7 +282,7 @@ fn kinds(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
         machine.clone() + Resources::parse(&json, "*").unwrap_or_default()
     };
     type Kind<'a> = (&'static str, &'a dyn Fn(usize) -> Resources, &'static str);
-    let labels: Kind = ("allocator/labels", &labelled, "a reservation with a label of its own");
+    let labels: Kind = ("allocator/labels", &labelled, "a uniquely labelled reservation");
     let volumes: Kind = ("allocator/volumes", &volumes, "a persistent volume");
     for (name, total, what) in [labels, volumes] {
         let conditions = Conditions::now()?;
@@ -284,7 +290,8 @@ fn kinds(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
         fixture.join(agents, total);
         let times = rounds(&mut fixture, sizes.batches, None)?;
         let note = format!(
-            "a cycle of {agents} agents, each with {what}, and {frameworks} frameworks, median of {} rounds",
+            "one allocation cycle over {agents} agents, each with {what}, and {frameworks} frameworks, median of \
+             {} rounds",
             times.len()
         );
         report(time(name, &times, conditions, note));
@@ -301,7 +308,7 @@ fn quotas(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
         (
             3_000,
             "allocator/quota-3000",
-            "Mesos 1.9: 15300 ms, and 12900 ms for a cycle without any",
+            "Mesos 1.9: 15300 ms, and 12900 ms for a cycle that allocates nothing",
         ),
     ];
     for (roles, name, published) in if sizes.quick { &all[..2] } else { &all[..] } {
@@ -337,7 +344,8 @@ fn quotas(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
             idle = fixture.cycle_now().1;
         }
         let note = format!(
-            "{made} offers of {roles} agents in {roles} roles with a quota each, median of {} rounds; the cycle after it {:.1} us; {published}",
+            "{made} offers in one allocation cycle over {roles} agents and {roles} roles with a quota each, \
+             median of {} rounds; the next cycle takes {:.1} us; {published}",
             times.len(),
             idle.as_secs_f64() * 1e6
         );

@@ -78,9 +78,9 @@ async fn on(
         baseline: None,
         conditions,
         note: format!(
-            "time for {tasks} `true` on a real agent from the first ACCEPT to the last TASK_FINISHED, with TLS, certificates of all \
-             callers, access control lists, confinement and filters of system calls, to that with none of it; median of {rounds} \
-             paired rounds, interleaved; {:.2} ms a task with, {:.2} without",
+            "time to run {tasks} `true` tasks on a real agent (first ACCEPT to last TASK_FINISHED) with TLS, \
+             client certificates, ACLs, confinement and seccomp, divided by the time without them; median of \
+             {rounds} paired rounds, interleaved; {:.2} ms per task with them, {:.2} without",
             median(&with) / tasks as f64 * 1e3,
             median(&without) / tasks as f64 * 1e3,
         ),

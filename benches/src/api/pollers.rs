@@ -38,9 +38,9 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
     batch(&mut load, size.tasks).await?;
     let mut rows = Vec::new();
     for (name, pause, goal, how) in [
-        ("api/pollers", CALM, Some(Goal::AtMost(1.05)), "each once a second"),
+        ("api/pollers", CALM, Some(Goal::AtMost(1.05)), "each polling once a second"),
         // No goal: unthrottled pollers compete with launches for CPU, however cheap a response is.
-        ("api/pollers-eager", Duration::ZERO, None, "each again as soon as it has its answer"),
+        ("api/pollers-eager", Duration::ZERO, None, "each polling without a pause"),
     ] {
         eprintln!("  {} pollers, {how}", size.pollers);
         let conditions = Conditions::now()?;
@@ -62,9 +62,10 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
             baseline: None,
             conditions,
             note: format!(
-                "time for {} tasks of {FRAMEWORKS} frameworks from the first ACCEPT to the last TASK_FINISHED on {} simulated \
-                 agents, with {} pollers of GET_STATE, {how}, to that without; median of {} paired rounds, \
-                 interleaved; {:.0} tasks/s with, {:.0} without, {:.0} answers/s",
+                "time for {} tasks of {FRAMEWORKS} frameworks from the first ACCEPT to the last TASK_FINISHED on \
+                 {} simulated agents, with {} pollers of GET_STATE, {how}, divided by the time without pollers; \
+                 median of {} paired rounds, interleaved; {:.0} tasks/s with pollers, {:.0} without; {:.0} \
+                 GET_STATE responses/s",
                 size.tasks,
                 size.agents,
                 size.pollers,

@@ -98,8 +98,9 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
             "tasks/s",
             Some(Goal::AtLeast(0.98 * f64::from(size.launches_per_second))),
             format!(
-                "tasks started a second over {took:.0} s: {agents} simulated agents, two tasks at most each, {} frameworks, tasks of \
-             {:.0} s on average, {} due a second; processor time: master {:.2}, simulated agents {:.2} of a core",
+                "tasks started per second over {took:.0} s: {agents} simulated agents with at most two tasks \
+                 each, {} frameworks, mean task duration {:.0} s, {} launches/s requested; CPU use in cores: \
+                 master {:.2}, simulated agents {:.2}",
                 size.frameworks,
                 size.mean_s,
                 size.launches_per_second,
@@ -113,7 +114,8 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
             "ms",
             Some(Goal::AtMost(50.0)),
             format!(
-                "from ACCEPT to TASK_RUNNING at the framework, 99th percentile of {}; median {:.3}, longest {:.3}; the simulated start takes no time",
+                "time from ACCEPT until the framework receives TASK_RUNNING, 99th percentile of {} tasks; median \
+                 {:.3}, longest {:.3}; simulated tasks start instantly",
                 running.len(),
                 running.quantile_ms(0.5),
                 running.quantile_ms(1.0),
@@ -125,7 +127,8 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
             "ms",
             Some(Goal::AtMost(50.0)),
             format!(
-                "the same with {} launches/s due, of which {calm_rate:.0} started; median {:.3}, longest {:.3}",
+                "as api/scale-delay, with {} launches/s requested and {calm_rate:.0} achieved; median {:.3}, \
+                 longest {:.3}",
                 size.calm_per_second,
                 calm.quantile_ms(0.5),
                 calm.quantile_ms(1.0),
@@ -137,7 +140,8 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
             "ms",
             None,
             format!(
-                "from ACCEPT to TASK_FINISHED beyond what the task runs, 99th percentile of {}; median {:.3}",
+                "time from ACCEPT to TASK_FINISHED minus the task's run time, 99th percentile of {} tasks; median \
+                 {:.3}",
                 beyond.len(),
                 beyond.quantile_ms(0.5),
             ),
@@ -148,8 +152,8 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
             "ms",
             None,
             format!(
-                "a new framework with one task of {} s: from before it subscribes to TASK_FINISHED, beyond those {0}, median of {NEWCOMERS}; longest \
-             {:.1}; the paper on Mesos says less than 1 s, on 99 machines",
+                "a new framework runs one task of {} s: time from SUBSCRIBE to TASK_FINISHED minus those {0} s, \
+                 median of {NEWCOMERS}; longest {:.1}; the Mesos paper reports less than 1 s, on 99 machines",
                 NEWCOMER_RUNS.min(time / 4).as_secs_f64(),
                 waits.quantile_ms(1.0),
             ),
@@ -160,7 +164,8 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
             "GiB",
             Some(Goal::AtMost(8.0)),
             format!(
-                "resident, under load: master {:.0} MiB, simulated agents {:.0} MiB, this process with the frameworks {:.0} MiB",
+                "resident memory under load: master {:.0} MiB, simulated agents {:.0} MiB, benchmark process with \
+                 the frameworks {:.0} MiB",
                 memory[0] / MIB,
                 memory[1] / MIB,
                 own / MIB,
@@ -172,7 +177,8 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
             "KiB/agent",
             Some(Goal::AtMost(20.0)),
             format!(
-                "resident memory of the master with {agents} idle agents, all on offer to {} frameworks, beyond an empty one's; a simulated agent takes {:.1}",
+                "resident memory of the master with {agents} idle agents, all offered to {} frameworks, minus \
+                 that of an empty master; a simulated agent uses {:.1}",
                 size.frameworks,
                 idle[1] / f64::from(agents),
             ),
@@ -183,7 +189,8 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
             "agents/s",
             None,
             format!(
-                "from the start of the simulators until all {agents} agents were registered: {:.1} s",
+                "registration rate; time from the start of the simulator until all {agents} agents were \
+                 registered: {:.1} s",
                 fixture.joined().as_secs_f64(),
             ),
         ),

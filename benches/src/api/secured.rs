@@ -109,9 +109,9 @@ pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
         (
             "api/secured-connections",
             None,
-            format!("{calls} connections, one after another, each with a call"),
+            format!("{calls} sequential connections with one call each"),
         ),
-        ("api/secured-calls", None, format!("{calls} calls, one after another, on one connection")),
+        ("api/secured-calls", None, format!("{calls} sequential calls on one connection")),
     ];
     let row = |([closed, open], (name, goal, what)): ([Vec<f64>; 2], (_, _, String))| Measurement {
         name,
@@ -121,7 +121,7 @@ pub async fn measure(size: &Size) -> Result<Vec<Measurement>> {
         baseline: None,
         conditions: conditions.clone(),
         note: format!(
-            "time for {what}, with TLS, certificates of all callers and access control lists, to that without any; median of \
+            "time for {what}, with TLS, client certificates and ACLs, divided by the time without them; median of \
              {count} paired rounds, interleaved"
         ),
     };

@@ -88,8 +88,8 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
         baseline: None,
         conditions: Conditions::now()?,
         note: format!(
-            "resident memory of the master with {tasks} tasks on {} agents, beyond an empty one's, per task; the \
-             simulated agents take {:.2}",
+            "resident memory of the master with {tasks} tasks on {} agents, minus that of an empty master, per \
+             task; the simulated agents use {:.2}",
             size.agents,
             memory[1] / tasks as f64,
         ),
@@ -119,8 +119,8 @@ fn path_row(
         baseline: None,
         conditions: conditions.clone(),
         note: format!(
-            "median of {reads} reads of {path}, {} bytes, with as many tasks; the first one, for which everything is \
-             encoded, {:.1} ms",
+            "median of {reads} reads of {path}, {} bytes, on the cluster of api/state; the first read, with a \
+             cold encoding cache, takes {:.1} ms",
             warm.bytes,
             warm.whole.as_secs_f64() * 1e3,
         ),
@@ -201,9 +201,9 @@ impl Read<'_> {
                 goal,
                 baseline(),
                 format!(
-                    "median of {reads} reads of GET_STATE, {kind}, {tasks} tasks, over loopback, from before the connection to the last \
-                 byte; {spent_ms:.1} ms of the master's processor time each; baseline: as many bytes from a thread \
-                 to another over loopback"
+                    "median of {reads} reads of GET_STATE, {kind}, {tasks} tasks, over loopback, from connecting \
+                     to the last byte; {spent_ms:.1} ms of master CPU time per read; baseline: sending the same \
+                     number of bytes between two threads over loopback"
                 ),
             ),
             row(
@@ -212,7 +212,7 @@ impl Read<'_> {
                 "ms",
                 None,
                 None,
-                format!("the same, 99th percentile (the longest of {reads})"),
+                format!("time to read GET_STATE, 99th percentile (the longest of {reads} reads)"),
             ),
             row(
                 names[2],
@@ -220,7 +220,7 @@ impl Read<'_> {
                 "ms",
                 None,
                 None,
-                "the same, until the first byte of the answer".to_owned(),
+                "time until the first byte of the GET_STATE response".to_owned(),
             ),
             row(
                 names[3],
@@ -229,7 +229,8 @@ impl Read<'_> {
                 None,
                 None,
                 format!(
-                    "size of the answer, {} bytes in all, agents and all else included",
+                    "size of the GET_STATE response per task; {} bytes in total, including agents and all other \
+                     state",
                     warm.bytes
                 ),
             ),

@@ -102,10 +102,11 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
         baseline: None,
         conditions,
         note: format!(
-            "99th percentile of the time from an agent's making of an update to a watcher's reading of it, {} watchers of \
-             SUBSCRIBE, {:.0} tasks/s of {UPDATES_PER_TASK} updates; median {:.3}, longest {:.3}, of {} updates (TASK_STARTING and \
-             TASK_FINISHED: TASK_RUNNING waits for an acknowledgement) at the {decoding} watchers that decode, each {:.0} events/s; \
-             {:.1} MiB/s to all; processor time of the master {:.2} of a core",
+            "99th percentile of the time from an agent creating an update until an event subscriber reads it; {} \
+             subscribers, {:.0} tasks/s with {UPDATES_PER_TASK} updates each; median {:.3}, longest {:.3}, over \
+             {} updates (TASK_STARTING and TASK_FINISHED only, because TASK_RUNNING waits for an acknowledgement) \
+             at the {decoding} subscribers that decode events, each receiving {:.0} events/s; {:.1} MiB/s to all \
+             subscribers; the master uses {:.2} of a core",
             size.watchers,
             (after.ended - before.ended) as f64 / seconds,
             lags.quantile_ms(0.5),

@@ -63,8 +63,8 @@ fn packets(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement)
         baseline: None,
         conditions,
         note: format!(
-            "processor time added per packet and direction, median of {} rounds, {spread}; a datagram over loopback takes \
-             {:.0} ns without and {:.0} ns with; {said}",
+            "CPU time that eBPF accounting adds per packet and direction, median of {} rounds, range {spread}; a \
+             datagram over loopback takes {:.0} ns without accounting and {:.0} ns with it; {said}",
             costs.len(),
             median(&without),
             median(&with)
@@ -99,8 +99,8 @@ fn switches(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
             baseline: None,
             conditions,
             note: format!(
-                "processor time added per context switch, median of {} rounds, {spread}; a round trip between two threads takes \
-                 {:.0} ns without and {:.0} ns with; {said}",
+                "CPU time that eBPF accounting adds per context switch, median of {} rounds, range {spread}; a \
+                 round trip between two threads takes {:.0} ns without accounting and {:.0} ns with it; {said}",
                 costs.len(),
                 median(&without),
                 median(&with)
@@ -146,8 +146,9 @@ fn requests(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
         baseline: None,
         conditions,
         note: format!(
-            "processor time added to a server's request, median of {} rounds, {spread}; a request over TCP that sorts {} numbers, \
-             each eighth written to a file, each 64th to a process, takes {:.1} us without and {:.1} us with",
+            "CPU time that eBPF accounting adds to a server's request, median of {} rounds, range {spread}; each \
+             TCP request sorts {} numbers, every eighth also writes to a file, and every 64th starts a process; a \
+             request takes {:.1} us without accounting and {:.1} us with it",
             shares.len(),
             4096,
             median(&without) / 1e3,
@@ -189,8 +190,9 @@ fn snapshot(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
         unit: "ms",
         goal: Some(Goal::AtMost(1.0)),
         note: format!(
-            "wall time for {} tasks, median of {} rounds; {:.3} ms of processor time, and the ratio is of processor time: baseline is \
-             reading {} of each, which tell neither of networks nor of block devices, ports and programs",
+            "wall time to read the counters of {} tasks, median of {} rounds; {:.3} ms of CPU time, which the \
+             ratio compares; baseline: reading {} of each task, which have no data on networks, block devices, \
+             ports or programs",
             groups.len(),
             times.len(),
             median(&ours),
@@ -240,7 +242,7 @@ fn by_kernel(fixture: &Fixture, work: &mut Work, delays: bool, names: &[&str]) -
         said.push(format!("{name} {each:.0} ns"));
     }
     accounting.discard()?;
-    Ok(format!("the kernel's own clock says {}", said.join(", ")))
+    Ok(format!("run time according to the kernel's statistics: {}", said.join(", ")))
 }
 
 /// Processor time of this process.

@@ -143,21 +143,21 @@ impl Fixture {
                 "failover/commit",
                 "failover/commit-p99",
                 &commit,
-                "a write that was asked for then is committed and answered",
+                "a write issued at that moment is committed and answered",
             ),
             (
                 "failover/offer",
                 "failover/offer-p99",
                 &offer,
-                "a framework that was connected has an offer",
+                "a previously connected framework receives an offer",
             ),
         ];
         for (median, tail, times, what) in pairs {
             let count = times.len();
             let note =
-                format!("median of {count}: from kill -9 of the leader until {what}; {state}");
+                format!("median of {count}: time from kill -9 of the leader until {what}; {state}");
             rows.push(row(median, times.quantile_ms(0.5), "ms", Some(Goal::AtMost(50.0)), note));
-            let note = format!("the same, 99th percentile; longest {:.1}", times.quantile_ms(1.0));
+            let note = format!("99th percentile of the same failovers as the previous row; longest {:.1}", times.quantile_ms(1.0));
             rows.push(row(tail, times.quantile_ms(0.99), "ms", Some(Goal::AtMost(250.0)), note));
         }
         let seconds = whole.quantile_ms(0.5) / 1e3;
@@ -166,7 +166,8 @@ impl Fixture {
             f64::from(size.agents) / seconds,
             "agents/s",
             None,
-            format!("until every agent with its tasks is registered again: {seconds:.2} s, median"),
+            format!("re-registration rate after a failover; time until all agents have re-registered with their \
+                 tasks: {seconds:.2} s, median"),
         ));
         let stopped = Times::from_iter(stopped);
         rows.push(row(
@@ -175,8 +176,8 @@ impl Fixture {
             "ms",
             None,
             format!(
-                "as failover/commit, of a leader that is stopped (SIGSTOP), as if its machine were gone: median of {}, longest {:.0}; the \
-                 election timeout is drawn from 1 to 2 s",
+                "as failover/commit, but the leader is paused with SIGSTOP to simulate the loss of its machine: \
+                 median of {}, longest {:.0}; the election timeout is random, from 1 to 2 s",
                 stopped.len(),
                 stopped.quantile_ms(1.0),
             ),

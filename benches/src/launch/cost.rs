@@ -64,13 +64,13 @@ pub(super) async fn measure(
             "launch/cost-processor",
             spent.iter().sum(),
             "ms/task",
-            &format!("master {m:.3}, agent {a:.3}, launcher with containers and tasks {l:.3}"),
+            &format!("master {m:.3}, agent {a:.3}, launcher including containers and tasks {l:.3}"),
         ),
         row(
             "launch/cost-calls",
             calls.iter().sum::<u64>() as f64,
             "calls/task",
-            &format!("master {mc:.0}, agent {ac:.0}, launcher with containers and tasks {lc:.0}"),
+            &format!("master {mc:.0}, agent {ac:.0}, launcher including containers and tasks {lc:.0}"),
         ),
         row(
             "launch/cost-switches",
@@ -82,7 +82,8 @@ pub(super) async fn measure(
             "launch/cost-wire",
             bytes as f64,
             "bytes/task",
-            "over loopback, between framework, master and agent, with what else used it",
+            "loopback traffic between framework, master and agent; includes any other loopback traffic on the \
+             machine",
         ),
     ])
 }

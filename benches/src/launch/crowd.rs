@@ -65,7 +65,8 @@ fn memory(crowd: &[TaskStatus], launcher: i32, launcher_before: f64) -> Result<M
         baseline: None,
         conditions,
         note: format!(
-            "PSS, mean of {} idle tasks: launcher's growth {slope:.2}, init {init:.2}",
+            "PSS, mean of {} idle tasks: the launcher grows by {slope:.2}, and the container's init uses \
+             {init:.2}",
             crowd.len()
         ),
     })
@@ -108,12 +109,13 @@ async fn endings(
             0.5,
             1.0,
             format!(
-                "median of {}, one at a time, {crowd} tasks on the host: from SIGKILL of the command to \
-                 the update at the framework; baseline: SIGKILL of a bare child to waitpid",
+                "median of {} sequential kills with {crowd} tasks on the host: time from SIGKILL of a task's \
+                 command until the framework receives the update; baseline: from SIGKILL of a plain child process \
+                 until waitpid returns",
                 times.len()
             ),
         ),
-        row("launch/exit-to-update-p99", 0.99, 10.0, "the same, 99th percentile".to_owned()),
+        row("launch/exit-to-update-p99", 0.99, 10.0, "as launch/exit-to-update, 99th percentile".to_owned()),
     ])
 }
 
@@ -153,7 +155,7 @@ async fn idle(cluster: &Cluster, sizes: &Sizes) -> Result<Measurement> {
         baseline: None,
         conditions,
         note: format!(
-            "{} tasks, {} s; master {:.3}, launcher {:.3}",
+            "CPU use of an agent with {} idle tasks over {} s; master {:.3}, launcher {:.3}",
             sizes.crowd, sizes.seconds, percent[0], percent[2]
         ),
     })
@@ -186,8 +188,9 @@ fn recovery(cluster: &mut Cluster, sizes: &Sizes) -> Result<Measurement> {
         baseline: None,
         conditions,
         note: format!(
-            "{} live tasks, median of {} `kill -9`: from the start of the new agent's process until it \
-             serves and knows them all; {:.1} by its own clock",
+            "{} running tasks, median of {} restarts after `kill -9`: time from the start of the new agent \
+             process until it has recovered all tasks and serves requests; {:.1} according to the agent's own \
+             metric",
             sizes.crowd,
             sizes.recoveries,
             median(&inside)

@@ -36,8 +36,9 @@ pub(super) async fn measure(
         goal: Some(Goal::AtMost(2.0)),
         conditions,
         note: format!(
-            "median of {} paired ratios, one at a time; the agent: {:.3} ms from its loop's taking the \
-             request to its hearing of the exec; the hand-written container: {:.3} ms",
+            "median of {} paired ratios of sequential launches; the agent takes {:.3} ms from receiving the \
+             launch request until it learns of the exec; the floor, a minimal hand-written container, takes {:.3} \
+             ms",
             sizes.rounds,
             median(&ours),
             baseline.value,

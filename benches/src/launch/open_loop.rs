@@ -31,8 +31,8 @@ pub(super) async fn latency(driver: &mut Driver, sizes: &Sizes) -> Result<Vec<Me
         baseline: None,
         conditions,
         note: format!(
-            "median of {count} `true` at {STARTS_PER_SECOND}/s, open loop, waits for an offer included; \
-             p90 {:.3}, p99 {:.3}, longest {:.3}",
+            "median of {count} `true` tasks started at a fixed rate of {STARTS_PER_SECOND}/s (open loop), \
+             including the wait for an offer; p90 {:.3}, p99 {:.3}, longest {:.3}",
             running.quantile_ms(0.9),
             running.quantile_ms(0.99),
             running.quantile_ms(1.0),
@@ -73,21 +73,22 @@ pub(super) async fn syncs(
             counted[0][0],
             goal,
             format!(
-                "fsync, fdatasync and their like of agent and launcher, {count} `true` at {rate}/s, open loop"
+                "fsync, fdatasync and similar calls of the agent and the launcher, for {count} `true` tasks at \
+                 {rate}/s (open loop)"
             ),
         ),
         row(
             "launch/syncs-master",
             counted[0][1],
             goal,
-            "the same of the master: each ACCEPT, of one task, is durable before its launch leaves"
+            "sync calls of the master with one task per ACCEPT; each ACCEPT is durable before the launch is sent"
                 .to_owned(),
         ),
         row(
             "launch/syncs-master-batched",
             counted[1][1],
             goal,
-            format!("the same of the master, {TOGETHER} tasks in each ACCEPT"),
+            format!("sync calls of the master with {TOGETHER} tasks per ACCEPT"),
         ),
     ])
 }

@@ -43,9 +43,9 @@ pub(super) async fn measure(driver: &mut Driver, sizes: &Sizes) -> Result<Vec<Me
             Some(Goal::AtLeast(300.0)),
             &bare,
             format!(
-                "median of {} batches of {} `true`, from the first ACCEPT to the last TASK_FINISHED, on \
-                 {processors} processors; worst {:.0}, best {:.0}; baseline: vfork, exec and wait, one \
-                 after the other, isolated from nothing",
+                "median of {} batches of {} `true` tasks, from the first ACCEPT to the last TASK_FINISHED, on \
+                 {processors} CPUs; worst {:.0}, best {:.0}; baseline: sequential vfork, exec and wait, without \
+                 isolation",
                 sizes.batches, sizes.batch, extremes.0, extremes.1,
             ),
         ),
@@ -53,13 +53,13 @@ pub(super) async fn measure(driver: &mut Driver, sizes: &Sizes) -> Result<Vec<Me
             "launch/rate-by-hand",
             None,
             &by_hand,
-            "the same; baseline: the hand-written container, one after the other".to_owned(),
+            "as launch/rate; baseline: minimal hand-written containers, run sequentially".to_owned(),
         ),
         row(
             "launch/rate-crun",
             None,
             &rival,
-            format!("the same; baseline: `crun run`, {} after each batch", sizes.crun),
+            format!("as launch/rate; baseline: `crun run`, {} times after each batch", sizes.crun),
         ),
     ])
 }

@@ -25,8 +25,8 @@ pub(super) fn measure(sizes: &Sizes) -> Result<Vec<Measurement>> {
         again[1].add(cluster.agent_start());
     }
     let names = [
-        ("launch/start-master", "leads and serves"),
-        ("launch/start-agent", "has a launcher and serves"),
+        ("launch/start-master", "is leader and serves requests"),
+        ("launch/start-agent", "has a launcher and serves requests"),
     ];
     let measured = names.into_iter().zip(first.iter().zip(&again));
     Ok(measured
@@ -40,8 +40,8 @@ pub(super) fn measure(sizes: &Sizes) -> Result<Vec<Measurement>> {
                 baseline: None,
                 conditions: conditions.clone(),
                 note: format!(
-                    "from the start of the process until it {what}: the worse of two medians of {}; \
-                     {:.1} with an empty work directory, {:.1} again",
+                    "time from the start of the process until it {what}; the higher of two medians of {} starts: \
+                     {:.1} with an empty work directory, {:.1} on a restart",
                     sizes.starts,
                     first.quantile_ms(0.5),
                     again.quantile_ms(0.5),

@@ -138,17 +138,19 @@ fn one_by_one(
             baseline: None,
             conditions: conditions.clone(),
             note: format!(
-                "{note}; median ratio of {rounds} rounds of {count} entries of {BYTES} bytes, one at a time: from propose to commit {ours}; floor {floor}"
+                "{note}; median ratio of {rounds} rounds of {count} entries of {BYTES} bytes, one at a time; time \
+                 from proposal to commit {ours}; floor {floor}"
             ),
         });
     };
-    say("log/commit", 1.3, &ours, &raw, "a group of one; floor: append and fdatasync");
+    say("log/commit", 1.3, &ours, &raw, "a single node; floor: append and fdatasync");
     say(
         "log/commit-three",
         2.0,
         &ours_of_three,
         &group,
-        "three processes; floor: three processes that append and sync, in C, over loopback TCP, a majority of which counts",
+        "three nodes; floor: three C processes that append and sync, connected by loopback TCP, waiting for a \
+         majority",
     );
     Ok(())
 }
@@ -190,7 +192,8 @@ fn many(
             baseline: None,
             conditions: conditions.clone(),
             note: format!(
-                "{note}, {WINDOW} commands of {BYTES} bytes under way: {:.0} commands/s, median of {bursts} rounds; floor: append and fdatasync one after the other, {:.0}/s",
+                "{note}, {WINDOW} commands of {BYTES} bytes in flight: {:.0} commands/s, median of {bursts} \
+                 rounds; floor: sequential append and fdatasync, {:.0}/s",
                 median(rates),
                 median(&raw)
             ),
@@ -198,9 +201,9 @@ fn many(
     };
     // Only the batched figure has a goal, because masters batch their commands.
     let goal = Some(Goal::AtLeast(100.0));
-    say("log/depth-1024-gathered", goal, &gathered, "a group of one, gathered into entries of 512");
-    say("log/depth-1024", None, &ours, "a group of one, each an entry");
-    say("log/depth-1024-three", None, &ours_of_three, "three processes, each an entry");
+    say("log/depth-1024-gathered", goal, &gathered, "a single node, 512 commands per entry");
+    say("log/depth-1024", None, &ours, "a single node, one command per entry");
+    say("log/depth-1024-three", None, &ours_of_three, "three nodes, one command per entry");
     Ok(())
 }
 
@@ -216,7 +219,9 @@ fn placements(size: &Size, three: &mut Group, report: &mut dyn FnMut(Measurement
         baseline: None,
         conditions,
         note: format!(
-            "accepted by a master's core and committed by three processes, for {seconds} s: {rate:.0} entries/s, each an ACCEPT of {TASKS} tasks, {PLACEMENT_WINDOW} under way; without the messages to agents and frameworks"
+            "task placements accepted by a master's core and committed by three nodes, over {seconds} s: \
+             {rate:.0} entries/s, each an ACCEPT of {TASKS} tasks, {PLACEMENT_WINDOW} entries in flight; excludes \
+             the messages to agents and frameworks"
         ),
     });
     Ok(())
