@@ -84,7 +84,7 @@ fn ambiguous(wanted: &str, several: &[&Task]) -> Failure {
     ));
     match several.iter().all(|task| task.task_id == several[0].task_id) {
         true => failure.hint("choose one with --framework ID"),
-        false => failure.hint("give the whole id of one of them"),
+        false => failure.hint("use the full id of one of these tasks"),
     }
 }
 
@@ -272,7 +272,7 @@ fn choose(what: &str, wanted: &str, items: &[Named]) -> Result<Option<String>, F
                     "{} {what}s are called {wanted:?}: {shown}",
                     several.len()
                 ))
-                .hint("give the whole id of one of them"));
+                .hint("use the full id of one of these tasks"));
             }
         }
     }

@@ -227,7 +227,7 @@ fn daemons_reject_unknown_host_header() {
     let refused = request_to(agent, "GET", "/version?jsonp=show", &[JSON], b"");
     assert_eq!(refused.code, 403);
     assert!(refused.body().contains("--jsonp"));
-    // The CLI uses HTTP/2, so check the host name over that protocol too.
+    // The CLI uses HTTP/2. An allowed host name must be accepted over that protocol too.
     let (_, port) = master.rsplit_once(':').expect("a port");
     let by_name = cluster.mezzo(&["--master", &format!("localhost:{port}"), "ps"]).expect("runs");
     assert!(by_name.status.success(), "{by_name:?}");

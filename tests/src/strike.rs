@@ -142,7 +142,7 @@ impl Cluster {
         strays.extend(exits.map(|entry| format!("exit file {}", entry.path().display())));
         let accounted = self.leftovers.accounted();
         strays.extend(
-            (accounted > 0).then(|| format!("{accounted} entries in the kernel's accounts")),
+            (accounted > 0).then(|| format!("{accounted} entries in the eBPF counter map")),
         );
         strays
     }

@@ -43,7 +43,7 @@ impl Throttle {
         let control = if unified { "cgroup.procs" } else { "blkio.throttle.write_iops_device" };
         ensure!(
             root.join(control).exists(),
-            "{} is not there: the test makes a disk slow by the controller for block devices; mount it",
+            "{} does not exist; mount the cgroup I/O controller, which this test needs to throttle a disk",
             root.join(control).display()
         );
         if unified {

@@ -78,7 +78,7 @@ impl Ensemble {
     pub fn start(servers: u8) -> Result<Self> {
         ensure!(
             Path::new(JAR).exists(),
-            "there is no {JAR}; `apt-get install zookeeper` brings it, and `cargo xtask test` does so by itself"
+            "{JAR} does not exist; run `apt-get install zookeeper`, or `cargo xtask test`, which installs it"
         );
         let directory = tempfile::Builder::new().prefix("mezzo-zookeeper-").tempdir()?;
         let number = STARTED.fetch_add(1, Ordering::Relaxed);

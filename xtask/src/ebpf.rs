@@ -58,8 +58,8 @@ pub fn check() -> Result<()> {
     if built.same_tools(&committed) {
         if built.object != committed.object {
             bail!(
-                "the tools are those of the manifest, but the object differs (sha256 {}, committed {}); \
-                 run `cargo xtask build-ebpf` and commit what it writes",
+                "the tool versions match the manifest, but the object differs (sha256 {}, committed {}); run \
+                 `cargo xtask build-ebpf` and commit the result",
                 built.object,
                 committed.object
             );
@@ -68,7 +68,8 @@ pub fn check() -> Result<()> {
         return Ok(());
     }
     println!(
-        "built by {}, committed by {}: tested instead of compared",
+        "this build used {}, the committed object used {}; the tools differ, so the object is tested instead of \
+         compared",
         built.tools(),
         committed.tools()
     );

@@ -101,6 +101,6 @@ const SOON_NS: u64 = 60_000_000_000;
 
 pub fn machine() -> Result<Resources> {
     let machine = Resources::parse(MACHINE, "*").context("cannot parse the machine's resources")?;
-    ensure!(!machine.is_empty(), "the machine is empty");
+    ensure!(!machine.is_empty(), "the benchmark's agent has no resources");
     Ok(machine)
 }

@@ -72,7 +72,7 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
     let own = counters::resident_kib(i32::try_from(std::process::id())?)?;
     let mut waits = Vec::new();
     while let Some(newcomer) = newcomers.join_next().await {
-        waits.push(newcomer.context("a newcomer ended early")??);
+        waits.push(newcomer.context("a new framework ended early")??);
     }
     let (running, beyond) = (times(recorded.to_running), times(recorded.beyond_run));
     if running.len() == 0 || beyond.len() == 0 {
@@ -223,7 +223,7 @@ async fn newcomer(master: String, wait: Duration, runs: Duration) -> Result<Dura
     tokio::time::sleep(wait).await;
     let begin = Instant::now();
     let connected = Scheduler::connect(&master, Framework::new("newcomer", "nobody")).await;
-    let (calls, mut events) = connected.context("a newcomer cannot subscribe")?;
+    let (calls, mut events) = connected.context("a new framework cannot subscribe")?;
     let task = Task::command("one", "newcomer").cpus(1.0).mem(1024.0);
     let task = task.shell(format!("sleep {}", runs.as_secs_f64()));
     let mut launched = false;

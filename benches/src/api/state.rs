@@ -79,7 +79,9 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
         }
         Ok(rows)
     };
-    let mut rows = tokio::task::spawn_blocking(read).await.context("reads ended early")??;
+    let mut rows = tokio::task::spawn_blocking(read)
+        .await
+        .context("the thread that reads the state panicked or was cancelled")??;
     rows.push(Measurement {
         name: "api/state-memory",
         value: (memory[0] - fixture.empty_kib) / tasks as f64,

@@ -37,8 +37,8 @@ impl Fixture {
 
     /// Returns the directory of the pinned eBPF maps and links.
     pub fn layout(&self) -> Result<PathBuf> {
-        let mut entries = fs::read_dir(self.pins()).context("nothing is pinned")?;
-        Ok(entries.next().context("nothing is pinned")??.path())
+        let mut entries = fs::read_dir(self.pins()).context("no eBPF objects are pinned")?;
+        Ok(entries.next().context("no eBPF objects are pinned")??.path())
     }
 
     pub fn id(&self) -> Result<TaskId> {

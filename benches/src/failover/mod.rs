@@ -157,7 +157,10 @@ impl Fixture {
             let note =
                 format!("median of {count}: time from kill -9 of the leader until {what}; {state}");
             rows.push(row(median, times.quantile_ms(0.5), "ms", Some(Goal::AtMost(50.0)), note));
-            let note = format!("99th percentile of the same failovers as the previous row; longest {:.1}", times.quantile_ms(1.0));
+            let note = format!(
+                "99th percentile of the same failovers as the previous row; longest {:.1}",
+                times.quantile_ms(1.0)
+            );
             rows.push(row(tail, times.quantile_ms(0.99), "ms", Some(Goal::AtMost(250.0)), note));
         }
         let seconds = whole.quantile_ms(0.5) / 1e3;

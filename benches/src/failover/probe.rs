@@ -46,7 +46,10 @@ impl Probe {
     pub async fn offered_since(&mut self, moment: Instant) -> Result<Instant> {
         let since = |offered: &Option<Instant>| offered.is_some_and(|offered| offered > moment);
         let waiting = tokio::time::timeout(TIMEOUT, self.offered.wait_for(since));
-        let offered = waiting.await.context("no offer came")?.context("the probe has ended")?;
-        offered.context("no offer came")
+        let offered = waiting
+            .await
+            .context("timed out waiting for an offer")?
+            .context("the probe has ended")?;
+        offered.context("timed out waiting for an offer")
     }
 }

@@ -70,7 +70,9 @@ pub(super) async fn measure(
             "launch/cost-calls",
             calls.iter().sum::<u64>() as f64,
             "calls/task",
-            &format!("master {mc:.0}, agent {ac:.0}, launcher including containers and tasks {lc:.0}"),
+            &format!(
+                "master {mc:.0}, agent {ac:.0}, launcher including containers and tasks {lc:.0}"
+            ),
         ),
         row(
             "launch/cost-switches",

@@ -115,7 +115,12 @@ async fn endings(
                 times.len()
             ),
         ),
-        row("launch/exit-to-update-p99", 0.99, 10.0, "as launch/exit-to-update, 99th percentile".to_owned()),
+        row(
+            "launch/exit-to-update-p99",
+            0.99,
+            10.0,
+            "as launch/exit-to-update, 99th percentile".to_owned(),
+        ),
     ])
 }
 

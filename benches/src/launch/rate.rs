@@ -53,7 +53,8 @@ pub(super) async fn measure(driver: &mut Driver, sizes: &Sizes) -> Result<Vec<Me
             "launch/rate-by-hand",
             None,
             &by_hand,
-            "as launch/rate; baseline: minimal hand-written containers, run sequentially".to_owned(),
+            "as launch/rate; baseline: minimal hand-written containers, run sequentially"
+                .to_owned(),
         ),
         row(
             "launch/rate-crun",

@@ -85,7 +85,7 @@ impl Output {
         });
         if drained.await.is_err() {
             warn(&format!(
-                "the end of the output did not come within {} s; `mezzo logs` may show it",
+                "the rest of the task's output did not arrive within {} s; `mezzo logs` may show it",
                 DRAIN.as_secs()
             ));
             return false;

@@ -30,7 +30,7 @@ impl ExecutorEvents {
         let next = self.queue.recv().await.unwrap_or_else(|| {
             Err(Ended::Protocol {
                 server: ServerKind::Agent,
-                problem: "the connection task was ended".to_owned(),
+                problem: "the runtime dropped the connection task".to_owned(),
             })
         });
         if let Err(ended) = &next {

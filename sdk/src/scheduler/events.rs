@@ -84,7 +84,7 @@ impl Events {
                     // connection task.
                     let next = next.unwrap_or_else(|| Err(Ended::Protocol {
                         server: ServerKind::Master,
-                        problem: "the connection task was ended".to_owned(),
+                        problem: "the runtime dropped the connection task".to_owned(),
                     }));
                     self.observe(&next);
                     return next;

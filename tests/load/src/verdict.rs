@@ -169,7 +169,7 @@ impl History {
                 && told.state != update.state
                 && (settles(told) || is_end(update) || update.uuid.is_none())
             {
-                return Some(format!("{} contradicts {} before it", update.state, told.state));
+                return Some(format!("{} contradicts the earlier {}", update.state, told.state));
             }
             match &update.uuid {
                 None if is_end(update) => told = Some(update),
@@ -196,7 +196,7 @@ impl History {
                 && let Some(last) = last
                 && (rank < self::rank(&last.state) || is_end(last) && last.state != update.state)
             {
-                return Some(format!("{} contradicts {} before it", update.state, last.state));
+                return Some(format!("{} contradicts the earlier {}", update.state, last.state));
             }
         }
         None
@@ -217,7 +217,10 @@ impl History {
             "TASK_GONE" if self.updates.iter().all(|update| update.uuid.is_none()) => true,
             "TASK_UNKNOWN" if !self.accepted => true,
             "TASK_UNKNOWN" | "TASK_GONE" | "TASK_LOST" | "TASK_UNREACHABLE" => {
-                return Some(format!("{} for a task that was taken: it is lost", ending.state));
+                return Some(format!(
+                    "{} for a task that the master accepted: the task is lost",
+                    ending.state
+                ));
             }
             "TASK_DROPPED" => true,
             _ => false,

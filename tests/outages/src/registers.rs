@@ -94,7 +94,7 @@ impl Registers {
             None => Ok(()),
             Some(ended) => {
                 join(self.clients.remove(ended))?;
-                bail!("a client of the registry ended by itself")
+                bail!("a client of the registry stopped unexpectedly")
             }
         }
     }

@@ -38,7 +38,10 @@ impl Registry {
             }
         }
         let is_there = |family| records.iter().any(|(other, ..)| *other == family);
-        ensure!(is_there("weights") && is_there("masters"), "the registry lacks what was written");
+        ensure!(
+            is_there("weights") && is_there("masters"),
+            "the registry has no weights or no masters, although both were written"
+        );
         Ok(Registry(records))
     }
 

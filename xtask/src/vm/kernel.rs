@@ -64,7 +64,8 @@ fn unpack(root: &Path) -> Result<()> {
     let depends = cargo::read(depends)?;
     let package = depends.lines().find_map(|line| line.trim().strip_prefix("Depends: "));
     let package = package.with_context(|| {
-        format!("the package lists have no {NEWEST}; run `apt-get update`, and see that the sources are Debian's")
+        format!("the package lists have no {NEWEST}; run `apt-get update`, and check that apt uses Debian's \
+             repositories")
     })?;
     let mut download = Command::new("apt-get");
     // apt's sandbox user cannot write below `target`.

@@ -78,7 +78,8 @@ impl Machine {
         drop(qemu);
         // The thread ends when QEMU's pipe closes.
         let _ = copier.join();
-        let status = ended.with_context(|| format!("the machine was ended{}", console(path)))?;
+        let status =
+            ended.with_context(|| format!("the virtual machine was stopped{}", console(path)))?;
         let code = std::fs::read_to_string(path.join("code")).unwrap_or_default();
         match code.trim().parse() {
             Ok(code) => Ok(code),

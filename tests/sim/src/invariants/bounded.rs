@@ -46,11 +46,13 @@ impl Invariant for Bounded {
 
     fn settled(&self, world: &World) -> Result<(), String> {
         let master = world.leader.and_then(|leader| world.masters.get(&leader));
-        let statistics = master.ok_or("nobody leads")?.core.statistics();
+        let statistics = master.ok_or("there is no leader")?.core.statistics();
         let tasks = statistics.tasks_now.iter().sum::<i64>();
         let placed = world.log.registry.placements.len() as i64;
         if tasks != placed {
-            return Err(format!("the master counts {tasks} tasks, the log places {placed}"));
+            return Err(format!(
+                "the master counts {tasks} tasks, but the log has {placed} placements"
+            ));
         }
         let connected = world.frameworks.iter().filter(|framework| framework.subscribed).count();
         if statistics.frameworks_connected != connected as i64 {

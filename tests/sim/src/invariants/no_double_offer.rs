@@ -60,7 +60,9 @@ impl Books {
         if total.contains(&out) || amounts && total.contains(&offered) {
             return Ok(());
         }
-        Err(format!("agent {agent} has {total}, but {out} is out, {offered} of it offered"))
+        Err(format!(
+            "agent {agent} has {total}, but {out} is allocated or offered (offered: {offered})"
+        ))
     }
 
     fn apply(&mut self, change: &ViewChange) -> Result<(), String> {
@@ -127,7 +129,7 @@ impl Invariant for NoDoubleOffer {
     /// Frameworks hold their offers at the end, so all resources that any framework may use must be offered.
     fn settled(&self, world: &World) -> Result<(), String> {
         let books = world.leader.and_then(|leader| self.masters.get(&leader));
-        let books = books.ok_or("nobody leads")?;
+        let books = books.ok_or("there is no leader")?;
         for agent in &world.agents {
             let process = agent.process.as_ref().ok_or("an agent is down")?;
             let id = process.core.info().and_then(|info| info.id.as_ref());
@@ -147,7 +149,7 @@ impl Invariant for NoDoubleOffer {
                 left.cpus().thousandths() >= 10 || left.mem_mb().thousandths() >= 32_000
             });
             if worth {
-                return Err(format!("of agent {id} only {offered} of {wanted} is offered"));
+                return Err(format!("only {offered} of {wanted} is offered on agent {id}"));
             }
         }
         Ok(())

@@ -55,7 +55,7 @@ impl Invariant for NoTaskLost {
             Fact::Began { agent, container, key, .. } => {
                 self.running.insert((*agent, (*container).clone()), (*key).clone());
                 if self.over.contains(*key) {
-                    return Err(format!("task {key:?} begins after its end was told"));
+                    return Err(format!("task {key:?} starts after it was reported as ended"));
                 }
             }
             Fact::Ended { agent, container, .. } => {
@@ -70,7 +70,7 @@ impl Invariant for NoTaskLost {
                     let key = (id.to_string(), status.task_id.value.clone());
                     if self.running.values().any(|running| *running == key) {
                         let state = status.state().as_str_name();
-                        return Err(format!("task {key:?} runs but is told to be {state}"));
+                        return Err(format!("task {key:?} is running, but is reported as {state}"));
                     }
                     self.over.insert(key);
                 }
@@ -88,7 +88,9 @@ impl Invariant for NoTaskLost {
             });
             if let Some((id, task)) = living {
                 let state = task.state.as_str_name();
-                return Err(format!("framework {number} hears no end of task {id}: {state}"));
+                return Err(format!(
+                    "framework {number} has no terminal update for task {id}; last state: {state}"
+                ));
             }
             if !framework.subscribed && !framework.gone {
                 return Err(format!("framework {number} is not subscribed"));
@@ -96,7 +98,7 @@ impl Invariant for NoTaskLost {
         }
         let mut placements = world.log.registry.placements.iter();
         if let Some((key, _)) = placements.find(|(_, at)| !world.is_abandoned(&at.agent_id)) {
-            return Err(format!("the log still places task {key:?}"));
+            return Err(format!("the log still has a placement for task {key:?}"));
         }
         for (number, agent) in world.agents.iter().enumerate() {
             if let Some((key, _)) = agent.store.written.tasks.first_key_value() {

@@ -50,7 +50,9 @@ impl Invariant for OneLeader {
                 // The agent may have registered with another master in the meantime.
                 let seen = self.seen.get(agent).copied().unwrap_or_default();
                 if told > *term && seen <= told {
-                    return Err(format!("the master of term {term} admits an agent of {told}"));
+                    return Err(format!(
+                        "the master of term {term} admits an agent that has seen term {told}"
+                    ));
                 }
             }
             _ => {}

@@ -40,9 +40,9 @@ impl PersistBeforePromise {
                 self.ids.insert(agent, id.to_string());
                 match registry.agents.contains_key(&id) {
                     true => Ok(()),
-                    false => {
-                        Err(format!("agent {id} is told it is registered; the log knows none"))
-                    }
+                    false => Err(format!(
+                        "agent {id} is told that it is registered, but the log has no record of it"
+                    )),
                 }
             }
             ToAgent::RunTask(run) => {
@@ -61,7 +61,9 @@ impl PersistBeforePromise {
                 });
                 match placed || removed {
                     true => Ok(()),
-                    false => Err(format!("task {key:?} is launched; the log does not place it")),
+                    false => Err(format!(
+                        "task {key:?} is launched, but the log has no placement for it"
+                    )),
                 }
             }
             ToAgent::Acknowledge(acknowledge) => {
@@ -73,7 +75,7 @@ impl PersistBeforePromise {
                 match placed.is_some_and(|placement| Some(&placement.agent_id) == own) {
                     false => Ok(()),
                     true => Err(format!(
-                        "the agent may forget task {key:?}, which the log still places"
+                        "the agent is allowed to forget task {key:?}, but the log still has its placement"
                     )),
                 }
             }
@@ -92,13 +94,17 @@ fn reports(
             let last = register.last_launch.unwrap_or_default();
             if last != written.last_launch {
                 let known = written.last_launch;
-                return Err(format!("launch {last:?} is told of; the records know {known:?}"));
+                return Err(format!(
+                    "the agent reports last launch {last:?}, but its records have {known:?}"
+                ));
             }
             let known = written.identity.as_ref();
             let highest = known.map_or(0, |identity| identity.highest_term);
             if register.highest_term != highest {
                 let told = register.highest_term;
-                return Err(format!("term {told} is told of; the records know {highest}"));
+                return Err(format!(
+                    "the agent reports highest term {told}, but its records have {highest}"
+                ));
             }
             for task in &register.tasks {
                 let info = v1::TaskInfo::decode(task.task_info.as_ref()).unwrap_or_default();
@@ -109,7 +115,9 @@ fn reports(
                 let told = task.latest.as_ref();
                 let was = told.is_some_and(|status| recorded.contains(status.uuid()));
                 if record.is_none_or(|record| record.latest != task.latest && !was) {
-                    return Err(format!("task {key:?} is told of otherwise than the records do"));
+                    return Err(format!(
+                        "the agent reports a status of task {key:?} that differs from its records"
+                    ));
                 }
             }
             Ok(())
@@ -122,7 +130,7 @@ fn reports(
                 && status.container_status.is_none();
             match answer || recorded.contains(status.uuid()) {
                 true => Ok(()),
-                false => Err(format!("an update of task {key:?} is sent and not written down")),
+                false => Err(format!("an update of task {key:?} is sent before it is persisted")),
             }
         }
         _ => Ok(()),
@@ -146,14 +154,18 @@ impl Invariant for PersistBeforePromise {
                 for offer in offers.flat_map(|offers| &offers.offers) {
                     let id = AgentId::from(&offer.agent_id);
                     if !registry.agents.contains_key(&id) {
-                        return Err(format!("agent {id} is offered; the log does not know it"));
+                        return Err(format!(
+                            "agent {id} is offered, but the log has no record of it"
+                        ));
                     }
                 }
                 let Some(subscribed) = &event.subscribed else { return Ok(()) };
                 let id = FrameworkId::from(&subscribed.framework_id);
                 match registry.frameworks.contains_key(&id) {
                     true => Ok(()),
-                    false => Err(format!("framework {id} is subscribed; the log does not know it")),
+                    false => Err(format!(
+                        "framework {id} is subscribed, but the log has no record of it"
+                    )),
                 }
             }
             Fact::Hears { id: Some(id), event, .. } => {
@@ -192,7 +204,7 @@ impl Invariant for PersistBeforePromise {
                 let task = written.tasks.get(&key).map(|record| record.container_id.as_str());
                 let container = spec.container_id.as_str();
                 if task != Some(container) || !written.containers.contains_key(container) {
-                    return Err(format!("task {key:?} is launched and not written down"));
+                    return Err(format!("task {key:?} is launched before it is persisted"));
                 }
                 match &flushed.identity {
                     Some(_) => {

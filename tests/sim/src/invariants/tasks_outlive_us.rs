@@ -54,14 +54,18 @@ impl Invariant for TasksOutliveUs {
             Fact::Obeys { agent, message: ToAgent::KillTask(kill) } => {
                 let key = (kill.framework_id.clone(), kill.task_id.clone());
                 if !self.wanted.contains(&key) {
-                    return Err(format!("agent {agent} is to kill {key:?}, which nobody wants"));
+                    return Err(format!(
+                        "agent {agent} is told to kill task {key:?} without a kill request"
+                    ));
                 }
                 self.ordered.insert((*agent, key));
             }
             Fact::Obeys { agent, message: ToAgent::ShutdownFramework(shutdown) } => {
                 let id = shutdown.framework_id.clone();
                 if !self.completed.contains(&id) {
-                    return Err(format!("agent {agent} is to end all of {id}, which lives"));
+                    return Err(format!(
+                        "agent {agent} is told to shut down framework {id}, which was not removed"
+                    ));
                 }
                 self.shut_down.insert((*agent, id));
             }
@@ -82,7 +86,9 @@ impl Invariant for TasksOutliveUs {
                     || self.timed.contains_key(&own)
                     || self.leaving.contains(agent);
                 if !may {
-                    return Err(format!("agent {agent} ends the running {key:?} of itself"));
+                    return Err(format!(
+                        "agent {agent} kills the running task {key:?} without a reason"
+                    ));
                 }
             }
             _ => {}

@@ -52,7 +52,7 @@ impl VolumesAreSacred {
         for volume in volumes(&offer.resources).iter() {
             let made = self.made.get(agent).is_some_and(|made| made.contains(volume));
             if !made && !brought.contains_resource(volume) {
-                return Err(format!("of agent {agent} {volume} is offered, which nobody made"));
+                return Err(format!("{volume} is offered on agent {agent}, but was never created"));
             }
         }
         Ok(())
@@ -78,11 +78,13 @@ impl VolumesAreSacred {
     ) -> Result<(), String> {
         let total = flushed.resources.as_ref().map(|record| volumes(&record.total));
         if total.is_some_and(|total| total.iter().any(|there| place(there) == place(volume))) {
-            return Err(format!("host {agent} loses {volume}, which the disk says that it has"));
+            return Err(format!(
+                "host {agent} deletes {volume}, which its flushed records still list"
+            ));
         }
         let asked = self.destroyed.iter().any(|(_, destroyed)| *destroyed == place(volume));
         if !asked {
-            return Err(format!("host {agent} loses {volume}, which nobody destroyed"));
+            return Err(format!("host {agent} deletes {volume} without a DESTROY operation"));
         }
         self.writes.remove(&(agent, place(volume)));
         Ok(())
@@ -99,7 +101,7 @@ impl VolumesAreSacred {
         match found {
             Some(found) if found == *writes => Ok(()),
             Some(found) => Err(format!(
-                "{volume} of host {agent} was written {writes} times, {found} of them are there"
+                "{volume} of host {agent} was written {writes} times, but holds {found} writes"
             )),
             None => Err(format!("a task uses {volume} of host {agent}, which is not there")),
         }
@@ -129,7 +131,9 @@ impl Invariant for VolumesAreSacred {
                     self.made.entry(id.clone()).or_default().extend(total.iter().cloned());
                     let before = self.volumes.entry(id.clone()).or_insert_with(|| now.clone());
                     if now != *before {
-                        return Err(format!("agent {id} had {before}, has {now}"));
+                        return Err(format!(
+                            "the volumes of agent {id} changed from {before} to {now}"
+                        ));
                     }
                 }
                 Some(Kind::PutOperations(put)) => {

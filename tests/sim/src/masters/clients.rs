@@ -150,7 +150,9 @@ impl Clients {
         | Answer::Uncertain(token)) = answer;
         let open = self.open.remove(token).filter(|open| open.member == member);
         let Some(Open { asked, invoked, .. }) = open else {
-            return Err(format!("{member} answers what nobody waits for: {answer:?}"));
+            return Err(format!(
+                "member {member} answers a request that is not pending: {answer:?}"
+            ));
         };
         self.moment += 1;
         let returned = Some(self.moment);

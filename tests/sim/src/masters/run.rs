@@ -108,19 +108,25 @@ impl World {
         };
         for id in status.voters.iter().chain(&status.learners) {
             let process = self.members.get(id).and_then(|member| member.process.as_ref());
-            let process = process.ok_or_else(|| format!("{id} is not there"))?;
+            let process = process.ok_or_else(|| format!("member {id} is not running"))?;
             let found = process.node.status();
             if (found.commit_index, found.last_index) != (status.last_index, status.last_index) {
-                return Err(format!("{id} has another log than its leader: {found:?}, {status:?}"));
+                return Err(format!(
+                    "the log of member {id} differs from the leader's: {found:?}, {status:?}"
+                ));
             }
             if process.is_behind() || process.registry() != leader.registry() {
-                return Err(format!("{id} has another registry than its leader"));
+                return Err(format!("the registry of member {id} differs from the leader's"));
             }
             if (&found.voters, &found.learners) != (&status.voters, &status.learners) {
-                return Err(format!("{id} knows other members than its leader: {found:?}"));
+                return Err(format!(
+                    "the membership of member {id} differs from the leader's: {found:?}"
+                ));
             }
             if found.group.is_none() || found.group != status.group {
-                return Err(format!("{id} is in another group than its leader: {found:?}"));
+                return Err(format!(
+                    "the group id of member {id} differs from the leader's: {found:?}"
+                ));
             }
             process.node.check_invariants();
         }
@@ -130,7 +136,7 @@ impl World {
         };
         if let Some(process) = processes.into_iter().find(is_untold) {
             return Err(format!(
-                "a master does not know that it is out: {:?}",
+                "a removed master was not notified of its removal: {:?}",
                 process.node.status()
             ));
         }

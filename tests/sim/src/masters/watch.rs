@@ -60,7 +60,8 @@ impl Watch {
     pub(crate) fn restored(&mut self, member: u64, before: u64, after: u64, index: u64) {
         if !(before..=index).contains(&after) {
             let detail = format!(
-                "{member} had applied entry {before}, took over the state up to {index}, and is at {after}"
+                "member {member} had applied entry {before} and installed a snapshot up to entry {index}, but its \
+                 applied index is {after}"
             );
             self.fail(RegistriesAgree::NAME, detail);
         }

@@ -48,7 +48,9 @@ impl AnswersAreTrue {
         }
         let Some(token) = token else { return Ok(()) };
         let proposed = self.proposed.remove(&token).filter(|proposed| proposed == payload);
-        proposed.map(drop).ok_or_else(|| format!("entry {index} is not what {token} proposed"))
+        proposed
+            .map(drop)
+            .ok_or_else(|| format!("entry {index} differs from the payload of proposal {token}"))
     }
 
     /// Records a refusal.
@@ -60,7 +62,7 @@ impl AnswersAreTrue {
         // Reads and membership changes can be refused too.
         let Some(payload) = self.proposed.remove(&token) else { return Ok(()) };
         if self.committed.contains(&payload) {
-            return Err(format!("{token} is refused and committed"));
+            return Err(format!("proposal {token} is refused, but was committed"));
         }
         self.refused.insert(payload);
         Ok(())
@@ -82,9 +84,9 @@ impl AnswersAreTrue {
             Some(committed) if index < committed => {
                 Err(format!("read {token} at entry {index} misses entry {committed}"))
             }
-            Some(_) if told < last => {
-                Err(format!("read {token} comes before entry {last}, which it rests on"))
-            }
+            Some(_) if told < last => Err(format!(
+                "read {token} is answered before entry {last}, which it depends on, was delivered"
+            )),
             Some(_) => Ok(()),
             None => Err(format!("read {token} was answered before, or never asked for")),
         }

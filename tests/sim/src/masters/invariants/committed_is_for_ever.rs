@@ -26,22 +26,26 @@ impl CommittedIsForEver {
         payload: &[u8],
     ) -> Result<(), String> {
         if index <= before {
-            return Err(format!("{member} is told of entry {index} after entry {before}"));
+            return Err(format!("member {member} receives entry {index} after entry {before}"));
         }
         let between = (Bound::Excluded(before), Bound::Excluded(index));
         if let Some((missed, _)) = self.entries.range(between).next() {
-            return Err(format!("{member} is told of entry {index} and never was of {missed}"));
+            return Err(format!(
+                "member {member} receives entry {index}, but never received entry {missed}"
+            ));
         }
         match self.entries.get(&index) {
             Some((known, bytes)) if (*known, bytes.as_slice()) == (term, payload) => Ok(()),
             Some((known, _)) => Err(format!(
-                "entry {index} of term {known} was committed, and {member} has another one there, of term {term}"
+                "entry {index} of term {known} was committed, but member {member} has a different entry at that \
+                 index, of term {term}"
             )),
             None => {
                 let last = self.last();
                 if last > index {
                     return Err(format!(
-                        "{member} is told of entry {index}, which was not there when {last} was committed"
+                        "member {member} receives entry {index}, which did not exist when entry {last} was \
+                         committed"
                     ));
                 }
                 self.entries.insert(index, (term, payload.to_vec()));
