@@ -33,9 +33,9 @@ use crate::view::View;
 pub(crate) const CONTAINER_EVENTS_MAX: usize = 1024;
 /// Capacity of the queue of master messages; the connection waits when it is full.
 pub(crate) const LINK_EVENTS_MAX: usize = 1024;
-/// Inputs per round: enough to share the cost of a write, few enough that answers leave soon.
+/// Maximum number of inputs per round: enough to share the cost of a write, but few enough to keep replies prompt.
 const INPUTS_PER_ROUND: usize = 256;
-/// Bytes of the master's messages per round, whose records become one write.
+/// Maximum bytes of master messages per round. This bounds the size of the round's single write.
 const BYTES_PER_ROUND: usize = 4 << 20;
 /// Maximum time that a leaving agent waits for the master to confirm by closing the link.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -121,7 +121,7 @@ struct Running {
     left: Option<Option<String>>,
     /// An effect completed synchronously, so the core may have more effects.
     again: bool,
-    /// Memory of the master's messages that this round has taken.
+    /// Bytes of master messages received in this round.
     received_bytes: usize,
     /// Time at which the loop received the latest message from the master.
     message_at: Instant,
@@ -159,8 +159,8 @@ impl Agent {
             }
             let timeout = running.agent.core.poll_timeout();
             tokio::select! {
-                // Cancel-safe: a message is taken or stays in the channel. The sender lives as long as the
-                // runtime; without it there is no master, and containers still need this loop.
+                // Cancel-safe: a message is either returned or stays in the channel. If the channel closes, the loop
+                // continues without a master, because containers still need the loop.
                 Some(event) = inbox.links.recv() => running.link_event(event),
                 // Cancel-safe, as above.
                 event = inbox.containers.recv() => match event {
@@ -169,14 +169,14 @@ impl Agent {
                 },
                 // Cancel-safe, as above. The loop continues if the API has shut down and the channel is closed.
                 Some(message) = inbox.executors.recv() => running.executor_message(message),
-                // Cancel-safe. `running` holds the sender, so it cannot end.
+                // Cancel-safe. The channel cannot close, because `running` holds the sender.
                 _ = syncs.changed() => running.take_sync(&mut syncs)?,
                 () = sleep_until(running.agent.clock, timeout) => {
                     let now = running.agent.clock.now();
                     running.agent.core.handle_timeout(now);
                 }
                 () = heartbeat.due() => {}
-                // Polled no more once it resolved.
+                // `asked` keeps this future from being polled again after it has resolved.
                 order = &mut shutdown, if !asked => {
                     asked = true;
                     match order {

@@ -33,7 +33,7 @@ const OUTGOING_MAX: usize = 16_384;
 const FRAMEWORK_MESSAGE_BYTES_MAX: usize = 32 << 20;
 /// Maximum bytes of queued executor messages for all frameworks together.
 const MESSAGE_BYTES_WAITING_MAX: usize = 64 << 20;
-/// Bytes of messages of the master that wait for the loop; more make the connection wait.
+/// Maximum bytes of master messages queued for the loop. Beyond this limit the link stops reading.
 const INCOMING_BYTES_MAX: usize = 64 << 20;
 /// Maximum size of a message from the master, such as a task with its data. Equals the master's limit for framework
 /// calls.
@@ -63,7 +63,7 @@ pub(crate) enum LinkEvent {
         link: LinkId,
         handle: LinkHandle,
     },
-    /// `memory` has a permit for each byte of the message.
+    /// A message from the master. `memory` holds one permit of the `INCOMING_BYTES_MAX` budget per byte of the message.
     Message {
         link: LinkId,
         message: Box<MasterToAgent>,
@@ -198,7 +198,7 @@ pub(crate) async fn keep(
                 continue;
             }
         };
-        // Before the master can send a task that would bind its port.
+        // Deny the master's port to tasks before connecting, so that no task from this master can bind the port.
         local.protect(&address).await;
         match open(&masters, &local, &address).await {
             Ok((handle, stream)) => {
@@ -395,7 +395,8 @@ async fn forward(
     let mut successor = std::pin::pin!(successor);
     loop {
         tokio::select! {
-            // Resolves when the loop drops its handle. Polled again after a message: cancel-safe.
+            // Resolves when the event loop drops its handle. Cancel-safe, because the same future is polled again in each
+            // iteration.
             _ = &mut stream.closed => break,
             // Cancel-safe: a message is either returned or stays in the stream.
             message = stream.incoming.message() => match message {

@@ -478,7 +478,7 @@ impl Recovered {
     }
 }
 
-/// Resolves if ports must be guarded and cannot be.
+/// Resolves with the reason if `--ports-policy=enforce` is set but cannot be enforced. Otherwise stays pending.
 async fn unguarded(containers: &Containerizer) -> String {
     match containers.unguarded().await {
         Some(reason) => reason,
@@ -520,7 +520,7 @@ fn reachable_ip(ip: IpAddr) -> IpAddr {
     }
 }
 
-/// Ids must differ from those of every other run of every agent.
+/// Returns a randomly seeded id source, because ids must differ from those of every other run of every agent.
 fn seed() -> io::Result<IdSource> {
     let mut bytes = [0; 16];
     std::fs::File::open("/dev/urandom")?.read_exact(&mut bytes)?;

@@ -23,19 +23,19 @@ pub(crate) use overview::{Executor, Overview, WaitingTask};
 
 use crate::meter::Metered;
 
-/// Ended and acknowledged tasks that are remembered.
+/// Maximum number of ended and acknowledged tasks in the history.
 const COMPLETED_TASKS_MAX: usize = 1_000;
 /// Memory limit for completed tasks.
 const COMPLETED_BYTES_MAX: usize = 64 << 20;
-/// Ended executors that are remembered (Mesos: 150 per framework).
+/// Maximum number of ended executors in the history (Mesos: 150 per framework).
 const COMPLETED_EXECUTORS_MAX: usize = 150;
 /// Memory limit for completed executors.
 const COMPLETED_EXECUTORS_BYTES_MAX: usize = 32 << 20;
-/// Frameworks without tasks that are remembered (Mesos: 50).
+/// Maximum number of frameworks without tasks in the history (Mesos: 50).
 const COMPLETED_FRAMEWORKS_MAX: usize = 50;
-/// Statuses kept per task; more come only from tasks with changing health.
+/// Maximum number of statuses kept per task. Usually only a task whose health keeps changing has more.
 const STATUSES_MAX: usize = 16;
-/// Memory limit for a task's statuses before the newest status. The core charges only the newest status.
+/// Memory limit for all statuses of a task except the newest. The core's memory budget covers only the newest status.
 const EARLIER_STATUSES_BYTES_MAX: usize = 8 << 10;
 
 /// The state behind GET_TASKS and similar calls.
@@ -212,7 +212,7 @@ impl View {
     /// Finds the latest run of a task. Without `framework`, the task id must be unique.
     ///
     /// # Errors
-    /// The frameworks that have a task of that id, if there are several.
+    /// If several frameworks have a task with this id, returns the ids of those frameworks.
     pub(crate) fn locate(
         &self,
         framework: Option<&FrameworkId>,
@@ -245,8 +245,8 @@ impl View {
         }))
     }
 
-    /// Framework and executor of every container that is known, ended ones included. A command task is its own
-    /// executor.
+    /// Returns the framework, executor and container ids of all known containers, including ended containers. A command
+    /// task is its own executor.
     pub(crate) fn with_containers(&self) -> Vec<(FrameworkId, ExecutorId, ContainerId)> {
         let state = self.read();
         let of_task = |entry: &Entry| {
@@ -292,7 +292,7 @@ impl View {
             None => entry.metered().into_iter().collect(),
             Some(executor) => {
                 let executor = state.executors.get(&(key.0.clone(), executor.clone()));
-                // Report it under the requested task id.
+                // Report the executor's usage under the requested task id.
                 let named =
                     executor.map(|executor| Metered { task: key.1.clone(), ..metered(executor) });
                 named.into_iter().collect()
@@ -373,7 +373,7 @@ impl State {
         tasks.chain(executors).map(|list| Resources::from_proto(list).unwrap_or_default()).sum()
     }
 
-    /// Adds a task to those that ended and were acknowledged.
+    /// Adds an ended and acknowledged task to the history.
     fn remember(&mut self, mut entry: Entry) {
         entry.stage.send_replace(TaskStage::Ended);
         entry.task.stage = TaskStage::Ended;

@@ -60,7 +60,7 @@ impl Options {
     }
 }
 
-/// A task and its grant.
+/// A task, with the ports and devices that it may use.
 pub type Admission = (TaskId, Grant);
 
 /// Handle to this agent's eBPF maps. Accounting and enforcement continue after it is dropped.
@@ -191,7 +191,7 @@ impl Accounting {
         outcome
     }
 
-    /// Writes a task's entries. `first` is the first process of a new task, or 0 if it has not started yet.
+    /// Writes a task's map entries. `first` is the pid of a new task's first process, or 0 if that has not started yet.
     fn enter(&self, task: TaskId, grant: &Grant, first: u32) -> Result<(), AdmitError> {
         self.maps.count(task.0)?;
         let granted: &[_] = match &grant.devices {
@@ -308,7 +308,7 @@ impl Accounting {
         Ok(all.into_iter().collect())
     }
 
-    /// The stream of events, for one reader.
+    /// Opens the stream of events, which supports one reader at a time.
     ///
     /// # Errors
     /// Fails if the ring buffers cannot be mapped.

@@ -69,7 +69,7 @@ pub struct Event {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lost {
     pub denials: u64,
-    /// Out-of-memory kills and ends of first processes.
+    /// Number of dropped events about out-of-memory kills and exits of containers' first processes.
     pub endings: u64,
 }
 

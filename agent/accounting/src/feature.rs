@@ -11,11 +11,11 @@ pub enum Feature {
     Network,
     /// TCP retransmissions.
     Retransmits,
-    /// Time on a processor, run-queue delays, context switches.
+    /// CPU time, run-queue delays and context switches.
     Scheduler,
     /// Bytes and operations of block devices.
     Block,
-    /// Forks, execs, exits; ends of first processes.
+    /// Forks, execs and exits, and the exit status of each container's first process.
     Processes,
     /// Out-of-memory kills with victim and sizes.
     OomKills,
@@ -66,12 +66,14 @@ impl Feature {
             Feature::OomKills => {
                 "out-of-memory kills come from the memory controller and the kernel's log"
             }
-            Feature::Ports => "ports are not guarded",
-            Feature::Devices => "devices are guarded by the cgroup v1 controller, if available",
+            Feature::Ports => "the ports that tasks bind are not checked",
+            Feature::Devices => {
+                "device access is restricted by the cgroup v1 controller, if available"
+            }
         }
     }
 
-    /// Programs that must be attached for it.
+    /// Returns the names of the programs that must be attached for this feature to work.
     pub(crate) fn programs(self) -> &'static [&'static str] {
         match self {
             Feature::Network => &["ingress", "egress"],
@@ -128,7 +130,7 @@ impl State {
         self.features.get(&feature) == Some(&Status::On)
     }
 
-    /// One sentence for each feature that does not work.
+    /// Returns one sentence for each feature that does not work, with the reason and the fallback.
     pub fn complaints(&self) -> Vec<String> {
         let off = self.features.iter().filter_map(|(feature, status)| match status {
             Status::On => None,

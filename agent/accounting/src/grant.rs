@@ -116,7 +116,7 @@ pub enum Devices {
     /// No restriction by eBPF.
     #[default]
     Unguarded,
-    /// [`SAFE_DEVICES`] and these, nothing else.
+    /// Only [`SAFE_DEVICES`] and the listed devices.
     Only(Vec<Device>),
 }
 

@@ -20,7 +20,7 @@ impl TaskId {
     /// # Errors
     /// Fails if the directory does not exist.
     pub fn of(directory: &Path) -> std::io::Result<Self> {
-        // kernfs gives a directory the id of its node as inode number.
+        // The inode number of a cgroup's directory is the cgroup's id.
         Ok(TaskId(fs::metadata(directory)?.ino()))
     }
 }

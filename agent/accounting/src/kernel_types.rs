@@ -1,6 +1,6 @@
 //! Reads struct field offsets from the kernel's type information (BTF).
 //!
-//! Format: Linux, `Documentation/bpf/btf.rst`. Only what is asked for is read; nothing is trusted to be in range.
+//! Format: Linux, `Documentation/bpf/btf.rst`. Types are decoded on demand, and every offset is bounds-checked.
 
 use std::collections::HashMap;
 
@@ -37,9 +37,9 @@ struct Type {
     at: usize,
     kind: u32,
     count: usize,
-    /// Fields may be narrower than a byte, and say so in the high bits of their offset.
+    /// BTF's `kind_flag`: the struct may have bit fields, whose widths are in the high bits of the member offsets.
     bit_fields: bool,
-    /// Size in bytes, or number of another type, as the kind says.
+    /// BTF's `size` or `type` field: a size in bytes or the id of another type, depending on `kind`.
     rest: u32,
 }
 
@@ -117,7 +117,7 @@ impl KernelTypes {
     fn argument(&self, tracepoint: &str, index: usize) -> Option<&str> {
         let pointer = self.bare(*self.tracepoints.get(tracepoint)?)?;
         let prototype = self.bare(pointer.rest)?;
-        // The first argument of the kernel's function is the program's own data.
+        // Skip the first parameter of the prototype: it is a context pointer, not an argument of the tracepoint.
         let index = index + 1;
         if prototype.kind != kind::FUNCTION_PROTOTYPE || index >= prototype.count {
             return None;
@@ -195,7 +195,7 @@ impl KernelTypes {
     }
 }
 
-/// Bytes that follow the first twelve of a type.
+/// Returns the number of bytes that follow the 12-byte header of a type of this `kind` with `count` members.
 fn extra(kind: u32, count: usize) -> Option<usize> {
     Some(match kind {
         // Integer, variable, declaration tag.

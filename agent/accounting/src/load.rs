@@ -17,7 +17,7 @@ use crate::object::Object;
 use crate::offsets::Offsets;
 use crate::pins::Pins;
 
-/// Maps of which each task has one entry.
+/// Maps that have one entry per task.
 const PER_TASK: [&str; 4] = ["TASKS", "COUNTERS", "DELAYS", "PORTS"];
 
 /// Average number of devices per task, which sizes the device map.
@@ -149,7 +149,7 @@ fn refusal(program: &str, error: &ProgramError) -> String {
                 !line.trim().is_empty() && !figures.iter().any(|start| line.starts_with(start))
             };
             let last = log.lines().rev().find(said).unwrap_or("no reason given");
-            format!("the kernel refuses program '{program}': {io_error} ({})", last.trim())
+            format!("the kernel rejected program '{program}': {io_error} ({})", last.trim())
         }
         error => format!("program '{program}' does not load: {error}"),
     }

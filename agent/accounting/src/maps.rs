@@ -66,7 +66,7 @@ impl Maps {
         })
     }
 
-    /// Adds zeroed counters for a task, unless they exist.
+    /// Adds zeroed counters for a task, unless it has counters already.
     pub fn count(&self, task: u64) -> Result<(), AdmitError> {
         let key = task.as_bytes();
         self.counters.add(key, Counters::default().as_bytes())?;
@@ -77,7 +77,7 @@ impl Maps {
         self.ports.set(task.as_bytes(), ports.as_bytes())
     }
 
-    /// Ports that no task may bind.
+    /// Returns the ports of local daemons, which no task may bind.
     pub fn daemon_ports(&self) -> Result<PortSet, AdmitError> {
         let map = &self.daemon_ports;
         let bytes = map.map.get(0u32.as_bytes()).map_err(|source| map.failed(source))?;
@@ -93,8 +93,8 @@ impl Maps {
         self.devices.set(key.as_bytes(), access.as_bytes())
     }
 
-    /// Enables or disables device control, and keeps the rest of the task's state. `first` is the first process of a
-    /// new task.
+    /// Enables or disables device control, and keeps the rest of the task's state. `first` is the pid of the task's first
+    /// process; it is used only if the task is new.
     pub fn guard_devices(&self, task: u64, guard: bool, first: u32) -> Result<(), AdmitError> {
         let key = task.as_bytes();
         let old = self.tasks.map.get(key).map_err(|source| self.tasks.failed(source))?;

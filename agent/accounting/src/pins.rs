@@ -61,7 +61,7 @@ impl Pins {
         }
     }
 
-    /// Removes everything of this layout: programs without a pin are detached.
+    /// Removes all pins of the current map layout, which detaches their programs.
     pub fn clear(&self) -> Result<(), OpenError> {
         remove_directory(&self.directory)?;
         self.make()
@@ -85,7 +85,7 @@ impl Pins {
         Ok(any)
     }
 
-    /// Removes everything of this agent.
+    /// Removes all pins of this agent.
     pub fn remove(&self) -> Result<(), OpenError> {
         self.clear_other_layouts()?;
         remove_directory(&self.directory)?;

@@ -9,7 +9,7 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, Unalign};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     pub counters: Counters,
-    /// Run-queue delays; all zero unless they were switched on.
+    /// Histogram of run-queue delays; all zero unless the histograms are enabled.
     pub delays: Delays,
 }
 

@@ -33,7 +33,7 @@ impl CheckKind {
 pub enum Probe {
     /// Runs a command in the task's container.
     Command(v1::CommandInfo),
-    /// GET from the loopback interface.
+    /// Sends an HTTP GET request to the task over the loopback interface.
     Http {
         https: bool,
         ipv6: bool,
@@ -76,7 +76,7 @@ impl CheckOutcome {
 }
 
 impl Probe {
-    /// Returns the probe of a health check; `None` for a check that masters of this version refuse.
+    /// Returns the probe of a health check, or `None` for an invalid definition, which masters of this version reject.
     pub fn of_health(check: &v1::HealthCheck) -> Option<Probe> {
         use v1::health_check::Type;
         match check.r#type() {
@@ -98,7 +98,7 @@ impl Probe {
         }
     }
 
-    /// Returns the probe of a check, as [`of_health`](Self::of_health).
+    /// Like [`of_health`](Self::of_health), for a general check (`TaskInfo.check`).
     pub fn of_check(check: &v1::CheckInfo) -> Option<Probe> {
         use v1::check_info::Type;
         match check.r#type() {

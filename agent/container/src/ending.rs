@@ -3,7 +3,7 @@
 use mezzo_proto::v1;
 use mezzo_proto::v1::task_status::Reason;
 
-/// Ending of a container's command.
+/// The way in which a container's command ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
     /// The status as wait(2) returns it.
@@ -13,8 +13,8 @@ pub enum Ending {
 }
 
 impl Ending {
-    /// Interprets the wait status of a container. If `recorded`, the status is that of the command. Otherwise it is that of the
-    /// container's init, which stands for the command only if a signal killed both.
+    /// Interprets the wait status of a container. If `recorded`, init wrote the status to the exit file, and it is the
+    /// command's own. Otherwise it is the status of init, which applies to the command only if a signal killed both.
     pub fn from_wait_status(status: i32, recorded: bool) -> Ending {
         let signal = status & 0x7f;
         let was_killed = signal != 0 && signal != 0x7f;

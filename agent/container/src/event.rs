@@ -16,7 +16,8 @@ pub enum ContainerEvent {
     Started { container: ContainerId, pid: i32, start_time_ticks: u64 },
     /// The command was never executed. `message` is a sentence for the framework.
     LaunchFailed { container: ContainerId, stage: LaunchStage, message: String },
-    /// Result of the resource update numbered `grant`. Sent for each update while the container lives.
+    /// Result of a resource update; `grant` is the sequence number of that update. Sent for each update while the container
+    /// lives.
     Updated { container: ContainerId, grant: u64, result: Result<(), String> },
     /// The container breached a limit and must be destroyed.
     Limited { container: ContainerId, limitation: Limitation },
@@ -31,14 +32,14 @@ pub enum ContainerEvent {
 /// Stage that a launch has reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LaunchStage {
-    /// Reading the task: its command, environment, user, limits.
+    /// Interpreting the task's command, environment, user and limits.
     Task,
     Sandbox,
-    /// Fetching its URIs.
+    /// Fetching the task's URIs.
     Fetch,
-    /// Control groups and limits.
+    /// Creating the cgroups and setting their limits.
     Isolate,
-    /// The launcher and its work up to the execution of the command.
+    /// Setting up the process in the launcher, up to the execution of the command.
     Launch,
 }
 

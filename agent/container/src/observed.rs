@@ -5,9 +5,9 @@ use crate::{Ending, Limitation};
 /// State in which a restarted agent finds a container.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Observed {
-    /// No command ever ran in it.
+    /// No command ever ran in the container.
     NotStarted,
-    /// The launcher is starting it: [`Started`](crate::ContainerEvent::Started) or
+    /// The launcher is starting the container: [`Started`](crate::ContainerEvent::Started) or
     /// [`LaunchFailed`](crate::ContainerEvent::LaunchFailed) will follow.
     Launching,
     /// The launch failed. Also used if the container left no trace of whether its command ran.

@@ -4,11 +4,12 @@ use crate::Confinement;
 
 /// Specification of a container's first process. The containerizer and its isolators fill it in; the launcher carries it out.
 ///
-/// This type is also the launcher's request on the wire. An old launcher meets a new agent at every upgrade, so tags are never
-/// changed or reused. A field that an old launcher must not ignore needs a bit in [`features`](Self::features).
+/// This type is also the launcher's request on the wire. At every upgrade a new agent talks to an old launcher, so protobuf
+/// tags are never changed or reused. A field that an old launcher must not ignore needs a bit in
+/// [`features`](Self::features).
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ProcessSpec {
-    /// Unused container id: 1 to 255 bytes without control characters.
+    /// Id of the new container, which must not be in use: 1 to 255 bytes without control characters.
     #[prost(string, tag = "1")]
     pub container: String,
     /// Program to execute. A name without a slash is looked up in the container's `PATH`, as the container's user.
@@ -27,7 +28,7 @@ pub struct ProcessSpec {
     /// All supplementary groups.
     #[prost(uint32, repeated, tag = "7")]
     pub groups: Vec<u32>,
-    /// Needs a mount namespace, for its `/proc`.
+    /// Creates a pid namespace. Requires a mount namespace, in which to mount the container's `/proc`.
     #[prost(bool, tag = "8")]
     pub pid_namespace: bool,
     #[prost(bool, tag = "9")]
@@ -37,10 +38,10 @@ pub struct ProcessSpec {
     pub ipc_namespace: bool,
     #[prost(bool, tag = "11")]
     pub uts_namespace: bool,
-    /// Needs a UTS namespace.
+    /// Host name of the container. Requires a UTS namespace.
     #[prost(string, optional, tag = "12")]
     pub hostname: Option<String>,
-    /// Needs a mount namespace.
+    /// Restrictions on capabilities and files. Requires a mount namespace.
     #[prost(message, optional, tag = "13")]
     pub confinement: Option<Confinement>,
     /// Contents of the files `.secrets/0`, `.secrets/1` … in the sandbox, which exist in memory only. Needs a mount namespace.

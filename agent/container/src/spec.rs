@@ -8,7 +8,7 @@ use mezzo_types::{AgentId, ContainerId, ExecutorId, FrameworkId, Resources, UNRE
 /// A container to run.
 #[derive(Clone, Debug)]
 pub struct ContainerSpec {
-    /// New, never used before.
+    /// A new id that was never used before.
     pub container_id: ContainerId,
     pub agent_id: AgentId,
     pub framework_id: FrameworkId,
@@ -31,8 +31,8 @@ pub enum Workload {
 }
 
 impl ContainerSpec {
-    /// Returns the role that the resources are allocated to. Masters of earlier releases do not tell it for executors; then it is the
-    /// first role of the framework.
+    /// Returns the role that the resources are allocated to. Masters of earlier releases send no role for executors; the
+    /// framework's first role is used then.
     pub fn role(&self) -> String {
         let allocated = self.resources.allocation_roles();
         #[expect(deprecated, reason = "frameworks with one role still name it there")]

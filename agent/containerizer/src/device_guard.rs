@@ -26,20 +26,20 @@ impl Shared {
             match self.cgroups.guard_devices() {
                 Ok(true) => {
                     tracing::warn!(
-                        "devices are guarded by cgroup v1's controller: refusals are neither counted nor reported"
+                        "device access is restricted by cgroup v1's controller: denials are neither counted nor reported"
                     );
                     DeviceGuard::Controller
                 }
                 Ok(false) => {
                     tracing::warn!(
-                        "devices are not guarded: there is no eBPF, and no devices controller of cgroup v1 either"
+                        "device access is not restricted: there is no eBPF, and no devices controller of cgroup v1 either"
                     );
                     DeviceGuard::Unguarded
                 }
                 Err(error) => {
                     tracing::warn!(
                         error = chain(&error),
-                        "devices are not guarded: there is no eBPF, and cgroup v1's controller cannot be used"
+                        "device access is not restricted: there is no eBPF, and cgroup v1's controller cannot be used"
                     );
                     DeviceGuard::Unguarded
                 }
@@ -47,7 +47,8 @@ impl Shared {
         })
     }
 
-    /// Applies `devices` to the cgroup if cgroup v1's controller enforces them. eBPF gets them through the accounts. Blocks.
+    /// Applies `devices` to the cgroup if cgroup v1's controller enforces them. With eBPF, `Accounts::admit` applies them
+    /// instead. Blocks.
     pub(crate) fn limit_devices(
         &self,
         cgroup: &ContainerCgroup,

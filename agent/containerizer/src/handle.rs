@@ -33,7 +33,7 @@ const LAUNCHER_END: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug)]
 pub struct Containerizer {
     shared: Arc<Shared>,
-    /// `None` once stopped.
+    /// The async tasks that supervise the containers, one each; `None` once the containerizer has stopped.
     runs: Arc<Mutex<Option<JoinSet<()>>>>,
 }
 
@@ -49,7 +49,7 @@ impl Containerizer {
         Ok(Containerizer { shared, runs: Arc::new(Mutex::new(Some(JoinSet::new()))) })
     }
 
-    /// This boot's id, as records keep it.
+    /// Returns the kernel's boot id, which is stored in container records.
     pub fn boot_id(&self) -> &str {
         &self.shared.boot_id
     }
@@ -157,7 +157,7 @@ impl Containerizer {
         let update =
             Update { framework: framework.clone(), executor: executor.clone(), resources, grant };
         if !self.shared.mailboxes.send(container.as_str(), Message::Update(Box::new(update))) {
-            tracing::debug!(%container, grant, "no such container to change");
+            tracing::debug!(%container, grant, "could not update an unknown container");
         }
     }
 
@@ -189,7 +189,7 @@ impl Containerizer {
     pub fn forget(&self, container: &ContainerId) {
         self.shared.gpus().release(container);
         let (shared, id) = (Arc::clone(&self.shared), container.clone());
-        // Not awaited: nothing depends on it, and a later start would clean up as well.
+        // The cleanup is not awaited: nothing depends on it, and the next start of the agent would clean up too.
         task::spawn_blocking(move || {
             if Path::new(id.as_str()).file_name() != Some(id.as_str().as_ref()) {
                 return; // no container of ours has such an id
@@ -205,7 +205,7 @@ impl Containerizer {
             if let Some(client) = shared.link.existing()
                 && let Err(e) = client.forget(id.as_str())
             {
-                // It may be another launcher than the one that started the container.
+                // This is expected if an earlier launcher started the container.
                 tracing::debug!(container = %id, error = chain(&e), "the launcher could not forget a container");
             }
         });
@@ -249,7 +249,7 @@ impl Containerizer {
         &self.shared.accounts
     }
 
-    /// Returns the status of each eBPF feature. Enforcement that no isolator requests is off.
+    /// Returns the status of each eBPF feature. Port or device control is reported as off if no isolator uses it.
     pub fn features(&self) -> BTreeMap<Feature, Status> {
         let mut features = self.shared.accounts.features();
         let plan = self.shared.isolators.prepare(&Demand::default()).unwrap_or_default();

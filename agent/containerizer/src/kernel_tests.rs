@@ -29,7 +29,7 @@ use super::*;
 use crate::gpus::{GpuOptions, Gpus, discover};
 use crate::isolators::{IsolationOptions, Isolator};
 
-/// A test that waits longer for one event has found a bug; machines of CI are slow and shared.
+/// Maximum wait for one event before a test fails. It is long because CI machines are slow and shared.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Returns the path of the launcher binary, building it if necessary.
@@ -69,7 +69,7 @@ struct Fixture {
     additional: Vec<Arc<dyn Isolator>>,
 }
 
-/// Name of a cgroup root; a failing test leaves nothing in it.
+/// Name of a cgroup root. Dropping it removes the cgroups, even if the test fails.
 struct Root(String);
 
 impl std::ops::Deref for Root {
@@ -94,7 +94,7 @@ impl Drop for Root {
         }
         for dir in &dirs {
             let _ = fs::remove_dir(dir);
-            // Succeeds only for the last test.
+            // Tests share the parent cgroup, so removing it succeeds only for the last test.
             let _ = dir.parent().map(fs::remove_dir);
         }
     }
@@ -144,7 +144,7 @@ impl Fixture {
         (containers, events)
     }
 
-    /// The agent dies (as far as containers can tell) and starts again with these records.
+    /// Simulates a crash of the agent, and starts a new containerizer with these records.
     async fn restart(
         self,
         records: Vec<ContainerRecord>,
@@ -223,7 +223,7 @@ impl Fixture {
         }
     }
 
-    /// Nothing may be left: no group, no launcher.
+    /// Ends the test, and checks that no cgroup and no launcher is left.
     async fn finish(self) {
         assert_eq!(groups(&self.root), [""; 0], "no container is left");
         self.containers.stop_and_clean_up().await;

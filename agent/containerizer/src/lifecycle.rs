@@ -31,7 +31,7 @@ pub(crate) use update::Update;
 /// State of a container's command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
-    /// The launcher has no request, or the launch failed.
+    /// The launch request has not been sent to the launcher, or the launch failed.
     NotStarted,
     /// The launcher has the request and will report the outcome.
     Requested,

@@ -1,13 +1,13 @@
-//! Paths of a container's parts.
+//! Paths of a container's sandbox, cgroup and exit file.
 
 use std::path::PathBuf;
 
-/// Paths of a container's parts, as its record keeps them. They follow from its ids alone.
+/// Paths of a container's sandbox, cgroup and exit file, as stored in its record. They are derived from the ids alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ContainerPaths {
-    /// Absolute.
+    /// Absolute path of the sandbox.
     pub sandbox: PathBuf,
-    /// Below each hierarchy's mount point, with a leading '/'.
+    /// Path of the cgroup below each hierarchy's mount point, with a leading '/'.
     pub cgroup: String,
     /// Name of the exit file, in the agent's runtime directory.
     pub exit_file: String,

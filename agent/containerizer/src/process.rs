@@ -1,4 +1,4 @@
-//! The first process of a container, watched without its parent.
+//! The first process of a container, which the agent watches by pidfd because it is not the parent.
 
 use std::fs::{self, File};
 use std::future;
@@ -70,7 +70,7 @@ impl Process {
         Ok(self.open()?.map(|_| output))
     }
 
-    /// Sends a signal; the container's init passes it on to the command. Nothing happens when it is gone.
+    /// Sends a signal, which the container's init forwards to the command. Does nothing if the process has ended.
     pub(crate) fn signal(self, signal: i32) -> io::Result<()> {
         let Some(pidfd) = self.open()? else { return Ok(()) };
         match pidfd.signal(signal) {
@@ -90,7 +90,7 @@ impl ExitWatch {
         ExitWatch(None)
     }
 
-    /// `None` when the process is gone already.
+    /// Starts watching `process`. Returns `None` if the process has already ended.
     pub(crate) fn on(process: Process) -> io::Result<Option<Self>> {
         let Some(pidfd) = process.open()? else { return Ok(None) };
         let watch = watch_descriptor(OwnedFd::from(pidfd), Interest::READABLE)?;
@@ -100,7 +100,7 @@ impl ExitWatch {
     /// Waits until the process has ended. Cancel-safe.
     pub(crate) async fn ended(&mut self) {
         match &self.0 {
-            // Readable means ended, and stays so; an error of the runtime ends the watch likewise.
+            // A pidfd becomes readable when the process ends, and stays readable. A runtime error ends the wait too.
             Some(process) => drop(process.readable().await),
             None => future::pending().await,
         }

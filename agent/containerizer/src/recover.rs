@@ -68,7 +68,7 @@ pub(crate) async fn recover(
     shared.isolators.recover(&containers).await.map_err(StartError::Recover)?;
 
     let accounts = Vec::from_iter(records.iter().filter_map(|record| account(&shared, record)));
-    // eBPF may have seen an exit that no process recorded. Only then must the accounts be opened this early.
+    // If an exit status is missing, eBPF may have recorded it. Only in that case is accounting opened during recovery.
     if all
         .iter()
         .any(|found| matches!(found.observed, Observed::Ended { ending: Ending::Unknown, .. }))
@@ -109,7 +109,7 @@ fn list_launcher(shared: &Shared) -> Result<Vec<launcher::Container>, StartError
     let mut lost = 0;
     loop {
         match shared.link.client().map_err(StartError::Launcher)?.list() {
-            // The next launcher has an empty list, which is then the right answer.
+            // The launcher died. Retry with a new launcher, whose empty list is correct: it is the parent of no container.
             Err(ClientError::Disconnected) if lost < LAUNCHERS_LOST => lost += 1,
             listed => return listed.map_err(StartError::List),
         }

@@ -155,7 +155,7 @@ fn component<'a>(what: &'static str, id: &'a str) -> Result<&'a str, SandboxErro
     {
         return Err(SandboxError::BadComponent { what, id: id.to_owned() });
     }
-    // "latest" would be taken for the link.
+    // A container named "latest" would collide with the link `runs/latest`.
     if what == "container" && id == "latest" {
         return Err(SandboxError::BadComponent { what, id: id.to_owned() });
     }
@@ -174,8 +174,8 @@ impl Sandbox {
         let runs = path.parent().unwrap_or(work_dir);
         create_open(runs)
             .map_err(|source| SandboxError::Create { path: runs.to_owned(), source })?;
-        // Not recursive: the run must be new. Its group may not read either: many users can share the group of a task's
-        // user.
+        // Not recursive, so that this fails if the directory exists. The group gets no access, because many users can share
+        // the group of a task's user.
         DirBuilder::new()
             .mode(0o700)
             .create(&path)

@@ -52,8 +52,8 @@ pub enum SecretError {
 pub enum Secrets {
     #[default]
     Nowhere,
-    /// A directory with `all/` and `roles/ROLE/`, and in these a file for each secret, or a directory of files, one for
-    /// each key. As with volumes a `/` in a role becomes a space, which no role contains.
+    /// A directory with the subdirectories `all/` and `roles/ROLE/`. Each secret in them is a file, or a directory with one
+    /// file per key. As with volumes, a `/` in a role becomes a space, which no role contains.
     Directory(PathBuf),
     /// A resolver plugin.
     Resolver(Resolver),

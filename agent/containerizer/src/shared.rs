@@ -36,7 +36,7 @@ pub(crate) struct Shared {
     pub(crate) containers: Containers,
     pub(crate) cgroups: Cgroups,
     pub(crate) accounts: Accounts,
-    /// Containers that recovery found, until the accounts are opened.
+    /// Containers that recovery found. They are kept here until eBPF accounting is opened and takes them over.
     pub(crate) recovered_accounts: Mutex<Vec<(Holder, ContainerCgroup, Grant)>>,
     pub(crate) device_guard: OnceLock<DeviceGuard>,
     pub(crate) isolators: Isolators,

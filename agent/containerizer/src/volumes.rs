@@ -179,7 +179,7 @@ fn disk_root(
     };
     let root = source.root.as_deref();
     let root = root.ok_or_else(|| VolumeError::NoRoot { volume: resource.to_string(), kind })?;
-    // A relative root is below the work directory (Mesos).
+    // As in Mesos, a relative root is relative to the work directory.
     Ok(Some((work_dir.join(root), source.kind)))
 }
 

@@ -185,7 +185,8 @@ impl Core {
         }
     }
 
-    /// Recovers a container of this boot and this membership. Any other container that still exists becomes an orphan.
+    /// Recovers a container that was created during this boot and under the current agent id. Any other container that
+    /// still exists becomes an orphan.
     pub(crate) fn recover_container(
         &mut self,
         record: ContainerRecord,

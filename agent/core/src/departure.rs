@@ -44,7 +44,8 @@ impl Core {
         self.finish_departure_if_idle();
     }
 
-    /// Sends `Unregister` if it is due and a master is connected. The master removes the agent and closes the link.
+    /// Sends `Unregister` if the agent is waiting to unregister and a master is connected. The master removes the agent and
+    /// closes the link.
     pub(crate) fn unregister(&mut self) {
         let Some(link) = self.link.registered_id() else { return };
         if self.departure.end_membership(&mut self.identity, &mut self.output) {

@@ -176,8 +176,8 @@ impl Descriptions {
         }
     }
 
-    /// Like [`Self::store_framework`], for a task. A task that is `newly_queued` for its executor stays inline: after a downgrade
-    /// the agent would deliver the summary.
+    /// Like [`Self::store_framework`], for a task. The description of a task that is `newly_queued` for its executor stays
+    /// inline. Otherwise an agent that was downgraded meanwhile would deliver the summary in place of the task.
     pub(crate) fn store_task(
         &mut self,
         key: &TaskKey,

@@ -38,7 +38,8 @@ pub enum Effect {
         spec: Box<ContainerSpec>,
         after: Position,
     },
-    /// Resizes a container. Answered by `Updated` with the same `grant`, unless the container exits.
+    /// Resizes a container. `grant` is the sequence number of the resize. Answered by `Updated` with the same `grant`,
+    /// unless the container exits.
     Update {
         container: ContainerId,
         of: (FrameworkId, ExecutorId),

@@ -17,7 +17,7 @@ pub struct Statistics {
     pub container_launch_errors: u64,
     pub acknowledgements_valid: u64,
     pub acknowledgements_invalid: u64,
-    /// Executors launched and ended. Command tasks count as ended executors only.
+    /// Numbers of executors launched and ended. A command task counts only in `executors_ended`.
     pub executors_launched: u64,
     pub executors_ended: u64,
     /// Messages between frameworks and executors in both directions: forwarded, or dropped because the receiver was

@@ -32,7 +32,7 @@ impl Core {
     pub(crate) fn report_running(&mut self, now: Now, key: &TaskKey, mut changes: Vec<Change>) {
         let starting = self.status(now, key, TaskState::TaskStarting, Source::Executor);
         let uuid = self.ids.next_uuid();
-        // The next update writes the task record.
+        // The task record need not be written here, because reporting TASK_RUNNING below writes it.
         self.add_update(now, key, uuid, starting, &mut changes);
         let running = self.status(now, key, TaskState::TaskRunning, Source::Executor);
         self.report(now, key, running, changes);

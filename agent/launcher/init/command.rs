@@ -119,7 +119,8 @@ unsafe fn execute(argv: *mut *const u8, environment: *const *const u8) -> i32 {
 
 /// Executes one path; a text file without `#!` goes to the shell, as in execvp(3).
 unsafe fn execute_at(path: *const u8, argv: *mut *const u8, environment: *const *const u8) -> i32 {
-    // SAFETY: as above; a script takes the places of program and argv[0], which it replaces.
+    // SAFETY: the arrays are as `Command::spawn` requires. For a script, the shell and the script's path overwrite
+    // `argv[1]` and `argv[2]`, which both exist.
     unsafe {
         let errno = syscall::execve(path, argv.add(2).cast_const(), environment);
         if errno != ENOEXEC {

@@ -80,7 +80,7 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     // A check has no exit file.
     let record = if checks { Ok(core::ptr::null_mut()) } else { syscall::map_record(EXIT_FD) };
     syscall::close(EXIT_FD);
-    // The pipes come first: the agent finds them by their numbers, see `last_output` of the launcher.
+    // Open the pipes before the signalfd: the agent relies on their descriptor numbers (`src/last_output.rs`).
     let (record, mut output, signals) =
         match (record, Output::open(), syscall::signal_descriptor()) {
             (Ok(record), Ok(output), signals @ 0..) => (record, output, signals),
@@ -113,7 +113,7 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     }
     syscall::close(STATUS_FD);
 
-    // The most recent pid at the time of the termination request.
+    // Set when SIGTERM arrives, to the most recently allocated pid at that time.
     let mut asked = None;
     let mut ending = None;
     loop {

@@ -98,7 +98,7 @@ pub unsafe fn read(fd: i32, buffer: *mut u8, size: usize) -> isize {
 pub fn pipe() -> Result<(i32, i32), i32> {
     let mut ends = [0i32; 2];
     let out = &raw mut ends;
-    // SAFETY: the kernel writes two numbers. The flag of close-on-exec is that of open(2).
+    // SAFETY: the kernel writes two descriptors to `ends`. pipe2(2) takes the same `O_CLOEXEC` flag as open(2).
     let result = unsafe { call(number::PIPE2, [out as usize, O_CLOEXEC, 0, 0]) };
     if result < 0 {
         return Err(-result as i32);
@@ -172,8 +172,7 @@ pub fn pending_signal() -> i32 {
     let all = &raw const all;
     let now = [0u64; 2];
     let now = &raw const now;
-    // SAFETY: the kernel reads eight bytes of the set and sixteen of the time-out, which is zero; details
-    // are not asked for.
+    // SAFETY: the kernel reads the 8-byte signal set and the 16-byte timeout, which is zero. The `siginfo` pointer is null.
     let signal =
         unsafe { call(number::RT_SIGTIMEDWAIT, [all as usize, 0, now as usize, SIGNAL_SET_SIZE]) };
     signal as i32
@@ -184,7 +183,7 @@ pub fn signal_descriptor() -> i32 {
     let all = u64::MAX;
     let all = &raw const all;
     let none = -1isize as usize;
-    // SAFETY: the kernel reads eight bytes. The flag of close-on-exec is that of open(2).
+    // SAFETY: the kernel reads the 8-byte signal set. `SFD_CLOEXEC` has the same value as `O_CLOEXEC`.
     let fd = unsafe { call(number::SIGNALFD4, [none, all as usize, SIGNAL_SET_SIZE, O_CLOEXEC]) };
     fd as i32
 }
@@ -216,7 +215,7 @@ pub fn poll(files: &mut [PollFd], waits: bool) {
     unsafe { call(number::PPOLL, [files.as_mut_ptr() as usize, files.len(), timeout as usize, 0]) };
 }
 
-/// Opens a file or directory for reading. Negative: an errno.
+/// Opens a file or directory for reading. Returns the descriptor, or a negative errno.
 pub fn open(path: &CStr) -> i32 {
     let at = AT_FDCWD as usize;
     // SAFETY: the kernel reads a C string.
@@ -257,8 +256,7 @@ pub fn discard_signal(signal: i32) {
     let only = &raw const only;
     let now = [0u64; 2];
     let now = &raw const now;
-    // SAFETY: the kernel reads eight bytes of the set and sixteen of the time-out, which is zero; details
-    // are not asked for.
+    // SAFETY: the kernel reads the 8-byte signal set and the 16-byte timeout, which is zero. The `siginfo` pointer is null.
     unsafe {
         call(number::RT_SIGTIMEDWAIT, [only as usize, 0, now as usize, SIGNAL_SET_SIZE]);
     }
@@ -278,7 +276,7 @@ pub fn kill(pid: i32, signal: i32) {
 /// Waits for a child to exit and reaps it. Returns `false` if there are no children.
 pub fn wait_for_child() -> bool {
     loop {
-        // SAFETY: the status is not asked for.
+        // SAFETY: both output pointers are null.
         match unsafe { call(number::WAIT4, [usize::MAX, 0, WALL, 0]) } {
             EINTR => {}
             pid => return pid > 0,
@@ -286,7 +284,7 @@ pub fn wait_for_child() -> bool {
     }
 }
 
-/// Returns the process group of a process. Negative: an errno.
+/// Returns the process group of a process, or a negative errno.
 pub fn group_of(pid: i32) -> i32 {
     // SAFETY: no pointer arguments.
     (unsafe { call(number::GETPGID, [pid as usize, 0, 0, 0]) }) as i32

@@ -226,7 +226,7 @@ impl LauncherClient {
             send_message(self.socket.as_fd(), &request, descriptors)
         };
         if let Err(error) = sent {
-            // The reader may have failed it meanwhile.
+            // The reader thread may have removed and failed this call meanwhile.
             let waiting = lock(&self.calls).as_mut().and_then(|calls| calls.remove(&sequence));
             if let Some(waiting) = waiting {
                 waiting.fail(match error.kind() {
@@ -245,7 +245,7 @@ impl Drop for LauncherClient {
         // Wakes the reader thread, which then exits. This fails only if the peer has already closed the socket.
         let _ = shutdown(self.socket.as_raw_fd(), Shutdown::Both);
         if let Some(reader) = self.reader.take() {
-            // A callback that held the last handle drops it on the reading thread itself.
+            // If a callback held the last handle, this runs on the reader thread, which must not join itself.
             if reader.thread().id() != thread::current().id() {
                 let _ = reader.join();
             }
@@ -271,7 +271,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 fn wait<T: Send + 'static>(ask: impl FnOnce(Callback<T>)) -> Outcome<T> {
     let (sender, receiver) = mpsc::sync_channel(1);
     ask(Box::new(move |outcome| {
-        // The receiver waits below; it cannot be gone.
+        // The send cannot fail, because the receiver waits below.
         let _ = sender.send(outcome);
     }));
     receiver.recv().unwrap_or(Err(ClientError::Disconnected))

@@ -9,7 +9,8 @@ pub struct Container {
     pub id: String,
     /// Pid of `mezzo-init` in the launcher's pid namespace. May be reused after the container has ended.
     pub pid: i32,
-    /// Clock ticks after boot; with the pid and the boot id it names the process.
+    /// Start time of the process in clock ticks since boot. With the pid and the boot id, it identifies the process
+    /// uniquely.
     pub start_time_ticks: u64,
     pub state: ContainerState,
 }
@@ -37,7 +38,7 @@ pub enum ContainerState {
 }
 
 impl ContainerState {
-    /// The process is gone.
+    /// Returns whether the container's first process is gone.
     pub fn is_ended(&self) -> bool {
         matches!(self, ContainerState::Failed(_) | ContainerState::Exited { .. })
     }
@@ -51,7 +52,7 @@ pub enum Event {
     Started { container: String, pid: i32, start_time_ticks: u64 },
     /// The command was not executed; no process is left.
     LaunchFailed { container: String, failure: Failure },
-    /// The command has ended, and with a pid namespace all of the container's processes.
+    /// The command has ended. If the container has a pid namespace, all its other processes have ended too.
     Exited {
         container: String,
         /// Raw status of wait(2).
@@ -91,7 +92,7 @@ impl From<&Container> for Record {
     }
 }
 
-/// `None` for a state of a newer launcher.
+/// Converts a wire record. Returns `None` if the record has a state that only a newer launcher knows.
 pub(crate) fn container_of(record: Record) -> Option<Container> {
     let state = match record.state() {
         State::Unspecified => return None,

@@ -32,7 +32,7 @@ pub struct ServerConfig {
     pub socket: PathBuf,
     /// Log file. With `None`, messages go to standard error in the foreground and are otherwise discarded.
     pub log: Option<PathBuf>,
-    /// `cgroup.procs` of the cgroups to move to first.
+    /// The `cgroup.procs` files of the cgroups that the daemon joins at startup.
     pub cgroup_procs: Vec<PathBuf>,
     /// Stay a child of the caller; otherwise [`serve`] returns when the daemon listens.
     pub foreground: bool,

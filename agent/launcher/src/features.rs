@@ -1,7 +1,7 @@
 //! Features that a request can require from the launcher.
 //!
-//! Agent and launcher may be of different versions. A field that an old launcher does not know is ignored by it, which would
-//! start a container without the protection that the field asks for. So each request names the features that it cannot do
+//! Agent and launcher may be of different versions. An old launcher ignores a field that it does not know, and would start
+//! a container without the protection that the field asks for. So each request names the features that it cannot do
 //! without, and a launcher refuses a request with a feature that it does not support. A new field needs a new feature here
 //! if ignoring the field would be wrong.
 
@@ -17,7 +17,7 @@ pub(crate) const UNKNOWN_REQUEST: &str = "the request asks for nothing that this
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Features(pub u64);
 
-/// Names in the order of their bits. Only appended to.
+/// Feature names in the order of their bits. Add new names only at the end.
 const NAMES: [&str; 9] = [
     "confinement",
     "secret files",
@@ -55,7 +55,7 @@ impl Features {
         ])
     }
 
-    /// The features whose condition holds.
+    /// Returns the set of the features that are paired with `true`.
     pub fn of<const N: usize>(required: [(Features, bool); N]) -> Features {
         let required = required.into_iter().filter(|(_, is_required)| *is_required);
         Features(required.fold(0, |set, (feature, _)| set | feature.0))

@@ -1,7 +1,7 @@
 //! Output of a container that is killed.
 //!
-//! `mezzo-init` appends the command's output to the log files. When a container is killed, it is killed as well, and what it has
-//! not copied yet would be lost with it.
+//! `mezzo-init` appends the command's output to the log files. Killing a container kills `mezzo-init` too, so the output
+//! that is still in the pipes would be lost.
 
 use std::fs::{File, OpenOptions};
 use std::io::{ErrorKind, Read, Write};
@@ -9,8 +9,8 @@ use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
 
 use nix::fcntl::OFlag;
 
-/// Descriptors of `mezzo-init`: the pipe of stdout or stderr, and the log file. The numbers follow from the order in which it opens
-/// and closes descriptors, as the kernel takes the lowest one that is free.
+/// Descriptor numbers in `mezzo-init`, for stdout and for stderr: the pipe's read end and the log file. The numbers follow
+/// from the order in which init opens and closes descriptors, because the kernel assigns the lowest free number.
 const DESCRIPTORS: [(i32, i32); 2] = [(3, 1), (6, 2)];
 
 /// Maximum pipe capacity. A privileged task that enlarges its pipe can lose the excess.

@@ -93,7 +93,7 @@ impl From<(RefusalCode, String)> for Answer {
 /// The listening socket and its lock, which both survive upgrades.
 pub(crate) struct Endpoint {
     pub socket: PathBuf,
-    /// Held for as long as the launcher lives.
+    /// The locked file `<socket>.lock`, held for as long as the launcher lives.
     pub lock: File,
     pub listener: UnixListener,
 }
@@ -112,7 +112,7 @@ pub(crate) struct Server {
     port: Option<OwnedFd>,
     table: Table,
     buffer: Vec<u8>,
-    /// Bytes in `buffer` of the request that is being answered.
+    /// Length of the current request, which is at the start of `buffer`.
     asked: usize,
     rate_limited_log: RateLimitedLog,
     /// Accepting is paused because the process ran out of descriptors.
@@ -268,7 +268,7 @@ impl Server {
     /// Reads a status pipe, and closes it when no further report can arrive.
     fn read_status(&mut self, token: u64) {
         let Some(Source::Launching { pipe, container }) = self.sources.get(&token) else { return };
-        // One record at most is ever written, and a write of this size is never torn.
+        // The pipe carries at most one record, and a write of this size is atomic, so a single read is enough.
         let mut record = [0; protocol::RECORD_SIZE];
         let report = match read(pipe, &mut record) {
             Err(Errno::EAGAIN | Errno::EINTR) => return,
@@ -302,7 +302,7 @@ impl Server {
                     return;
                 }
                 Err(error) => {
-                    // What follows on this connection cannot be trusted either.
+                    // After an invalid packet, later packets on this connection cannot be trusted either.
                     self.log_limited(format_args!("closed a connection: {}", Chain(&error)));
                     return self.close(token);
                 }
@@ -410,7 +410,7 @@ impl Server {
             let live = self.table.live();
             let message = format!(
                 "{live} containers run, and the launcher may have no more than {files} files open; \
-                 raise the limit of open files (LimitNOFILE) and start it anew"
+                 raise the limit of open files (LimitNOFILE) and restart the launcher"
             );
             return Answer::from((RefusalCode::Full, message));
         }
@@ -419,7 +419,7 @@ impl Server {
             Err(errno) => return failed(errno, "make a pipe".to_owned()),
         };
         let token = self.next_token();
-        // Watched before the fork, so that nothing can fail once the process exists.
+        // Register the pipe with epoll before the fork, so that nothing can fail once the process exists.
         if let Err(errno) =
             self.watch.epoll.add(&reader, EpollEvent::new(EpollFlags::EPOLLIN, token))
         {
@@ -436,7 +436,7 @@ impl Server {
         mezzo_fault_points::hit!("launcher.launch.forked");
         // The child's /proc entry exists until it is reaped.
         let start_time_ticks = start_time(pid).unwrap_or_else(|error| {
-            log_line(format_args!("cannot read when process {pid} started: {error}"));
+            log_line(format_args!("cannot read the start time of process {pid}: {error}"));
             0
         });
         let context = CommandContext::of(&plan);
@@ -531,7 +531,7 @@ impl Server {
     }
 
     fn send_packet(&mut self, token: u64, packet: Vec<u8>) {
-        // It may have been closed by an earlier packet of the same answer.
+        // A failure to send an earlier packet of the same reply may have closed the connection.
         let Some(Source::Connection(connection)) = self.sources.get_mut(&token) else { return };
         let sent = connection.send(packet);
         self.after_send(token, sent);

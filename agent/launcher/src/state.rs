@@ -95,7 +95,8 @@ pub struct LiveContainer {
     /// A record in state `Failed`, if the pipe reported a failure.
     #[prost(message, optional, tag = "4")]
     pub failure: Option<Record>,
-    /// Absent if the launch is not remembered.
+    /// The user, restrictions and environment for commands that enter the container. Absent if the launcher did not keep
+    /// them.
     #[prost(message, optional, tag = "5")]
     pub context: Option<CommandContext>,
 }

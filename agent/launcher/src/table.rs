@@ -47,7 +47,7 @@ pub(crate) struct Table {
     ends: u64,
     /// Size of all contexts.
     contexts: usize,
-    /// The newest filter, to be shared with the next container.
+    /// The seccomp filter of the latest launch. Later containers with an equal filter share this buffer.
     filter: Bytes,
 }
 
@@ -126,7 +126,7 @@ impl Table {
                 live.failure = Some(failure);
                 None
             }
-            // Only checks send this, on their own socket.
+            // Only the supervisor of a check sends this report, and it uses its own socket.
             Report::Ended(_) => None,
         }
     }

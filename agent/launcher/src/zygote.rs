@@ -96,7 +96,8 @@ impl Zygote {
         self.bounds == *bounds
     }
 
-    /// Makes the first process of a container, a child of the caller. `request` and `descriptors` are those of a launch.
+    /// Has the zygote create the first process of a container, as a child of the launcher. `request` and `descriptors` are
+    /// the raw launch request and the files that came with it.
     pub fn launch<'a>(
         &self,
         request: &[u8],

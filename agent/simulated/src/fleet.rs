@@ -134,7 +134,7 @@ impl Fleet {
     /// Resolves when all agents are registered at the same time. Cancel-safe.
     pub async fn all_registered(&mut self) {
         let agents = self.agents;
-        // The sender lives as long as the carriers; without them nothing is ever registered.
+        // The wait fails only if all connection tasks have ended. No agent can register then, so wait forever.
         if self.registered.wait_for(|count| *count >= agents).await.is_err() {
             std::future::pending::<()>().await;
         }
@@ -151,7 +151,7 @@ impl Fleet {
     }
 }
 
-/// Seeds must differ from run to run; the standard library draws one for each `RandomState`.
+/// Returns a random seed that differs from run to run. The standard library draws new keys for each `RandomState`.
 fn random() -> u64 {
     RandomState::new().build_hasher().finish()
 }

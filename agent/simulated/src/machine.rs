@@ -65,7 +65,7 @@ impl Machine {
 
     /// Ends a command whose planned run time is over.
     pub(crate) fn ends(&mut self, now: Now, container: &ContainerId, wants: &mut Vec<Want>) {
-        // It may have been killed before.
+        // The command may have been killed before its planned end.
         let Some(plan) = self.running.get(container) else { return };
         self.end(now, container, plan.wait_status());
         self.settle(now, wants);
@@ -291,7 +291,8 @@ mod tests {
         let (due, container) = end_at(&wants).expect("an end");
         assert_eq!(due, world.now.mono_ns + 2_000_000_000);
         let (starting, latest) = update(&wants).expect("an update");
-        // Both are written down when the command is started.
+        // TASK_STARTING and TASK_RUNNING are recorded together, so the first update already names TASK_RUNNING as the
+        // latest state.
         assert_eq!((starting.state(), latest), (TaskState::TaskStarting, TaskState::TaskRunning));
         let running = world.acknowledge(&wants);
         assert_eq!(update(&running).expect("an update").0.state(), TaskState::TaskRunning);

@@ -112,7 +112,7 @@ fn remember(waker: &mut Option<Waker>, context: &Context<'_>) {
     }
 }
 
-/// A panic while holding it cannot leave the queue half-written.
+/// Ignores poisoning: a panic cannot leave the queue half-written.
 fn lock(shared: &Mutex<Shared>) -> MutexGuard<'_, Shared> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -62,7 +62,7 @@ impl Files {
         finished(LISTS.run(list).await)
     }
 
-    /// The size of a file, and up to `length` of its bytes from `offset` on.
+    /// Returns the size of a file, and up to `length` bytes from `offset` on.
     pub(super) async fn piece(
         &self,
         caller: &Caller,
@@ -237,7 +237,8 @@ async fn download(
         (header::CONTENT_TYPE, kind.to_owned()),
         (header::CONTENT_LENGTH, (span.end - span.held).to_string()),
         (header::CONTENT_DISPOSITION, format!("attachment; filename={name}")),
-        // Browsers do not always mark cross-site requests, so they must refuse to load the file as a script or image.
+        // Browsers do not always mark cross-site requests, so the agent cannot reject them all. This header makes the
+        // browser refuse to load the file as a script or image of another site.
         (header::HeaderName::from_static("cross-origin-resource-policy"), "same-origin".to_owned()),
     ];
     Ok((headers, Body::from_stream(chunks)).into_response())
@@ -403,8 +404,8 @@ mod tests {
         }
     }
 
-    /// A hundred callers do not read the file that they download, and two hundred list a directory of thousands of
-    /// files.
+    /// Simulates a hundred callers that start a download without reading it, and two hundred that list a directory with
+    /// thousands of files.
     async fn flood() {
         let (work, files) = sandbox();
         let directory = work.path().join("slaves/S0").join(RUN);
@@ -436,7 +437,7 @@ mod tests {
     fn listings_and_stalled_downloads_do_not_block_other_requests() {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let mut runtime = tokio::runtime::Builder::new_current_thread();
-        // One thread more than listings may occupy.
+        // Allow one more blocking thread than directory listings may occupy.
         runtime.max_blocking_threads((processors / 2).max(1) + 1).enable_all();
         let runtime = runtime.build().unwrap();
         let patience = Duration::from_secs(120);

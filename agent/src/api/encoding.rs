@@ -45,7 +45,8 @@ impl Encoding {
         }
     }
 
-    /// Reads the call in a request's body, of `limit` bytes at most. Keep the charge as long as the call is kept.
+    /// Reads and decodes the call in a request body of at most `limit` bytes. The returned `Charge` counts the call against
+    /// the memory budget, so keep it as long as the call.
     pub(super) async fn read_call<C: JsonMessage + Required + Send + 'static>(
         self,
         context: &Context,

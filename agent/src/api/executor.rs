@@ -20,7 +20,7 @@ use crate::event_loop::executors::Subscription;
 /// Interval between HEARTBEAT events (Mesos: `DEFAULT_EXECUTOR_HEARTBEAT_INTERVAL`).
 const HEARTBEAT: Duration = Duration::from_secs(30 * 60);
 
-// Field numbers on the way from `executor::Event` to the TaskInfos in it.
+// Numbers of the protobuf fields that lead from `executor::Event` to its `TaskInfo` messages.
 const EVENT_TYPE: u32 = 1;
 const EVENT_LAUNCH: u32 = 4;
 const EVENT_LAUNCH_GROUP: u32 = 8;
@@ -48,15 +48,16 @@ pub(super) fn admit(
     Err(Refusal { code: StatusCode::FORBIDDEN, message })
 }
 
-/// The events of a subscription, with heartbeats between them. Ends when the agent is done with it.
+/// Returns the events of a subscription, with heartbeats between them. The stream ends when the agent closes the
+/// subscription.
 pub(super) fn events(subscription: Subscription) -> impl Stream<Item = ExecutorEvent> + Send {
     let first = tokio::time::Instant::now() + HEARTBEAT;
     let ticks = tokio::time::interval_at(first, HEARTBEAT);
     futures::stream::unfold((subscription, ticks), |(mut subscription, mut ticks)| async move {
         let event = tokio::select! {
-            // Cancel-safe: an event is taken or stays.
+            // Cancel-safe: an event is either returned or stays in the queue.
             event = subscription.next() => event?,
-            // Cancel-safe: a tick is taken or comes again.
+            // Cancel-safe: a cancelled wait consumes no tick.
             _ = ticks.tick() => ExecutorEvent::Other(Event {
                 r#type: Some(event::Type::Heartbeat as i32),
                 ..Event::default()

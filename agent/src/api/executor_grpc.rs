@@ -71,7 +71,7 @@ impl Api {
         let (results, receiver) = mpsc::channel(RESULTS_MAX);
         let taken = CallResult { seq: first.seq, code: 200, message: String::new() };
         results.try_send(taken).map_err(|error| Status::internal(error.to_string()))?;
-        // Dropped with the events: calls are read no longer than the subscription lasts.
+        // The event stream owns `ended`. When the stream is dropped, `over` resolves and `read_calls` stops.
         let (ended, over) = oneshot::channel::<()>();
         tokio::spawn(read_calls(calls, self.clone(), authorization, over, results));
         let events = executor::events(subscription).map(move |event| {
@@ -109,8 +109,8 @@ fn code_of(refusal: &ExecutorRefusal) -> (u32, String) {
     (u32::from(refusal.http_code()), refusal.to_string())
 }
 
-/// Reads calls until the executor closes its half, or the subscription has ended, which drops the other end of `over`.
-/// The events go on: an executor that only listens is fine.
+/// Reads calls until the executor closes its side of the stream, or until `over` signals the end of the subscription.
+/// Events continue after the executor has closed its side, so an executor may just listen.
 async fn read_calls(
     mut calls: Streaming<ConnectRequest>,
     api: Api,
@@ -119,7 +119,7 @@ async fn read_calls(
     results: mpsc::Sender<CallResult>,
 ) {
     loop {
-        // Both arms may be dropped half-way: a message that was read in part stays in the decoder.
+        // Both branches are cancel-safe: a partly read message stays in the decoder.
         let request = tokio::select! {
             biased;
             request = calls.message() => request,

@@ -224,7 +224,7 @@ pub(crate) struct Reader {
     path: String,
     source: Arc<Source>,
     position: u64,
-    /// Position of what the caller calls offset 0.
+    /// Position in the source that corresponds to the caller's offset 0.
     base: u64,
     /// Skips large holes, which can span terabytes.
     skips_holes: bool,
@@ -270,7 +270,7 @@ impl Reader {
                 changed = stage.changed() => changed.is_err(),
             };
             if is_forgotten {
-                // The agent forgets a task after its end.
+                // The agent forgets a task only after it has ended, so no more data will be appended.
                 self.followed = None;
             }
         }

@@ -32,7 +32,7 @@ pub(crate) struct OpenFile {
 pub(crate) struct TooManyFiles(usize);
 
 impl OpenFiles {
-    /// `descriptors`: how many files the agent may have open.
+    /// Creates the limit. `descriptors` is the number of files that the agent may have open.
     pub(crate) fn new(descriptors: u64) -> Self {
         let part = |part| usize::try_from(descriptors / part).unwrap_or(usize::MAX);
         OpenFiles(Arc::new(Mutex::new(MemoryBudget::new(part(PART), part(PART_OF_ONE)))))
@@ -64,7 +64,7 @@ impl Drop for OpenFile {
 mod tests {
     use super::*;
 
-    /// 21,000 followers of one file once kept an agent from starting tasks.
+    /// Regression test: 21,000 followers of one file kept an agent from starting tasks.
     #[test]
     fn a_caller_with_many_files_leaves_descriptors_to_others() {
         let files = OpenFiles::new(1600);

@@ -1,4 +1,4 @@
-//! A file to read: an ordinary one, or a task's output, which may be rotated meanwhile.
+//! A file to read: an ordinary file, or a task's output, which may be rotated during the read.
 
 use std::fs::File;
 use std::io;

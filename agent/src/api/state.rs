@@ -16,13 +16,13 @@ use super::statistics::off_the_loop;
 use super::{Context, MESOS_VERSION};
 use crate::view::{Executor, Overview, WaitingTask};
 
-/// Framework and executor.
+/// Framework id and executor id.
 type Key = (String, String);
 
 /// The data for one `/state` response.
 struct Shown<'a> {
     seen: Overview,
-    /// Container and sandbox of each executor; the newest run.
+    /// Container id and sandbox path of each executor's newest run.
     runs: HashMap<Key, (String, String)>,
     flags: &'a [v1::Flag],
 }

@@ -21,7 +21,7 @@ const STREAM_EVENTS_MAX: usize = 1024;
 const FRAMEWORK_EVENT_BYTES_MAX: usize = 128 << 20;
 /// Maximum bytes of queued events for all frameworks together.
 const EVENT_BYTES_MAX: usize = 256 << 20;
-/// Calls that may wait for the loop; callers beyond that wait on their own connections.
+/// Maximum number of executor calls queued for the loop. Further callers wait until the queue has room.
 pub(crate) const CALLS_MAX: usize = 1024;
 
 type Answer = Result<ExecutorAnswer, ExecutorRefusal>;
@@ -189,7 +189,7 @@ impl Executors {
         sent
     }
 
-    /// The stream ends once what was sent before has been read.
+    /// Closes a stream. The executor still receives the events that were queued earlier.
     pub(crate) fn close(&mut self, stream: ExecutorStreamId) {
         self.streams.remove(&stream);
     }
@@ -245,7 +245,7 @@ mod tests {
             assert!(executors.send(stream, event()));
         }
         assert!(!executors.send(stream, event()), "the queue is full");
-        // What was sent before is still there; then the stream ends.
+        // The events queued before the disconnect still arrive; then the stream ends.
         let mut received = 0;
         while subscription.next().await.is_some() {
             received += 1;

@@ -4,13 +4,14 @@ use std::collections::VecDeque;
 
 use mezzo_types::Position;
 
-/// Holds effects back, in order, until what they depend on is durable.
+/// Holds effects back, in order, until the writes that they depend on are durable.
 #[derive(Debug)]
 pub(crate) struct Outbox<E> {
     waiting: VecDeque<(Position, E)>,
     /// The last position that was handed to the store.
     written: Position,
-    /// Batches that the store still has to sync, oldest first: the position before each and its last one.
+    /// Batches that the store still has to sync, oldest first. Each entry has the position before the batch and the batch's
+    /// last position.
     syncing: VecDeque<(Position, Position)>,
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use http::Uri;
 use tokio::net::{TcpSocket, TcpStream, lookup_host};
 
-/// Privileged programs connect from these by convention (`rresvport(3)`); servers listen on lower ones.
+/// Source ports that privileged programs use by convention (`rresvport(3)`). Servers listen on lower ports.
 const RESERVED_PORTS: RangeInclusive<u16> = 512..=1023;
 
 /// Connects to the host and port of `master`.

@@ -26,7 +26,7 @@ const ACCEPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Protects and verifies the masters on this machine. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct LocalMasters {
-    /// Refuses ports to tasks.
+    /// The eBPF handle that denies the masters' ports to tasks.
     accounts: Option<Accounts>,
     trusted: TrustedUsers,
     /// Addresses that were looked up already.
@@ -62,31 +62,32 @@ impl DialError {
 }
 
 impl LocalMasters {
-    /// `master_user` runs the master on this machine, if root does not.
+    /// `master_user` is the user that runs the master on this machine, if that is not root.
     pub(crate) fn new(accounts: Option<Accounts>, master_user: Option<u32>) -> Self {
         let trusted = TrustedUsers::new(master_user);
         LocalMasters { accounts, trusted, known: Arc::default() }
     }
 
-    /// Refuses the ports of all masters on this machine to tasks, as far as the detector can name them.
+    /// Denies the ports of all masters on this machine to tasks, as far as the detector knows their addresses.
     pub(crate) async fn protect_all(&self, detector: &Detector) {
-        // An ensemble or a file that cannot be read is reported by the search for the leader, which protects each
+        // Ignore errors from ZooKeeper or the address file here. The search for the leader reports them, and protects each
         // master that it finds.
         for address in detector.candidates().await.unwrap_or_default() {
             self.protect(&address).await;
         }
     }
 
-    /// Refuses a master's port to tasks if it is on this machine.
+    /// Denies a master's port to tasks if the master is on this machine.
     pub(crate) async fn protect(&self, address: &Address) {
         let Some(accounts) = &self.accounts else { return };
         if self.known().contains(address.as_str()) {
             return;
         }
-        // The connection to a host that cannot be looked up fails, too.
+        // Ignore a failed lookup: the attempt to connect to this host fails too.
         let Ok(found) = lookup_host(address.as_str()).await else { return };
         let mut local = found.filter(|address| is_own(address.ip())).peekable();
-        // The address of a remote master can move to this machine, so it is looked up again.
+        // Remember only local addresses. The name of a remote master can move to this machine, so it is looked up each
+        // time.
         if local.peek().is_some() {
             self.known().insert(address.as_str().to_owned());
         }
@@ -128,8 +129,8 @@ impl LocalMasters {
     }
 }
 
-/// Returns whether an address belongs to this machine: the kernel then talks to it from the same address. Nothing is
-/// sent.
+/// Returns whether an address belongs to this machine. Connects a UDP socket, which sends nothing, and checks whether the
+/// kernel chooses the same address as the source.
 fn is_own(ip: IpAddr) -> bool {
     let any: IpAddr = match ip {
         IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
@@ -156,7 +157,7 @@ mod tests {
     fn knows_the_addresses_of_this_machine() {
         assert!(is_own(IpAddr::from([127, 0, 0, 1])));
         assert!(is_own("::1".parse().expect("an address")));
-        // Reserved for documentation.
+        // This address is reserved for documentation (RFC 5737), so no machine has it.
         assert!(!is_own(IpAddr::from([192, 0, 2, 1])));
     }
 }

@@ -12,16 +12,18 @@ use std::time::Duration;
 use nix::sys::socket::{setsockopt, sockopt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
-/// Connections that may wait to be accepted. The kernel lowers it to `net.core.somaxconn`.
+/// Maximum number of connections waiting to be accepted. The kernel caps the value at `net.core.somaxconn`.
 const BACKLOG: u32 = 4096;
 
-/// The local kernel refuses a connection at once. Silence means a listener whose queue is full.
+/// Timeout for probing whether a process listens on the port. Without a listener the kernel refuses at once, so a timeout
+/// means a listener whose queue is full.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Listens on `address`. Returns the listener and the socket that reserves its port.
 pub(crate) async fn listen(address: SocketAddr) -> io::Result<(TcpListener, OwnedFd)> {
     let socket = match bind(address, false) {
-        // Without the probe, two agents would share one port and each get half of the connections.
+        // Check that no process listens before sharing the port. Otherwise two agents would each get half of the
+        // connections.
         Err(error)
             if error.kind() == ErrorKind::AddrInUse && refuses_connections(address).await =>
         {

@@ -118,7 +118,7 @@ struct Update {
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BpfLink {
-    /// `BPF_LINK_TYPE_…`; 3 for a cgroup's.
+    /// `BPF_LINK_TYPE_…`; 3 for a cgroup link.
     pub kind: u32,
     pub id: u32,
     /// Id of the attached program.
@@ -313,7 +313,8 @@ pub fn bpf_link_cgroup(
     Ok(unsafe { OwnedFd::from_raw_fd(fd as i32) })
 }
 
-/// Attaches a program to a tracepoint of the kernel. A program that was loaded for one tracepoint needs no name.
+/// Attaches a program to a tracepoint of the kernel. `name` is `None` for a BTF-typed program, whose tracepoint was fixed
+/// when it was loaded.
 pub fn bpf_link_tracepoint(program: BorrowedFd<'_>, name: Option<&CStr>) -> io::Result<OwnedFd> {
     let mut attributes = Tracepoint {
         name: name.map_or(0, |name| name.as_ptr() as u64),

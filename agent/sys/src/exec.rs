@@ -56,8 +56,8 @@ fn above(descriptor: BorrowedFd<'_>, lowest: RawFd) -> io::Result<OwnedFd> {
 
 /// Makes `number` a copy of `source` that survives exec.
 fn place(source: BorrowedFd<'_>, number: RawFd) -> io::Result<()> {
-    // SAFETY: what `number` was before is lost. The process never returns to code that owns
-    // it: `execute` diverges, and it uses copies with higher numbers only.
+    // SAFETY: `dup2` closes the previous descriptor `number`, but its owner never runs again: `execute` does not return,
+    // and uses only copies with higher numbers.
     match unsafe { libc::dup2(source.as_raw_fd(), number) } {
         -1 => Err(io::Error::last_os_error()),
         _ => Ok(()),

@@ -7,7 +7,7 @@ use nix::unistd::{Gid, Uid, setfsgid, setfsuid};
 
 use crate::limit_capabilities;
 
-/// `CAP_DAC_OVERRIDE` and `CAP_DAC_READ_SEARCH`: what lets root open every file.
+/// `CAP_DAC_OVERRIDE` and `CAP_DAC_READ_SEARCH`, the capabilities that let root open every file.
 const FILE_CAPABILITIES: u64 = 1 << 1 | 1 << 2;
 
 /// The user and the groups that the kernel checks file permissions against.

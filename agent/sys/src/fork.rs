@@ -102,7 +102,7 @@ pub(crate) fn copy_process(
                 unsafe { libc::syscall(libc::SYS_close_range, first, last, 0) };
             }
             let code = catch_unwind(AssertUnwindSafe(child)).unwrap_or(255);
-            // SAFETY: ends the child without running what the parent registered for its own exit.
+            // SAFETY: ends the child without running the exit handlers that it inherited from the parent.
             unsafe { libc::_exit(code) }
         }
         pid => i32::try_from(pid).map_err(io::Error::other),
@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn a_threaded_process_is_refused() {
-        // The test harness itself runs this on a second thread.
+        // The process has several threads already, because the test harness runs each test on its own thread.
         let error =
             fork(Parent::This, CloneFlags::empty(), Keep::all(), || 0).expect_err("must not fork");
         assert!(error.to_string().contains("threads"), "{error}");

@@ -96,7 +96,7 @@ mod tests {
             status.split(' ').next().map(str::to_owned)
         };
         let keeper = keeper.display().to_string();
-        // Retry, because concurrent tests change the size.
+        // Retry, because concurrent tests change the size of the address space between the two reads.
         while size(&keeper) != size("/proc/self") {}
     }
 }

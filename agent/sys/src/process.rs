@@ -33,7 +33,8 @@ pub fn start_time(pid: i32) -> io::Result<u64> {
     })
 }
 
-/// The second field is the program's name in parentheses, which may itself hold any byte.
+/// Extracts the start time from `/proc/<pid>/stat`. The second field is the program's name in parentheses, which may itself
+/// contain any byte.
 fn parse_start_time(stat: &[u8]) -> Option<u64> {
     let name_end = stat.iter().rposition(|&byte| byte == b')')?;
     let rest = std::str::from_utf8(stat.get(name_end + 1..)?).ok()?;

@@ -12,8 +12,8 @@ const DEFAULT_ACTION: [u64; 8] = [0; 8];
 /// Size of the kernel's signal set.
 const SIGNAL_SET_SIZE: usize = 8;
 
-/// Gives every signal its default disposition: an ignored one would stay ignored through exec, and
-/// Rust programs ignore SIGPIPE.
+/// Resets every signal to its default disposition. An ignored signal would stay ignored across exec, and Rust programs
+/// ignore SIGPIPE.
 pub fn default_signals() {
     for signal in 1..=LAST_SIGNAL {
         // JUSTIFICATION: libc refuses to touch the two signals that it uses itself, which a parent may
@@ -32,7 +32,7 @@ pub fn default_signals() {
     }
 }
 
-/// Ignores one signal, also in what this process executes.
+/// Ignores a signal. Programs that this process executes inherit the setting.
 pub fn ignore_signal(signal: i32) -> io::Result<()> {
     // SAFETY: SIG_IGN runs no code of ours.
     let before = unsafe { libc::signal(signal, libc::SIG_IGN) };

@@ -18,7 +18,7 @@ pub fn filter_system_calls(program: &[u8]) -> io::Result<()> {
     let mut instructions = instructions.ok_or_else(no_program)?;
     let len = instructions.len().try_into().map_err(|_| no_program())?;
     let program = libc::sock_fprog { len, filter: instructions.as_mut_ptr() };
-    // Without the flag older kernels slow down every program that is filtered.
+    // Without this flag, older kernels enable a Spectre mitigation (SSBD) that slows down every filtered process.
     let flags = libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
     // SAFETY: the kernel reads `len` instructions, and checks them.
     let set = unsafe {

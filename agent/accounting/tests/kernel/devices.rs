@@ -24,7 +24,7 @@ fn allows_only_granted_devices_under_any_name() {
     let accounting = rig.open();
     let mut events = accounting.events().expect("a stream");
     let directory = rig.directory.path();
-    // /dev/zero, /dev/kmsg and the first loop device, under other names; the tests' GPUs.
+    // Nodes for /dev/zero, /dev/kmsg and the first loop device under other names. They stand in for GPUs.
     node(directory, "safe", SFlag::S_IFCHR, 1, 5);
     node(directory, "messages", SFlag::S_IFCHR, 1, 11);
     node(directory, "disk", SFlag::S_IFBLK, 7, 0);

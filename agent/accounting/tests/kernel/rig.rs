@@ -56,7 +56,8 @@ impl Rig {
         self.directory.path().join("bpf")
     }
 
-    /// The committed object, or the one that `cargo xtask build-ebpf --check` has just built.
+    /// Returns options with the committed eBPF object, or with the object that `cargo xtask build-ebpf --check` has just
+    /// built.
     pub fn options(&self) -> Options {
         let mut options = Options::new(&self.root, self.bpffs().join("mezzo/agent"));
         if let Some(path) = std::env::var_os("MEZZO_EBPF_OBJECT") {
@@ -71,7 +72,7 @@ impl Rig {
         accounting
     }
 
-    /// A task that is counted and not restrained.
+    /// Creates and admits a task whose usage is counted, without port or device restrictions.
     pub fn counted(&self, accounting: &Accounting, name: &str) -> Task {
         self.granted(accounting, name, &Grant::default())
     }
@@ -125,7 +126,7 @@ pub struct Task {
 }
 
 impl Task {
-    /// A command in the task's cgroup, or in a child of it such as `a/b`, which is made.
+    /// Builds a command that runs in the task's cgroup, or in a child cgroup such as `a/b`, which is created if necessary.
     pub fn command(&self, child: &str, command: &[&str]) -> Command {
         let cgroup = self.cgroup.join(child);
         fs::create_dir_all(&cgroup).expect("a child cgroup");

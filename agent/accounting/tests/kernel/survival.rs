@@ -27,7 +27,7 @@ impl<'a> Prober<'a> {
         Prober { task, served: task.serve(PROBER) }
     }
 
-    /// Waits until the prober has been refused a hundred times more, as the kernel counts.
+    /// Waits until the kernel has counted a hundred more denied binds, then asserts that no bind has succeeded.
     fn goes_on(&mut self, counted: impl Fn(&Task) -> u64) {
         let before = counted(self.task);
         eventually("a hundred refusals", || (counted(self.task) >= before + 100).then_some(()));
@@ -40,7 +40,7 @@ fn denials(accounting: &Accounting) -> impl Fn(&Task) -> u64 {
     |task| task.usage(accounting).counters.port_denials
 }
 
-/// The example `hold`, which cargo builds with the tests.
+/// Returns the path of the example program `hold`, which cargo builds with the tests.
 pub fn hold() -> PathBuf {
     let own = std::env::current_exe().expect("a path");
     let target = own.parent().and_then(Path::parent).expect("target directory");
@@ -80,7 +80,7 @@ impl Owner {
 
 impl Drop for Owner {
     fn drop(&mut self) {
-        // It may have been killed.
+        // The test may have killed the process already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }

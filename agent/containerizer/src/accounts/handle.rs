@@ -33,7 +33,7 @@ pub(super) struct Shared {
     /// Becomes true once opening has succeeded or failed.
     opened: watch::Sender<bool>,
     pub(super) end: keeper::End,
-    /// Ports of daemons that were found before the accounts were open.
+    /// Ports of local daemons to deny to all containers. They are collected here until accounting is open.
     daemon_ports: Mutex<Vec<u16>>,
 }
 
@@ -134,7 +134,7 @@ impl Accounts {
         let mut running = Vec::new();
         let mut table = self.shared.table();
         for (holder, cgroup, grant) in there {
-            // A group that is being removed has nothing to count any more.
+            // Skip a cgroup that has no id any more: it is being removed, so there is nothing to count.
             if let Ok(number) = number(&cgroup) {
                 table.enter(holder, number);
                 running.push((number, grant));
@@ -193,11 +193,11 @@ impl Accounts {
         })
     }
 
-    /// Forgets a container whose last process is gone, and keeps what it has used in the totals.
+    /// Removes a container whose last process has exited, and adds its final usage to the totals.
     pub(crate) fn remove(&self, container: &ContainerId) {
         // Pending events could not be attributed to the container after its removal.
         self.shared.drain();
-        // If opening is still in progress, `settle` removes the map entries that are not in the book.
+        // If opening is still in progress, `settle` later removes the map entries of containers that are not in the table.
         let stage = self.shared.stage();
         let Some((holder, number)) = self.shared.table().leave(container) else { return };
         let Some(accounting) = stage.open() else { return };
@@ -220,7 +220,7 @@ impl Accounts {
                 );
             }
             Err(error) => {
-                // The next start of the agent removes it.
+                // The next start of the agent removes the leftover map entries.
                 let error = mezzo_telemetry::chain(&error).to_string();
                 tracing::warn!(container = %holder.container, error, "could not remove container from eBPF accounting");
             }
@@ -290,7 +290,8 @@ impl Accounts {
 
     /// Returns the usage per container and the totals, from a single read of the maps.
     pub fn survey(&self) -> (BTreeMap<ContainerId, Usage>, Totals) {
-        // Read before the maps: a container that is removed meanwhile is missed once, but never counted twice.
+        // Read the totals of removed containers before the maps. A container that is removed in between is then missed
+        // once, but never counted twice.
         let (departed, departures) = {
             let table = self.shared.table();
             (table.departed, table.departures)
@@ -313,7 +314,7 @@ impl Accounts {
     /// Resolves once opening has succeeded or failed.
     pub(crate) async fn opened(&self) {
         let mut opened = self.shared.opened.subscribe();
-        // The sender is in `self`.
+        // This cannot fail, because `self` owns the sender.
         let _ = opened.wait_for(|opened| *opened).await;
     }
 
@@ -347,7 +348,7 @@ impl Stage {
 
 impl Shared {
     fn stage(&self) -> MutexGuard<'_, Stage> {
-        // Nothing panics while it is held.
+        // Poisoning can be ignored: no code panics while it holds this lock.
         self.stage.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -359,8 +360,8 @@ impl Shared {
         self.daemon_ports.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records the outcome of opening. Removes map entries that are not in the book: those containers ended while no
-    /// agent ran, or during opening.
+    /// Records the outcome of opening. Removes map entries of containers that are not in the table: those containers ended
+    /// while no agent ran, or during opening.
     pub(super) fn settle(&self, outcome: Result<Accounting, String>) {
         let mut stage = self.stage();
         let mut stale = None;

@@ -36,12 +36,13 @@ impl Default for AccountsOptions {
 }
 
 impl AccountsOptions {
-    /// The directory of the agents' pins, which has one directory per agent.
+    /// Returns the bpffs directory that has one subdirectory of pinned programs and maps per agent.
     pub(super) fn agents(&self) -> PathBuf {
         self.bpffs.join("mezzo")
     }
 
-    /// Pins of the agent with this cgroup root, which one agent at a time may use.
+    /// Returns the pin directory of the agent with this cgroup root. The root identifies the agent, because only one agent
+    /// at a time may use a root.
     pub(super) fn pins(&self, cgroups_root: &str) -> PathBuf {
         // Names in a bpffs cannot contain dots or slashes. The escaping must keep different roots distinct.
         let name = cgroups_root.trim_matches('/').replace('_', "__").replace('.', "_d");

@@ -25,7 +25,7 @@ struct Entry {
     holder: Holder,
     number: Number,
     refusals: VecDeque<Refusal>,
-    /// Number of refusals logged since `told_since_ns`, which is on the clock of events.
+    /// Number of refusals logged since `told_since_ns`, which is a `CLOCK_MONOTONIC` time like the timestamps of events.
     told: usize,
     told_since_ns: u64,
     /// Wait status of the container's first process, as reported by the kernel.
@@ -47,8 +47,8 @@ pub(super) struct AccountTable {
     /// Total usage of removed containers; `departures` counts them.
     pub(super) departed: Usage,
     pub(super) departures: u64,
-    /// The highest totals reported so far. A container that is being removed is briefly counted neither as running nor
-    /// as departed.
+    /// The highest totals reported so far. They keep the reported totals from falling while a container is being removed
+    /// and is counted neither as running nor in `departed`.
     told: Usage,
 }
 

@@ -201,7 +201,7 @@ impl ContainerCgroup {
         usage::read_pids(&self.cgroup_dir(Controller::Pids)?.dir, reading)
     }
 
-    /// A watch on out-of-memory kills. Needs a tokio runtime.
+    /// Starts watching for out-of-memory kills. Needs a tokio runtime.
     pub fn watch_oom(&self) -> Result<OomWatch, CgroupError> {
         let cgroup_dir = self.cgroup_dir(Controller::Memory)?;
         OomWatch::open(&cgroup_dir.dir, cgroup_dir.version)
@@ -256,7 +256,8 @@ impl ContainerCgroup {
         self.kill_listed(&self.pids()?)
     }
 
-    /// On hybrid machines a process can be in the v1 groups alone, if it left the v2 group or died while it entered.
+    /// Kills the processes in the v1 cgroups one by one. On hybrid machines, `cgroup.kill` of v2 misses a process that has
+    /// left the v2 cgroup or has not finished joining all hierarchies.
     fn kill_strays(&self) -> Result<(), CgroupError> {
         for cgroup_dir in
             self.cgroup_dirs.iter().filter(|cgroup_dir| cgroup_dir.version == Version::V1)
@@ -316,7 +317,7 @@ impl ContainerCgroup {
                 Err(e) => return Err(failed(e)),
             }
         }
-        // v1 only, or strays in v1: wait for each process that is still listed.
+        // Without a v2 tree, or with processes that are only in v1 cgroups: wait for each process that is still listed.
         loop {
             let pids = match self.unified_dir() {
                 Some(_) => self.v1_pids()?,
@@ -401,7 +402,7 @@ impl ContainerCgroup {
     }
 }
 
-/// The group's directory was removed, before the call (ENOENT) or during it (ENODEV).
+/// Returns whether the error means that the cgroup was removed, before the call (ENOENT) or during it (ENODEV).
 fn gone(e: &io::Error) -> bool {
     e.kind() == io::ErrorKind::NotFound || e.raw_os_error() == Some(libc::ENODEV)
 }

@@ -9,11 +9,11 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Controller {
     Cpu,
-    /// v1 only; v2 counts processor time without a controller.
+    /// Exists on v1 only; v2 accounts CPU time without a controller.
     Cpuacct,
     Memory,
     Pids,
-    /// v1 only; v2 guards devices by eBPF.
+    /// Exists on v1 only; v2 restricts device access with eBPF.
     Devices,
 }
 
@@ -109,8 +109,8 @@ impl Facts {
         )
     }
 
-    /// Builds the facts from the text of the two files of `/proc/self`. `read` gives the content of other files; it is
-    /// asked for `cgroup.controllers` of the v2 mount.
+    /// Builds the facts from the contents of `/proc/self/mountinfo` and `/proc/self/cgroup`. `read` returns the content of
+    /// a file; it is called for `cgroup.controllers` of the v2 mount.
     pub fn parse(
         mountinfo: &str,
         cgroup: &str,
@@ -189,7 +189,7 @@ struct Mount<'a> {
 }
 
 impl<'a> Mount<'a> {
-    /// One line of mountinfo: `31 23 0:28 / /mount/point rw,opts [tags…] - type source superopts`.
+    /// Parses one line of mountinfo: `31 23 0:28 / /mount/point rw,opts [tags…] - type source superopts`.
     fn parse(line: &'a str) -> Option<Self> {
         let (left, right) = line.split_once(" - ")?;
         let mut right = right.split(' ');
@@ -203,7 +203,7 @@ impl<'a> Mount<'a> {
     }
 }
 
-/// The kernel writes blank, tab, newline and backslash of a path as three octal digits.
+/// Decodes a path from mountinfo, where the kernel escapes space, tab, newline and backslash as three octal digits.
 fn unescape(field: &str) -> String {
     let mut text = String::with_capacity(field.len());
     let mut rest = field;
@@ -225,7 +225,7 @@ fn unescape(field: &str) -> String {
     text
 }
 
-/// Lines `4:cpu,cpuacct:/path` and `0::/path` as (names, path).
+/// Parses lines of `/proc/self/cgroup`, such as `4:cpu,cpuacct:/path` and `0::/path`, into controller names and path.
 fn own_paths(cgroup: &str) -> Vec<(&str, &str)> {
     cgroup
         .lines()

@@ -27,7 +27,7 @@ pub(super) fn number(text: &str) -> Option<u64> {
     if text == "max" { Some(u64::MAX) } else { text.parse().ok() }
 }
 
-/// A value of a file of `key value` lines; 0 when the key is absent.
+/// Returns the value of `key` in a text of `key value` lines, or 0 if the key is absent.
 pub(super) fn keyed(text: &str, key: &str) -> u64 {
     text.lines()
         .filter_map(|line| line.split_once(' '))
@@ -36,7 +36,7 @@ pub(super) fn keyed(text: &str, key: &str) -> u64 {
         .unwrap_or(0)
 }
 
-/// Writes an existing control file in one write call, as the kernel wants it.
+/// Writes to an existing control file with a single `write` call, as the kernel requires.
 pub(super) fn write(path: &Path, value: &str) -> Result<(), CgroupError> {
     write_io(path, value).map_err(|source| CgroupError::Write {
         path: path.to_owned(),
@@ -49,7 +49,7 @@ pub(super) fn write_io(path: &Path, value: &str) -> io::Result<()> {
     fs::OpenOptions::new().write(true).open(path)?.write_all(value.as_bytes())
 }
 
-/// Process ids, one a line, as the files `cgroup.procs` list them.
+/// Parses the content of `cgroup.procs`: one process id per line.
 pub(super) fn pids(text: &str) -> Vec<i32> {
     text.lines().filter_map(|line| line.trim().parse().ok()).collect()
 }

@@ -32,7 +32,7 @@ pub(super) fn victim_in(name: &str) -> Option<OomVictim> {
                 let line = String::from_utf8_lossy(&record[..length]);
                 newest = parse(&line, name).or(newest);
             }
-            // Overwritten while we read: the next read continues with what is left.
+            // The kernel overwrote unread records. The next read continues with the oldest remaining record.
             Err(e) if e.raw_os_error() == Some(libc::EPIPE) => {}
             Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
             Err(_) => return newest,
@@ -40,7 +40,8 @@ pub(super) fn victim_in(name: &str) -> Option<OomVictim> {
     }
 }
 
-/// A record like `6,1,2,-;oom-kill:constraint=CONSTRAINT_MEMCG,…,task_memcg=/root/name,task=python3,pid=12,uid=0`.
+/// Parses a kernel log record such as
+/// `6,1,2,-;oom-kill:constraint=CONSTRAINT_MEMCG,…,task_memcg=/root/name,task=python3,pid=12,uid=0`.
 pub(super) fn parse(record: &str, name: &str) -> Option<OomVictim> {
     let (_, summary) = record.split_once(";oom-kill:")?;
     let summary = summary.lines().next()?;

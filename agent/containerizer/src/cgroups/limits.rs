@@ -19,9 +19,11 @@ pub const MIN_CPU_SHARES: u64 = 2;
 /// Minimum memory limit, as in Mesos; below it not even a shell starts.
 pub const MIN_MEMORY_BYTES: u64 = 32 * 1024 * 1024;
 
-/// The kernel reports "no limit" on v1 as the greatest multiple of its page size.
+/// Limits from this value up mean "unlimited". On v1 the kernel reports that as the largest possible multiple of the page
+/// size.
 const UNLIMITED_FROM: u64 = 1 << 62;
-/// Limits are rounded down to the page; no page of a supported machine is greater than this.
+/// Largest page size of any supported machine. The kernel rounds limits down to whole pages, so a limit may read back lower
+/// by less than this.
 const LARGEST_PAGE: u64 = 64 * 1024;
 
 /// A hard CPU limit: `quota_us` in each `period_us`.
@@ -69,7 +71,7 @@ pub fn weight_of_shares(shares: u64) -> u64 {
     1 + (shares - 2) * 9_999 / 262_142
 }
 
-/// Writes the weight of processor limits into the cgroup `dir` and reads it back.
+/// Writes the CPU weight of `limits` to the cgroup `dir`, and verifies it by reading it back.
 pub(super) fn set_cpu_share(
     dir: &Path,
     version: Version,
@@ -83,11 +85,11 @@ pub(super) fn set_cpu_share(
     check(&dir.join(file), share, |found| found == share)
 }
 
-/// Returns the file that has the quota of the new cgroup `dir`, and what to write to it.
+/// Returns the path of the CPU quota file of the new cgroup `dir`, and the text to write to that file.
 pub(super) fn cpu_quota(dir: &Path, version: Version, quota: CpuQuota) -> (PathBuf, String) {
     let CpuQuota { quota_us, period_us } = quota;
     match version {
-        // A new group has the period of `CPU_PERIOD_US`.
+        // The period need not be written: the kernel's default for a new cgroup equals `CPU_PERIOD_US`.
         Version::V1 => (dir.join("cpu.cfs_quota_us"), quota_us.to_string()),
         Version::V2 => (dir.join("cpu.max"), format!("{quota_us} {period_us}")),
     }
@@ -103,7 +105,7 @@ pub(super) fn set_cpu(dir: &Path, version: Version, limits: &CpuLimits) -> Resul
     };
     let (quota_file, found) = match version {
         Version::V1 => {
-            // The period first: with the quota of a longer period in place a shorter one may be refused.
+            // Write the period first, then the quota that refers to that period.
             let path = dir.join("cpu.cfs_period_us");
             cpu.set_cfs_period(period_us).map_err(|e| refused(&path, period_us, e))?;
             let path = dir.join("cpu.cfs_quota_us");
@@ -147,7 +149,8 @@ pub(super) fn set_memory(
     };
     match version {
         Version::V1 => {
-            // Memory and swap together may never be below memory alone, so their order depends on the direction.
+            // The limit on memory plus swap must never be below the memory limit. So the order of the two writes depends on
+            // whether the limit rises or falls.
             let both = dir.join("memory.memsw.limit_in_bytes");
             let set_both = || {
                 if !both.exists() {
@@ -217,8 +220,8 @@ pub(super) fn set_pids(
     check(&path, wanted, |found| found == wanted)
 }
 
-/// Eighths of the machine's processes and threads that all containers together may have. The rest is left to the
-/// system: without a free process id no administrator can log in and end the tasks.
+/// Share of the machine's process limit, in eighths, that all containers together may use. The rest is left to the system:
+/// without a free process id no administrator can log in and end the tasks.
 const TASKS_EIGHTHS: u64 = 7;
 
 /// Maximum number of processes and threads of all containers together. The kernel has `pid_max` process ids, and memory

@@ -1,9 +1,9 @@
 //! Control groups: one fresh group per container run, in every hierarchy that the machine has.
 //!
-//! Two layouts are served behind one facade. On a **unified** machine (cgroup v2 only) a container has one
-//! directory, `<mount>/<root>/<container>`. On a **hybrid** machine the controllers live in v1 hierarchies and a
-//! container has one directory in each of them plus, where it is mounted, one in the v2 tree: that tree has no
-//! controllers there, but it tells when a container is empty and kills all of it in one write.
+//! One interface covers two layouts. On a **unified** machine (cgroup v2 only) a container has one directory,
+//! `<mount>/<root>/<container>`. On a **hybrid** machine the controllers live in v1 hierarchies and a container has one
+//! directory in each of them plus, where it is mounted, one in the v2 tree: that tree has no controllers there, but it
+//! reports when a container is empty and can kill all its processes with one write.
 //!
 //! - [`Facts`] describes the machine's hierarchies, detected once at startup.
 //! - [`Cgroups`] is the agent's root in each hierarchy; it creates, finds and lists container groups.

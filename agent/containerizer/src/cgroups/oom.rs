@@ -1,8 +1,8 @@
 //! Out-of-memory kills, reported by the kernel's events.
 //!
-//! v2 raises a priority event on `memory.events` after each kill. v1 signals an eventfd when memory has run out,
-//! *before* it kills, so the counter of kills is read until it has moved. Failure counters are not used: they stay 0
-//! when memory and swap share one limit.
+//! v2 raises a priority event on `memory.events` after each kill. v1 signals an eventfd when memory has run out, *before*
+//! it kills, so the kill counter is polled until it increases. Failure counters are not used: they stay 0 when memory and
+//! swap share one limit.
 
 use std::fmt;
 use std::fs::File;

@@ -233,7 +233,7 @@ async fn enforces_cpu_quota() {
     let deadline = Instant::now() + Duration::from_secs(60);
     let end = loop {
         let now = cpu();
-        // On a busy machine it may not get its share in the first windows.
+        // On a busy machine the process may get too little CPU time to be throttled in the first periods.
         let throttled = now.throttled_periods > begin.throttled_periods;
         if (now.periods >= begin.periods + 15 && throttled) || Instant::now() > deadline {
             break now;
@@ -256,7 +256,7 @@ async fn a_memory_hog_is_reported_with_numbers() {
     let mut watch = group.watch_oom().expect("watch");
     let quiet = tokio::time::timeout(Duration::from_millis(10), watch.next()).await;
     assert!(quiet.is_err(), "no kill yet: {quiet:?}");
-    // The hog is a child: the container's first process survives the kill.
+    // A child process exhausts the memory, so the container's first process survives the kill.
     let mut child =
         inside(&group, "tail -c 200M /dev/zero | tail -c 200M; echo survived; sleep 1000");
     let kills = tokio::time::timeout(Duration::from_secs(60), watch.next())
@@ -309,7 +309,7 @@ fn leaves_processes_to_the_system() {
     assert!(limit < kernel.trim().parse().expect("a number"), "{limit} of {kernel}");
 }
 
-/// Connects to itself and sends what is never read, up to 400 MB.
+/// A Python program that connects to itself and sends up to 400 MB without ever reading the data.
 const UNREAD: &str = "
 import socket
 listener = socket.create_server(('127.0.0.1', 0))
@@ -336,7 +336,7 @@ async fn limits_the_buffers_of_tcp_sockets() {
     let used = group.usage().expect("usage").memory.expect("is counted").tcp_bytes;
     group.destroy().await.expect("destroy");
     child.wait().expect("reap");
-    // Each connection may always have some pages.
+    // The upper bound is generous: the kernel allows each connection a few pages even beyond the limit.
     assert!((1 << 20..64 << 20).contains(&used), "{used} bytes");
 }
 
@@ -401,7 +401,7 @@ async fn root_is_exclusive_and_rejects_unsafe_names() {
     let root = Root::new();
     let second = Cgroups::open(&root.facts, &root.name, &ALL).expect_err("in use");
     let CgroupError::RootInUse { path } = second else { panic!("{second}") };
-    // A task that could open it would lock it when the agent ends.
+    // Other users must not be able to open the root directory: a task could take its lock when the agent exits.
     let mode = std::os::unix::fs::MetadataExt::mode(&path.metadata().expect("is there"));
     assert_eq!(mode & 0o777, 0o711);
     for bad in ["", "..", "a/b", ".hidden", "launcher", "a b", "a\nb"] {

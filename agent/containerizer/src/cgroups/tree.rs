@@ -13,7 +13,7 @@ use nix::fcntl::Flock;
 use super::{CgroupError, ContainerCgroup, Controller, Facts, Hierarchy, Version, files, limits};
 use crate::host::directory_lock::lock_directory;
 
-/// A group beside the containers' that holds the launcher.
+/// Name of the launcher's cgroup, a sibling of the containers' cgroups.
 const LAUNCHER: &str = "launcher";
 
 /// One directory of a group, in one hierarchy.
@@ -32,14 +32,15 @@ pub struct Cgroups {
 
 #[derive(Debug)]
 struct Inner {
-    /// Normalized: parts joined by '/', without a leading one.
+    /// Path of the agent's root cgroup below each mount point: components joined by '/', without a leading '/'.
     root: String,
     cgroup_dirs: Vec<CgroupDir>,
     /// The v1 devices hierarchy, unless `cgroup_dirs` already covers it.
     devices: Option<Hierarchy>,
     /// The root in the devices hierarchy, set on first use.
     devices_dir: OnceLock<CgroupDir>,
-    /// Held for as long as this agent uses the root; the kernel drops it when the agent ends, however it ends.
+    /// Lock on the root cgroup, held while this agent uses the root. The kernel releases the lock when the agent exits or
+    /// is killed.
     _lock: Flock<File>,
 }
 
@@ -99,7 +100,7 @@ impl Cgroups {
             }
             cgroup_dirs.push(open_cgroup_dir(hierarchy, &parts, controllers)?);
         }
-        // There is at least one hierarchy, but it may have been skipped if `needed` is empty.
+        // The machine has at least one hierarchy, but the loop above may have skipped all hierarchies if `needed` is empty.
         let first = cgroup_dirs
             .first()
             .ok_or(CgroupError::MissingController { controller: Controller::Memory })?;
@@ -149,7 +150,7 @@ impl Cgroups {
         Ok(true)
     }
 
-    /// A new group for a container, in every hierarchy. It has no limits and no processes yet.
+    /// Creates a container's cgroup in every hierarchy. The cgroup has no limits and no processes yet.
     pub fn create(&self, id: &str) -> Result<ContainerCgroup, CgroupError> {
         check_name(id)?;
         let group = self.group(id);
@@ -163,7 +164,8 @@ impl Cgroups {
             });
             if let Err(e) = created {
                 for cgroup_dir in &group.cgroup_dirs()[..made] {
-                    // Made a moment ago and empty; if even this fails, recovery finds it as an orphan.
+                    // Roll back: the directory is new and empty. If the removal fails too, recovery finds the cgroup as an
+                    // orphan.
                     let _ = fs::remove_dir(&cgroup_dir.dir);
                 }
                 return Err(e);
@@ -172,8 +174,8 @@ impl Cgroups {
         Ok(group)
     }
 
-    /// The group of a container that was created earlier, by this agent or the one before it; `None` if no hierarchy
-    /// has it.
+    /// Returns the cgroup of a container that this agent or an earlier agent created, or `None` if no hierarchy has the
+    /// cgroup.
     pub fn find(&self, id: &str) -> Result<Option<ContainerCgroup>, CgroupError> {
         check_name(id)?;
         let group = self.group(id);
@@ -190,7 +192,7 @@ impl Cgroups {
                 if !entry.file_type().map_err(failed)?.is_dir() {
                     continue;
                 }
-                // A name that we could not have given is not ours to touch.
+                // Skip names that are not valid container ids: the agent did not create those cgroups.
                 if let Ok(name) = entry.file_name().into_string()
                     && check_name(&name).is_ok()
                 {
@@ -216,7 +218,7 @@ impl Cgroups {
         Ok(group)
     }
 
-    /// The root's name, as it is below each mount point.
+    /// Returns the path of the agent's root cgroup, relative to each mount point.
     pub fn root(&self) -> &str {
         &self.inner.root
     }
@@ -273,8 +275,8 @@ fn open_cgroup_dir(
     Ok(CgroupDir { dir, version: hierarchy.version, controllers })
 }
 
-/// Limits the processes of all containers together. The launcher is counted, too: at the limit new containers fail,
-/// which could not start a process anyway.
+/// Limits the processes of all containers together. The launcher counts towards the limit too, so launches fail at the
+/// limit; a new container could not start a process then anyway.
 fn limit_all_pids(root: &CgroupDir) -> Result<(), CgroupError> {
     let kernel = |name| files::read_number(&Path::new("/proc/sys/kernel").join(name));
     let limit = limits::pids_of_all(kernel("pid_max")?, kernel("threads-max")?);

@@ -54,7 +54,7 @@ pub(super) async fn run_probe(
         Ok(Err(StartError::Agent(why))) => return CheckOutcome::Unavailable(why),
         Err(error) => return CheckOutcome::Unavailable(error.to_string()),
     };
-    // The command ends when the socket is closed.
+    // On a timeout the socket is dropped, which kills the command.
     let outcome = match timeout {
         None => outcome(socket).await,
         Some(timeout) => match tokio::time::timeout(timeout, outcome(socket)).await {
@@ -110,7 +110,7 @@ fn enter(
     Ok(socket)
 }
 
-/// The variables that the check sets itself, `NAME=value`.
+/// Returns the environment variables that the check's definition sets, as `NAME=value`.
 fn variables(command: &v1::CommandInfo) -> Result<Vec<OsString>, StartError> {
     let own = command.environment.iter().flat_map(|own| &own.variables);
     own.map(|variable| {
@@ -130,7 +130,7 @@ async fn outcome(socket: OwnedFd) -> io::Result<CheckOutcome> {
             recv(socket.as_raw_fd(), &mut packet, MsgFlags::MSG_DONTWAIT).map_err(io::Error::from)
         });
         let length = match received {
-            // Not ready after all.
+            // The readiness was spurious; wait again.
             Err(_) => continue,
             Ok(Err(error)) if error.raw_os_error() == Some(Errno::EINTR as i32) => continue,
             // Treat other errors as end of file.

@@ -94,7 +94,8 @@ async fn get(
         .header(USER_AGENT, concat!("mezzo-agent/", env!("CARGO_PKG_VERSION")))
         .header(ACCEPT, "*/*")
         .body(Empty::<Bytes>::new())?;
-    // The limit of the buffer alone would let a task send `100 Continue` without end, on the agent's CPU time.
+    // Limit the total bytes read. With only a buffer limit, a task could send `100 Continue` forever and use up the agent's
+    // CPU time.
     let (reader, writer) = tokio::io::split(stream);
     let stream = tokio::io::join(reader.take(2 * HEAD_MAX as u64), writer);
     let (mut sender, connection) =
@@ -102,7 +103,7 @@ async fn get(
     let mut response = pin!(sender.send_request(request));
     let response = tokio::select! {
         biased;
-        // Not cancel-safe, and polled to its end either here or below.
+        // This future is not cancel-safe, so the other branch awaits it to completion too.
         response = &mut response => response?,
         // Resolves when the connection ends. Protocol errors after the response head are ignored.
         ended = connection => match (response.await, ended) {

@@ -12,7 +12,7 @@ use tokio::task;
 
 use super::{Target, process};
 
-/// Why there is no connection.
+/// Failure to connect to a task.
 #[derive(Debug)]
 pub(super) enum Failed {
     /// The task did not accept the connection.

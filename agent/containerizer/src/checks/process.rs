@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use mezzo_agent_sys::PidFd;
 
-/// The container's first process, unless it has ended.
+/// Opens a pidfd for the container's first process. Fails if the process has ended.
 pub(super) fn open((pid, start_time_ticks): (i32, u64)) -> io::Result<PidFd> {
     PidFd::open_started(pid, start_time_ticks)?.ok_or_else(gone)
 }

@@ -26,7 +26,7 @@ const BUFFER: usize = 128 * 1024;
 /// Archive format, derived from the file name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// Compressed or not.
+    /// A tar archive, compressed or not.
     Tar,
     /// One compressed file.
     Gzip,
@@ -54,7 +54,7 @@ impl Kind {
     }
 }
 
-/// Unpacks `file`, which lies at `name`, into the top of the sandbox.
+/// Unpacks the archive `file`, whose path in the sandbox is `name`, into the sandbox's top directory.
 pub(super) fn unpack(
     kind: Kind,
     mut file: File,
@@ -92,7 +92,7 @@ fn unpack_tar(content: impl Read, tree: &Tree, context: &Context<'_>) -> Result<
         count_entry(&mut entries, context)?;
         let path = entry_path(&entry.path)?;
         if path.as_os_str().is_empty() {
-            // `./`, which many archives begin with.
+            // Skip the entry `./`, with which many archives begin.
             continue;
         }
         match entry.what {
@@ -218,8 +218,8 @@ fn copy(from: &mut impl Read, to: &File, path: &Path) -> Result<(), FetchFault> 
     }
 }
 
-/// Counts what comes out of a decompressor, and stops it at the limit or when cancelled. Metadata
-/// counts, too: no archive is read for longer than the limit allows.
+/// A reader that counts decompressed bytes, and fails at the size limit or on cancellation. Headers count too, so the limit
+/// also bounds the time spent on an archive.
 struct Metered<R> {
     inner: R,
     passed: u64,

@@ -1,8 +1,8 @@
 //! Opening archives, with bounded memory.
 //!
-//! An archive dictates the memory needed to unpack it: 8 MiB with the usual xz and zstd settings, 128 MiB or more with
-//! the highest, and some for each zip entry. A framework could exhaust the agent's memory with small archives. So each
-//! principal unpacks one memory-hungry archive at a time, and never waits for another principal.
+//! An archive dictates the memory needed to unpack it: 8 MiB with the usual xz and zstd settings, 128 MiB or more with the
+//! highest, and a few hundred bytes for each zip entry. A framework could exhaust the agent's memory with small archives.
+//! So each principal unpacks one memory-hungry archive at a time, and never waits for another principal.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -48,22 +48,23 @@ impl Compression {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Memory {
     xz_bytes: u64,
-    /// Binary logarithm of the number of bytes.
+    /// Maximum size of the zstd window in bytes, as a power of two.
     zstd_window_log: u32,
-    /// Size of the list of entries. In memory it takes three times as much.
+    /// Maximum size of a zip archive's list of entries (its central directory). In memory the list takes three times as
+    /// much.
     pub(super) zip_list_bytes: u64,
 }
 
-/// Enough for `xz -6`, `zstd -19` and all below, and for some 20,000 entries.
+/// Default limits: enough for levels up to `xz -6` and `zstd -19`, and for about 20,000 zip entries.
 const USUAL: Memory = Memory { xz_bytes: 16 << 20, zstd_window_log: 23, zip_list_bytes: 2 << 20 };
-/// Enough for every preset of these tools, and for some 150,000 entries.
+/// Large limits: enough for every preset of xz and zstd, and for about 150,000 zip entries.
 const LARGE: Memory = Memory { xz_bytes: 256 << 20, zstd_window_log: 27, zip_list_bytes: 16 << 20 };
 
 /// Opens a tar archive and decompresses it if necessary.
 ///
 /// # Errors
-/// The archive is damaged or needs too much memory, or the launch was cancelled while it waited for another archive of
-/// its principal. An archive of several parts fails later if only a later part needs much memory.
+/// The archive is damaged or needs too much memory, or the launch was cancelled while it waited for another archive of its
+/// principal. If only a later one of several concatenated streams needs more memory, the error occurs during reading.
 pub(super) fn open(
     mut input: BufReader<File>,
     context: &Context<'_>,
@@ -186,7 +187,7 @@ mod tests {
     use super::*;
     use crate::fetcher::Limits;
 
-    /// A file of the compressed `content`, whose decoder needs 128 MiB if `is_large`.
+    /// Returns a file with the zstd-compressed `content`. With `is_large`, decoding the file needs 128 MiB.
     fn zstd_file(content: &[u8], is_large: bool) -> BufReader<File> {
         let file = tempfile::tempfile().expect("a file");
         let mut encoder = zstd::Encoder::new(file, 1).expect("an encoder");

@@ -18,7 +18,7 @@ const CHUNK: usize = 128 * 1024;
 
 /// Mode of downloaded files.
 const WEB_MODE: u32 = 0o644;
-/// Permissions of a local file that its copy keeps. The task's user can always read the copy.
+/// Mask of the permission bits that the copy of a local file keeps. The task's user can always read the copy.
 const LOCAL_MODES: u32 = 0o755;
 const READABLE: u32 = 0o400;
 

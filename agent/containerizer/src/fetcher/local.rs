@@ -1,8 +1,8 @@
 //! Opening local files for a task.
 //!
-//! A task must not read through the agent what it cannot read itself. The file is opened with the permissions of the
-//! task's user. Files that this user may read but the task does not see are refused: those on procfs, which show the
-//! environments of other tasks, and those of the agent, among them the sandboxes of other tasks.
+//! A task must not read through the agent what it cannot read itself. The file is opened with the permissions of the task's
+//! user. Files that are hidden from the task are refused even if this user may read them: files on procfs, which show the
+//! environments of other tasks, and the agent's files, including the sandboxes of other tasks.
 //!
 //! All checks use the open file, because the path can change at any time.
 

@@ -71,7 +71,7 @@ const MINIMUM_SPEED: u64 = 1024;
 
 impl Default for Limits {
     fn default() -> Self {
-        // Generous enough for a JDK or a model; small enough that a bomb is noticed.
+        // Large enough for a JDK or a machine learning model, but small enough to stop a decompression bomb.
         Limits {
             fetched_bytes: 64 << 30,
             unpacked_bytes: 64 << 30,

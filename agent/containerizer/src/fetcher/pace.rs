@@ -75,7 +75,7 @@ mod tests {
         for _ in 0..10 {
             pace.count(50 * SECOND, 60 << 10).expect("the minimum speed on average");
         }
-        // Earlier speed does not make up for a later lack of it.
+        // A fast period does not make up for a later slow period.
         pace.count(SECOND, 1 << 40).expect("fast");
         let slow = (0..10).try_for_each(|_| pace.count(59 * SECOND, 1));
         assert!(slow.is_err());

@@ -104,7 +104,7 @@ impl Checksum {
     }
 }
 
-/// The URI without the user and password that it may carry: it goes into messages and logs.
+/// Returns the URI without any user name and password, for use in messages and logs.
 pub(super) fn redacted(uri: &str) -> String {
     let Some((scheme, rest)) = uri.split_once("://") else {
         return uri.to_owned();

@@ -14,7 +14,7 @@ const BLOCK: usize = 512;
 /// Longest name or set of extended attributes accepted.
 const METADATA_MAX: u64 = 1 << 20;
 
-/// Headers that may describe one entry. The usual tools write three at most.
+/// Maximum number of headers for one entry. Common tools write at most three.
 const EXTENSIONS_MAX: usize = 16;
 
 /// A tar archive, entry by entry.
@@ -122,7 +122,7 @@ impl<R: Read> TarReader<R> {
             }
             _ => return refuse("has an unsupported type"),
         };
-        // Only files have content; the sizes that some writers give links mean nothing.
+        // Only regular files have content. Some tools write a size for links, which must be ignored.
         if matches!(what, EntryKind::File) {
             self.set_content(extensions.size.unwrap_or(size))?;
         }
@@ -152,7 +152,7 @@ impl<R: Read> TarReader<R> {
             return Ok(None);
         }
         let header = Header::from_byte_slice(&block).clone();
-        // The checksum is taken with its own field blank.
+        // The checksum is computed as if the checksum field held spaces.
         let sum = |range: std::ops::Range<usize>| {
             block[range].iter().map(|byte| u32::from(*byte)).sum::<u32>()
         };
@@ -223,7 +223,7 @@ impl<R: Read> Read for TarReader<R> {
 }
 
 impl Extensions {
-    /// Records of the form `LENGTH KEY=VALUE\n`.
+    /// Parses PAX records, which have the form `LENGTH KEY=VALUE\n`.
     fn read(&mut self, records: &[u8]) -> Result<(), FetchFault> {
         for record in tar::PaxExtensions::new(records) {
             let record = record.map_err(damaged)?;
@@ -241,7 +241,7 @@ impl Extensions {
                     self.size = Some(size);
                 }
                 b"mtime" => {
-                    // Fractions of a second may follow; times before 1970 are no use.
+                    // Ignore fractions of a second, and times before 1970.
                     let whole = value.split(|byte| *byte == b'.').next().unwrap_or_default();
                     self.modified =
                         std::str::from_utf8(whole).ok().and_then(|text| text.parse().ok());

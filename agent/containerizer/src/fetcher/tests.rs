@@ -173,7 +173,7 @@ fn output_files_stay_in_the_sandbox() {
         "`link` leads out of the sandbox through a symbolic link"
     );
     assert!(fs::read_dir(&outside).unwrap().next().is_none());
-    // A link in the place of the file is replaced, not followed.
+    // A symbolic link at the destination is replaced, not followed.
     let target = place.source("target", b"keep");
     symlink(&target, place.sandbox().join("y")).unwrap();
     place.fetch(to("y")).unwrap();
@@ -254,7 +254,7 @@ fn sends_decoded_user_names_and_passwords() {
     let server = server.replace("http://", "http://us%65r:p%40ss%3A@");
     Fixture::new().fetch(uri(&format!("{server}/x"))).unwrap();
     let request = request.join().unwrap();
-    // user:p@ss:
+    // The value is the Base64 encoding of `user:p@ss:`.
     assert!(request.contains(&"authorization: Basic dXNlcjpwQHNzOg==".to_lowercase()), "{request}");
 }
 
@@ -291,7 +291,7 @@ fn reports_stalled_interrupted_and_refused_downloads() {
         let head = b"HTTP/1.1 200 OK\r\nContent-Length: 10\r\nConnection: close\r\n\r\n12345";
         stream.write_all(head).unwrap();
         if path == "/silent" {
-            // Until the test drops its end: the connection stays open and nothing comes.
+            // Keep the connection open and silent until the test drops the sender of this channel.
             let _ = held.lock().unwrap().recv();
         }
     });

@@ -1,4 +1,4 @@
-//! Writing below one directory and nowhere else.
+//! Creates files in the sandbox without ever writing outside of it.
 //!
 //! The kernel resolves every path with `RESOLVE_BENEATH`. So nothing outside the sandbox is opened, created or changed,
 //! even if an archive has just created symbolic links that point there.
@@ -19,7 +19,7 @@ use nix::unistd::{Gid, Uid, UnlinkatFlags, fchown, fchownat, linkat, symlinkat, 
 use super::error::FetchFault;
 use crate::sandbox::Owner;
 
-/// Mode bits that survive: permissions, and neither setuid, setgid nor sticky.
+/// Mask of the mode bits that are kept: the permissions, without setuid, setgid and sticky.
 const PERMISSIONS: u32 = 0o777;
 
 /// A sandbox to write into.
@@ -58,7 +58,7 @@ impl Tree {
             fchown(file, Some(Uid::from_raw(owner.uid)), Some(Gid::from_raw(owner.gid)))
                 .map_err(|errno| fault("change the owner of", path, errno))?;
         }
-        // After the change of owner, which clears bits.
+        // Set the mode after the owner, because changing the owner can clear mode bits.
         fchmod(file, Mode::from_bits_truncate(mode & PERMISSIONS))
             .map_err(|errno| fault("set the permissions of", path, errno))?;
         if let Some(modified) = modified {
@@ -79,7 +79,7 @@ impl Tree {
             return Ok(());
         }
         let (parent, name) = self.parent(path)?;
-        // A link in its place is not followed but replaced.
+        // A symbolic link at this path is replaced, not followed.
         let flags = OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW;
         let directory = match openat2(&parent, name, beneath(flags)) {
             Ok(directory) => directory,
@@ -132,8 +132,8 @@ impl Tree {
             Err(Errno::ENOENT) => {}
             Err(errno) => return Err(fault("open", path, errno)),
         }
-        // Some component is missing: go down one by one. Each step starts at the root, so that
-        // links within the sandbox keep working.
+        // A directory is missing, so create the components one by one. Each step resolves its path from the sandbox's root,
+        // so that links within the sandbox keep working.
         let mut so_far = PathBuf::new();
         let mut at =
             self.enter(&self.root, Path::new(".")).map_err(|errno| fault("open", path, errno))?;

@@ -29,11 +29,11 @@ const CANCEL_CHECK: Duration = Duration::from_millis(250);
 /// A response body with blocking reads. Read errors wrap [`FetchFault`]s.
 pub(super) struct WebAnswer<'a> {
     context: &'a Context<'a>,
-    /// Taken when this is dropped.
+    /// Always `Some`, until `drop` takes the runtime to shut it down in the background.
     runtime: Option<Runtime>,
     response: Response,
     pace: Pace,
-    /// Bytes that came and were not read yet.
+    /// Bytes that were received but not read yet.
     rest: Bytes,
 }
 
@@ -60,7 +60,7 @@ impl<'a> WebAnswer<'a> {
         Ok(WebAnswer { context, runtime: Some(runtime), response, pace, rest: Bytes::new() })
     }
 
-    /// Waits for the next piece. `None` at the end.
+    /// Waits for the next chunk of the body. Returns `None` at the end.
     fn next(&mut self) -> Result<Option<Bytes>, FetchFault> {
         let Some(runtime) = &self.runtime else { return Ok(None) };
         let since = Instant::now();
@@ -106,7 +106,7 @@ fn client() -> Result<&'static Client, FetchFault> {
                 .redirect(Policy::limited(REDIRECTS_MAX as usize))
                 // A URL may contain a token, which must not leak to the redirect target.
                 .referer(false)
-                // Each fetch has a runtime of its own, which a connection does not outlive.
+                // Do not pool connections: each fetch has its own runtime, and a connection cannot outlive its runtime.
                 .pool_max_idle_per_host(0)
                 .user_agent(concat!("mezzo-agent/", env!("CARGO_PKG_VERSION")))
         };
@@ -128,7 +128,7 @@ async fn with_stall_timeout<T>(
     loop {
         let left = end.saturating_duration_since(Instant::now());
         tokio::select! {
-            // It is polled again until it is done.
+            // `work` is pinned outside the loop, so it keeps its progress when the other branch wins.
             result = &mut work => return result,
             () = sleep(left.min(CANCEL_CHECK)) => context.check_cancelled()?,
         }
@@ -143,7 +143,7 @@ fn fault(error: reqwest::Error) -> FetchFault {
     if error.is_redirect() {
         return FetchFault::Redirects { limit: REDIRECTS_MAX };
     }
-    // The outer errors say that a request failed, and repeat the URL.
+    // Report the innermost cause. The outer errors only say that a request failed, and repeat the URL.
     let mut cause: &dyn Error = &error;
     while let Some(source) = cause.source() {
         if source.to_string() == "dns error" {

@@ -10,7 +10,7 @@ use std::rc::Rc;
 use zip::ZipArchive;
 use zip::result::ZipError;
 
-/// Opens an archive whose list has `bytes_max` at most.
+/// Opens an archive whose list of entries takes at most `bytes_max` bytes.
 ///
 /// # Errors
 /// Fails if the input is not a ZIP archive or its list is too long.
@@ -60,7 +60,7 @@ mod tests {
 
     use super::*;
 
-    /// Five archives with two million entries each once took 1.6 GB of an agent.
+    /// Regression test: five archives with two million entries each took 1.6 GB of the agent's memory.
     #[test]
     fn refuses_an_archive_with_a_long_list() {
         let archive = |names: usize| {

@@ -21,7 +21,7 @@ pub struct NotEnoughGpus {
 #[derive(Debug)]
 struct Slot {
     id: String,
-    /// False for a GPU that a record names but the agent does not offer; it is never assigned again.
+    /// False for a GPU that a recovered container holds but the agent no longer offers. Such a GPU is never assigned again.
     assignable: bool,
     /// The current holder, followed by the waiting containers.
     containers: VecDeque<ContainerId>,

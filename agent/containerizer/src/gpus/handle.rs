@@ -98,7 +98,7 @@ impl Gpus {
                 return;
             }
             let gpus = self.of(container).join(",");
-            tracing::info!(%container, gpus, "waiting for a GPU whose last container is being destroyed");
+            tracing::info!(%container, gpus, "waiting for a GPU whose previous container is being destroyed");
             changed.await;
         }
     }

@@ -9,7 +9,7 @@ use crate::host::device_node::device_at;
 /// The GPU's vendor, as far as known. Determines the environment variables that announce the GPU to a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Vendor {
-    /// NVML: the id is one that CUDA and NVIDIA's container tools understand.
+    /// Detected by NVML, so CUDA and NVIDIA's container tools understand the GPU's id.
     Nvidia,
     /// Listed in `--gpu-devices`; could be from any vendor.
     Unknown,

@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-/// Mode of a directory that all users may enter. Only root may list it: it can have names of tasks.
+/// Mode of a directory that all users may enter. Only root may list the directory, because its entries can reveal task ids.
 const MODE: u32 = 0o711;
 
 /// Creates a directory and its missing parents, like `mkdir -p`. All users can traverse them regardless of the agent's
@@ -42,7 +42,7 @@ mod tests {
     fn makes_directories_that_are_open_and_finds_closed_ones() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("a/b/c");
-        // As an umask of 077 would leave it.
+        // Create the parent with the mode that a umask of 077 would give.
         DirBuilder::new().mode(0o700).create(directory.path().join("a")).expect("is made");
         create_open(&path).expect("is made");
         create_open(&path).expect("is there");

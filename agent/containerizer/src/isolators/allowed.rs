@@ -58,7 +58,7 @@ fn entry(text: &str) -> Result<Device, AllowedDevicesError> {
     device(Path::new(path), Access { read: has('r'), write: has('w'), mknod: has('m') })
 }
 
-/// Mesos' `DeviceWhitelist`.
+/// Parses the JSON form of Mesos' `DeviceWhitelist`.
 fn json(text: &str) -> Result<Vec<Device>, AllowedDevicesError> {
     let unreadable = || AllowedDevicesError::Json { json: text.to_owned() };
     let value: Value = serde_json::from_str(text).map_err(|_| unreadable())?;

@@ -6,7 +6,8 @@ use super::{BoxError, Demand, Isolator, Plan};
 use crate::Container;
 use crate::cgroups::{Controller, CpuLimits, Usage};
 
-/// Weight by `cpus`; quota by the task's limit or, with `hard` on, by `cpus`.
+/// Sets the CPU weight from the requested `cpus`. Sets the quota from the task's CPU limit; if the task has no limit and
+/// `hard` is set, from the requested `cpus`.
 #[derive(Debug)]
 pub struct CpuIsolator {
     hard: bool,

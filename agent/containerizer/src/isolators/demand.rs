@@ -24,7 +24,7 @@ pub struct Demand {
     pub resources: Resources,
     pub cpus: Limit,
     pub mem: Limit,
-    /// Ids of the GPUs that were assigned to it.
+    /// Ids of the GPUs that were assigned to the container.
     pub gpu_ids: Vec<String>,
     pub system_calls: SystemCalls,
 }
@@ -45,7 +45,7 @@ pub enum DemandError {
 }
 
 impl Demand {
-    /// `limits` are those of `TaskInfo.limits`: `cpus` and `mem` (in MB); a number or infinity.
+    /// Creates the demand. `limits` is `TaskInfo.limits`: it maps `cpus` and `mem` (in MB) to a number or to infinity.
     pub fn new(
         resources: Resources,
         limits: &BTreeMap<String, v1::value::Scalar>,
@@ -123,7 +123,7 @@ fn limit(
     Ok(Limit::At(value))
 }
 
-/// Converts MB, which resources have in thousandths, to bytes.
+/// Converts an amount of memory in MB, which has three decimal places, to bytes.
 pub fn memory_bytes(mem_mb: Scalar) -> u64 {
     let thousandths = u128::try_from(mem_mb.thousandths()).unwrap_or(0);
     u64::try_from(thousandths * (1 << 20) / 1000).unwrap_or(u64::MAX)

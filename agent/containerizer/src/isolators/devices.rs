@@ -4,7 +4,7 @@ use mezzo_agent_accounting::Device;
 
 use super::{BoxError, Demand, Isolator, Plan};
 
-/// Asks the kernel to guard devices (`docs/ebpf.md`): by eBPF, or by cgroup v1's controller where that does not work.
+/// Has the kernel restrict device access (`docs/ebpf.md`): with eBPF, or else with the devices controller of cgroup v1.
 #[derive(Debug)]
 pub struct DevicesIsolator {
     allowed: Vec<Device>,

@@ -93,7 +93,7 @@ impl Isolator for MemoryIsolator {
         let requested = demand.memory_bytes().max(MIN_MEMORY_BYTES);
         let exceeds = limits.hard_bytes.is_none_or(|limit| limit > requested);
         let score = if exceeds { oom_score_adj(requested, machine_bytes()) } else { 0 };
-        // This is not worth failing a task for.
+        // A wrong OOM score is no reason to fail the update, so only log the error.
         if let Err(error) = cgroup.set_oom_score(score) {
             tracing::warn!(
                 container = cgroup.id(),
@@ -159,7 +159,7 @@ mod tests {
         };
         assert_eq!(score("cpus:1;mem:64", None), 0);
         assert!(score("cpus:1;mem:64", Some(f64::INFINITY)) > 900);
-        // The container gets the minimum amount of memory.
+        // A container that requests no memory is scored as if it had requested the minimum.
         assert_eq!(score("disk:1", None), 999);
         assert_eq!(oom_score_adj(1 << 30, 4 << 30), 750);
         assert_eq!(oom_score_adj(8 << 30, 4 << 30), 2);

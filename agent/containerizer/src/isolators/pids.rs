@@ -6,8 +6,8 @@ use super::{BoxError, Isolator, Plan};
 use crate::Container;
 use crate::cgroups::{Controller, Usage};
 
-/// Processes and threads of a container unless the operator says otherwise: far more than any sane task, far less than the
-/// machine's own limit (32768 by default), so that several bombs at once still leave room.
+/// Default limit on the processes and threads of a container. It is far more than an ordinary task needs, and far less than
+/// the machine's limit (32768 by default), so that several fork bombs at once still leave free process ids.
 pub const DEFAULT_PIDS_LIMIT: u64 = 4096;
 
 #[derive(Debug)]

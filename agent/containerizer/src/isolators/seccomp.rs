@@ -17,7 +17,8 @@ pub enum SystemCalls {
     Default,
     /// No additional filter.
     All,
-    /// All except new user namespaces. Root could lift the limits of its own control groups there.
+    /// All system calls, except for creating user namespaces. In a user namespace, root could lift the limits of its own
+    /// cgroups.
     AllButUserNamespaces,
     /// The named profile.
     Profile(String),

@@ -26,7 +26,7 @@ const CONFINEMENT: [&str; 2] = ["confinement", "linux/capabilities"];
 /// Settings of the isolators.
 #[derive(Clone, Debug)]
 pub struct IsolationOptions {
-    /// Hold each task to its `cpus` even while processors are idle.
+    /// Limit each task to its requested `cpus`, even while CPUs are idle.
     pub hard_cpu: bool,
     /// Processes and threads per container; `None` for no limit.
     pub pids_limit: Option<u64>,
@@ -86,7 +86,7 @@ pub enum IsolationError {
 }
 
 impl Isolators {
-    /// Reads a comma-separated list such as [`DEFAULT_ISOLATION`]; an empty one isolates nothing.
+    /// Parses a comma-separated list such as [`DEFAULT_ISOLATION`]. An empty list selects no isolators.
     pub fn parse(list: &str, options: &IsolationOptions) -> Result<Self, IsolationError> {
         let mut isolators: Vec<Arc<dyn Isolator>> = Vec::new();
         let mut namespaces: Option<Namespaces> = None;

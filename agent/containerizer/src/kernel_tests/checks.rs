@@ -192,7 +192,7 @@ async fn timeout_kills_check_and_descendants() {
     assert_eq!(outcome, CheckOutcome::Failed(why.to_owned()));
     f.until("all of it ends", |f| processes(f) == before).await;
 
-    // The end of the container is the end of its checks, without a result.
+    // Destroying the container cancels its running checks, which report no result.
     assert!(f.containers.check(&"c1".into(), check("touch here; exec sleep 1000", None)));
     f.until("it runs", |f| f.sandbox("c1").join("here").exists()).await;
     f.containers.destroy(&"c1".into());

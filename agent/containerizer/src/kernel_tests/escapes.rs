@@ -19,7 +19,7 @@ impl Fixture {
 
     /// Creates a volume with a file that only user `nobody` can read.
     fn make_volume(&self, role: &str) -> PathBuf {
-        // Tasks have to get there.
+        // Tasks must be able to traverse the directories that lead to the volume.
         let open = std::os::unix::fs::PermissionsExt::from_mode(0o755);
         fs::set_permissions(self.home.path(), open).expect("mode");
         let volume = self.home.path().join("work/volumes/roles").join(role).join("v");
@@ -92,7 +92,7 @@ async fn executor_sees_volumes_when_it_gets_them() {
     f.finish().await;
 }
 
-/// In a user namespace with control groups of its own, root could mount these and write to them.
+/// Root must not create user and cgroup namespaces: there it could mount its cgroups and raise their limits.
 #[tokio::test(flavor = "multi_thread")]
 async fn root_cannot_lift_its_limits_without_a_filter() {
     let mut f = Fixture::new().await;

@@ -13,7 +13,7 @@ async fn containers_outlive_the_agent() {
     let record = |f: &Fixture, id: &str| f.record(id, processes[id].0, processes[id].1);
     let mut records = vec![record(&f, "stays"), record(&f, "ends"), f.record("prepared", 0, 0)];
     records.push(ContainerRecord { boot_id: "another".to_owned(), ..f.record("older", 1, 1) });
-    // "ends" ends while no agent is there; its cgroup tells when.
+    // The container "ends" exits while no agent runs.
     f.containers.stop().await;
     fs::write(f.sandbox("ends").join("go"), "").expect("go");
     let (pid, ticks) = processes["ends"];
@@ -65,7 +65,7 @@ impl Fixture {
         let process = mezzo_agent_sys::PidFd::open(*launcher).expect("the launcher");
         process.signal(nix::libc::SIGKILL).expect("kill");
         assert!(process.wait(Some(PATIENCE)).expect("wait"));
-        // Requests before that fail, because their outcome is unknown.
+        // A request sent before the containerizer notices the kill would fail with an unknown outcome.
         self.until("the launcher's end is noticed", |f| !f.containers.has_launcher()).await;
         *launcher
     }

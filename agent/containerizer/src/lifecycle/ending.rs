@@ -57,13 +57,13 @@ impl ContainerTask {
 
     /// Kills the command if it runs, reports its exit, and removes the container.
     pub(super) async fn destroy(mut self) {
-        // An exit that the kill causes is no limitation.
+        // The exit that this kill causes must not be reported as a breach of a limit.
         self.limitation_reported = true;
         self.checks.shutdown().await;
         self.kill().await;
         destroy::destroy(&self.shared, &self.id).await;
         self.shared.sandboxes.ended(&self.id);
-        // The id must be free when the event arrives.
+        // Remove the mailbox first, so that the id is free when the `Destroyed` event arrives.
         self.shared.mailboxes.remove(&self.id);
         self.shared.emit(ContainerEvent::Destroyed { container: self.id.clone() }).await;
     }

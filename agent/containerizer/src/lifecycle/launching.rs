@@ -28,13 +28,13 @@ impl ContainerTask {
             Err(error) => self.failed(error).await,
         }
         if cancellation.is_cancelled() {
-            // The request goes behind the reports that have arrived meanwhile.
+            // Queue the destroy request behind the launcher's reports that have arrived meanwhile.
             self.shared.mailboxes.send(self.id.as_str(), Message::Destroy);
         }
         self.supervise().await;
     }
 
-    /// Runs the launch pipeline. Returns the launcher's reports that overtook its result.
+    /// Runs the launch pipeline. Returns the launcher's reports that arrived before the pipeline finished.
     async fn run_pipeline(
         &mut self,
         spec: ContainerSpec,
@@ -66,7 +66,8 @@ impl ContainerTask {
         }
     }
 
-    /// Keeps one update for each grant, because each grant gets an answer.
+    /// Queues a resource update. Only an update with the same sequence number (`grant`) is replaced, because each number
+    /// needs its own answer.
     pub(super) fn defer_update(&mut self, update: Update) {
         self.deferred_updates.retain(|earlier| earlier.grant != update.grant);
         self.deferred_updates.push(update);

@@ -23,7 +23,7 @@ pub(crate) struct Update {
     pub(crate) framework: FrameworkId,
     pub(crate) executor: ExecutorId,
     pub(crate) resources: Resources,
-    /// Number that the answer repeats.
+    /// Sequence number of the update, which `ContainerEvent::Updated` repeats.
     pub(crate) grant: u64,
 }
 

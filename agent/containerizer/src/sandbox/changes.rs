@@ -46,7 +46,7 @@ impl Notices {
     /// Waits for events and returns them.
     pub(super) async fn next(&self) -> io::Result<Vec<InotifyEvent>> {
         let mut ready = self.ready.readable().await?;
-        // Cleared first: an event between the two makes the descriptor ready again.
+        // Clear the readiness before reading, so that an event that arrives in between makes the descriptor ready again.
         ready.clear_ready();
         self.now()
     }
@@ -80,7 +80,7 @@ struct Broadcaster {
 pub struct Following {
     hub: Arc<Broadcaster>,
     watch: WatchDescriptor,
-    /// `None` only while it is dropped.
+    /// Always `Some`, until `drop` takes the receiver.
     changed: Option<watch::Receiver<()>>,
 }
 

@@ -212,7 +212,7 @@ impl Collector {
                 }
             };
             tokio::select! {
-                // Cancel-safe: a permit that is not taken stays.
+                // Cancel-safe: `Notify` keeps a notification until it is received.
                 () = self.changed.notified() => {}
                 () = sleep => {}
             }
@@ -304,7 +304,7 @@ impl Collector {
         let _guard = self.layout.write().unwrap_or_else(PoisonError::into_inner);
         let moved = match fs::rename(&path, &to) {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                // For root, only a `chattr` flag can cause this.
+                // The agent is root, so only the immutable or append-only flag (`chattr`) can cause this error.
                 let directory = open_directory(&path)?;
                 clear_protection(&directory)?;
                 fs::rename(&path, &to)
@@ -341,7 +341,7 @@ fn make_private(directory: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)
 }
 
-/// A path on the disk that the sandboxes are on, or will be.
+/// Returns a path on the file system that holds the sandboxes, even if their directory does not exist yet.
 fn disk_of_sandboxes(work_dir: &Path) -> PathBuf {
     let sandboxes = work_dir.join(SANDBOXES);
     if sandboxes.is_dir() { sandboxes } else { work_dir.to_owned() }
@@ -521,8 +521,8 @@ mod tests {
         }
     }
 
-    /// On a small disk that is 88 % full the agent takes no new tasks, and the formula lets old sandboxes stay for
-    /// hours.
+    /// At 88 % usage of a small disk the agent rejects new tasks, while the retention formula alone would keep old
+    /// sandboxes for hours.
     #[tokio::test]
     async fn removes_sandboxes_when_the_disk_is_too_full_for_new_tasks() {
         let work = tempfile::tempdir().expect("tempdir");
@@ -556,14 +556,14 @@ mod tests {
             let directory = open_directory(&path).expect("opens");
             directory.set_modified(hour_ago).expect("sets");
         }
-        // It ends under the first agent, which notes it.
+        // The run `new` ends under the first agent, which records the end time.
         fixture.collector.begin(&new.container, Some(new.clone()));
         fixture.collector.ended(&new.container);
-        // However full the disk of the test is, an hour is too old for it and a minute is not.
+        // Choose a delay that gives an allowed age of half an hour, however full the test's disk is.
         let fixed = fixture.collector.allowed_age().as_secs_f64() / NEVER.delay.as_secs_f64();
         let half_an_hour = Duration::from_secs_f64(1800.0 / fixed);
         fixture.restart(Retention { delay: half_an_hour, headroom: 0.0 });
-        // The third was recorded as running when the machine went down: its time begins now.
+        // The run `crashed` was recorded as running when the machine went down, so its retention period starts now.
         fixture.collector.scan(&BTreeSet::from([crashed.container.clone()]));
         assert_eq!(fixture.collector.removals().pending, 3);
         fixture.collect_until("the old one", |f| f.collector.removals().succeeded == 1).await;

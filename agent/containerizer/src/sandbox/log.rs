@@ -51,7 +51,7 @@ const LOCKS: usize = 64;
 pub struct LogLimits {
     /// Size in bytes above which the file is rotated; also the size of a piece.
     pub max_bytes: u64,
-    /// Pieces that are kept, 1 to 100.
+    /// Number of rotated files (pieces) to keep, 1 to 100.
     pub pieces: u32,
 }
 
@@ -110,11 +110,11 @@ impl LogLocks {
 /// The range of positions that can be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
-    /// The oldest retained byte.
+    /// Position of the oldest retained byte.
     pub kept: u64,
-    /// The first byte of the current file, which has not been rotated yet.
+    /// Position of the first byte of the current file, which has not been rotated yet.
     pub held: u64,
-    /// After the newest byte.
+    /// Position after the newest byte.
     pub end: u64,
 }
 
@@ -135,7 +135,7 @@ struct Piece {
     /// Position of its first byte.
     start: u64,
     length: u64,
-    /// Bytes collapsed out of the file before this piece was.
+    /// Number of bytes that had been collapsed out of the output file before this piece was rotated.
     collapsed: u64,
 }
 
@@ -158,7 +158,7 @@ struct Found {
     position: u64,
     /// Offset of the byte in the piece or the file.
     offset: u64,
-    /// Bytes from it to the end of the piece.
+    /// Number of bytes from this byte to the end of the piece.
     left: u64,
 }
 
@@ -195,7 +195,7 @@ impl Log {
         let flags = OFlag::O_RDWR | OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
         let file = File::from(openat(&directory, name, flags, Mode::empty())?);
         let facts = file.metadata()?;
-        // A task may have replaced it with a link to another user's file.
+        // The task may have replaced the file with a hard link to another user's file.
         let made = match inode {
             Some(inode) => facts.ino() == inode,
             None => {
@@ -204,7 +204,9 @@ impl Log {
             }
         };
         if !facts.is_file() || !made {
-            return Err(io::Error::other(format!("'{name}' is not the file that the agent made")));
+            return Err(io::Error::other(format!(
+                "'{name}' is not the file that the agent created"
+            )));
         }
         Ok(Log { directory, inode: facts.ino(), file, name: name.to_owned(), locks })
     }
@@ -219,7 +221,7 @@ impl Log {
         &self.file
     }
 
-    /// Finishes or undoes what a crash interrupted.
+    /// Finishes or undoes a rotation that a crash interrupted.
     pub fn recover(&self, method: Method) -> io::Result<()> {
         let _guard = self.lock().write().unwrap_or_else(PoisonError::into_inner);
         // Pieces need repair only if a draft was left behind.
@@ -257,8 +259,7 @@ impl Log {
                 .map_or(true, |head| length.saturating_sub(head.offset) > limits.max_bytes)
     }
 
-    /// Rotates until the file holds less than its limit. Returns how many times it did. Blocks for as long as copying
-    /// takes.
+    /// Rotates until the file is within its size limit, and returns the number of rotations. Blocks while copying.
     pub(crate) fn rotate(&self, limits: LogLimits, method: Method) -> io::Result<u32> {
         let mut times = 0;
         // Bounded, so that a task that writes faster than the copy cannot starve other files.
@@ -280,7 +281,7 @@ impl Log {
             return Ok(false);
         }
         let limit = head.offset.saturating_add(limits.max_bytes.max(method.align));
-        // A hole that begins before the limit is rotated as a whole, as it takes no room.
+        // If the size limit falls inside a hole, rotate the whole hole at once, because it takes no disk space.
         let most = first_data(&self.file, limit)?.max(limit);
         // Keep at least one byte, so that a hole at the head can be distinguished from the end of the file.
         let most = most.saturating_sub(head.offset).min(held - 1);
@@ -343,7 +344,7 @@ impl Log {
             let to = first_hole(&self.file, from)?.min(end);
             (&self.file).seek(SeekFrom::Start(from))?;
             draft.seek(SeekFrom::Start(from.saturating_sub(head.offset)))?;
-            // The standard library has the kernel copy, and shares blocks where the file system can.
+            // `io::copy` copies inside the kernel, and shares blocks if the file system supports that.
             let copied = io::copy(&mut (&self.file).take(to.saturating_sub(from)), &mut draft)?;
             if copied == 0 || copied < to.saturating_sub(from) {
                 return Err(io::Error::other("the file was truncated while it was being copied"));
@@ -355,7 +356,7 @@ impl Log {
         draft.sync_all()
     }
 
-    /// Frees the number 1: pieces move up to the first number that is free.
+    /// Frees the suffix `.1` for a new piece: renames each piece below the first unused suffix to the next higher suffix.
     fn make_room(&self) -> io::Result<()> {
         let mut free = 1;
         while free < PIECES_MAX && self.exists(&self.piece_name(free))? {
@@ -368,7 +369,7 @@ impl Log {
         Ok(())
     }
 
-    /// Numbers pieces from 1 on again, where a crash left a gap.
+    /// Renumbers the pieces consecutively from 1, because a crash may have left a gap.
     fn close_gaps(&self) -> io::Result<()> {
         let mut next = 1;
         for number in 1..=PIECES_MAX {
@@ -448,7 +449,7 @@ impl Log {
         Ok(found.position.saturating_add(hole))
     }
 
-    /// Finds the byte at `position`, or the next one that is kept.
+    /// Finds the byte at `position`, or the next retained byte if that byte was dropped.
     fn find(&self, head: Head, position: u64) -> io::Result<Found> {
         let mut piece = None;
         if position < head.position {

@@ -300,7 +300,7 @@ impl Rotator {
         };
         watched.rotating.store(false, Ordering::Release);
         if again {
-            // More may have been written than was rotated.
+            // The task may have written more during the rotation, so check the file again.
             let mut state = self.state();
             if state.logs.contains_key(&key) {
                 state.due.insert(key);

@@ -64,7 +64,7 @@ pub(crate) fn link(
 fn set_owner(volume: &Path, shared: bool, owner: Owner) -> io::Result<()> {
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     let directory = File::from(open(volume, flags, Mode::empty())?);
-    // Root needs no ownership, and the current user of a shared volume must keep it.
+    // Keep the owner if the task runs as root, which has access anyway, or if another user already owns the shared volume.
     let taken = shared && directory.metadata()?.uid() != 0;
     if owner.uid == 0 || taken {
         return Ok(());

@@ -20,7 +20,7 @@ const READABLE: Mode = Mode::from_bits_truncate(0o755);
 /// Mounts the volume at `path` in the mount namespace of `process`, unless it is already visible. Blocks briefly.
 pub(crate) fn show(path: &Path, roots: &[VolumeRoot], process: &PidFd) -> io::Result<()> {
     let Some(root) = roots.iter().map(VolumeRoot::path).find(|root| path.starts_with(root)) else {
-        // It was never hidden.
+        // The volume is not below a hidden directory, so the container can see it already.
         return Ok(());
     };
     let directory = open_directory(path)?;

@@ -32,7 +32,7 @@ impl VolumeRoot {
                 Ok(Some((path, _))) => VolumeRoot { path: path.join("volumes"), is_volume: false },
                 Ok(None) | Err(_) => continue,
             };
-            // A disk that holds the agent's own files cannot be hidden without the sandboxes.
+            // Skip a root that contains the work directory: hiding that root would hide the sandboxes too.
             if !all.contains(&root) && !work_dir.starts_with(&root.path) {
                 all.push(root);
             }
@@ -58,7 +58,7 @@ pub(crate) struct Visibility {
 }
 
 impl Visibility {
-    /// A container sees the volumes among its resources. For those that it gets later see [`show`](super::show()).
+    /// Makes the volumes among `resources` visible. [`show`](super::show()) mounts the volumes that a container gets later.
     pub(crate) fn new(
         work_dir: &Path,
         roots: &[VolumeRoot],

@@ -106,7 +106,7 @@ impl Core {
         let Some(executor) = self.executors.get(&key) else {
             return bad("Executor cannot be found");
         };
-        // Processes that an earlier run left behind still have its token.
+        // Processes that an earlier run of the executor left behind still have the token of that run.
         if let Some(container) = container.filter(|id| id != executor.container()) {
             return Err(ExecutorRefusal::Earlier(container));
         }

@@ -251,7 +251,8 @@ impl Executor {
         graceful
     }
 
-    /// Terminates the executor without a grace period. Its tasks will end with the first such `failure`.
+    /// Terminates the executor without a grace period. Its tasks will end with `failure`, unless an earlier failure is
+    /// recorded.
     pub(crate) fn fail(&mut self, failure: Failure) {
         self.failure.get_or_insert(failure);
         self.terminate();

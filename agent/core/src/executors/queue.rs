@@ -11,7 +11,8 @@ pub(crate) struct Batch {
     pub(super) group: bool,
 }
 
-/// Resizes are numbered from 1; the shell knows the number as `grant`. Number 0 is the size at the container's launch.
+/// The undelivered tasks of an executor. Each waits for a resize of the container. Resizes are numbered from 1, and effects
+/// call that number `grant`. Number 0 is the size at the container's launch.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     /// Batches in the order of their arrival, each with the resize that adds its resources.

@@ -20,7 +20,7 @@ pub enum RecoverError {
         field: String,
         was: String,
         is: String,
-        /// Text that introduces the last remedy, and may name a further remedy.
+        /// Text before the message's last remedy: just "or", or a further remedy that ends in "or".
         or: &'static str,
     },
     /// A checkpointed reservation or volume does not fit into the configured resources.

@@ -51,7 +51,8 @@ impl Core {
         self.output.send(id, agent_to_master::Message::Register(Box::new(register)));
     }
 
-    /// Sends the tasks behind a digest. The master may ask before or after it confirms the registration.
+    /// Sends the full task list, which the master requests if the digest is not enough. The master may ask before or after
+    /// it confirms the registration.
     pub(super) fn list_tasks(&mut self, id: LinkId) {
         if self.link.registered_id().is_some() {
             let tasks = listing::tasks(&self.tasks, |task| !task.is_abandoned());

@@ -61,7 +61,7 @@ impl Core {
         }
         self.statistics.launches += 1;
         let validated = self.validate_command(&key.1, &received.info, &framework);
-        // A command cannot read the data of its task.
+        // Only an executor can read `TaskInfo.data`, so a command task does not need it.
         received.drop_data();
         let mut task = Task::new(received, None);
         let workload = Workload::Task(task.deliver().info);

@@ -44,7 +44,7 @@ impl Core {
         };
         let key: TaskKey = (framework_id.into(), (&task.info().task_id).into());
         if self.tasks.contains(&key) {
-            // Two records describe the same task, so a record contradicts its key in the store.
+            // An earlier record described the same task, so one of the two records is stored under a wrong key.
             self.statistics.recovery_errors += 1;
             return;
         }

@@ -165,7 +165,8 @@ impl Task {
         self.spec.take_original()
     }
 
-    /// Shrinks a rejected task. Only its ids and its user remain unless its size `fits`.
+    /// Reduces the memory of a rejected task. Drops its data and secrets; if `fits` rejects the remaining size, keeps only
+    /// its ids and its user.
     pub(super) fn shrink(&mut self, fits: impl FnOnce(usize) -> bool) {
         self.spec.drop_data_and_secrets();
         if !fits(self.bytes()) {

@@ -296,7 +296,8 @@ fn kill_stops_checks() {
     settle(&mut world);
     world.kill("t", Some(grace(1000.0)));
     settle(&mut world);
-    // The kill found a running check and a scheduled check.
+    // At the time of the kill, the general check was running and the health check was scheduled. Neither has any effect
+    // now.
     found(&mut world, &container, CheckKind::Check, CheckOutcome::Exited(0));
     world.pass(80.0);
     assert_eq!(world.transcript(), "");

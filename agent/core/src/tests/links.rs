@@ -105,7 +105,7 @@ fn older_terms_are_refused() {
         world.transcript(),
         "send register of term 7 [] after 1\npersist synced identity of term 8"
     );
-    // A launch of the old master on the new master's link.
+    // A launch with the old master's term arrives on the new master's link.
     world.master_on(
         LinkId(3),
         master_to_agent::Message::RunTask(Box::new(RunTask {

@@ -271,7 +271,7 @@ impl World {
         self.master(master_to_agent::Message::ShutdownFramework(shutdown));
     }
 
-    /// Acknowledges the update in flight of a task; returns its state's name.
+    /// Acknowledges the task's oldest pending update, and returns the name of that update's state.
     pub fn acknowledge(&mut self, id: &str) -> Option<String> {
         let record = self.records.tasks.get(&("f".to_owned(), id.to_owned()))?;
         let first = record.updates.first()?.clone();
@@ -296,7 +296,7 @@ impl World {
         record.latest.clone().expect("the task has a status")
     }
 
-    /// Returns whether the task has a status, which requires a process.
+    /// Returns whether the task's record has a status. A task that is still being launched has no status.
     pub fn has_status(&self, id: &str) -> bool {
         self.records.tasks[&("f".to_owned(), id.to_owned())].latest.is_some()
     }

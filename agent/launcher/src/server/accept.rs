@@ -18,7 +18,7 @@ const MAX_CONNECTIONS: usize = 16;
 /// Maximum connections accepted per loop iteration.
 const ACCEPTS_PER_TURN: usize = 16;
 
-/// More requests than a socket's buffer holds.
+/// Maximum number of requests read when a connection is drained; more than a socket's buffer can hold.
 const REQUESTS_WAITING: usize = 4096;
 
 /// Maximum pause in milliseconds after running out of descriptors. The kernel does not report when a descriptor becomes

@@ -42,7 +42,7 @@ fn statuses_are_exact_in_event_list_and_file() {
 #[test]
 fn sigterm_ends_a_command_that_does_not_handle_it() {
     let fixture = Fixture::new();
-    // As process 1 of its namespace `sleep` would ignore it.
+    // If `sleep` itself were process 1 of the namespace, it would ignore SIGTERM.
     fixture.container("sleep", &["sleep", "1000"]).launch();
     fixture.expect_started("sleep");
     fixture.client().signal("sleep", SIGTERM).expect("signal");
@@ -52,7 +52,7 @@ fn sigterm_ends_a_command_that_does_not_handle_it() {
 #[test]
 fn handlers_of_the_command_are_honoured() {
     let fixture = Fixture::new();
-    // The shell itself remarks on its killed child.
+    // Discard stderr, where the shell reports its killed child.
     let script = "exec 2>/dev/null; trap 'echo usr1' USR1; trap 'exit 7' TERM; echo ready; \
                   while :; do sleep 0.01; done";
     let (_, mut output) = fixture.shell("handler", script).launch();
@@ -67,7 +67,7 @@ fn handlers_of_the_command_are_honoured() {
 #[test]
 fn signals_reach_the_whole_process_group() {
     let fixture = Fixture::new();
-    // The shell may complain that its `sleep` was ended, too.
+    // Discard stderr, where the inner shell may report that its `sleep` was killed too.
     let script = "sh -c 'trap \"echo child; exit\" TERM; echo ready; while :; do sleep 0.01; done' 2> /dev/null & \
                   trap 'wait; exit 5' TERM; wait";
     let (_, mut output) = fixture.shell("group", script).launch();
@@ -78,7 +78,7 @@ fn signals_reach_the_whole_process_group() {
     assert_eq!(fixture.expect_exited("group"), 5 << 8);
 }
 
-/// A server behind a shell was once killed as soon as the shell had ended.
+/// Regression test: a server that a shell had started was killed as soon as the shell had ended.
 #[test]
 fn all_processes_have_time_to_end() {
     let fixture = Fixture::new();
@@ -119,7 +119,7 @@ fn processes_that_do_not_end_are_killed_with_the_container() {
     assert_eq!(line(&mut output), "");
 }
 
-/// `> /dev/stdout` once emptied the log file.
+/// Regression test: `> /dev/stdout` emptied the log file.
 #[test]
 fn output_that_is_opened_by_name_is_appended() {
     let fixture = Fixture::new();
@@ -139,7 +139,7 @@ fn output_of_a_killed_container_is_not_lost() {
     let fixture = Fixture::new();
     let log = fixture.path("log");
     let file = File::options().append(true).create(true).open(&log).expect("log file");
-    // The process that copies the output is stopped.
+    // The test stops `mezzo-init`, which copies the output, so the last line stays in the pipe.
     let script = "while [ ! -e go ]; do sleep 0.01; done; echo last; touch written; sleep 1000";
     let pid = fixture.shell("killed", script).launch_to(file.as_fd());
     fixture.expect_started("killed");
@@ -182,8 +182,8 @@ fn kill_ends_everything_in_the_pid_namespace() {
 #[test]
 fn orphans_are_reaped_with_and_without_a_pid_namespace() {
     let fixture = Fixture::new();
-    // The daemon's parent ends, so the daemon is a child of mezzo-init; when killed it must vanish,
-    // which a zombie does not.
+    // The daemon's parent exits, so `mezzo-init` adopts the daemon. After the kill, its /proc entry disappears only if init
+    // reaps it.
     let script = "daemon=$(sh -c 'sleep 1000 >/dev/null 2>&1 & echo $!'); \
                   grep -w PPid /proc/$daemon/status; kill $daemon; \
                   while [ -e /proc/$daemon ]; do :; done; echo gone";

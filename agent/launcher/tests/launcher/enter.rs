@@ -100,7 +100,7 @@ pub fn output(fixture: &Fixture) -> String {
     fs::read_to_string(fixture.path("stderr")).expect("output")
 }
 
-/// A container in all namespaces that runs as nobody, and the file for the output.
+/// Starts a container with all namespaces that runs as user `nobody`, and creates the output file. Returns the pid of init.
 pub fn container(fixture: &Fixture) -> i32 {
     let open = fs::Permissions::from_mode(0o755);
     fs::set_permissions(fixture.directory.path(), open).expect("mode");
@@ -126,11 +126,11 @@ fn runs_in_namespaces_of_container() {
     let directory = fixture.directory.path().display().to_string();
     let out = output(&fixture);
     let lines: Vec<&str> = out.lines().collect();
-    // The container's command is process 2; PATH, WHO and the PWD that the shell adds.
+    // The last two lines: the container's command has pid 2, and there are 3 variables (PATH, WHO, and PWD from the shell).
     let expected =
         ["65534", "65533 100", &directory, "0022", "inside", "me", "mezzo-init", "2", "3"];
     assert_eq!(lines.get(..9), Some(&expected[..]), "{out}");
-    // The fourth is that of the directory that `ls` reads.
+    // Descriptor 3 is the directory that `ls` is reading.
     assert_eq!(lines.get(9), Some(&"0 1 2 3 "), "{out}");
     assert!(
         lines[10].starts_with("SigBlk:0000000000000000SigIgn:0000000000000000CapEff:000"),
@@ -231,7 +231,7 @@ fn reports_command_that_cannot_run() {
     }
 }
 
-/// Shell functions that leave a process in a session of its own, whose parent is gone, and print its pid on the host.
+/// Shell commands that leave five `sleep` processes behind: some in their own session, and some whose parent has exited.
 const STRAY: &str = "setsid sh -c 'sleep 1000 & exec sleep 1000' </dev/null >/dev/null 2>&1 & \
                      (sleep 1000 & sleep 1000 &) ; sleep 1000 & ";
 
@@ -244,7 +244,7 @@ fn extra_processes(pid: i32) -> Vec<i32> {
     };
     let own = children(pid);
     let all = fs::read_dir("/proc").expect("/proc").filter_map(|e| inside(e.expect("entry")));
-    // Those that `children` lists are the container's command.
+    // `own` holds the children of init, which is the container's command.
     all.filter(|other| *other != pid && !own.contains(other)).collect()
 }
 

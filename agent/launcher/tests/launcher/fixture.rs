@@ -13,7 +13,7 @@ use mezzo_agent_launcher::{
 };
 use mezzo_agent_sys::PidFd;
 
-/// After this a test fails instead of waiting on. Generous: the machine may be busy.
+/// Maximum wait before a test fails. It is long because the machine may be busy.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 pub struct Fixture {
@@ -80,7 +80,7 @@ impl Fixture {
         self.directory.path().join(name)
     }
 
-    /// The launcher that wrote to the log last.
+    /// Returns the pid of the launcher that wrote the last log line.
     pub fn launcher_pid(&self) -> i32 {
         // A reply proves that the launcher has written its first log line.
         self.client().list().expect("list");
@@ -106,7 +106,7 @@ impl Fixture {
     pub fn expect_started(&self, id: &str) -> i32 {
         match self.next_event() {
             Event::Started { container, pid, start_time_ticks } if container == id => {
-                // It may have ended meanwhile.
+                // The process may have ended meanwhile.
                 let actual = mezzo_agent_sys::start_time(pid).ok();
                 assert!(actual.is_none_or(|actual| actual == start_time_ticks), "{actual:?}");
                 pid
@@ -115,7 +115,7 @@ impl Fixture {
         }
     }
 
-    /// The raw status, which must be the command's own.
+    /// Expects the container's `Exited` event with a status that init recorded, and returns that raw wait status.
     #[track_caller]
     pub fn expect_exited(&self, id: &str) -> i32 {
         match self.next_event() {
@@ -134,7 +134,7 @@ impl Fixture {
 fn connect(launcher: &Launcher) -> (LauncherClient, Receiver<Event>, bool) {
     let (sender, events) = channel();
     let on_event = move |event| {
-        // A test that has ended does not listen any more.
+        // The send fails if the test has ended and dropped the receiver.
         let _ = sender.send(event);
     };
     let (client, spawned) = launcher.connect_or_spawn(on_event).expect("launcher");
@@ -143,7 +143,7 @@ fn connect(launcher: &Launcher) -> (LauncherClient, Receiver<Event>, bool) {
 
 impl Drop for Fixture {
     fn drop(&mut self) {
-        // Also after a failure: nothing may be left on the machine.
+        // Clean up even if the test failed, so that no process is left on the machine.
         let Some(client) = &self.client else { return };
         for container in client.list().unwrap_or_default() {
             if !container.state.is_ended() {
@@ -219,7 +219,8 @@ impl<'a> Setup<'a> {
     }
 }
 
-/// A filter by which one system call fails with EPERM: its number on x86-64, and on AArch64.
+/// Returns a seccomp filter that makes one system call fail with EPERM. The arguments are the call's numbers on each
+/// architecture.
 pub fn without(x86_64: u32, aarch64: u32) -> Vec<u8> {
     // Classic BPF: load the system call number, return EPERM if it matches, otherwise allow.
     let instruction = |code: u16, jt: u8, jf: u8, k: u32| {
@@ -241,7 +242,7 @@ pub fn line(output: &mut BufReader<File>) -> String {
     line.trim_end().to_owned()
 }
 
-/// Waits until a process, no child of ours, is gone.
+/// Waits until a process that is not a child of the test is gone.
 pub fn wait_gone(pid: i32) {
     match PidFd::open(pid) {
         Ok(pidfd) => assert!(pidfd.wait(Some(PATIENCE)).expect("poll"), "process {pid} stays"),

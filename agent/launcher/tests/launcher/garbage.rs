@@ -16,7 +16,7 @@ use nix::sys::socket::{
 
 use crate::fixture::{Fixture, PATIENCE, descriptors, kilobytes};
 
-/// Calls without an argument, as they are encoded: `LIST` and `HELLO`.
+/// The protobuf encodings of the requests `List` and `Hello`, which have no arguments.
 const LIST: [u8; 2] = [0x1a, 0];
 const HELLO: [u8; 2] = [0x42, 0];
 
@@ -43,7 +43,7 @@ fn field(number: u32, payload: &[u8]) -> Vec<u8> {
     out
 }
 
-/// The bytes of an answer; `None`: the connection is over.
+/// Receives the next packet. Returns `None` if the connection was closed.
 fn answer(peer: &OwnedFd) -> Option<Vec<u8>> {
     let mut buffer = vec![0; 64 * 1024];
     match receive_packet(peer.as_fd(), &mut buffer, true) {
@@ -177,7 +177,7 @@ fn oversized_or_truncated_packet_closes_connection() {
         sendmsg::<UnixAddr>(peer.as_raw_fd(), &parts, &control, flags, None).expect("sent");
         assert_eq!(answer(&peer), None, "{count} descriptors");
     }
-    // Well formed, and half a million arguments in one message of the largest size.
+    // A well-formed launch with half a million arguments.
     let launch = [field(1, b"crowd"), [0x1a, 0].repeat(500_000)].concat();
     let message = [vec![0x08, 7], field(2, &launch)].concat();
     for _ in 0..5 {
@@ -337,7 +337,7 @@ fn refuses_launch_beyond_open_file_limit() {
 fn refuses_launch_with_unknown_feature() {
     let (fixture, launcher, before) = with_a_container();
     let peer = raw_connection(&fixture.launcher.socket);
-    // A launch that would start, but for field 17: it requires the last feature that there can be.
+    // Field 17 (`features`) of this launch requires feature 63, which no launcher supports.
     let mut features = Vec::new();
     prost::encoding::uint64::encode(17, &(1 << 63), &mut features);
     let refused = asks(&peer, &field(14, &[field(1, b"new"), features].concat()));

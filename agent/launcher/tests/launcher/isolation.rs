@@ -112,7 +112,7 @@ fn no_descriptor_signal_or_limit_leaks_in() {
         nix::sys::resource::getrlimit(nix::sys::resource::Resource::RLIMIT_NOFILE).expect("limit");
     assert_eq!(line(&mut output), soft.to_string());
     assert_eq!(line(&mut output), "ready");
-    // The log files, the pipes that the output comes from, and signals; not the exit file.
+    // Init holds the two log files, the two output pipes and the signalfd, but not the exit file.
     assert_eq!(descriptors(pid), [1, 2, 3, 6, 8]);
     assert_eq!(fs::read_link(format!("/proc/{pid}/cwd")).expect("cwd"), PathBuf::from("/"));
     fixture.client().signal("c", SIGTERM).expect("signal");

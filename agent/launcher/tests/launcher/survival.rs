@@ -75,7 +75,7 @@ fn command_survives_launcher_crash_before_start_report() {
             }
         }
         drop(writer);
-        // The end of the output is the end of the command; its first process records it right after.
+        // End of file means that the command has ended. Init records the exit status right afterwards.
         std::io::Read::read_to_end(&mut reader, &mut Vec::new()).expect("output");
         let path = Setup::exit_path(&fixture, id);
         let end = std::time::Instant::now() + PATIENCE;

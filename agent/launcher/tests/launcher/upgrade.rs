@@ -154,7 +154,7 @@ fn events_during_upgrades_are_delivered_once() {
             let id = format!("c{}", round * PER_ROUND + number);
             fixture.shell(&id, &format!("exit {code}")).launch_to(null.as_fd());
         }
-        // Those containers are anywhere between the fork and their end now.
+        // The containers just launched are now at any stage between the fork and their exit.
         let upgraded = upgrade(&fixture, &programs[round % 2]).expect("upgrade");
         assert_eq!(upgraded, Upgrade::Done);
     }
@@ -286,7 +286,7 @@ fn kill_during_upgrade_acts_like_a_crash() {
             launcher_process.signal(SIGKILL).expect("kill");
             upgrading.join().expect("no panic")
         });
-        // It was killed before, during or after.
+        // The launcher may have been killed before, during or after the upgrade.
         match outcome {
             Ok(_) => {}
             Err(UpgradeError::Compare { .. }) => {}

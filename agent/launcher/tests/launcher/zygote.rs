@@ -42,11 +42,11 @@ fn check(fixture: &Fixture, id: &str, capabilities: u64) {
     let told = [(); 3].map(|()| line(&mut output));
     let bounds = format!("CapBnd:\t{capabilities:016x}");
     assert_eq!(told, [&bounds, "Seccomp:\t2", "Seccomp_filters:\t1"]);
-    // The launcher is its parent, and so hears of its end.
+    // The launcher, not the zygote, is the container's parent, so the launcher reports the exit.
     assert_eq!(fixture.expect_exited(id), 0);
 }
 
-/// The only child that the launcher has besides containers.
+/// Returns the pid of the zygote, which is the launcher's only child besides containers.
 #[track_caller]
 fn zygote(fixture: &Fixture) -> i32 {
     let name = |pid: &i32| fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
@@ -95,7 +95,7 @@ fn launch_is_uncertain_if_zygote_is_killed() {
     assert!(error.is_uncertain(), "{error}");
     drop(writer);
     assert_eq!(std::io::read_to_string(reader).expect("output"), "made\n");
-    // The launcher goes on.
+    // The launcher keeps working.
     fixture.shell("b", "exit 3").launch();
     fixture.expect_started("b");
     assert_eq!(fixture.expect_exited("b"), 3 << 8);

@@ -21,7 +21,7 @@ impl Pack {
         content: &[u8],
     ) -> Pack {
         let mut header = tar::Header::new_gnu();
-        // Not through `set_path`, which refuses what is tested here.
+        // Write the names directly, because `set_path` rejects the hostile paths that these tests need.
         header.as_old_mut().name[..path.len()].copy_from_slice(path.as_bytes());
         header.as_old_mut().linkname[..link.len()].copy_from_slice(link.as_bytes());
         header.set_entry_type(kind);
@@ -93,7 +93,7 @@ fn unpacks_tar_archives_however_compressed() {
     let archives = [
         ("a.tar", tar.clone()),
         ("a.tar.gz", gzip(&tar)),
-        // Two members, as `cat` makes them.
+        // Two concatenated gzip members, as `cat a.gz b.gz` produces.
         ("a.tgz", [gzip(&tar[..700]), gzip(&tar[700..])].concat()),
         ("a.tar.bz2", bzip2(&tar)),
         ("a.tbz2", bzip2(&tar)),

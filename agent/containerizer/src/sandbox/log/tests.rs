@@ -38,7 +38,7 @@ impl Fixture {
         File::options().append(true).open(self.path("stdout")).expect("opens")
     }
 
-    /// All that is kept, oldest first, as a reader sees it.
+    /// Returns all retained output, oldest first, as a reader sees it.
     fn read(&self) -> Vec<u8> {
         let log = self.log();
         let mut position = log.span().expect("span").kept;
@@ -55,7 +55,7 @@ impl Fixture {
     }
 }
 
-/// Disk and memory: the two ways of taking a head away.
+/// Returns a fixture on disk and a fixture on tmpfs, to cover both collapsing a range and punching a hole.
 fn fixtures() -> [Fixture; 2] {
     let (disk, memory) = (Fixture::new(&std::env::temp_dir()), Fixture::new(Path::new("/dev/shm")));
     assert!(!memory.method.collapse, "memory can only punch");
@@ -81,7 +81,7 @@ fn keeps_pieces_in_order_and_drops_oldest() {
         assert!(!log.is_over(LIMITS));
         let kept = fixture.read();
         assert!(all.ends_with(&kept), "the newest bytes, each once");
-        // Three pieces of the limit, and what is in the file.
+        // At least three full pieces are retained, plus the current file.
         assert!(kept.len() as u64 >= 3 * LIMITS.max_bytes, "{}", kept.len());
         let span = log.span().expect("span");
         assert_eq!(span.end, all.len() as u64, "positions count from the first byte");

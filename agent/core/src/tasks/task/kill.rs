@@ -22,7 +22,8 @@ pub(crate) enum KillCause {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Kill {
-    /// Time of the first request. After a restart the monotonic part saturates at zero.
+    /// Time of the first kill request. After a restart of the agent, the monotonic time is zero if the request is older
+    /// than this process.
     pub(super) requested: Now,
     pub(super) grace: Duration,
     /// The grace period that overrides the task's kill policy in the executor's KILL event.

@@ -99,7 +99,7 @@ fn recovers_inline_description_of_previous_release() {
     }
 }
 
-/// The previous release reads only the summary, too.
+/// This also covers a downgrade, because the previous release reads only the summary.
 #[test]
 fn task_runs_on_with_summary_if_description_is_lost() {
     let (mut world, container) = start(&large_task(), large_framework());

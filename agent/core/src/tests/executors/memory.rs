@@ -131,7 +131,8 @@ fn agent_with_large_tasks_can_register() {
     }));
 }
 
-/// The attack: an executor's large updates, which the framework acknowledges.
+/// The attack: an executor sends large updates, and the framework acknowledges them so that the backlog limit never
+/// applies.
 #[test]
 fn acknowledged_status_is_shortened() {
     let (mut world, _) = World::with_executor();
