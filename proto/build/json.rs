@@ -93,7 +93,7 @@ fn write_field(out: &mut String, schema: &Schema, field: &Field) {
         );
         return;
     }
-    // A field with a default of its own is written even when unset, as Mesos does.
+    // A field with an explicit default in the `.proto` file is written even when unset, as Mesos does.
     let always = field.has_default && !field.deprecated && field.label == Cardinality::Optional;
     let _ = match (field.label, &of) {
         (Cardinality::Required | Cardinality::Implicit, Some(of)) => {

@@ -58,7 +58,7 @@ pub enum Cardinality {
     /// A proto3 field without `optional`: unset is the same as the default value.
     Implicit,
     Repeated,
-    /// A map; `kind` is that of its values.
+    /// A map. The field's `kind` is the kind of the map's values.
     Map,
 }
 
@@ -88,7 +88,7 @@ impl Schema {
         schema
     }
 
-    /// `Message.field`, or `Message.oneof.field`.
+    /// Marks the field at `path` as boxed. The path is `Message.field` or `Message.oneof.field`.
     fn put_in_box(&mut self, path: &str) {
         let (scope, name) = path.rsplit_once('.').unwrap_or_default();
         let message = match self.messages.contains_key(scope) {

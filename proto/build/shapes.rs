@@ -38,7 +38,7 @@ pub fn generate(schema: &Schema) -> String {
                 _ => "Inner::Opaque".to_owned(),
             };
             let element = element(schema, message, field);
-            // Other fields need no check.
+            // List only the fields that are required, use heap memory or have content to check.
             if required || element != "0" || inner != "Inner::Opaque" {
                 let _ = writeln!(
                     out,
@@ -52,7 +52,8 @@ pub fn generate(schema: &Schema) -> String {
     out
 }
 
-/// Returns an expression for the heap bytes that one value needs in addition to its payload.
+/// Returns a Rust expression for the heap bytes that one decoded value of the field needs in addition to its encoded
+/// bytes.
 fn element(schema: &Schema, message: &Message, field: &Field) -> String {
     let size = |name: &String| match schema.messages.get(name) {
         Some(message) => format!("std::mem::size_of::<{}>()", message.rust),

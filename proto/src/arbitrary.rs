@@ -12,14 +12,14 @@ pub struct Descriptors {
     enums: BTreeMap<String, EnumDescriptorProto>,
 }
 
-/// Greater numbers are fields that Mezzo added to Mesos' messages.
+/// Highest field number of Mesos' own fields. Fields with higher numbers are Mezzo extensions.
 const MESOS_FIELDS_MAX: i32 = 10_000;
 
 /// Options for generating a message.
 #[derive(Clone, Copy)]
 pub struct Options {
-    /// Sets every field that has a default of its own, so that JSON, which writes those defaults
-    /// for unset fields, gives back the same message.
+    /// Sets every field that has an explicit default. JSON writes such defaults for unset fields, so only a message
+    /// with all of them set survives a JSON round trip unchanged.
     pub set_defaulted: bool,
     /// Sets fields that Mezzo added to Mesos' messages. They are not in JSON.
     pub own_fields: bool,

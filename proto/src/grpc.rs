@@ -35,7 +35,7 @@ impl FromWire for Bytes {
     }
 }
 
-/// The codec of all generated clients and servers, and of those that take [`Bytes`].
+/// The codec of all generated gRPC clients and servers, and of the clients and servers that exchange raw [`Bytes`].
 #[derive(Debug, Clone)]
 pub struct CheckedCodec<T, U>(PhantomData<(T, U)>);
 

@@ -36,16 +36,16 @@ pub use generated::{JsonEnum, JsonMessage};
 
 use crate::MAX_DEPTH;
 
-/// The message as JSON text in one line.
+/// Serializes a message to one line of JSON.
 pub fn to_vec<M: JsonMessage>(message: &M) -> Vec<u8> {
     let mut out = Vec::with_capacity(256);
     write::message(message, &mut out);
     out
 }
 
-/// The message as JSON text in one line.
+/// Like [`to_vec`], but returns a `String`.
 pub fn to_string<M: JsonMessage>(message: &M) -> String {
-    // Everything written came from a `&str` or is ASCII.
+    // The conversion loses nothing: all output came from a `&str` or is ASCII.
     String::from_utf8_lossy(&to_vec(message)).into_owned()
 }
 

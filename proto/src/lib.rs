@@ -111,7 +111,7 @@ pub mod internal {
     reason = "generated code silences lints without saying why"
 )]
 pub mod storage {
-    /// First and so far only layout.
+    /// The first and so far only version of the records.
     pub mod v1 {
         include!(concat!(env!("OUT_DIR"), "/mezzo.storage.v1.rs"));
     }

@@ -69,7 +69,7 @@ pub fn connect_request(request: &Bytes) -> Result<(u64, Bytes), DecodeError> {
     Ok((seq, call.unwrap_or_default()))
 }
 
-/// Every occurrence of a field that holds a message.
+/// Returns the encoded bytes of every occurrence of the message field with this number.
 fn each(bytes: &[u8], number: u32) -> Result<Vec<&[u8]>, DecodeError> {
     let mut found = Vec::new();
     for field in Fields(bytes) {

@@ -1,6 +1,7 @@
-//! RecordIO, the framing of Mesos' event streams: the decimal length of a record, a newline, the record.
+//! RecordIO, the framing of Mesos' event streams. Each record is preceded by its length in decimal and a newline.
 //!
-//! No I/O here: a transport writes what [`encode`] returns and pushes what it reads into a [`Decoder`].
+//! This module does no I/O: a transport writes the output of [`encode`], and pushes the bytes that it reads into a
+//! [`Decoder`].
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -65,7 +66,7 @@ pub struct Decoder {
 }
 
 impl Decoder {
-    /// `limit` is the length of the longest record to accept, in bytes.
+    /// Creates a decoder that accepts records of at most `limit` bytes.
     pub fn new(limit: usize) -> Self {
         Self { limit, buffer: BytesMut::new(), length: None, failed: None }
     }
@@ -78,10 +79,10 @@ impl Decoder {
         }
     }
 
-    /// The next complete record, or `None` until more is pushed. A record may be empty.
+    /// Returns the next complete record, or `None` if more bytes must be pushed first. A record may be empty.
     ///
     /// # Errors
-    /// A bad or too large length; from then on every call returns the same error.
+    /// The length prefix is invalid or exceeds the limit. Every later call returns the same error.
     pub fn next_record(&mut self) -> Result<Option<Bytes>, RecordError> {
         if let Some(error) = &self.failed {
             return Err(error.clone());
@@ -106,7 +107,8 @@ impl Decoder {
         Ok(Some(self.buffer.split_to(length).freeze()))
     }
 
-    /// Call when the stream has ended and [`next_record`](Self::next_record) returns `None`.
+    /// Checks that the stream ended between two records. Call this once the stream has ended and
+    /// [`next_record`](Self::next_record) returns `None`.
     ///
     /// # Errors
     /// The stream ended inside a record, or had failed before.

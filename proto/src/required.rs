@@ -38,7 +38,7 @@ pub enum DecodeError {
     TooDeep { limit: usize },
     #[error("the message would take more than {limit} bytes of memory; send less at a time")]
     TooLarge { limit: usize },
-    /// Paths of the required fields that are not there, e.g. `accept.offer_ids[2].value`.
+    /// Required fields are missing. `fields` holds their paths, such as `accept.offer_ids[2].value`.
     #[error("Missing required fields: {}", .fields.join(", "))]
     Missing { fields: Vec<String> },
 }
@@ -49,7 +49,7 @@ impl From<prost::DecodeError> for DecodeError {
     }
 }
 
-/// A message whose required fields are known.
+/// A message type for which the build script has generated a [`Shape`], the table that [`decode_checked`] uses.
 pub trait Required: Message + Default {
     #[doc(hidden)]
     const SHAPE: &'static Shape;
@@ -77,13 +77,15 @@ pub fn decoded_size<T: Required>(bytes: &[u8]) -> Result<usize, DecodeError> {
     if missing.is_empty() { Ok(memory) } else { Err(DecodeError::Missing { fields: missing }) }
 }
 
-/// Memory that a decoded message takes, as [`decoded_size`] counts it. It can be many times the encoded length.
+/// Estimates the memory of a decoded message in the same way as [`decoded_size`]. The result can be many times the
+/// encoded length.
 pub fn memory_of<T: Required>(message: &T) -> usize {
     let bytes = message.encode_to_vec();
     decoded_size::<T>(&bytes).unwrap_or(bytes.len())
 }
 
-/// The fields of a message that are required or hold such fields.
+/// The fields of a message type that the scan must visit: required fields, nested messages, and fields whose values
+/// use heap memory.
 #[doc(hidden)]
 pub struct Shape {
     pub(crate) fields: &'static [FieldShape],
@@ -94,14 +96,14 @@ pub(crate) struct FieldShape {
     name: &'static str,
     required: bool,
     inner: Inner,
-    /// Heap bytes that one value needs in addition to its payload.
+    /// Heap bytes that one decoded value needs in addition to its encoded bytes.
     element: usize,
 }
 
 enum Inner {
     Opaque,
     Enum(fn(i32) -> bool),
-    /// A list of numbers, which may be packed: at least one byte each.
+    /// A list of numbers. If the list is packed, each number takes at least one byte, which bounds their count.
     Numbers,
     One(&'static Shape),
     Each(&'static Shape),
@@ -187,7 +189,7 @@ impl Traversal {
     }
 }
 
-/// Key and value of a map's entry; both may be left out.
+/// Returns the key and the value of an encoded map entry. The encoding may omit either.
 fn map_entry(entry: &[u8]) -> Result<(String, Option<&[u8]>), DecodeError> {
     let mut key = String::new();
     let mut value = None;

@@ -82,7 +82,7 @@ macro_rules! for_each_api {
 static DESCRIPTORS: std::sync::LazyLock<Descriptors> = std::sync::LazyLock::new(Descriptors::new);
 
 fn tape() -> impl Strategy<Value = Vec<u8>> {
-    // Often 1, which sets an optional field.
+    // Generate the byte 1 often, because that byte makes the generator set an optional field.
     proptest::collection::vec(prop_oneof![2 => Just(1u8), 3 => any::<u8>()], 0..600)
 }
 

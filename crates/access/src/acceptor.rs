@@ -77,7 +77,7 @@ impl Acceptor {
             if is_allowed {
                 return Ok((Either::Left(wrap(stream)), None));
             }
-            // Best effort: do not wait for the socket.
+            // Best effort: send the response only if the socket accepts it without waiting.
             let _ = stream.try_write(PLAIN);
             return Err(io::Error::other("the client does not use TLS"));
         }
@@ -91,8 +91,8 @@ impl Acceptor {
 }
 
 impl Identity {
-    /// Returns the principal as which a server authenticates this process: the credential's principal if the
-    /// server checks credentials (`knows_credentials`), otherwise the certificate's.
+    /// Returns the principal that a server will see for this process: the credential's principal if the server checks
+    /// credentials (`knows_credentials`), otherwise the principal of the certificate.
     pub fn principal(&self, knows_credentials: bool) -> Option<Principal> {
         let credential = self.auth_header().header().as_ref().and_then(Credential::shown);
         if let Some(credential) = credential.filter(|_| knows_credentials) {

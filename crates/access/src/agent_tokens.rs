@@ -47,7 +47,7 @@ impl AgentKey {
         Some(Self { agent_id: agent_id.into(), secret: secret.try_into().ok()? })
     }
 
-    /// Issues a token for the agent's caller.
+    /// Issues a token with which `principal` can authenticate to this key's agent.
     pub fn issue(&self, principal: &str) -> String {
         let claims = Claims {
             sub: principal.to_owned(),
@@ -55,7 +55,7 @@ impl AgentKey {
             exp: get_current_timestamp() + LIFETIME_S,
         };
         let signs = EncodingKey::from_secret(&self.secret);
-        // These claims can always be written as JSON, and HMAC takes any key.
+        // Encoding cannot fail: these claims always serialize to JSON, and HMAC accepts a key of any length.
         encode(&Header::new(Algorithm::HS256), &claims, &signs).unwrap_or_default()
     }
 
@@ -80,7 +80,7 @@ impl OwnAgentKey {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = key;
     }
 
-    /// Returns the principal that a request's `Authorization` proves.
+    /// Verifies the token in a request's `Authorization` header and returns the token's principal.
     pub(crate) fn principal(&self, authorization: &HeaderValue) -> Option<Principal> {
         let key = self.0.read().unwrap_or_else(PoisonError::into_inner);
         key.as_ref()?.principal(authorization)

@@ -16,7 +16,7 @@ pub(crate) fn truncated(text: &str) -> &str {
 /// An audited request in progress. If dropped early (the caller disconnects or leadership is lost), logs that
 /// the outcome is unknown.
 #[derive(Debug)]
-#[must_use = "it is noted as ordered only"]
+#[must_use = "dropping this logs the request with an unknown outcome"]
 pub struct Audited {
     principal: String,
     order: String,
@@ -43,7 +43,7 @@ impl Audited {
         match outcome {
             Ok(_) => tracing::info!(target: "mezzo::audit", principal, order, "carried out"),
             Err(reason) => {
-                // Log a string, which is quoted, so that callers cannot inject log lines.
+                // Log the reason as a string, which the logger quotes, so that callers cannot inject log lines.
                 let reason = reason.to_string();
                 let reason = truncated(&reason).to_owned();
                 tracing::warn!(target: "mezzo::audit", principal, order, reason, "refused");

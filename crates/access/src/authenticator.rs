@@ -88,8 +88,9 @@ impl Known {
         }
     }
 
-    /// Returns whether a principal with a master-issued token is accepted. The masters may know more principals
-    /// than this agent should accept, so the agent's credentials decide, unless it also trusts token issuers.
+    /// Returns whether this agent accepts a principal whose token a master issued. The masters may know more
+    /// principals than this agent should accept. An agent that has a credentials file and no keys of token issuers
+    /// therefore accepts only the principals in that file.
     fn accepts(&self, principal: &Principal) -> bool {
         match (&self.credentials, &self.keys) {
             (Some(known), None) => known.has(principal),
@@ -146,7 +147,8 @@ impl Authenticator {
             return Ok(certified);
         }
         let shown = headers.get(AUTHORIZATION);
-        // Masters never use tokens with each other, and a token issuer may let users choose their names.
+        // Reject tokens on the endpoints for peers. Masters never use tokens with each other, and a token issuer may
+        // let a user choose the masters' principal as a name.
         if realm == Realm::Peers && shown.is_some_and(is_token) {
             return Err(Refusal::NoPeer);
         }
@@ -156,7 +158,8 @@ impl Authenticator {
         };
         let principal = match proof {
             Some(Ok(principal)) => Some(principal),
-            // Wrong credentials fail even in an open realm: the caller did not intend to be anonymous.
+            // Wrong credentials fail even in a realm that allows anonymous callers: this caller did not intend to be
+            // anonymous.
             Some(Err(AuthFailure::Wrong)) => return Err(Refusal::Unknown(realm)),
             Some(Err(AuthFailure::QueueFull)) => return Err(Refusal::QueueFull),
             None => certified,
@@ -185,7 +188,7 @@ async fn confirm(
     let shown = Credential::shown(shown).ok_or(AuthFailure::Wrong)?;
     let confirmed = known.confirm(&shown, address).await;
     if confirmed == Err(AuthFailure::Wrong) {
-        // Unauthenticated callers control both values and must not fill the disk with them.
+        // Truncate both values: unauthenticated callers choose them, and must not be able to fill the disk with logs.
         let (principal, path) = (truncated(&shown.principal), truncated(path));
         tracing::warn!(principal, path, "authentication failed");
     }
@@ -226,7 +229,7 @@ pub async fn discard(mut body: Body) {
         return;
     }
     let read = async { while let Some(Ok(_)) = body.frame().await {} };
-    // A slower client gets the response early.
+    // If the body does not arrive in time, respond without waiting for the rest.
     let _ = tokio::time::timeout(DISCARDING, read).await;
 }
 
@@ -240,7 +243,7 @@ pub fn is_grpc(asked: &HeaderMap) -> bool {
 enum Refusal {
     Unknown(Realm),
     NoPeer,
-    /// Too many secrets are being tried for the same principal.
+    /// The verification queue is full: too many different secrets for the same principal are waiting to be checked.
     QueueFull,
 }
 
@@ -365,7 +368,7 @@ mod tests {
         }
     }
 
-    /// The token's claims do not matter.
+    /// The token is rejected before it is verified, so the test needs no valid token.
     #[tokio::test]
     async fn rejects_tokens_in_peer_realm() {
         let request = Request::builder().uri("/peers").header(AUTHORIZATION, "Bearer x.y.z");
@@ -381,7 +384,7 @@ mod tests {
             let is_read = Arc::new(AtomicBool::new(false));
             let reader = Arc::clone(&is_read);
             let body = Full::new(Bytes::from(vec![7; length as usize])).with_trailers(async move {
-                // Trailers are polled after the last chunk.
+                // Trailers are polled after the last chunk, so this runs only if the whole body was read.
                 reader.store(true, Ordering::Relaxed);
                 None
             });

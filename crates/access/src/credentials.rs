@@ -39,7 +39,8 @@ struct Shared {
 /// The queue of unverified secrets and the number of threads that check them.
 #[derive(Default)]
 struct Checks {
-    /// A caller whose channel is dropped is refused.
+    /// The queued secrets, each with the reply channels of its callers. Dropping a channel rejects that caller with
+    /// [`AuthFailure::QueueFull`].
     guesses: VerificationQueue<oneshot::Sender<bool>>,
     threads: usize,
 }
@@ -128,7 +129,8 @@ impl Credentials {
         let (answer, checked) = oneshot::channel();
         {
             let mut checks = self.shared.checks();
-            // Dropping a guess that does not fit in the queue rejects its callers.
+            // If the queue overflows, `push` returns the secret that it evicted. Dropping that secret closes the
+            // reply channels of its callers, which rejects them.
             drop(checks.guesses.push(known.map(|_| &**principal), secret, address, answer));
             let processors = available_parallelism().map_or(1, usize::from);
             if checks.threads < (processors / 2).clamp(1, THREADS_MAX) {
@@ -247,7 +249,7 @@ mod tests {
             r#"{{"credentials":[{{"principal":"a","secret":"plain"}},{{"principal":"b","secret":"{hash}"}}]}}"#
         );
         let credentials = read(&text).expect("valid");
-        // Twice: after the first time the right secret needs no slow hash any more.
+        // Run the checks twice: the second pass uses the fast digest that the first successful login stored.
         for _ in 0..2 {
             for (principal, secret, is_right) in [
                 ("a", "plain", true),

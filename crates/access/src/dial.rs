@@ -43,7 +43,7 @@ pub(crate) async fn dial_for(server: &str, secrecy: Secrecy) -> io::Result<TcpSt
             Ok(stream)
         };
         let connected = match last == Some(address) {
-            // The caller limits the time.
+            // The last address gets no timeout here; the caller applies its own timeout.
             true => connecting.await,
             false => timeout(ADDRESS_TIMEOUT, connecting).await.unwrap_or_else(|e| Err(e.into())),
         };

@@ -81,12 +81,13 @@ impl IdentityFlags {
     }
 }
 
-/// Kind of server that a connection is opened to. Its certificate has to prove the kind.
+/// The kind of server that a client connects to. The kind determines which name the server's certificate must
+/// contain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ServerKind {
     /// Any master. Its address proves nothing: it may come from ZooKeeper, DNS or another master.
     Master,
-    /// The agent at that address.
+    /// An agent. Its certificate must contain the host that the client connects to.
     Agent,
 }
 
@@ -158,7 +159,8 @@ impl Identity {
         Self { auth_header, ..self.clone() }
     }
 
-    /// Also talks to masters that do not encrypt yet: see [`endpoint_at`](Self::endpoint_at).
+    /// Returns an identity that also connects to masters that do not use TLS yet; see
+    /// [`endpoint_at`](Self::endpoint_at).
     pub fn allowing_plaintext(self) -> Self {
         Self { allows_plaintext: true, ..self }
     }
@@ -256,14 +258,14 @@ pub async fn connect_to_peer(
     connect(endpoint, secrecy).await
 }
 
-/// Listeners that an unencrypted connection keeps secrets from.
+/// The servers to which a client refuses to connect without encryption, because they would receive its secrets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Secrecy {
-    /// The caller has no secrets.
+    /// Refuse no server: the client sends no secrets, or the connection is encrypted.
     Needless,
-    /// Untrusted users of this machine.
+    /// Refuse servers on this machine that an untrusted user runs.
     Local,
-    /// Untrusted users of this machine, and all other machines.
+    /// Refuse servers on this machine that an untrusted user runs, and all servers on other machines.
     Everywhere,
 }
 

@@ -18,7 +18,8 @@ use crate::socket_owner::{Owner, SocketAddresses, TrustedUsers};
 /// Environment variable that names the master's user. Agents read the same variable.
 const MASTER_USER: &str = "MEZZO_MASTER_USER";
 
-/// The user of a master that was installed as a package. Agents of the package run no tasks as this user.
+/// The user that runs the master when Mezzo is installed from the package. Packaged agents never run tasks as this
+/// user.
 const PACKAGED_USER: &str = "mezzo";
 
 /// Time for the server to accept the connection.

@@ -32,7 +32,8 @@ pub enum Owner {
     User(u32),
     /// The other end is on another machine.
     Remote,
-    /// The other end is on this machine, but no process has it: it was never accepted, or is closed.
+    /// The other end is on this machine, but no process owns the socket: the connection was never accepted, or is
+    /// closed.
     Nobody,
 }
 
@@ -75,7 +76,7 @@ impl SocketAddresses {
                 Err(error) => error,
             }
         };
-        // Both are cancel-safe.
+        // Both arms are cancel-safe.
         tokio::select! {
             owner = Self::of(stream)?.peer_owner(patience) => owner,
             error = closed => Err(error),
@@ -99,7 +100,7 @@ impl SocketAddresses {
         for (path, own, peer) in files {
             let table = match File::open(path) {
                 Ok(table) => BufReader::new(table),
-                // A kernel without IPv6.
+                // The table `tcp6` is missing if the kernel has no IPv6.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 Err(error) => return Err(error),
             };
@@ -133,7 +134,7 @@ fn find(table: impl BufRead, own: SocketAddr, peer: SocketAddr) -> io::Result<Op
         if !line.contains(&wanted) {
             continue;
         }
-        // sl local remote state queues timer retransmits uid timeout inode …
+        // The columns are: sl, local, remote, state, queues, timer, retransmits, uid, timeout, inode, …
         let mut fields = line.split_ascii_whitespace().skip(7);
         let user = fields.next().and_then(|user| user.parse().ok());
         let inode = fields.nth(1).and_then(|inode| inode.parse().ok());
@@ -201,7 +202,7 @@ mod tests {
     async fn finds_the_user_of_an_accepted_connection() {
         let own = Owner::User(geteuid().as_raw());
         for (listen, dial) in [("127.0.0.1", "127.0.0.1"), ("::1", "::1"), ("::", "127.0.0.1")] {
-            // The kernel lists it with user 0 until it is accepted.
+            // Until the server accepts the connection, the kernel lists the server's socket with user 0 and no inode.
             assert_eq!(looked_up(listen, dial).await, (Owner::Nobody, own), "{listen} {dial}");
         }
     }

@@ -117,7 +117,7 @@ impl Tls {
                 Err(error) => {
                     let source = std::error::Error::source(&error).map(ToString::to_string);
                     tracing::error!(%error, source, "could not reload the certificates; keeping the old ones");
-                    // Log the error only once.
+                    // Remember the modification times of the invalid files, so that the error is logged only once.
                     current.0 = stamps;
                 }
             }

@@ -1,9 +1,9 @@
 //! A fair queue of secrets to verify. Each check needs a slow hash, and any client can trigger a check.
 //!
-//! Principals are served round-robin, so a flood of guesses for one principal delays other principals by only
-//! one hash. All unknown principals share one turn: made-up names gain nothing, and take as long to reject as
-//! real names. Callers with the same secret share a check, so a thousand agents that start together need one
-//! hash.
+//! Principals are served round-robin, so a flood of guesses for one principal delays other principals by only one
+//! hash. All unknown principals share one place in that rotation, so an attacker gains nothing by making up names,
+//! and a made-up name takes as long to reject as a real name. Callers with the same secret share a check, so a
+//! thousand agents that start together need one hash.
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -18,14 +18,14 @@ pub(crate) const WAITING_MAX: usize = 16;
 /// The queued secrets. `C` is the reply channel of a caller.
 #[derive(Debug)]
 pub(crate) struct VerificationQueue<C> {
-    /// Principals with waiting secrets, the next one first.
+    /// The principals that have queued secrets, in the order in which they will be served.
     turns: VecDeque<Turn<C>>,
 }
 
 #[derive(Debug)]
 struct Turn<C> {
     principal: Option<String>,
-    /// Never empty.
+    /// The principal's queued secrets, sorted by rank. Never empty.
     waiting: Vec<Guess<C>>,
 }
 
@@ -36,7 +36,8 @@ pub(crate) struct Guess<C> {
     pub(crate) callers: Vec<C>,
     digest: [u8; 32],
     network: Option<IpAddr>,
-    /// Number of secrets from the same network that waited before this one. Low ranks go first.
+    /// Number of secrets for the same principal and from the same network that were waiting when this secret was
+    /// queued. Low ranks are checked first, so one network cannot crowd out other networks.
     rank: usize,
 }
 
@@ -92,7 +93,8 @@ pub(crate) fn digest(secret: &str) -> [u8; 32] {
     Sha256::digest(secret).into()
 }
 
-/// Maps all addresses that one caller can choose from to one address: the loopback range, or an IPv6 /64.
+/// Returns the network of an address, so that a caller cannot pose as many callers by changing its address. The
+/// loopback range counts as one network, and so does each IPv6 /64.
 fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         address if address.is_loopback() => Ipv4Addr::LOCALHOST.into(),

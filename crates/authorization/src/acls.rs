@@ -115,7 +115,7 @@ pub struct Verdict {
 pub enum Reason {
     /// The principal is one of the `administrators`.
     Administrator,
-    /// This rule of the action's list, counted from 1.
+    /// The rule with this number in the action's list, counted from 1.
     Rule(usize),
     /// No rule matched, so `permissive` decided.
     Default,

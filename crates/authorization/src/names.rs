@@ -51,7 +51,7 @@ impl Names {
         }
     }
 
-    /// Returns whether a match allows the action.
+    /// Returns whether a rule that matches these names allows the action. Only `NONE` denies.
     pub(crate) fn allow(&self) -> bool {
         *self != Names::None
     }

@@ -20,7 +20,7 @@ pub const POINTS: &[Point] = &[
     point("master.start.founded", "the id of a new cluster is in the log"),
     point("master.start.bound", "the port is bound but not served yet"),
     point("master.start.leading", "the master is about to report readiness"),
-    // The master: a round of its loop.
+    // The master: one iteration of its main loop.
     point("master.input.taken", "an input has been taken from the queue"),
     point("master.input.handled", "the core has handled an input, no effect is carried out"),
     point("master.log.appending", "a round's commands are about to go into the log"),

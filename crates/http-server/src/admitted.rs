@@ -18,7 +18,7 @@ pub(crate) struct Admitted {
 
 #[derive(Debug)]
 struct Activity {
-    /// Requests that have not been answered in full.
+    /// Number of requests whose response has not been sent in full.
     busy: usize,
     /// The key in the limiter's eviction queue, while this connection can be evicted.
     eviction_key: Option<u64>,

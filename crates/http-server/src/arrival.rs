@@ -1,4 +1,4 @@
-//! Limits how long a body may take, and how long it keeps its memory while its peer sends nothing.
+//! Limits how long a request body may take to arrive, and how long it keeps its memory while the peer sends nothing.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -9,8 +9,8 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use crate::budget::{Budget, Busy, Charge};
 use crate::stalled_bodies::Loan;
 
-/// Number of body bytes that must arrive within each timeout period. The timer restarts after each part, so a
-/// fast start earns no time for a slow end.
+/// Size of a *part*: the number of body bytes that must arrive within each timeout period. The timer restarts after
+/// each part, so a peer cannot save up time by sending the first parts quickly.
 pub(crate) const PART: usize = 256 * 1024;
 
 /// A body, or a message of a gRPC stream, that has not arrived in full.
@@ -19,7 +19,7 @@ pub(crate) struct Arrival {
     budget: Budget,
     time: Duration,
     charge: Charge,
-    /// Holds the charge while waiting for the next bytes.
+    /// Holds `charge` while the reader waits for more bytes, so that another request can reclaim the memory.
     loan: Option<Loan>,
     /// Start time of the current part, and its number of received bytes.
     since: Instant,
@@ -37,7 +37,7 @@ pub(crate) enum AbortReason {
 }
 
 impl Arrival {
-    /// Begins to wait for a body, each [`PART`] of which may take `time`.
+    /// Starts the timer for a body. Each [`PART`] bytes of the body must arrive within `time`.
     pub(crate) fn new(time: Duration, budget: Budget) -> Arrival {
         let since = Instant::now();
         let deadline = Box::pin(sleep_until(since + time));
@@ -77,7 +77,7 @@ impl Arrival {
         self.charge.grow(&self.budget, bytes).await
     }
 
-    /// Charges for a message whose length was announced.
+    /// Reserves memory for a whole gRPC message, whose length prefix has announced `bytes`.
     pub(crate) fn announced(&mut self, bytes: usize) -> Result<(), Busy> {
         self.charge = self.budget.charge(bytes)?;
         Ok(())

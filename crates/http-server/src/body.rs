@@ -20,12 +20,13 @@ use crate::limits::Limits;
 #[derive(Debug)]
 pub struct Received {
     pub bytes: Bytes,
-    /// The body's memory charge. Keep it as long as any data derived from the body.
+    /// The reservation of the body's memory in the budget. Keep it for as long as any data derived from the body
+    /// exists.
     pub charge: Arc<Charge>,
 }
 
 impl Received {
-    /// Parses the body without holding up other requests, however large it is.
+    /// Parses the body. A large body is parsed on a blocking thread, so that it does not delay other requests.
     pub async fn parse<T: Send + 'static>(
         &self,
         parse: impl FnOnce(Bytes) -> T + Send + 'static,
@@ -99,7 +100,7 @@ pub async fn read_body(
         let frame = match body.is_end_stream() {
             // The whole body has arrived, and the request is waiting for a response slot.
             true => body.frame().await,
-            // Cancel-safe: a frame is received or it is not.
+            // Cancel-safe: a frame is either received in full or stays in the body.
             false => tokio::select! {
                 biased;
                 frame = body.frame() => frame,
@@ -123,7 +124,7 @@ pub async fn read_body(
             return Err(BodyRefusal::TooLong { limit });
         }
         arrival.grow(length).await?;
-        // Most bodies are one piece, which need not be copied.
+        // Most bodies arrive as a single chunk, which need not be copied.
         match first.take() {
             None if whole.is_empty() => first = Some(data),
             before => {

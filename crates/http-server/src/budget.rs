@@ -1,4 +1,5 @@
-//! The memory budget shared by large requests and responses. Small bodies are not charged.
+//! The memory budget shared by large requests and responses. Each large body reserves its memory in the budget; that
+//! reservation is called a *charge*. Small bodies are not charged.
 
 use std::sync::Arc;
 use std::task::Waker;
@@ -10,11 +11,12 @@ use tokio::time::{Instant, sleep};
 use crate::limits::FREE_BYTES;
 use crate::stalled_bodies::{Lent, Loan};
 
-/// Unit of accounting. A semaphore acquires at most `u32::MAX` permits, too few to count bytes.
+/// Number of bytes that one semaphore permit stands for. A semaphore acquires at most `u32::MAX` permits at once, too
+/// few to use a permit per byte.
 const PAGE: usize = 4096;
 
-/// Maximum wait for memory, and the polling interval. Meanwhile other bodies finish, or stall long enough to be
-/// aborted.
+/// Maximum time to wait for memory, and the interval between attempts. During the wait, other bodies may finish, or
+/// stall for long enough to be aborted.
 const WAIT: Duration = Duration::from_secs(1);
 const LOOK: Duration = Duration::from_millis(25);
 
@@ -26,14 +28,14 @@ pub struct Budget {
     lent: Lent,
 }
 
-/// A part of a budget, given back when dropped.
+/// A reservation of memory in a [`Budget`]. Dropping the charge returns the memory to the budget.
 #[derive(Debug, Default)]
 pub struct Charge {
     bytes: usize,
     pages: Option<OwnedSemaphorePermit>,
 }
 
-/// The budget is spent.
+/// The error for a reservation that does not fit in the budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "requests and responses in progress have reached the limit of {of} bytes of memory; try again"

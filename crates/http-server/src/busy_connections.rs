@@ -16,7 +16,7 @@ use http::Extensions;
 use tokio::sync::Semaphore;
 use tokio_util::sync::PollSemaphore;
 
-/// Poll duration from which a connection counts as busy. A single typical request takes less.
+/// A connection counts as busy if its last poll took at least this long. A single typical request takes less.
 const LONG_TURN: Duration = Duration::from_micros(200);
 
 static PLACES: LazyLock<Arc<Semaphore>> = LazyLock::new(|| {
@@ -90,7 +90,8 @@ mod tests {
                 });
                 tokio::spawn(share_threads(busy, Priority::default()));
             }
-            // This task starts after the first poll of each connection, which cannot be throttled.
+            // This task starts only after every connection was polled once. Those first polls are never throttled, so
+            // they must not be counted.
             let other = tokio::spawn(async {
                 let before = BUSY_TURNS.load(Ordering::Relaxed);
                 let mut turns = 0;

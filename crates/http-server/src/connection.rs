@@ -22,7 +22,8 @@ use crate::unread::{ConnectionMemory, Counted};
 /// Start of the HTTP/2 preface; long enough to detect the protocol.
 const HTTP2: &[u8] = b"PRI * H";
 
-/// Memory of an incomplete request that is not counted; hyper needs this much for a typical request.
+/// An incomplete request is not counted against the memory limit unless it holds more than this many bytes. hyper
+/// needs this much for a typical request.
 const FREE_HEAD_BYTES: usize = 16 * 1024;
 
 /// Response to an HTTP/1.1 request that times out.
@@ -54,7 +55,7 @@ struct Reading {
     /// The first bytes of the connection, used to detect the protocol.
     first: [u8; HTTP2.len()],
     length: usize,
-    /// The request count at the last check.
+    /// The connection's number of requests when the read deadline was last updated.
     requests: u64,
 }
 

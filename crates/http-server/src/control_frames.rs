@@ -12,17 +12,18 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Frames that a connection may send at once.
+/// Number of control frames that a peer may send in one burst.
 const BURST: u64 = 1000;
 
 /// Number of frames added to the allowance each second.
 const PER_SECOND: u64 = 100;
 
-/// Number of bytes sent to the peer that earn it one frame. A ping acknowledgement has 17 bytes.
+/// For every this many bytes sent to the peer, the peer may send one more control frame. A ping acknowledgement has
+/// 17 bytes.
 const BYTES_PER_FRAME: u64 = 64;
 
-/// Number of bytes sent to the peer that earn it one window update. The smallest message has 16 bytes and
-/// causes two updates.
+/// For every this many bytes sent to the peer, the peer may send one more window update. The smallest gRPC message
+/// has 16 bytes and causes two updates.
 const BYTES_PER_UPDATE: u64 = 8;
 
 /// Maximum allowance that a connection can accumulate.
@@ -40,7 +41,7 @@ const HEADERS: u8 = 1;
 const WINDOW_UPDATE: u8 = 8;
 const CONTINUATION: u8 = 9;
 
-/// Number of window updates that each request earns.
+/// Number of window updates that the peer may send for each request without using its allowance.
 const UPDATES_PER_REQUEST: u64 = 2;
 
 /// Counts the control frames of one connection.
@@ -73,7 +74,7 @@ impl ControlFrames {
         }
     }
 
-    /// Counts what was sent to the peer.
+    /// Records that `bytes` bytes were sent to the peer, which raises the peer's allowance.
     pub(crate) fn sent(&mut self, bytes: usize) {
         self.sent = self.sent.saturating_add(bytes as u64);
         self.allow_updates(bytes as u64 / BYTES_PER_UPDATE);
@@ -183,7 +184,7 @@ mod tests {
         let call = [frame(HEADERS, 50), frame(WINDOW_UPDATE, 4), frame(DATA, 8)].concat();
         let call = [call, frame(WINDOW_UPDATE, 4)].concat();
         assert!(!frames.received(now, &call.repeat(5000)));
-        // Calls that are answered on one stream by a small message each.
+        // Simulate calls that each get a small response message, all on the same stream.
         for _ in 0..5000 {
             frames.sent(16);
             assert!(!frames.received(now, &frame(WINDOW_UPDATE, 4).repeat(2)));

@@ -22,7 +22,7 @@ pub(crate) struct Frames<B = Incoming> {
     limits: Limits,
     budget: Budget,
     progress: Progress,
-    /// The message that is awaited. `None` between messages.
+    /// The timer and memory charge of the message that is arriving. `None` between messages.
     arrival: Option<Arrival>,
     /// The charge of the last complete message, held until the reader polls again.
     arrived: Charge,

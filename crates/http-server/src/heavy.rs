@@ -75,13 +75,14 @@ impl Connection {
         Self { turn: Arc::new(Semaphore::new(1)), authenticated }
     }
 
-    /// Answers a request of this connection.
+    /// Runs `answer`, the handler of a request, so that any heavy work in it counts against this connection's limits.
     pub(crate) async fn answering<F: Future>(self, answer: F) -> F::Output {
         CONNECTION.scope(self, answer).await
     }
 }
 
-/// Keeps other requests of the same connection and principal waiting.
+/// The permits that a request holds during heavy work. They limit the concurrent work of its connection and of its
+/// principal.
 #[derive(Debug)]
 struct Turn {
     _of_connection: Option<OwnedSemaphorePermit>,
@@ -131,7 +132,7 @@ where
         Ok(parsed) => parsed,
         Err(error) => match error.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),
-            // The process is ending.
+            // The runtime is shutting down, so no response is needed.
             Err(_) => std::future::pending().await,
         },
     }

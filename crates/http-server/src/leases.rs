@@ -1,5 +1,6 @@
-//! Responses whose chunks are shared with other responses and with their source. A response keeps its chunks
-//! alive even after the source has replaced them, so the memory held by slow readers must be limited.
+//! Responses whose chunks are shared with other responses and with their source. A response keeps its chunks alive
+//! even after the source has replaced them, so the memory held by slow readers must be limited. Each response
+//! therefore holds its chunks as a *lease*, which the server can revoke by aborting the response.
 
 use std::collections::VecDeque;
 use std::pin::Pin;

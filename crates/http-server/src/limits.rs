@@ -25,8 +25,9 @@ pub(crate) const PENDING_RESETS: usize = 32;
 /// Maximum number of streams reset for protocol errors; beyond it the connection is closed.
 pub(crate) const ERROR_RESETS: usize = 64;
 
-/// Default timeout for an unresponsive peer. Longer than the 75 s after which the master's pings mark an agent
-/// unreachable, because the master treats a closed connection as less serious.
+/// Default timeout for an unresponsive peer. It is longer than the 75 s after which the master marks an agent
+/// unreachable for missed pings. Otherwise the connection would close first, and the master treats a closed
+/// connection as less serious than missed pings.
 const PEER: Duration = Duration::from_secs(120);
 /// Minimum peer timeout. A lower value would mistake a busy machine for a dead machine.
 pub const PEER_TIMEOUT_MIN: Duration = Duration::from_secs(1);

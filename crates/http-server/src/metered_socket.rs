@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use crate::admitted::Admitted;
 use crate::unread::{ConnectionMemory, Counted};
 
-/// Granularity of counting, in bytes. Counts are rounded down, so a handshake and a few requests are free.
+/// Granularity of counting, in bytes. Counts are rounded down, so a handshake and a few requests count as zero.
 const STEP: usize = 16 * 1024;
 
 #[derive(Debug)]

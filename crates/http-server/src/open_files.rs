@@ -39,9 +39,9 @@ const FEWEST: u64 = 8;
 /// The share of a daemon's open file limit that connections may use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Share {
-    /// Three quarters: the rest is for the store's files.
+    /// Three quarters. The rest is kept for the store's files.
     Most,
-    /// Half: containers have files, too.
+    /// Half. The rest is kept for the files of the store and of containers.
     Half,
 }
 

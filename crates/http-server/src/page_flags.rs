@@ -28,7 +28,8 @@ pub struct PageFlags {
 }
 
 impl PageFlags {
-    /// Returns the rules of a server that listens on `ip`. `own` are its names, each with or without a port.
+    /// Returns the rules for a server that listens on `ip`. `own` lists the server's host names, each with or without
+    /// a port.
     pub fn rules<'a>(&self, ip: IpAddr, own: impl IntoIterator<Item = &'a str>) -> PageRules {
         let own = own.into_iter().map(|name| match name.parse::<Authority>() {
             Ok(authority) => authority.host().to_owned(),

@@ -56,7 +56,8 @@ impl<S: Fn() -> bool> Requests<S> {
     fn poll(&mut self, context: &mut Context<'_>, allowed: &mut usize) {
         loop {
             while let Poll::Ready(Some(())) = self.running.poll_next_unpin(context) {}
-            // The last request may have authenticated.
+            // Check for authentication each time: the request that was started last may have authenticated the
+            // connection.
             if self.running.len() >= UNAUTHENTICATED_REQUESTS && (self.is_unauthenticated)() {
                 return;
             }

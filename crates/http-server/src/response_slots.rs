@@ -55,7 +55,8 @@ struct Arriving {
     body: Body,
     has_ended: bool,
     slots: PollSemaphore,
-    /// Dropped when the response starts. Any later data belongs to a streaming call.
+    /// The request's slot, which is dropped when the response starts. Body data that arrives later belongs to a
+    /// streaming call, which needs no slot.
     slot: Weak<Slot>,
 }
 
@@ -70,7 +71,8 @@ impl HttpBody for Arriving {
         if !self.has_ended {
             let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
             self.has_ended = frame.is_none();
-            // The empty frame shows readers with a body timeout that the body has arrived.
+            // Turn the end of the body into an empty frame. That frame tells a reader that the whole body has
+            // arrived, so the reader does not apply its body timeout while the request waits for a slot.
             return Poll::Ready(frame.or_else(|| Some(Ok(Frame::data(Bytes::new())))));
         }
         if let Some(slot) = self.slot.upgrade()

@@ -80,7 +80,7 @@ pub async fn serve(
             }
         };
         let Some(admitted) = limiter.admit() else {
-            // Best effort: do not wait for the socket.
+            // Best effort: send the response only if the socket accepts it without waiting.
             let _ = stream.try_write(FULL);
             continue;
         };
@@ -194,7 +194,7 @@ fn builder(peer: Duration, requests: NewRequests) -> Builder<NewRequests> {
     builder
         .http1()
         .timer(TokioTimer::new())
-        // See `connection`.
+        // The module `connection` implements this timeout instead, and explains why.
         .header_read_timeout(None)
         .max_buf_size(HTTP1_BUFFER)
         .max_headers(HEADERS);
@@ -296,8 +296,8 @@ impl HttpBody for Answer {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Piece>, axum::Error>>> {
         let frame = Pin::new(&mut self.body).poll_frame(context);
-        // gRPC messages are copied into their own buffer. Other chunks may be shared between responses, or
-        // belong to a response that is charged as a whole; such chunks are not counted again.
+        // Count a chunk's bytes only if the chunk has memory of its own, as a gRPC message always does. Other chunks
+        // may be shared between responses, or belong to a response that is charged as a whole.
         let is_own = |bytes: &Bytes| self.is_grpc || bytes.is_unique();
         frame.map_ok(|frame| {
             frame.map_data(|bytes| {

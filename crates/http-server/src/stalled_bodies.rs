@@ -11,10 +11,12 @@ use tokio::time::Instant;
 use crate::budget::Charge;
 use crate::connection_limiter::lock;
 
-/// Wait after which a body can be aborted. With [`PART`](crate::arrival::PART), this requires 1 MiB per second.
+/// Time after which a body that has not delivered its next [`PART`](crate::arrival::PART) counts as stalled and can
+/// be aborted. A body that arrives at 1 MiB per second or faster never stalls.
 const STALLED: Duration = Duration::from_millis(250);
 
-/// Charges of all bodies that wait. Clones share them.
+/// The memory charges of all bodies that are waiting for data, which other requests may reclaim. Shared by all
+/// clones.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Lent {
     table: Arc<Mutex<Table>>,
@@ -31,7 +33,7 @@ struct Table {
 type Key = (Instant, u64);
 
 impl Lent {
-    /// Lends the charge of a body that waits since `since`.
+    /// Lets other requests reclaim the charge of a body that has been waiting since `since`.
     pub(crate) fn lend(&self, charge: Charge, since: Instant, reader: &Waker) -> Loan {
         let mut table = self.table();
         table.next += 1;

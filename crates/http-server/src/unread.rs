@@ -16,17 +16,19 @@ use tokio::sync::Notify;
 
 use crate::connection_limiter::is_due;
 
-/// Memory of a stream with its headers, from the request until all of the answer was sent.
+/// Estimated memory of a stream with its headers. Counted from the request's arrival until the whole response is
+/// sent.
 pub(crate) const STREAM_BYTES: usize = 4 * 1024;
 
 /// Additional memory of a request from its first poll until its response starts, mostly for reading and
 /// dispatching it.
 pub(crate) const ANSWERING_BYTES: usize = 12 * 1024;
 
-/// Maximum number of counted items for a single response: the stream, the whole response, and the chunks in flight.
+/// Maximum number of items that a single response adds to a connection's count: the stream, the whole response, and
+/// the chunks in flight. A connection with no more items than this is assumed to hold only one response.
 const PIECES_OF_ONE: usize = 4;
 
-/// The unread answers of one port. Clones share them.
+/// Counts the memory of the unread responses of one port. Clones share the count.
 #[derive(Debug, Clone)]
 pub(crate) struct Unread {
     shared: Arc<Shared>,
@@ -59,7 +61,7 @@ impl Shared {
 struct Connections {
     all: BTreeMap<u64, Arc<Backlog>>,
     next: u64,
-    /// Connections that were closed since the last line in the log about it.
+    /// Number of connections closed since this count was last logged.
     closed: usize,
     reported: Option<Instant>,
 }
@@ -79,7 +81,7 @@ impl Connections {
     }
 }
 
-/// Unread answers of one connection.
+/// The unread responses of one connection.
 #[derive(Debug, Default)]
 struct Backlog {
     pieces: AtomicUsize,
@@ -96,7 +98,7 @@ impl Unread {
         }
     }
 
-    /// Begins to count for a new connection.
+    /// Registers a new connection and returns the handle that counts its memory.
     pub(crate) fn connection(&self) -> Arc<ConnectionMemory> {
         let backlog = Arc::<Backlog>::default();
         let mut connections = self.connections();
@@ -179,7 +181,8 @@ impl Drop for ConnectionMemory {
     }
 }
 
-/// Counts the memory of answers that wait for a connection. The server puts it among the extensions of each request.
+/// Lets a handler count the memory of a response that has not been passed to the connection yet. The server adds this
+/// to each request's extensions.
 #[derive(Debug, Clone)]
 pub struct AnswerMemory(pub(crate) Arc<ConnectionMemory>);
 
@@ -190,7 +193,7 @@ impl AnswerMemory {
     }
 }
 
-/// Memory that is counted for a connection.
+/// Bytes that count towards a connection's memory until this value is dropped.
 #[derive(Debug)]
 pub struct Counted {
     bytes: usize,
@@ -217,7 +220,7 @@ impl Drop for Counted {
     }
 }
 
-/// A part of an answer that the connection has yet to send.
+/// A chunk of a response that the connection has not sent yet.
 #[derive(Debug)]
 pub(crate) struct Piece {
     bytes: Bytes,

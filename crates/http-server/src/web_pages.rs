@@ -25,7 +25,7 @@ use crate::query::query_value;
 /// Maximum length of an unknown host name in an error message.
 const NAME_CHARACTERS_MAX: usize = 253;
 
-/// The rules of one port. Clones share the names.
+/// The rules that decide which requests from web pages a port answers. Clones share the list of host names.
 #[derive(Debug, Clone, Default)]
 pub struct PageRules {
     names: Arc<[String]>,
@@ -64,15 +64,16 @@ impl PageRules {
 
     /// Decides whether a request is answered.
     ///
-    /// On an encrypted connection every name is accepted: the browser has found it in the server's certificate, which
-    /// does not name the attacker's site.
+    /// On an encrypted connection every host name is accepted. The browser has already checked the name against the
+    /// server's certificate, which does not name the attacker's site.
     ///
     /// # Errors
-    /// A web page that is not one of this server's may have sent the request.
+    /// A web page of another site may have sent the request.
     pub fn check<B>(&self, request: &Request<B>, is_encrypted: bool) -> Result<(), PageRefusal> {
         let headers = request.headers();
         let host = host(headers)?;
-        // HTTP/2 has the name in `:authority`, which becomes a part of the address. HTTP/1.1 allows both.
+        // HTTP/2 sends the host name in `:authority`, which becomes part of the request's URI. HTTP/1.1 may send the
+        // name both in the URI and in `Host`, so check both places.
         let named = || request.uri().authority().into_iter().chain(&host);
         if let Some(unknown) = named().find(|name| !is_encrypted && !self.knows(name.host())) {
             // Truncate to the maximum DNS name length. A response that repeats a 60 KB name would not fit in
@@ -90,21 +91,23 @@ impl PageRules {
             _ if headers.contains_key("sec-purpose") && changes_by_get(request) => false,
             // `none` means that the user entered the URL. `same-site` includes other ports, which a task may serve.
             (Some(site), _) => site == "same-origin" || site == "none",
-            // Browsers leave `Sec-Fetch-Site` out where neither encryption nor a loopback address protects the request.
+            // Browsers omit `Sec-Fetch-Site` on unencrypted requests to other machines, so compare `Origin` instead.
             (None, Some(origin)) => named().next().is_some_and(|name| {
                 origin.to_str().is_ok_and(|origin| is_same_origin(origin, name))
             }),
-            // For images they leave `Origin` out as well.
+            // Browsers omit `Origin` too when they load an image, so refuse a browser's GET request if it has side
+            // effects.
             (None, None) => !(changes_by_get(request) && is_browser(headers)),
         };
         let is_get = request.method() == Method::GET;
-        // A person follows a link: the answer is shown to that person, and the page that has the link cannot read it.
+        // Allow a user to follow a link: the browser shows the response to the user, and the page with the link
+        // cannot read it.
         let has = |name: &str, value: &str| headers.get(name).is_some_and(|found| found == value);
         let is_link = is_get
             && has("sec-fetch-mode", "navigate")
             && has("sec-fetch-dest", "document")
             && !changes_by_get(request);
-        // Pages of other sites are what JSONP is for.
+        // JSONP requests are allowed from any site, because that is the purpose of `--jsonp`.
         if is_own || is_link || (is_script && is_get) {
             Ok(())
         } else {
@@ -112,7 +115,8 @@ impl PageRules {
         }
     }
 
-    /// Tells whether `host` cannot be the name of an attacker's site: it is an address, or a name of this server.
+    /// Returns whether `host` is an IP address or a name of this server, and so cannot be the name of an attacker's
+    /// site.
     fn knows(&self, host: &str) -> bool {
         let host = host.strip_suffix('.').unwrap_or(host);
         let address = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
@@ -129,7 +133,7 @@ fn changes_by_get<B>(request: &Request<B>) -> bool {
         && query_value(uri.query(), "level").is_some()
 }
 
-/// Tells whether a browser sent the request. Pages cannot change this header of images and forms.
+/// Returns whether `User-Agent` names a browser. A page cannot change that header for images and forms.
 fn is_browser(headers: &HeaderMap) -> bool {
     headers.get(header::USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla/"))
 }
@@ -148,9 +152,9 @@ fn host(headers: &HeaderMap) -> Result<Option<Authority>, PageRefusal> {
         .map_err(|_| PageRefusal::MalformedHost)
 }
 
-/// Compares the value of `Origin`, such as `http://localhost:5050`, with the host and port that were asked.
+/// Returns whether `Origin`, such as `http://localhost:5050`, names the host and port that the request was sent to.
 fn is_same_origin(origin: &str, asked: &Authority) -> bool {
-    // `null` stands for a page that hides where it is from.
+    // Browsers send `Origin: null` for a page that hides its origin; such a page counts as another site.
     let Ok(origin) = origin.parse::<Uri>() else { return false };
     let (Some(scheme), Some(from)) = (origin.scheme_str(), origin.authority()) else {
         return false;
@@ -161,7 +165,7 @@ fn is_same_origin(origin: &str, asked: &Authority) -> bool {
 }
 
 impl PageRefusal {
-    /// Returns the answer to a request with these headers.
+    /// Returns the error response for this refusal. `asked` holds the request's headers.
     pub(crate) fn answer(&self, asked: &HeaderMap) -> Response {
         let code = match self {
             PageRefusal::SeveralHosts | PageRefusal::MalformedHost => StatusCode::BAD_REQUEST,
@@ -213,7 +217,7 @@ mod tests {
             ("GET /state\nHost: m1", unknown("m1")),
             ("GET /state\nHost: localhost\nHost: localhost", Err(PageRefusal::SeveralHosts)),
             ("GET /state\nHost: a b", Err(PageRefusal::MalformedHost)),
-            // HTTP/2, also with a `Host` beside it.
+            // HTTP/2 requests, which name the host in the URI, with and without an additional `Host` header.
             ("POST http://m1.example.org:5050/mezzo.v1.master.Operator/Invoke", Ok(())),
             ("POST http://evil.example/api/v1", unknown("evil.example")),
             ("POST http://localhost/api/v1\nHost: evil.example", unknown("evil.example")),
@@ -233,7 +237,7 @@ mod tests {
             ("Content-Type: application/x-www-form-urlencoded", true),
             ("Sec-Fetch-Site: none", true),
             ("Sec-Fetch-Site: same-origin", true),
-            // A proxy that changes `Host` leaves the other headers alone.
+            // A proxy has changed `Host`, so it differs from `Origin`, but `Sec-Fetch-Site` is unchanged.
             ("Sec-Fetch-Site: same-origin\nOrigin: https://mezzo.example.org", true),
             ("Sec-Fetch-Site: same-site", false),
             ("Sec-Fetch-Site: cross-site\nOrigin: http://localhost:5050", false),

@@ -128,7 +128,7 @@ async fn a_peer_with_many_unread_answers_loses_its_connection() {
     };
     timeout(PATIENCE, read).await.expect("the connection is closed");
     server.check_others().await;
-    // The modest connection is still open and answers a ping.
+    // The connection with few unread responses is still open and answers a ping.
     modest.write_all(b"\0\0\x08\x06\0\0\0\0\0unread!!").await.unwrap();
     let mut answers = Vec::new();
     while !answers.windows(8).any(|window| window == b"unread!!") {
@@ -180,7 +180,7 @@ async fn stalled_uploads_do_not_block_other_requests() {
     let server = Server::start(10 * PATIENCE).await;
     let upload = |stream: u32| {
         let mut request = http2_get(stream, "/upload");
-        // POST, and a body follows.
+        // Turn the GET request into a POST request whose body is still to come.
         (request[4], request[9]) = (4, 0x83);
         request
     };

@@ -34,7 +34,8 @@ impl Dispatcher {
     pub fn dispatch(&mut self, effect: Effect) {
         match effect {
             Effect::Tell(event) => {
-                // The node waits for the consumer's answer.
+                // The node blocks until the consumer has handled `Restoring`, so that event must be flushed
+                // immediately.
                 let is_question = matches!(event, LogEvent::Restoring { .. });
                 self.told_bytes += bytes_of(&event);
                 self.told.push(event);
@@ -85,7 +86,7 @@ impl Dispatcher {
         self.senders.retain(|sender| !sender.is_finished());
         match std::thread::Builder::new().name("log-state".to_owned()).spawn(send) {
             Ok(sender) => self.senders.push(sender),
-            // Raft retries the transfer.
+            // Report the transfer as failed, so that raft retries it.
             Err(_) => self.inbox.queue.state_sent(recipient, false),
         }
     }

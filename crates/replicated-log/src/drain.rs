@@ -4,7 +4,7 @@ use std::fmt::{self, Write};
 
 use slog::{Drain, KV, Level, Logger, OwnedKVList, Record, Serializer};
 
-/// A logger for raft whose lines become events of the target `raft`.
+/// Returns a slog logger for raft that forwards each record as a `tracing` event with the target `raft`.
 pub(crate) fn logger() -> Logger {
     Logger::root(ToTracing, slog::o!())
 }
@@ -38,7 +38,7 @@ impl Drain for ToTracing {
     }
 }
 
-/// `key=value` pairs, separated by spaces.
+/// Formats a record's fields as `key=value` pairs, separated by spaces.
 #[derive(Default)]
 struct Fields {
     text: String,

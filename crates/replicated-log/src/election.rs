@@ -18,7 +18,7 @@ pub(crate) struct Election {
     timeout_ticks: usize,
     /// The term that the timeout was drawn for.
     term: u64,
-    /// Ticks until the node campaigns if no leader has shown up by then.
+    /// Ticks until an early campaign, if one is scheduled. The node campaigns then only if it still has no leader.
     hurried_ticks: Option<usize>,
 }
 
@@ -35,7 +35,7 @@ impl Election {
         election
     }
 
-    /// Draws the next timeout, `base..2 * base`.
+    /// Draws the next election timeout at random from `base_ticks..2 * base_ticks`.
     pub fn draw(&mut self) {
         self.timeout_ticks = self.base_ticks + self.draw_below(self.base_ticks);
     }
@@ -60,8 +60,8 @@ impl Election {
         self.hurried_ticks = Some(ticks);
     }
 
-    /// Advances a non-leader that has not heard from a leader for `elapsed_ticks`. Returns whether it should
-    /// campaign.
+    /// Advances the timer by one tick on a node that is not the leader and has not heard from a leader for
+    /// `elapsed_ticks`. Returns whether the node should campaign.
     pub fn tick(&mut self, elapsed_ticks: usize, has_leader: bool) -> bool {
         if has_leader {
             self.hurried_ticks = None;

@@ -64,13 +64,13 @@ pub enum StartError {
         source: std::io::Error,
     },
 
-    /// The state machine lacks entries that the log no longer has.
+    /// The state machine has not applied some entries that the log has already compacted.
     #[error(
         "the state was applied up to entry {applied}, but the log begins at entry {first}; restore both from one copy"
     )]
     StateBehindLog { applied: u64, first: u64 },
 
-    /// The state machine has seen entries that the log does not know.
+    /// The state machine has applied entries beyond the end of the log.
     #[error(
         "the state was applied up to entry {applied}, but the log ends at entry {last}; restore both from one copy"
     )]
@@ -106,7 +106,7 @@ pub enum LogError {
     #[error("could not install a snapshot from another node")]
     Restore(#[source] std::sync::Arc<StateError>),
 
-    /// Raft itself, or reading the log on its behalf, failed.
+    /// Raft returned an error, or the log could not be read for raft.
     #[error("raft failed: {what}")]
     Raft { what: String },
 }

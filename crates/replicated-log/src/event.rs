@@ -23,7 +23,8 @@ pub enum LogEvent {
     Dropped { token: u64, reason: DropReason },
 
     /// The proposal with this token may or may not be committed. Either a snapshot was installed
-    /// ([`LogEvent::Restored`]) and only the state can tell, or this node was removed ([`LogEvent::Removed`]).
+    /// ([`LogEvent::Restored`]), and the consumer must look for the proposal's effect in the restored state, or this
+    /// node was removed ([`LogEvent::Removed`]).
     Uncertain { token: u64 },
 
     /// A linearizable read is ready. `index` covers every write acknowledged before the call to
@@ -52,7 +53,8 @@ pub enum LogEvent {
     Failed { error: LogError },
 }
 
-/// Keeps the log from touching the consumer's state.
+/// Keeps the log from replacing the consumer's state with a snapshot until the consumer calls
+/// [`release`](Self::release).
 #[derive(Debug)]
 #[must_use = "the log ends unless the hold is released"]
 pub struct StateHold {
@@ -66,7 +68,7 @@ impl StateHold {
         (Self { released }, move || receiver.recv().map_err(|_| ()))
     }
 
-    /// Lets the log replace the state. From here on the consumer neither reads nor writes it, until
+    /// Lets the log replace the state. The consumer must not read or write the state again until it receives
     /// [`LogEvent::Restored`].
     pub fn release(self) {
         // If the log has stopped in the meantime, there is nothing to release.

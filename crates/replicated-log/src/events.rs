@@ -32,7 +32,7 @@ struct Channel {
 struct State {
     events: VecDeque<LogEvent>,
     bytes: usize,
-    /// The log's thread waits for room.
+    /// True while the log's thread waits for free space in the channel.
     is_full: bool,
     /// Wakes an async consumer.
     waker: Option<Waker>,

@@ -134,12 +134,12 @@ impl Header {
     }
 }
 
-/// An empty frame of records.
+/// Returns a new frame of the kind "records", with no records in it yet.
 pub(crate) fn records() -> Vec<u8> {
     vec![RECORDS]
 }
 
-/// A frame that continues a value.
+/// Returns a frame of the kind "rest", which continues the previous record's value with `piece`.
 pub(crate) fn rest(piece: &[u8]) -> Vec<u8> {
     [&[REST], piece].concat()
 }

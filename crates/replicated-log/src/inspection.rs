@@ -25,7 +25,7 @@ pub struct Inspection {
     pub dropped: (u64, u64),
     /// The retained entries, in order.
     pub entries: Vec<Kept>,
-    /// Bytes that the entries take.
+    /// Total size of the retained entries, in bytes.
     pub bytes: u64,
     /// A description of each inconsistency. The log cannot start unless this is empty.
     pub faults: Vec<String>,
@@ -89,7 +89,7 @@ impl Inspection {
         self.entries.last().map_or(self.dropped.0, |entry| entry.index)
     }
 
-    /// The term of an entry, if the log still knows it.
+    /// Returns the term of the entry at `index`, if the log still has that term.
     pub fn term_of(&self, index: u64) -> Option<u64> {
         if index == self.dropped.0 {
             return Some(self.dropped.1);
@@ -143,7 +143,7 @@ impl Inspection {
     fn check_ends(&mut self, applied: u64) {
         let last = self.last();
         let of_last = self.entries.last().map_or(self.dropped.1, |entry| entry.term);
-        // The founding index holds no proposal, so the state covers it even if nothing was applied.
+        // Entry 1 never holds a proposal, so it counts as applied even if the consumer has applied nothing.
         let in_state = applied.max(records::FOUNDING.0.min(last));
         if in_state < self.dropped.0 {
             self.faults.push(format!(

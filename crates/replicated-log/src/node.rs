@@ -60,7 +60,7 @@ pub struct Node {
     election: Election,
     /// A pre-vote request that raft ignored because this node still had a leader.
     ignored: Option<Message>,
-    /// Own proposals that are appended and not yet committed.
+    /// This node's proposals that are appended to the log but not committed yet.
     pub(crate) pending: Pending,
     writes: VecDeque<Write>,
     reads: Reads,
@@ -73,7 +73,7 @@ pub struct Node {
     told_removed: bool,
     /// The term in which this node has proposed an id for the group.
     founding: Option<u64>,
-    /// The last entry that was delivered or is in the state.
+    /// Index of the last entry that was delivered to the consumer or is already part of the consumer's state.
     delivered: u64,
     /// The consumer's applied index.
     applied: u64,
@@ -87,7 +87,8 @@ impl Node {
         let storage = LogStorage::open(store, config, applied)?;
         spool::clear(&dir)?;
         let applied = storage.effective_applied(applied);
-        // Entry 1 of a group of one may not be committed yet.
+        // Entry 1 counts as applied, but a single-node group may not have committed it yet. Raft requires that the
+        // applied index does not exceed the commit index.
         let applied = applied.min(storage.hard_state().commit);
         let raft_config = raft::Config {
             id: config.node_id,
@@ -186,8 +187,9 @@ impl Node {
         let mut messages = ready.take_messages();
         let mut synced_messages = ready.take_persisted_messages();
         if is_vote_new {
-            // A sole voter becomes leader within one round. Raft would send the new term's entries to a learner
-            // before the term is durable, and after a crash the node could lead in that term again.
+            // Hold back all messages until the new term and vote are synced. A sole voter becomes leader within one
+            // round, and raft would send the new term's entries to a learner before the term is durable. After a
+            // crash the node could then lead in the same term again.
             synced_messages.append(&mut messages);
         }
         self.post(messages, emit);
@@ -220,8 +222,8 @@ impl Node {
             self.install(&ready, emit)?;
         }
         if self.is_writing() {
-            // Rounds with votes or membership changes were synced above. These entries take effect after
-            // `finish_write`.
+            // A background sync is running. Rounds with votes or membership changes were synced above and never get
+            // here. Raft counts this round's entries as durable only after `finish_write`.
             debug_assert!(synced_messages.is_empty() && later.is_empty());
             self.raw.advance_append_async(ready);
         } else {
@@ -243,7 +245,7 @@ impl Node {
     fn persist(&mut self, ready: &mut Ready, is_plain: bool) -> Result<(), LogError> {
         let (mut sync, entries) = (ready.must_sync(), ready.take_entries());
         if is_plain && !sync {
-            // The commit index is written with the next entries.
+            // Only the commit index has changed. Keep it in memory; it is written with the next entries.
             let commit = ready.hs().map_or(0, |hard_state| hard_state.commit);
             self.raw.mut_store().set_commit(commit);
             return Ok(());

@@ -11,7 +11,7 @@ use crate::error::ProposeError;
 use crate::membership::MembershipChange;
 use crate::spool::Spool;
 
-/// Largest payload of one proposal: it must fit into one message between masters, with room to spare.
+/// Maximum payload size of one proposal. A payload must fit into one message between masters, with room to spare.
 pub const MAX_PAYLOAD_BYTES: usize = 16 << 20;
 
 /// Maximum number of queued proposals, and of their payload bytes. Never reached while the disk keeps up.
@@ -58,11 +58,11 @@ pub(crate) enum Command {
     },
     /// Start an election.
     Campaign,
-    /// The connection to this node broke, and reconnecting was refused.
+    /// The connection to node `node_id` broke, and reconnecting was refused.
     Lost {
         node_id: u64,
     },
-    /// Messages to this node were lost.
+    /// Messages to node `node_id` were lost.
     Unreachable {
         node_id: u64,
     },
@@ -143,7 +143,7 @@ impl Queue {
         if state.proposals.len() >= MAX_QUEUED || state.bytes + bytes > MAX_QUEUED_BYTES {
             return Err(ProposeError::Full);
         }
-        // The thread drains the queue, so only the first input has to wake it.
+        // The log's thread empties the whole queue when it wakes, so only an input to an empty queue has to wake it.
         let was_idle = state.is_idle();
         state.bytes += bytes;
         state.proposals.push_back(proposal);

@@ -44,11 +44,12 @@ pub(crate) const FOUNDING_TAG: &[u8] = b"founding_tag";
 /// is empty.
 pub(crate) const MET: &[u8] = b"met/";
 
-/// Initial index and term of a group with several founders. This index holds no proposal. The founders start
-/// above it, so a joining node with an empty log always gets a snapshot, which lists the members.
+/// Index and term at which the log of a group with several founders starts. This index holds no proposal and counts
+/// as compacted. A joining node with an empty log therefore always gets a snapshot, which lists the members.
 pub(crate) const FOUNDING: (u64, u64) = (1, 1);
 
-/// Returns the group id from an entry's context. An entry without a payload distributes the id this way.
+/// Returns the group id in an entry's context, if any. The first leader replicates the id in the context of an entry
+/// without a payload.
 pub(crate) fn group_of(entry: &Entry) -> Option<GroupId> {
     entry.context.as_slice().try_into().ok().map(GroupId)
 }
@@ -57,7 +58,8 @@ pub(crate) fn entry_key(index: u64) -> [u8; 8] {
     index.to_be_bytes()
 }
 
-/// The records of `log_state`. The first three are created in one batch, so they are all present or all missing.
+/// The records of `log_state`. `hard_state`, `conf_state` and `base` are created in one batch, so they are all
+/// present or all missing.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct StateRecords {
     pub hard_state: HardState,
@@ -239,7 +241,7 @@ pub(crate) fn put_group(batch: &mut Batch, group: GroupId) {
     batch.add_put(STATE, GROUP, group.0);
 }
 
-/// Returns the number of bytes that the entry takes in the store.
+/// Adds a write of `entry` to `batch`. Returns the number of bytes that the entry takes in the store.
 pub(crate) fn put_entry(batch: &mut Batch, entry: &Entry) -> u32 {
     let value = entry.encode_to_vec();
     let bytes = u32::try_from(value.len()).unwrap_or(u32::MAX);

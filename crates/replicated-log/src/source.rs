@@ -25,7 +25,7 @@ pub fn send_state(
     let group = found.group.ok_or_else(|| unfit("the group has no id yet"))?;
     let (family, key) = state.applied;
     let applied = records::number(&view, family, key)?.unwrap_or(0);
-    // The first index never holds a proposal.
+    // Entry 1 never holds a proposal, so it counts as applied.
     let index = applied.max(FOUNDING.0);
     let term = if index == found.base.index {
         found.base.term

@@ -18,8 +18,8 @@ use crate::records::FOUNDING;
 /// outlives the process.
 const FILE: &str = "arriving-state";
 
-/// Maximum number of entries by which the membership may be ahead of the state, due to committed but unapplied
-/// entries.
+/// Maximum number of entries by which a snapshot's last membership change may be ahead of its last applied entry. The
+/// change can be ahead because the consumer may not have applied all committed entries yet.
 const ENTRIES_AHEAD: u64 = 1 << 32;
 
 /// An incoming snapshot. Dropping it frees the file.
@@ -294,7 +294,8 @@ mod tests {
         let batch = records
             .iter()
             .fold(Batch::new(), |batch, (key, value)| batch.put(STATE, *key, value.as_slice()));
-        // A plain write may be held back while the disk is busy.
+        // Sync, so that the batch is readable on return: the store may delay an unsynced write while the disk is
+        // busy.
         store.write_and_sync(batch).expect("writes");
         let frames = frames(&store, &config).expect("reads");
         assert!(frames.iter().all(|frame| frame.len() <= MAX_FRAME_BYTES));

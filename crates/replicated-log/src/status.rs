@@ -20,7 +20,7 @@ pub enum Role {
     Removed,
 }
 
-/// A node's role and known leader. [`Log::leadership`](crate::Log::standing) reports changes.
+/// A node's role and known leader. [`Log::leadership`](crate::Log::leadership) reports changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Leadership {
     pub role: Role,
@@ -60,6 +60,6 @@ pub struct Status {
     pub first_index: u64,
     pub last_index: u64,
     pub commit_index: u64,
-    /// Bytes of the kept entries.
+    /// Total size of the retained entries, in bytes.
     pub retained_bytes: u64,
 }

@@ -33,7 +33,8 @@ pub(crate) struct LogStorage {
     /// Sum of `sizes`.
     bytes: u64,
     tail: Tail,
-    /// Runs of equal terms: (first index, term), both growing. Empty if and only if there are no entries.
+    /// The first index and the term of each run of entries with the same term, in log order. Empty if and only if
+    /// there are no entries.
     terms: VecDeque<(u64, u64)>,
     /// The location of the consumer's state, if snapshots are enabled.
     state: Option<StateFamilies>,
@@ -130,7 +131,8 @@ impl LogStorage {
         Ok(())
     }
 
-    /// Returns the effective applied index. The first index never holds a proposal, so it counts as applied.
+    /// Returns `applied`, raised to 1 unless the log is empty. Entry 1 never holds a proposal, so it counts as
+    /// applied.
     pub fn effective_applied(&self, applied: u64) -> u64 {
         applied.max(FOUNDING.0.min(self.last()))
     }
@@ -167,7 +169,7 @@ impl LogStorage {
         self.base.index + self.sizes.len() as u64
     }
 
-    /// Bytes that the kept entries take.
+    /// Returns the total size of the retained entries, in bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -254,7 +256,8 @@ impl LogStorage {
         }
         self.hard_state.commit = self.hard_state.commit.max(base.index);
         self.conf_state = base.conf_state.clone().unwrap_or_default();
-        // The membership may be newer than the state. Its entry arrives later and is skipped then.
+        // The snapshot's membership may be newer than its state. The entry with that membership change then arrives
+        // later, and is skipped because of `conf_index`.
         self.conf_index = conf_index;
         self.group = Some(group);
         self.base = base;
@@ -323,7 +326,8 @@ impl LogStorage {
         let dropped = (index - self.base.index) as usize;
         self.bytes -= self.sizes.drain(..dropped).map(u64::from).sum::<u64>();
         self.tail.drop_to(index);
-        // Move the start of the first remaining run to the first retained entry.
+        // Update `terms`: drop the runs that were compacted entirely, and make the first remaining run start at the
+        // first retained entry.
         while self.terms.get(1).is_some_and(|(start, _)| *start <= index + 1) {
             self.terms.pop_front();
         }
@@ -497,7 +501,7 @@ impl Storage for LogStorage {
         for item in records::entries(&self.store, low, high) {
             let (entry, bytes) = item?;
             taken += u64::from(bytes);
-            // Raft wants at least one entry, however large.
+            // Raft requires at least one entry in the result, even if that entry exceeds the limit.
             if taken > limit && !entries.is_empty() {
                 break;
             }
@@ -545,7 +549,8 @@ impl Storage for LogStorage {
             return Err(later);
         };
         let index = self.effective_applied(records::number(&self.store, family, key)?.unwrap_or(0));
-        // The consumer's last write may still be buffered although its entries are already compacted.
+        // The stored applied index can be below the start of the log: the store may still hold the consumer's last
+        // write in memory after its entries were compacted. Raft then retries later.
         let is_there = (self.base.index..=self.hard_state.commit).contains(&index);
         if index < request_index || index == 0 || !is_there {
             return Err(later);

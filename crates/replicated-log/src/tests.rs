@@ -282,7 +282,8 @@ fn a_power_loss_at_any_byte_leaves_a_log_that_starts() {
     let mut seen = std::collections::BTreeSet::new();
     for lost in (0..length).step_by(17) {
         let copy = after_crash(dir.path(), lost);
-        // A cut before the format marker looks like an interrupted creation, which yields a new log.
+        // If the cut removes the store's format marker, the store looks as if its creation was interrupted, and the
+        // node starts with a new log.
         let machine = Machine::start(copy.path(), 100);
         machine.node.check_invariants();
         let payloads = machine.payloads();

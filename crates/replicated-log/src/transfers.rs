@@ -12,8 +12,8 @@ const LONGEST_WAIT: u64 = 16;
 pub(crate) struct Transfers {
     /// The term of all tracked transfers. A new term resets the state.
     term: u64,
-    /// Recipients of running transfers. Raft must learn of the end of each, even if the recipient has caught
-    /// up, because it sends that node no entries until then.
+    /// Recipients of running transfers. Raft must be told when each transfer ends, even if the recipient has caught
+    /// up meanwhile, because raft sends the recipient no entries until then.
     running: BTreeSet<u64>,
     /// The snapshot's minimum index, by recipient. Kept until the recipient has matched that index.
     awaited: BTreeMap<u64, u64>,

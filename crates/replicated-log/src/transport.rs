@@ -70,7 +70,7 @@ impl Inbox {
         self.config.node_id
     }
 
-    /// The id of this node's group, if it knows it yet.
+    /// Returns the id of this node's group, or `None` if the node has not learned it yet.
     pub fn group(&self) -> Option<GroupId> {
         *self.group.borrow()
     }

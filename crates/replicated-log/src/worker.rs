@@ -19,7 +19,7 @@ use crate::transport::{Inbox, Transport};
 /// Delay between the campaigns of nodes that lose their leader together. Long enough for an election with two
 /// syncs.
 const TURN: Duration = Duration::from_millis(10);
-/// Maximum random delay of a campaign that has no fixed turn.
+/// Maximum random delay of a campaign at startup. Retries use multiples of this delay.
 const JITTER: Duration = Duration::from_millis(20);
 
 /// Number of quick campaign retries, with doubling jitter, before falling back to the election timeout. Retries
@@ -165,8 +165,9 @@ impl Worker {
         Ok(())
     }
 
-    /// Returns the maximum number of ticks counted per wake-up. A longer stall (disk, consumer or machine) also
-    /// delayed the leader's heartbeats.
+    /// Returns the maximum number of ticks counted per wake-up. If this thread stalls for longer (on the disk, the
+    /// consumer or the whole machine), it cannot process heartbeats either, so the stall must not count as silence of
+    /// the leader.
     fn ticks_at_once(&self) -> usize {
         (self.node.config().election_ticks / 4).max(1)
     }

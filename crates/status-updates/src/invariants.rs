@@ -5,18 +5,20 @@ use std::fmt::Debug;
 
 use crate::UpdateStreams;
 
-/// An invariant that does not hold: a bug.
+/// A violated invariant, which indicates a bug.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
     #[error("stream {stream}: an update follows the terminal one")]
     AfterTerminal { stream: String },
     #[error("stream {stream}: two updates have the uuid {uuid}")]
     RepeatedUuid { stream: String, uuid: String },
-    #[error("stream {stream}: its timer is {timer:?} but the list of timers says otherwise")]
+    #[error(
+        "stream {stream}: its timer is {timer:?} but is not in the timer list, or has no update"
+    )]
     Timer { stream: String, timer: Option<u64> },
-    #[error("stream {stream}: an update is in flight on a connection but nothing will repeat it")]
+    #[error("stream {stream}: an update is in flight on a connection but has no retry timer")]
     NoBackstop { stream: String },
-    #[error("there are {timers} timers for {armed} streams that wait")]
+    #[error("the timer list has {timers} entries, but {armed} streams have a retry timer")]
     StrayTimers { timers: usize, armed: usize },
 }
 

@@ -15,7 +15,7 @@ pub struct UpdateStreams<K, B> {
     pub(crate) backoff: Backoff,
     pub(crate) connected: bool,
     pub(crate) streams: BTreeMap<K, Stream<B>>,
-    /// (due, stream) of every stream with a timer.
+    /// The due time (monotonic nanoseconds) and the key of every stream that has a retry timer, earliest first.
     pub(crate) timers: BTreeSet<(u64, K)>,
     pub(crate) effects: VecDeque<Effect<K, B>>,
 }
@@ -178,7 +178,7 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
         }
     }
 
-    /// Monotonic time, in nanoseconds, at which [`Self::handle_timeout`] has something to do.
+    /// Returns the monotonic time, in nanoseconds, at which [`Self::handle_timeout`] is due.
     pub fn poll_timeout(&self) -> Option<u64> {
         self.timers.first().map(|(due, _)| *due)
     }

@@ -23,7 +23,7 @@ pub(crate) enum BatchOp {
         family: &'static str,
         key: Vec<u8>,
     },
-    /// Every key in `from..to`.
+    /// Deletes every key in `from..to`.
     DeleteRange {
         family: &'static str,
         from: Vec<u8>,
@@ -94,7 +94,7 @@ impl Batch {
     /// prefix has no upper bound.
     pub fn add_delete_prefix(&mut self, family: &'static str, prefix: impl Into<Vec<u8>>) {
         let from = prefix.into();
-        let to = prefix_end(&from).expect("a prefix to delete has a byte below 0xff");
+        let to = prefix_end(&from).expect("the prefix must contain a byte below 0xff");
         self.changes.push(BatchOp::DeleteRange { family, from, to });
     }
 
@@ -117,13 +117,13 @@ impl Batch {
         self.changes.is_empty()
     }
 
-    /// Number of changes; a range counts once.
+    /// Returns the number of changes. A range deletion counts as one change.
     pub fn len(&self) -> usize {
         self.changes.len()
     }
 }
 
-/// The smallest key above every key that starts with `prefix`.
+/// Returns the smallest key above all keys that start with `prefix`, or `None` if there is no such key.
 pub(crate) fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
     let last = prefix.iter().rposition(|byte| *byte != 0xff)?;
     let mut end = prefix[..=last].to_vec();

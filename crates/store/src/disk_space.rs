@@ -69,7 +69,7 @@ impl DiskSpace {
     }
 }
 
-/// Returns whether the file system of `dir` is below the free space at which a store accepts new work again.
+/// Returns whether the file system of `dir` has less free space than a store needs to resume accepting new work.
 pub fn is_low_on_space(dir: &Path) -> bool {
     DiskSpace::of(dir).is_some_and(|room| !room.is_comfortable())
 }
@@ -151,7 +151,7 @@ impl SpaceMonitor {
             if low {
                 tracing::warn!("{shortage}");
             } else {
-                tracing::info!(store = %self.dir.display(), free_bytes = room.free, "there is room again for new work");
+                tracing::info!(store = %self.dir.display(), free_bytes = room.free, "disk has space again; accepting new work");
             }
         }
         if low { Err(shortage) } else { Ok(()) }
@@ -190,7 +190,7 @@ impl SpaceMonitor {
     /// Deletes the reserve to free space for the next writes.
     pub fn release_reserve(&self) {
         if release_reserve(&self.dir) {
-            tracing::warn!(store = %self.dir.display(), "the disk is full: the store's reserve is used now");
+            tracing::warn!(store = %self.dir.display(), "the disk is full: deleted the store's reserve file to free space");
         }
         self.has_reserve.store(false, Ordering::Relaxed);
     }

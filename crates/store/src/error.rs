@@ -141,7 +141,8 @@ pub enum WriteError {
         source: EngineError,
     },
 
-    /// RocksDB recovers by itself from a full disk, but not from an exceeded quota.
+    /// The quota was exceeded and has space again, so the store must be reopened. RocksDB recovers by itself from a
+    /// full disk, but not from an exceeded quota.
     #[error(
         "the quota of store {dir} was used up and has room again; start this process again to reopen the store"
     )]

@@ -27,10 +27,11 @@ use crate::preallocation;
 use crate::sync_latency::{Slowness, SyncLatency};
 use crate::view;
 
-/// Maximum time that a plain write stays unsynced, and can therefore be lost in a power failure.
+/// Maximum time that a write without a waiter stays unsynced, and can therefore be lost in a power failure.
 pub const FLUSH_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Sync duration after which new batches are held for the thread. The kernel may block appends for the whole sync.
+/// If a sync runs for longer than this, new batches are held in memory for the sync thread to write later. The kernel
+/// may block appends to the file for the whole sync, which would block the writers.
 const SYNC_PATIENCE: Duration = Duration::from_millis(50);
 
 /// Retry interval on a full disk. RocksDB itself checks every five seconds.
@@ -80,7 +81,7 @@ enum Synced {
 
 #[derive(Default)]
 struct State {
-    /// Time of the oldest write that no round covers yet.
+    /// Time of the oldest write that no started sync covers.
     dirty_since: Option<Instant>,
     waiting: Vec<Callback>,
     held: Held,
@@ -95,7 +96,7 @@ struct State {
     synced_sequence: u64,
     marked_sequence: u64,
     looked: Option<Instant>,
-    /// The failure that ended writing, if there was one.
+    /// The error that stopped all writes, if any.
     failure: Option<WriteError>,
     stopping: bool,
 }
@@ -166,8 +167,8 @@ impl GroupCommit {
         WriteError::Refusing { dir: self.dir.clone(), first: Box::new(first.clone()) }
     }
 
-    /// Writes a batch to the WAL (in the page cache) and the memtables, and returns the notice. If the batch
-    /// must be held instead, keeps the notice and returns `None`.
+    /// Writes a batch to the WAL (in the page cache) and the memtables, and returns `notice`, the notification that
+    /// the writer requested. If the batch must be held in memory instead, stores `notice` with it and returns `None`.
     pub fn log(&self, batch: Batch, notice: Notice) -> Result<Option<Notice>, WriteError> {
         let mut state = self.state();
         if let Some(first) = &state.failure {
@@ -179,7 +180,7 @@ impl GroupCommit {
         let mark = state.take_mark();
         drop(state);
         let mut options = WriteOptions::default();
-        // Hold the batch instead of waiting for a memtable flush.
+        // Make RocksDB fail instead of waiting for a memtable flush; the batch is then held in memory.
         options.set_no_slowdown(true);
         let logged = self.put(&batch, mark, &options);
         mezzo_fault_points::hit!("store.logged");
@@ -254,7 +255,8 @@ impl GroupCommit {
         if let Some(out_of_space) = WriteError::out_of_space(&error) {
             return Ok(out_of_space);
         }
-        // A concurrent writer only learns that the file failed earlier. A probe write gets the cause from RocksDB.
+        // If a concurrent write hit the full disk first, this error only says that the file failed earlier. Try a
+        // write without data to get the original cause from RocksDB.
         let mark = self.state().synced_sequence;
         let probe = self.put(&Batch::new(), Some(mark), &WriteOptions::default());
         if let Some(out_of_space) = probe.err().and_then(|cause| WriteError::out_of_space(&cause)) {
@@ -277,14 +279,14 @@ impl GroupCommit {
                 self.space_monitor.release_reserve();
                 "no space left on the file system of the store"
             }
-            // Keep the reserve for reopening the store.
+            // Do not delete the reserve file now: its space is needed to reopen the store.
             OutOfSpace::Quota => "the quota of the store is used up",
         };
         tracing::error!(store = %self.dir.display(),
             "{what}: writes are waiting in memory; free some space, no restart is needed");
     }
 
-    /// Remembers the first failure; every later write is refused with it.
+    /// Records the first failure. Every later write is rejected with that failure.
     fn remember(&self, state: &mut State, error: WriteError) -> WriteError {
         if state.failure.is_none() {
             tracing::error!(store = %self.dir.display(), error = %error, source = ?std::error::Error::source(&error),
@@ -375,7 +377,8 @@ impl GroupCommit {
         }
     }
 
-    /// Syncs the log.
+    /// Syncs the WAL. If `looks` is true, also checks the store's directory, maintains the reserve file and extends
+    /// the WAL file.
     fn sync(&self, looks: bool) -> Result<Synced, WriteError> {
         self.syncs.fetch_add(1, Ordering::Relaxed);
         let sequence = self.db.latest_sequence_number();
@@ -414,7 +417,8 @@ impl GroupCommit {
         self.note_slowness(state);
     }
 
-    /// The sync thread: rounds until [`GroupCommit::stop`], with everything synced at the end.
+    /// Runs the sync thread: syncs in rounds until [`GroupCommit::stop`] is called, and then syncs the remaining
+    /// writes.
     pub fn run(&self) {
         let mut state = self.state();
         loop {
@@ -466,8 +470,8 @@ impl GroupCommit {
         self.wake.wait_timeout(state, time).unwrap_or_else(PoisonError::into_inner).0
     }
 
-    /// Probes with a no-op write whether RocksDB accepts writes again. After a quota error it never does, so
-    /// request a reopen once the quota has space.
+    /// Tests with a write without data whether RocksDB accepts writes again. RocksDB never recovers from a quota
+    /// error, so in that case this fails the store with [`WriteError::Reopen`] once the quota has space.
     fn try_again(&self) {
         let state = self.state();
         let (out_of_space, mark) = (state.out_of_space, state.synced_sequence);
@@ -514,7 +518,7 @@ impl GroupCommit {
             };
             let mark = state.take_mark();
             drop(state);
-            // This thread may wait for RocksDB.
+            // Unlike a writer's thread, the sync thread may block on a memtable flush, so use the default options.
             match self.put(&batch, mark, &WriteOptions::default()) {
                 Ok(()) => self.logged(notice),
                 Err(error) => {
@@ -569,7 +573,8 @@ impl GroupCommit {
 }
 
 impl State {
-    /// Returns the sync marker for the next write, if the synced sequence number has advanced.
+    /// Returns the sync marker (the sequence number of the last durable write) to store with the next write, if that
+    /// number has advanced since the last marker.
     fn take_mark(&mut self) -> Option<u64> {
         let news = self.synced_sequence > self.marked_sequence;
         news.then(|| {

@@ -17,7 +17,8 @@ use crate::wal;
 /// Unit of `st_blocks`.
 const BLOCK: u64 = 512;
 
-/// Minimum unused allocation worth extending for. Every file has some slack at its end.
+/// The file is extended only if at least this many allocated bytes lie beyond its end. Every file has a few such
+/// bytes in its last block.
 const WORTHWHILE: u64 = 64 << 10;
 
 /// Extends the newest log file to its allocated size. Concurrent writes are unaffected. If RocksDB has just

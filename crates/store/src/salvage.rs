@@ -99,7 +99,7 @@ impl Salvage {
         &self.damage
     }
 
-    /// The records of a family of the layout.
+    /// Returns the recovered records of the column family `name`, for modification.
     pub fn family(&mut self, name: &str) -> Option<&mut Records> {
         self.families.get_mut(name)
     }
@@ -242,7 +242,7 @@ impl Salvage {
 
     /// Replays the write-ahead logs.
     fn replay(&mut self, dir: &Path, layout: &Layout) {
-        // Families are numbered as they were created: in the order of the layout.
+        // RocksDB numbers the column families from 1 in order of creation, which is their order in the layout.
         let name = |number: u32| layout.families.get((number as usize).checked_sub(1)?).copied();
         for path in wal::files(dir).unwrap_or_default() {
             let Ok(bytes) = fs::read(&path) else {

@@ -1,4 +1,4 @@
-//! The handle that the rest of the daemon holds.
+//! The public handle of an open store.
 
 use std::fmt;
 use std::path::Path;
@@ -26,7 +26,7 @@ pub struct Store {
     engine: Arc<Engine>,
 }
 
-/// The outcome of a plain write.
+/// The outcome of [`Store::write_or_hold`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Progress {
     /// The batch is in the write-ahead log and survives a crash of this process.
@@ -90,7 +90,7 @@ impl Store {
         }
     }
 
-    /// The directory that the store was opened in.
+    /// Returns the store's directory.
     pub fn dir(&self) -> &Path {
         simulated!(self, disk => disk.dir());
         self.group().dir()
@@ -218,7 +218,7 @@ impl Store {
         self.group().observe(Box::new(observer));
     }
 
-    /// The value of `key`.
+    /// Returns the value of `key`, if the key exists.
     pub fn get(&self, family: &str, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>, ReadError> {
         simulated!(self, disk => Ok(disk.tables().get(family, key.as_ref())));
         let db = &self.group().db;
@@ -226,13 +226,14 @@ impl Store {
             .map_err(|error| view::read_error(self.dir(), error))
     }
 
-    /// All keys that start with `prefix` (all keys of the family for an empty one), in order.
+    /// Iterates in key order over the records whose key starts with `prefix`. An empty prefix selects the whole
+    /// family.
     pub fn scan(&self, family: &str, prefix: impl AsRef<[u8]>) -> Scan<'_> {
         simulated!(self, disk => disk.tables().scan(family, prefix.as_ref()).into());
         view::scan(&self.group().db, self.dir(), family, view::bounds_of_prefix(prefix.as_ref()))
     }
 
-    /// All keys in `from..to` (`to` excluded), in order.
+    /// Iterates in key order over the records in `from..to` (`to` excluded).
     pub fn range(&self, family: &str, from: impl AsRef<[u8]>, to: impl AsRef<[u8]>) -> Scan<'_> {
         simulated!(self, disk => disk.tables().range(family, from.as_ref(), Some(to.as_ref())).into());
         view::scan(
@@ -243,13 +244,13 @@ impl Store {
         )
     }
 
-    /// The last key of a family, if it has any.
+    /// Returns the last key of a family, or `None` if the family is empty.
     pub fn last_key(&self, family: &str) -> Result<Option<Box<[u8]>>, ReadError> {
         simulated!(self, disk => Ok(disk.tables().last_key(family)));
         view::last_key(&self.group().db, self.dir(), family)
     }
 
-    /// A frozen view of all families.
+    /// Returns a consistent point-in-time view of all families.
     pub fn snapshot(&self) -> Snapshot<'_> {
         simulated!(self, disk => disk.tables().into());
         Snapshot::of(&self.group().db, self.dir())
@@ -271,8 +272,8 @@ impl Drop for Rocks {
     fn drop(&mut self) {
         self.group.stop();
         let syncer = self.syncer.get_mut().unwrap_or_else(PoisonError::into_inner).take();
-        // A callback may drop the last handle on the sync thread, which cannot join itself and exits right
-        // afterwards.
+        // A callback on the sync thread may drop the last handle of the store. The thread cannot join itself, so skip
+        // the join in that case; the thread exits right afterwards.
         if let Some(syncer) =
             syncer.filter(|syncer| syncer.thread().id() != std::thread::current().id())
             && syncer.join().is_err()

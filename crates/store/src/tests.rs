@@ -392,7 +392,7 @@ fn a_log_torn_anywhere_yields_a_prefix_of_the_writes() {
     }
     let end = log_length(dir.path());
     let cuts = (before..=end).step_by(13).chain(lengths.iter().copied());
-    // The file ends there, or zeros follow.
+    // Test each cut twice: once the file ends at the cut, and once preallocated zeros follow.
     for (length, room) in cuts.flat_map(|length| [(length, 0), (length, 1 << 16)]) {
         let torn = TempDir::new().expect("a directory");
         copy_with_log_cut(dir.path(), torn.path(), length);
@@ -450,7 +450,7 @@ fn distinguishes_corrupt_synced_records_from_torn_tail() {
             copy_with_byte_turned(dir.path(), turned.path(), ".log", end - 10);
             match Store::open(turned.path(), &layout()) {
                 Ok(store) => {
-                    // No sync marker covers the damaged record.
+                    // The store may open only if no later sync marker says that the damaged record was synced.
                     assert!(!synced || number + 2 >= ends[1..].len(), "{number} was relied on");
                     assert_eq!(store.scan(NUMBERS, "").count(), number);
                 }
@@ -531,7 +531,8 @@ fn extended_log_file_keeps_all_writes() {
     assert_eq!(keys_of_numbers(&open(killed.path())), (0..number).collect::<Vec<_>>());
 }
 
-/// A store with tables and a log: `NUMBERS` in both, `NAMES` in the log only.
+/// Creates a store in which `NUMBERS` has records in SST files and in the write-ahead log, and `NAMES` only in the
+/// log.
 fn filled(dir: &Path) {
     let store = open(dir);
     store.claim("cluster-1").expect("claims");

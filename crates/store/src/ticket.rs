@@ -7,8 +7,8 @@ use std::task::{Context, Poll, Waker};
 
 use crate::error::WriteError;
 
-/// The outcome of one [`Store::write_synced`](crate::Store::write_synced): await it, or [`Ticket::wait`].
-/// Dropping it does not undo the write. Works with any executor.
+/// The pending outcome of one [`Store::write_synced`](crate::Store::write_synced). Await the ticket, with any
+/// executor, or block with [`Ticket::wait`]. Dropping the ticket does not undo the write.
 #[derive(Debug)]
 #[must_use = "the write is durable only when the ticket says so"]
 pub struct Ticket {
@@ -33,7 +33,7 @@ impl Shared {
     }
 }
 
-/// A ticket and the callback that fills it.
+/// Returns a ticket and the callback that completes it.
 pub(crate) fn ticket() -> (Ticket, impl FnOnce(Result<(), WriteError>) + Send + 'static) {
     let shared = Arc::new(Shared::default());
     let ticket = Ticket { shared: Arc::clone(&shared) };

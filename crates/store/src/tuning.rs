@@ -16,10 +16,10 @@ const ALL_WRITE_BUFFERS_BYTES: usize = 24 << 20;
 /// Write-ahead log size that triggers a flush of stale families. Bounds disk usage and restart time.
 const WAL_BYTES: u64 = 32 << 20;
 
-/// Bounds the table cache, and with it descriptors and memory.
+/// Maximum number of SST files that RocksDB keeps open. Bounds its file descriptors and its table cache.
 const OPEN_FILES: i32 = 64;
 
-/// One flush and one compaction at a time.
+/// Number of RocksDB's background jobs: one flush and one compaction at a time.
 const BACKGROUND_JOBS: i32 = 2;
 
 /// Size at which the manifest is rotated.
@@ -37,8 +37,8 @@ pub(crate) fn database() -> Options {
     // include all synced writes. Log recycling stays off, because it would leave old records after the tail.
     options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     options.set_paranoid_checks(true);
-    // After a full disk, RocksDB flushes all families and starts a new log. If a crash left only some families
-    // ahead of the torn log, the store could not be opened.
+    // Flush all families atomically. After a full disk, RocksDB flushes all families and starts a new log. If a crash
+    // interrupted that and left only some families flushed beyond the torn log, the store could not be opened.
     options.set_atomic_flush(true);
     options.set_db_write_buffer_size(ALL_WRITE_BUFFERS_BYTES);
     options.set_max_total_wal_size(WAL_BYTES);
@@ -48,17 +48,17 @@ pub(crate) fn database() -> Options {
     options.set_log_level(LogLevel::Warn);
     options.set_max_log_file_size(INFO_LOG_BYTES);
     options.set_keep_log_file_num(INFO_LOGS);
-    // Statistics would be dumped and persisted by a timer.
+    // Disable the timers that dump and persist statistics, so that an idle store causes no wake-ups.
     options.set_stats_dump_period_sec(0);
     options.set_stats_persist_period_sec(0);
     options
 }
 
-/// Options of one family; the cache is shared between them.
+/// Returns the options of one column family. All families share `cache`.
 pub(crate) fn family(cache: &Cache) -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
-    // Index and filter blocks count against the cache instead of growing beside it.
+    // Keep index and filter blocks in the block cache, so that its size limits their memory too.
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
     blocks.set_bloom_filter(10.0, false);
@@ -66,7 +66,8 @@ pub(crate) fn family(cache: &Cache) -> Options {
     options.set_write_buffer_size(WRITE_BUFFER_BYTES);
     options.set_max_write_buffer_number(WRITE_BUFFERS);
     options.set_block_based_table_factory(&blocks);
-    // The default is Snappy, if available. Packages lack it, but must read stores written by development builds.
+    // Disable compression. RocksDB defaults to Snappy if it was built with Snappy. Packaged builds lack Snappy, but
+    // must be able to read stores that development builds wrote.
     options.set_compression_type(DBCompressionType::None);
     options
 }

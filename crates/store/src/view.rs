@@ -7,7 +7,7 @@ use rocksdb::{ColumnFamily, DB, DBIterator, IteratorMode, ReadOptions, SnapshotW
 use crate::batch::prefix_end;
 use crate::error::ReadError;
 
-/// Keys and values in the order of the keys. Sees the store as it was when the scan began.
+/// An iterator over keys and values in key order. It sees the store as it was when the scan began.
 pub struct Scan<'a> {
     records: Records<'a>,
 }
@@ -123,7 +123,7 @@ pub(crate) fn scan<'a>(db: &'a DB, dir: &'a Path, family: &str, options: ReadOpt
     Scan { records: Records::Rocks { inner, dir } }
 }
 
-/// The last key of a family.
+/// Returns the last key of a family, or `None` if the family is empty.
 pub(crate) fn last_key(db: &DB, dir: &Path, family: &str) -> Result<Option<Box<[u8]>>, ReadError> {
     let mut keys = db.iterator_cf(handle(db, family), IteratorMode::End);
     let last = keys.next().transpose().map_err(|error| read_error(dir, error))?;

@@ -39,7 +39,7 @@ pub(crate) struct Damage {
 }
 
 impl Damage {
-    /// Name of the file.
+    /// Returns the name of the damaged log file.
     pub fn log(&self) -> String {
         self.path.file_name().unwrap_or_default().to_string_lossy().into_owned()
     }
@@ -60,7 +60,7 @@ pub(crate) enum Operation {
     DeleteRange { family: u32, from: Vec<u8>, to: Vec<u8> },
 }
 
-/// The log files of a store, oldest first.
+/// Returns the paths of a store's write-ahead log files, oldest first.
 pub(crate) fn files(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let mut numbered = Vec::new();
     for entry in fs::read_dir(dir)? {
@@ -137,7 +137,8 @@ pub(crate) fn check(dir: &Path) -> io::Result<Option<Damage>> {
                 }
             };
             let Some(header) = header else { continue };
-            // A full disk also tears the log, but RocksDB continues in the next file without loss.
+            // Damage is harmless if the next batch continues the sequence numbers without a gap. That happens after a
+            // full disk, which tears the log: RocksDB continues in the next file without loss.
             if damage.is_none() || last.is_some_and(|last| header.sequence <= last + 1) {
                 (damage, is_gap) = (None, false);
                 last = last.max(Some(header.last()));

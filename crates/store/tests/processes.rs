@@ -23,7 +23,7 @@ fn layout() -> Layout {
     Layout::new("test", 1, [SYNCED, PLAIN])
 }
 
-/// The child's half of each test.
+/// The parts of the tests that run in the child process.
 mod child {
     use super::*;
 
@@ -233,7 +233,8 @@ struct Other {
 }
 
 impl Other {
-    /// Runs the child's half `name` on `dir`; with `setup`, in a mount namespace of its own after that shell command.
+    /// Starts a child that runs the test `name` on `dir`. If `setup` is given, the child gets its own mount namespace
+    /// and runs that shell command first.
     fn start(name: &str, dir: &Path, setup: Option<&str>) -> Self {
         let executable = std::env::current_exe().expect("known");
         let arguments = ["--ignored", "--exact", "--nocapture", "--test-threads=1"];
@@ -265,7 +266,8 @@ impl Other {
 
     /// Returns the child's next line, or `None` after it has exited.
     fn next(&mut self) -> Option<String> {
-        // The harness prints `test … ... ` without a line end before the first one.
+        // Search for the mark anywhere in a line: the harness prints `test … ... ` without a newline before the
+        // child's first line.
         self.lines
             .by_ref()
             .map(|line| line.expect("text"))

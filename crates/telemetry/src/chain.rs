@@ -1,9 +1,9 @@
-//! An error and its sources in one line.
+//! Formats an error and its sources as one line.
 
 use std::error::Error;
 use std::fmt;
 
-/// Prints as `outer: cause: cause of that`. See [`chain`].
+/// An error that is displayed as `error: source: source of the source`. See [`chain`].
 #[derive(Clone, Copy)]
 pub struct Chain<'a>(&'a (dyn Error + 'static));
 

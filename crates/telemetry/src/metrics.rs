@@ -44,7 +44,7 @@ enum Held {
     Timer(Timer),
 }
 
-/// A number of events; only rises.
+/// A count of events, which only increases.
 #[derive(Clone, Debug, Default)]
 pub struct Counter(Arc<AtomicU64>);
 
@@ -138,9 +138,9 @@ impl Metrics {
         lock(&self.shared.sources).push(Arc::new(read));
     }
 
-    /// Like [`source`](Self::source), but only for the JSON snapshot. Use it for names that embed other names,
-    /// such as a framework's. Prometheus would keep such names forever; give it labels with
-    /// [`family_source`](Self::family_source).
+    /// Like [`source`](Self::source), but only for the JSON snapshot. Use it for metric names that contain the name
+    /// of an object, such as a framework. Prometheus would keep such metric names forever, so export those values to
+    /// Prometheus with labels, using [`family_source`](Self::family_source).
     pub fn snapshot_source(&self, read: impl Fn(&mut Readings) + Send + Sync + 'static) {
         lock(&self.shared.snapshot_sources).push(Arc::new(read));
     }
@@ -156,7 +156,8 @@ impl Metrics {
         self.source(|readings| system::read(Path::new("/proc"), Path::new("/sys"), readings));
     }
 
-    /// Registers families with labels of their own; only Prometheus sees these.
+    /// Lets `register` add labelled metric families directly to the Prometheus registry. The JSON snapshot omits
+    /// them.
     pub fn register_native(&self, register: impl FnOnce(&mut Registry)) {
         register(&mut lock(&self.shared.native));
     }
@@ -180,7 +181,7 @@ impl Metrics {
         all
     }
 
-    /// Mesos' `/metrics/snapshot`: one flat JSON object, sorted by name.
+    /// Renders the response of Mesos' `/metrics/snapshot`: one flat JSON object, sorted by name.
     pub fn render_snapshot(&self) -> String {
         let mut json = String::from("{");
         for (at, (name, value)) in self.snapshot().into_iter().enumerate() {
@@ -195,9 +196,9 @@ impl Metrics {
         json
     }
 
-    /// The OpenMetrics text that Prometheus reads. `master/tasks_running` becomes
-    /// `mezzo_master_tasks_running`, a counter ends in `_total`, a timer `…_ms` becomes a
-    /// histogram `…_seconds`.
+    /// Renders the metrics as OpenMetrics text for Prometheus. `master/tasks_running` becomes
+    /// `mezzo_master_tasks_running`, a counter's name ends in `_total`, and a timer `…_ms` becomes a histogram
+    /// `…_seconds`.
     pub fn render_prometheus(&self) -> String {
         let mut registry = Registry::default();
         registry.register_collector(Box::new(Rendering(self.clone())));

@@ -76,7 +76,7 @@ impl ServiceManager {
     pub fn heartbeat(&self) -> Heartbeat {
         match (&self.peer, self.watchdog) {
             (Some(peer), Some(limit)) => {
-                // Twice within the limit, as sd_watchdog_enabled(3) advises.
+                // Send two heartbeats per watchdog timeout, as sd_watchdog_enabled(3) advises.
                 let mut ticks = interval((limit / 2).max(Duration::from_millis(1)));
                 ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
                 Heartbeat(Some((ticks, Arc::clone(peer))))
@@ -99,7 +99,7 @@ impl Peer {
             _ => SocketAddr::from_pathname(name)?,
         };
         let socket = UnixDatagram::unbound()?;
-        // A manager that does not read must not hold the daemon up.
+        // A service manager that does not read its socket must not block the daemon.
         socket.set_nonblocking(true)?;
         Ok(Self { socket, address })
     }

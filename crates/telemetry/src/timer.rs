@@ -13,15 +13,15 @@ const WINDOW: usize = 1000;
 const PERCENTILES: [(&str, f64); 6] =
     [("p50", 0.5), ("p90", 0.9), ("p95", 0.95), ("p99", 0.99), ("p999", 0.999), ("p9999", 0.9999)];
 
-/// Durations of one kind of work. Mesos' form shows statistics of the latest thousand, in
-/// milliseconds; Prometheus gets a histogram of all of them, in seconds.
+/// Records the durations of one kind of work. The JSON snapshot shows statistics of the latest thousand durations, in
+/// milliseconds, as Mesos does. Prometheus gets a histogram of all durations, in seconds.
 #[derive(Clone, Debug)]
 pub struct Timer {
     latest: Arc<Mutex<VecDeque<f64>>>,
     pub(crate) histogram: Histogram,
 }
 
-/// A measurement under way; ends when dropped.
+/// A running measurement. Dropping it records the elapsed time.
 #[derive(Debug)]
 pub struct Timing<'a> {
     timer: &'a Timer,
@@ -106,7 +106,7 @@ mod tests {
     fn statistics_cover_latest_durations() {
         let timer = Timer::new();
         assert_eq!(timer.statistics("x_ms"), [("x_ms/count".to_owned(), 0.0)]);
-        // The first hundred are forgotten.
+        // The first hundred durations drop out of the window of a thousand.
         for ms in (0..100).map(|_| 1_000_000).chain(0..=999) {
             timer.observe(Duration::from_millis(ms));
         }

@@ -39,7 +39,7 @@ impl Verbosity {
         CONTROL.set(Verbosity { filter, original: original.into(), state }).ok();
     }
 
-    /// The control of this process's log, once [`crate::init_logging`] has set it up.
+    /// Returns the verbosity control of this process, or `None` before [`crate::init_logging`] was called.
     pub fn of_this_process() -> Option<&'static Verbosity> {
         CONTROL.get()
     }
@@ -63,7 +63,8 @@ impl Verbosity {
         });
     }
 
-    /// Applies a level, unless `follows` names a superseded request. Returns the number of the latest request.
+    /// Sets the level and returns the number of the latest request. A timer that resets the level passes the number
+    /// of its own request in `follows`; the reset is skipped if a newer request was made since.
     fn apply(&self, level: u32, follows: Option<u64>) -> u64 {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if follows.is_some_and(|order| order != state.order) {

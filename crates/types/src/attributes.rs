@@ -30,7 +30,7 @@ pub enum AttributeValue {
     Text(Arc<str>),
 }
 
-/// An attribute message that breaks a rule.
+/// The error for an invalid `Attribute` message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("attribute {} (`{name}`): {fault}", .index + 1)]
 pub struct AttributeError {
@@ -58,7 +58,7 @@ pub enum AttributeFault {
 pub enum ParseAttributesError {
     #[error("{0}")]
     Syntax(SyntaxError),
-    /// `reason` ends with the line and the column.
+    /// The text is not a JSON array. `reason` ends with the line and the column.
     #[error("not a JSON array: {reason}")]
     NotJson { reason: String },
     #[error("attribute {} is not an Attribute message: {error}", .index + 1)]
@@ -224,7 +224,7 @@ impl fmt::Display for AttributeValue {
     }
 }
 
-/// `rack:r1; slots:[1-4]`.
+/// Formats as `rack:r1; slots:[1-4]`.
 impl fmt::Display for Attributes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, attribute) in self.0.iter().enumerate() {

@@ -16,15 +16,15 @@ pub enum Bug {
     AllocatorIgnoresReservations,
     /// Master: sends a launch before its placement is committed.
     MasterLaunchesEarly,
-    /// Master: acknowledges a terminal update to the agent while the ledger still has the
-    /// placement.
+    /// Master: acknowledges a terminal update to the agent while the master's persistent record still places the task
+    /// on that agent.
     MasterAcknowledgesEarly,
     /// Master: acknowledges an update to the agent on forwarding it, without waiting for the
     /// framework.
     MasterAcknowledgesUnread,
     /// Master: does not detect a launch that never reached its agent.
     MasterMissesNoLaunch,
-    /// Master: an agent that has seen a later leader is admitted.
+    /// Master: admits an agent that has already seen a leader of a later term.
     MasterAdmitsLaterTerms,
     /// Master: forgets kills that were requested while the agent was disconnected.
     MasterForgetsKills,
@@ -42,13 +42,14 @@ pub enum Bug {
     AgentRemovesEarly,
     /// Agent: trusts checkpoints from before a reboot.
     AgentIgnoresReboots,
-    /// Updates: the newest is sent first.
+    /// Updates: sends the newest update of a stream first.
     UpdatesOutOfOrder,
     /// Updates: does not resend in-flight updates after a reconnection.
     UpdatesNotResent,
     /// Log: sends a vote before it is on disk.
     LogForgetsVotes,
-    /// Log: entries are confirmed to the leader, or counted by it, before they are on the disk.
+    /// Log: a node acknowledges entries to the leader, or the leader counts its own entries as stored, before they
+    /// are on disk.
     LogConfirmsUnsynced,
     /// Log: a node votes for every candidate, so one term can have two leaders.
     LogVotesTwice,

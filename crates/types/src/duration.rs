@@ -74,7 +74,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
         .ok_or_else(|| DurationError::TooLong(owned()))
 }
 
-/// Writes in the largest unit that needs at most three decimals: `1.5mins`, `1001ms`.
+/// Formats a duration in the largest unit that needs at most three decimals: `1.5mins`, `1001ms`.
 pub fn format_duration(duration: Duration) -> String {
     let nanos = duration.as_nanos();
     for (unit, unit_ns) in UNITS.iter().rev() {

@@ -151,7 +151,7 @@ impl ContainerId {
         })
     }
 
-    /// The container this one is nested in.
+    /// Returns the id of the container that this container is nested in, if any.
     pub fn parent(&self) -> Option<ContainerId> {
         self.0.rsplit_once('.').map(|(parent, _)| parent.into())
     }

@@ -54,20 +54,20 @@ impl ItemSet {
         other.iter().all(|item| self.contains_item(item))
     }
 
-    /// Union.
+    /// Adds all items of `other` (set union).
     pub fn add(&mut self, other: &ItemSet) {
         self.0.extend(other.0.iter().cloned());
         self.0.sort_unstable();
         self.0.dedup();
     }
 
-    /// Difference.
+    /// Removes all items of `other` (set difference).
     pub fn subtract(&mut self, other: &ItemSet) {
         self.0.retain(|item| !other.contains_item(item));
     }
 }
 
-/// `{a,b}`, as Mesos writes them.
+/// Formats as `{a,b}`, like Mesos.
 impl fmt::Display for ItemSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("{")?;

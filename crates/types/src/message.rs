@@ -22,7 +22,7 @@ use crate::role::{RoleError, UNRESERVED_ROLE, is_strict_subrole, validate_role_s
 use crate::scalar::{Scalar, ScalarError};
 use crate::value::Value;
 
-/// A resource that breaks a rule.
+/// The error for an invalid `Resource` message.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[error("resource {} (`{name}`): {fault}", .index + 1)]
 pub struct ResourceError {
@@ -141,7 +141,7 @@ impl From<&Resources> for Vec<v1::Resource> {
 }
 
 impl Resource {
-    /// Reads one message and checks it.
+    /// Converts and validates one `Resource` message.
     pub fn from_proto(message: &v1::Resource) -> Result<Resource, ResourceFault> {
         if message.name.trim().is_empty() {
             return Err(ResourceFault::NoName);
@@ -236,7 +236,8 @@ impl Resource {
         message
     }
 
-    /// The message in the older format; `None` if the reservation is refined.
+    /// Converts to a message in the older reservation format. Returns `None` if the reservation is refined (has more
+    /// than one level).
     #[expect(deprecated, reason = "older frameworks understand only this format")]
     pub fn to_proto_unrefined(&self) -> Option<v1::Resource> {
         let mut message = self.to_proto();

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// A reading of both clocks, which a shell takes and passes to a core.
+/// A reading of the monotonic clock and the wall clock. The I/O code reads the clocks and passes the result to a
+/// core.
 ///
 /// Use `mono_ns` for deadlines and durations. Its origin is arbitrary, so it is meaningless outside
 /// the process. Use `unix_ns` for display and in messages; it can jump.
@@ -31,12 +32,12 @@ impl Now {
         self.mono_ns >= deadline_mono_ns
     }
 
-    /// Seconds since 1970, as Mesos' `timestamp` fields have it.
+    /// Returns the seconds since 1970, the format of Mesos' `timestamp` fields.
     pub fn unix_secs_f64(self) -> f64 {
         self.unix_ns as f64 / 1e9
     }
 
-    /// Both clocks moved forward by `step`: virtual time in tests and simulations.
+    /// Returns a reading with both clocks moved forward by `step`, for virtual time in tests and simulations.
     pub fn advanced(self, step: Duration) -> Now {
         let step = nanos(step);
         Now {

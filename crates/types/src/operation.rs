@@ -96,7 +96,7 @@ impl ResourceOperation {
         read::read(operation)
     }
 
-    /// The steps, in order; see [`Resources::convert`].
+    /// Returns the conversions that make up the operation, in order; see [`Resources::convert`].
     pub fn conversions(&self) -> Vec<Conversion> {
         match self {
             Self::Reserve { source, resources } => {

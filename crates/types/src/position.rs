@@ -2,16 +2,16 @@
 
 use std::fmt;
 
-/// The nth `Persist` effect of a core, counted from 1. A message that carries a position is
-/// released once everything up to it is durable; position 0 depends on nothing.
+/// The number of a core's `Persist` effect, counted from 1. A message that carries a position is sent only once all
+/// `Persist` effects up to that position are durable. A message with position 0 is sent immediately.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position(pub u64);
 
 impl Position {
-    /// Depends on nothing.
+    /// The position of a message that does not depend on any `Persist` effect.
     pub const NONE: Position = Position(0);
 
-    /// The position of the next `Persist`.
+    /// Returns the position of the next `Persist` effect.
     pub fn next(self) -> Position {
         Position(self.0 + 1)
     }

@@ -2,11 +2,12 @@
 
 use std::fmt;
 
-/// Sorted, disjoint, never adjacent inclusive ranges: each set has one representation.
+/// A set of numbers, stored as inclusive ranges. The ranges are sorted and neither overlap nor touch, so each set has
+/// exactly one representation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ranges(Vec<(u64, u64)>);
 
-/// A range whose end comes before its begin.
+/// The error for a range that ends before it begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the range {begin}-{end} ends before it begins")]
 pub struct RangeError {
@@ -19,7 +20,7 @@ impl Ranges {
         Ranges(Vec::new())
     }
 
-    /// The union of inclusive ranges, in any order, overlapping or not.
+    /// Builds the union of inclusive ranges, which may overlap and be in any order.
     pub fn from_pairs(pairs: impl IntoIterator<Item = (u64, u64)>) -> Result<Ranges, RangeError> {
         let mut pairs: Vec<(u64, u64)> = pairs.into_iter().collect();
         if let Some(&(begin, end)) = pairs.iter().find(|(begin, end)| begin > end) {
@@ -34,12 +35,12 @@ impl Ranges {
         Ranges(vec![(value, value)])
     }
 
-    /// The ranges, ascending.
+    /// Iterates over the ranges in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
         self.0.iter().copied()
     }
 
-    /// The numbers, ascending.
+    /// Iterates over the numbers in ascending order.
     pub fn values(&self) -> impl Iterator<Item = u64> + '_ {
         self.0.iter().flat_map(|&(begin, end)| begin..=end)
     }
@@ -82,7 +83,7 @@ impl Ranges {
         false
     }
 
-    /// Union.
+    /// Adds all numbers of `other` (set union).
     pub fn add(&mut self, other: &Ranges) {
         if other.is_empty() {
             return;
@@ -136,7 +137,7 @@ fn coalesce(pairs: Vec<(u64, u64)>) -> Vec<(u64, u64)> {
     joined
 }
 
-/// `[31000-31005,32000-32000]`, as Mesos writes them.
+/// Formats as `[31000-31005,32000-32000]`, like Mesos.
 impl fmt::Display for Ranges {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("[")?;

@@ -51,7 +51,7 @@ impl ResourceName {
         }
     }
 
-    /// The scalar with that ordinal.
+    /// Returns the name of the standard scalar with this [ordinal](Self::ordinal), if any.
     pub const fn from_ordinal(ordinal: usize) -> Option<ResourceName> {
         match ordinal {
             0 => Some(Self::CPUS),
@@ -123,7 +123,7 @@ impl fmt::Debug for ResourceName {
     }
 }
 
-/// Key-value pairs as users attach them; sorted, because their order carries no meaning.
+/// Key-value pairs that users attach to a resource. They are kept sorted, because their order has no meaning.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Labels(Vec<(String, Option<String>)>);
 
@@ -161,7 +161,7 @@ pub struct Reservation {
     pub labels: Labels,
 }
 
-/// The stack of reservations, from ancestor to descendant; empty: unreserved.
+/// The stack of a resource's reservations, from ancestor role to descendant role. Empty for an unreserved resource.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Reservations(Option<Arc<[Reservation]>>);
 
@@ -248,7 +248,7 @@ pub enum DiskKind {
     Raw,
 }
 
-/// A disk.
+/// The disk that a `disk` resource comes from, if that is not the agent's default disk.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DiskSource {
     pub kind: DiskKind,
@@ -286,11 +286,11 @@ pub struct Resource {
     /// The role that the resource is offered to or used by; `None` if unallocated.
     pub allocation_role: Option<Arc<str>>,
     pub disk: Option<Arc<DiskInfo>>,
-    /// May be taken back at any time.
+    /// True if the resource may be revoked from its user at any time.
     pub revocable: bool,
-    /// A persistent volume that several tasks may use at once.
+    /// True for a persistent volume that several tasks may use at once.
     pub shared: bool,
-    /// The resource provider it comes from; `None`: the agent itself.
+    /// The resource provider that supplies the resource, or `None` for the agent's own resources.
     pub provider_id: Option<Arc<str>>,
 }
 
@@ -370,8 +370,8 @@ impl PartialEq for Resource {
 
 impl Eq for Resource {}
 
-/// `cpus:2`, `cpus(web):2` for a static reservation, and every further property in brackets of
-/// its own: `disk(dynamic web by alice)[mount:/mnt/d1][volume data]{revocable}<shared>:512`.
+/// Formats as `cpus:2`, or `cpus(web):2` for a static reservation. Each further property has its own brackets:
+/// `disk(dynamic web by alice)[mount:/mnt/d1][volume data]{revocable}<shared>:512`.
 impl fmt::Display for Resource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.name)?;

@@ -67,7 +67,7 @@ impl Resources {
         })
     }
 
-    /// Each resource with the number of its copies.
+    /// Iterates over the distinct resources, each with its number of copies.
     pub(crate) fn entries(&self) -> impl Iterator<Item = (&Resource, u32)> {
         self.list().iter().map(|entry| (&entry.resource, entry.copies))
     }
@@ -81,7 +81,7 @@ impl Resources {
         }
     }
 
-    /// Adds one resource; an empty one changes nothing.
+    /// Adds one resource. Does nothing if the resource is empty.
     pub fn insert(&mut self, resource: Resource) {
         self.insert_copies(resource, 1);
     }
@@ -293,7 +293,7 @@ impl Resources {
         self.scalar(ResourceName::GPUS).unwrap_or_default()
     }
 
-    /// The union of the ranges of that name.
+    /// Returns the union of all ranges resources called `name`.
     pub fn ranges(&self, name: impl AsRef<str>) -> Ranges {
         let name = name.as_ref();
         let mut all = Ranges::new();

@@ -29,7 +29,7 @@ pub const RESOURCES_SYNTAX_HINT: &str = "write e.g. `cpus:4;mem:2048;ports:[3100
 pub enum ParseResourcesError {
     #[error("{0}")]
     Syntax(SyntaxError),
-    /// `reason` ends with the line and the column.
+    /// The text is not valid JSON. `reason` ends with the line and the column.
     #[error("not JSON: {reason}")]
     NotJson { reason: String },
     #[error("expected a JSON array of Resource messages, found {found}")]

@@ -10,7 +10,7 @@ const BYTES_MAX: usize = 1000;
 pub(crate) fn shortened(f: &mut fmt::Formatter<'_>, value: fmt::Arguments<'_>) -> fmt::Result {
     let mut writer = Shortened { f, left: BYTES_MAX, is_cut: false };
     match writer.write_fmt(value) {
-        // The error only ends the formatting.
+        // The writer returns an error to stop the formatting at the limit; that is not a failure.
         Err(fmt::Error) if writer.is_cut => Ok(()),
         written => written,
     }

@@ -9,7 +9,7 @@ use crate::{ItemSet, Ranges, Scalar};
 pub struct SyntaxError {
     /// Position in characters, starting at 1.
     pub column: usize,
-    /// The text at that place; empty at the end.
+    /// The text found at that position; empty at the end of the input.
     pub found: String,
     /// Description of the expected input.
     pub expected: String,
@@ -60,7 +60,7 @@ impl<'a> Span<'a> {
         self.cut(from, from + length)
     }
 
-    /// The parts between separators.
+    /// Splits the span at each character that matches `separator`.
     pub(crate) fn split(self, separator: impl Fn(char) -> bool) -> Vec<Span<'a>> {
         let mut parts = Vec::new();
         let mut from = 0;
@@ -117,7 +117,7 @@ pub(crate) enum Literal<'a> {
     Scalar(Scalar),
     Ranges(Ranges),
     Set(ItemSet),
-    /// Anything else.
+    /// Text that is not a number, ranges or a set.
     Text(Span<'a>),
 }
 

@@ -1,4 +1,4 @@
-//! [`TaskDigest`]: a few bytes that agent and master compare instead of lists.
+//! [`TaskDigest`]: a hash that lets an agent and the master compare their tasks without exchanging the task lists.
 
 use mezzo_proto::v1::FrameworkInfo;
 use prost::Message;

@@ -1,4 +1,4 @@
-//! The part of a status update that every reader needs.
+//! Reduces a task status to its essential fields, and estimates the memory of a status.
 
 use mezzo_proto::v1::{Labels, TaskStatus};
 use mezzo_proto::{Required, memory_of};

@@ -13,7 +13,7 @@ pub enum Value {
 }
 
 impl Value {
-    /// The rank of the kind, to sort and compare by.
+    /// Returns a number for the kind of value (scalar, ranges or set), for sorting and comparing.
     pub(crate) fn kind(&self) -> u8 {
         match self {
             Value::Scalar(_) => 0,

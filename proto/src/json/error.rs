@@ -9,7 +9,7 @@ use super::tree::Json;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum JsonError {
-    /// `reason` ends with the line and column.
+    /// The text is not valid JSON. `reason` ends with the line and column.
     #[error("invalid JSON: {reason}")]
     Syntax { reason: String },
     #[error("expecting a JSON object, got {got}")]
@@ -24,7 +24,7 @@ pub enum JsonError {
     TooDeep { path: String, limit: usize },
     #[error("the message would take more than {limit} bytes of memory; send less at a time")]
     TooLarge { limit: usize },
-    /// Paths of the required fields that are not there.
+    /// Required fields are missing. `fields` holds their paths.
     #[error("Missing required fields: {}", .fields.join(", "))]
     Missing { fields: Vec<String> },
 }

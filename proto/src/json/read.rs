@@ -1,4 +1,4 @@
-//! JSON trees to messages.
+//! Converts JSON trees to messages.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ impl Context {
         if self.missing.is_empty() { None } else { Some(self.missing) }
     }
 
-    /// Counts one element of a list or a map.
+    /// Adds the size of one list or map element to the memory count, and fails if the count exceeds the limit.
     fn element<T>(&mut self) -> Result<(), JsonError> {
         self.memory += size_of::<T>();
         if self.memory > MAX_DECODED_BYTES { Err(JsonError::too_large()) } else { Ok(()) }
@@ -64,7 +64,8 @@ pub(super) fn message<M: JsonMessage>(value: &Json<'_>, at: &mut Context) -> Res
     at.depth += 1;
     let mut message = M::default();
     for (i, (name, value)) in members.iter().enumerate() {
-        // The last duplicate wins. Objects are small, so looking ahead is cheaper than a set.
+        // Skip a key that appears again later, because the last duplicate wins. Objects are small, so searching the
+        // remaining keys is cheaper than building a set.
         let again = members.len() <= 64 && members[i + 1..].iter().any(|(later, _)| later == name);
         if *value == Json::Null || again {
             continue;
@@ -81,7 +82,7 @@ pub(super) fn message<M: JsonMessage>(value: &Json<'_>, at: &mut Context) -> Res
     Ok(message)
 }
 
-/// One value of a list, a map or a field.
+/// A type that can be read from JSON as a field's value, a list element or a map value.
 pub trait ReadValue: Sized {
     fn read(value: &Json<'_>, at: &mut Context) -> Result<Self, JsonError>;
 }

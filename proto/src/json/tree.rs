@@ -18,7 +18,7 @@ pub enum Json<'a> {
     Null,
     Bool(bool),
     Unsigned(u64),
-    /// Negative.
+    /// A negative integer. All other integers are `Unsigned`.
     Signed(i64),
     Float(f64),
     String(Cow<'a, str>),
@@ -38,7 +38,7 @@ pub(super) fn parse(text: &[u8]) -> Result<Json<'_>, JsonError> {
 }
 
 impl Json<'_> {
-    /// Type and value as an error message shows them.
+    /// Describes the type and the value for an error message.
     pub(super) fn describe(&self) -> String {
         match self {
             Json::Null => "null".to_owned(),

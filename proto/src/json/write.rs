@@ -1,4 +1,4 @@
-//! Messages to JSON text.
+//! Converts messages to JSON text.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::generated::{JsonEnum, JsonMessage};
 
-/// One value of a list, a map or a field.
+/// A type that can be written to JSON as a field's value, a list element or a map value.
 pub trait WriteValue {
     fn write(&self, out: &mut Vec<u8>);
 }
@@ -26,7 +26,7 @@ pub struct Fields<'a> {
 }
 
 impl Fields<'_> {
-    /// `name` is a proto identifier and needs no escape.
+    /// Writes a field's key and returns the buffer for its value. `name` is a proto identifier and needs no escaping.
     fn name(&mut self, name: &str) -> &mut Vec<u8> {
         if !self.first {
             self.out.push(b',');

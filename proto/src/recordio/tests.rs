@@ -55,7 +55,7 @@ fn a_length_is_digits_and_a_newline() {
     fails(b"+1\nx", bad("+1\nx"));
     fails(b"HTTP/1.1 200 OK\r\n", bad("HTTP/1.1 200 OK\r\n"));
     fails(b"000000000000000000001\nx", bad("000000000000000000001"));
-    // One more than u64 holds.
+    // The length is `u64::MAX + 1`.
     fails(b"18446744073709551616\n", bad("18446744073709551616\n"));
 }
 

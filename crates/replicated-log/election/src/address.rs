@@ -70,12 +70,12 @@ impl Address {
         Address { text: format!("{host}:{port}"), host_bytes: host.len() }
     }
 
-    /// `host:port`.
+    /// Returns the address as `host:port`.
     pub fn as_str(&self) -> &str {
         &self.text
     }
 
-    /// The host, an IPv6 address without its brackets.
+    /// Returns the host. An IPv6 address is returned without its brackets.
     pub fn host(&self) -> &str {
         without_brackets(self.text.get(..self.host_bytes).unwrap_or_default())
     }

@@ -140,9 +140,9 @@ impl Detector {
         std::future::pending().await
     }
 
-    /// Waits until ZooKeeper has named a leader other than `current` for one second. Ignores `doubted`, a
-    /// master that denied being the leader: ZooKeeper may be stale, or unreachable for the real leader.
-    /// Cancel-safe.
+    /// Waits until ZooKeeper has named a leader other than `current` for one second, and returns that leader. Ignores
+    /// `doubted`, a master that denied being the leader: ZooKeeper may name that master because its data is stale, or
+    /// because the real leader cannot reach ZooKeeper. Cancel-safe.
     pub async fn moved(&self, current: Option<&Address>, doubted: Option<&Address>) -> Address {
         loop {
             let leader = self.leader_other_than(current).await;
@@ -151,7 +151,7 @@ impl Detector {
                 continue;
             }
             tokio::time::sleep(SETTLE).await;
-            // Only the current value matters, not changes during the sleep.
+            // Check only whether ZooKeeper names the same leader now; changes during the sleep do not matter.
             let still = self.leader_other_than(current);
             if let Ok(now) = tokio::time::timeout(Duration::ZERO, still).await
                 && now == leader
@@ -190,7 +190,7 @@ impl Inner {
             Locator::ZooKeeper(url) => self.announced(url).await,
             #[cfg(not(feature = "zookeeper"))]
             Locator::ZooKeeper(_) => Err(DetectError::NotBuilt { what: "ZooKeeper" }),
-            // The only caller has already resolved files.
+            // The only caller has already read the address file, so that file names another file.
             Locator::File(path) => Err(DetectError::FileOfFile { path: path.clone() }),
         }
     }
@@ -254,7 +254,8 @@ pub struct LeaderSearch {
     first: Option<Address>,
     /// The most recently tried candidate.
     current: Option<Address>,
-    /// The last candidate that denied being the leader. Not worth switching to, even if ZooKeeper names it.
+    /// The last candidate that denied being the leader. The client does not switch to this master even if ZooKeeper
+    /// names it as the leader.
     doubted: Option<Address>,
 }
 

@@ -27,7 +27,8 @@ use mezzo_types::Now;
 use crate::address::Address;
 use crate::backoff::{Backoff, Pauses};
 
-/// Number of unanswered campaigns after which a master moves to the end. Other masters may still reach the quorum.
+/// Number of unanswered campaigns after which a master moves its znode to the end of the order. Another master may
+/// still be able to reach a quorum.
 const UNANSWERED_MAX: u32 = 2;
 
 /// Maximum backoff while another master leads, as a multiple of [`ElectionSettings::settle`].
@@ -88,7 +89,7 @@ enum State {
     Waiting { until_mono_ns: u64 },
     /// A campaign was requested. `is_under_way` is set once raft has started it.
     Asking { until_mono_ns: u64, is_under_way: bool },
-    /// This node is giving up its position. It starts over if it is still first at the given time.
+    /// This node is moving its znode to the end. If the znode is still first at the given time, the node starts over.
     Leaving { until_mono_ns: u64 },
 }
 
@@ -97,7 +98,7 @@ enum State {
 pub(crate) struct Election {
     settings: ElectionSettings,
     backoff: Backoff,
-    /// Our position and the number of znodes, if the order is known and includes us.
+    /// The position of this master's znode and the number of znodes, if the order is known and includes that znode.
     place: Option<(usize, usize)>,
     raft: RaftView,
     state: State,
@@ -158,9 +159,9 @@ impl Election {
         match view {
             RaftView::Campaigning => *is_under_way = true,
             RaftView::Leading => {}
-            // A majority rejected us, or another node won.
+            // A majority rejected this node, or another node won.
             RaftView::Leaderless | RaftView::Following if *is_under_way => self.give_up_place(now),
-            // Another node won before our campaign started.
+            // Another node won before this node's campaign started.
             RaftView::Following if self.raft != view => self.state = State::Idle,
             RaftView::Leaderless | RaftView::Following => {}
         }

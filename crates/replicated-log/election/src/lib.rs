@@ -4,9 +4,9 @@
 //! to candidate masters. A [`LeaderSearch`] chooses the next candidate: first the target of a redirect, then the rest
 //! in turn. After losing the leader it tries the remaining masters immediately.
 //!
-//! For masters, a [`Announcer`] maintains a ZooKeeper node (znode) through which Mesos clients find the raft
-//! leader. A [`Contender`] uses the order of these znodes to decide which master campaigns. Only raft's quorum
-//! elects a leader, and a leader with a quorum keeps working without ZooKeeper.
+//! For masters, an [`Announcer`] maintains a ZooKeeper node (znode) through which Mesos clients find the raft leader.
+//! A [`Contender`] uses the order of these znodes to decide which master campaigns. Only raft's quorum elects a
+//! leader, and a leader with a quorum keeps working without ZooKeeper.
 //!
 //! Modules:
 //! - `address`, `zookeeper_url`, `locator`: parsing of user input.

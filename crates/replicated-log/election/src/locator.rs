@@ -29,7 +29,7 @@ pub enum LocatorError {
     Address { text: String, source: BadAddress },
     #[error("there are more than {MAX_ADDRESSES} addresses")]
     TooMany,
-    /// Omits the URL, which may contain a password.
+    /// The ZooKeeper URL is invalid. The error omits the URL, which may contain a password.
     #[error("the address is not of the form zk://[user:password@]host:port,host:port,…/path")]
     ZooKeeper { source: BadZooKeeperUrl },
     #[error("the path after file:// is not absolute, as in file:///etc/mezzo/master")]

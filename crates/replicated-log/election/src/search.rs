@@ -1,8 +1,8 @@
 //! Chooses the next master to try, without I/O.
 //!
-//! A *round* tries each candidate once, and follows redirects (hints) first. A failed round is followed by a
-//! backoff that starts at a few milliseconds. After a disconnect or news of a new leader, a round starts
-//! immediately: masters hold such a request until a leader is elected.
+//! A *round* tries each candidate once, and follows redirects (hints) first. A failed round is followed by a backoff
+//! that starts at a few milliseconds. After a disconnect or news of a new leader, a round starts immediately. That
+//! causes no busy loop during an election, because masters delay their response until a leader is elected.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -26,7 +26,7 @@ pub enum Next {
 #[derive(Debug, Clone)]
 pub struct Search {
     backoff: Backoff,
-    /// The next round begins at once.
+    /// True if the next round starts without a backoff.
     is_urgent: bool,
     hint: Option<Address>,
     /// Candidates of this round that were not tried yet.

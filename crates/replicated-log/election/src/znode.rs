@@ -42,7 +42,7 @@ pub(crate) enum DesiredState {
     First,
 }
 
-/// The next thing to do.
+/// The next action that brings this master's znode closer to its desired state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Step {
     Create,
@@ -59,11 +59,12 @@ const DISPUTE: Duration = Duration::from_secs(1);
 /// State kept between steps.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Announcement {
-    /// Set while our znode has to move to the end.
+    /// True while this master's znode has to move to the end of the order.
     steps_back: bool,
     /// End of the [`DISPUTE`] wait, during which this leader leaves other masters' znodes alone.
     quiet_until_mono_ns: u64,
-    /// Our node was the first when it was last seen.
+    /// True if this leader's znode was first when it was last seen. If the znode then disappears, a rival leader has
+    /// deleted it.
     was_first: bool,
 }
 
@@ -234,7 +235,7 @@ mod tests {
         assert!(deletes(&board.step(at(0), DesiredState::Listed, &nodes), 1));
     }
 
-    /// Masters that act in any order on the same nodes.
+    /// A model of several masters that change the same znodes in any order.
     #[derive(Debug, Clone)]
     struct Ensemble {
         nodes: Vec<(u32, usize)>,

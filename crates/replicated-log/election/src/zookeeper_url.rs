@@ -110,7 +110,7 @@ impl ZooKeeperUrl {
         })
     }
 
-    /// The servers, as given.
+    /// Returns the ZooKeeper servers from the URL.
     pub fn servers(&self) -> &[Address] {
         &self.servers
     }
@@ -120,12 +120,12 @@ impl ZooKeeperUrl {
         Vec::from_iter(self.servers.iter().map(Address::as_str)).join(",")
     }
 
-    /// The node whose children are the masters.
+    /// Returns the path of the znode under which the masters create their znodes.
     pub fn path(&self) -> &str {
         &self.path
     }
 
-    /// `user:password` of the digest scheme.
+    /// Returns the credentials as `user:password`, for ZooKeeper's `digest` authentication scheme.
     #[cfg(any(test, feature = "zookeeper"))]
     pub(crate) fn digest(&self) -> Option<String> {
         self.credentials.as_ref().map(|pair| format!("{}:{}", pair.user, pair.password))

@@ -78,8 +78,8 @@ impl Dialler {
                     was_up = true;
                     told.clear();
                     self.inbox.unreachable(self.node_id);
-                    // Reconnect immediately, because a refusal proves that the peer is gone. Back off if the
-                    // connection flaps.
+                    // Reconnect immediately: if the new connection is refused, the peer's process is gone, and the
+                    // log learns that early. Wait first only if the broken connection was short-lived.
                     retry = RETRY_FIRST;
                     if begin.elapsed() < RETRY_LAST {
                         self.wait(shaky).await;
@@ -114,7 +114,7 @@ impl Dialler {
         }
     }
 
-    /// Sleeps, and meanwhile discards messages for the node, which would be stale.
+    /// Sleeps for `time`. Meanwhile discards the messages for the peer, because they would be stale after the sleep.
     async fn wait(&mut self, time: Duration) {
         let late = tokio::time::sleep(time);
         tokio::pin!(late);
@@ -177,8 +177,8 @@ impl Dialler {
         let mut next = None;
         loop {
             tokio::select! {
-                // Cancel-safe. The peer sends another hello when it learns its group id. If its side ends, the
-                // stream is over.
+                // Cancel-safe. The peer sends another hello when it learns its group id. If the peer ends its
+                // response stream, the connection counts as broken.
                 answer = answers.message() => match answer {
                     Ok(Some(hello)) => {
                         if let Err(reason) = receive(&self.inbox, &hello) {

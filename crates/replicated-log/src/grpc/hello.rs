@@ -64,8 +64,8 @@ impl LocalIdentity {
                 "node {from} belongs to group {theirs}, node {own} to group {ours}: one of them has another cluster's data; start it with its own, or with an empty directory"
             )),
             (Some(_), Some(_)) => Ok(()),
-            // Until both nodes know their group id, compare the founders. A joining node has no data that could
-            // be mixed up.
+            // Until both nodes know their group id, compare the hashes of their founders. A joining node has no such
+            // hash and is accepted, because it has no data that could come from another group.
             _ => match (founding.map(FoundingTag), self.founding) {
                 (Some(theirs), Some(ours)) if theirs != ours => Err(format!(
                     "node {from} and node {own} were configured with different founders: check the \
@@ -89,7 +89,8 @@ pub(super) fn receive(inbox: &Inbox, hello: &Hello) -> Result<(), String> {
     if !hello.group.is_empty() {
         inbox.meet(from, &hello.life);
     } else if inbox.has_met(from) && !inbox.has_met_in(from, &hello.life) {
-        // A known process is exempt: its streams can be reordered, so its hello may predate learning the group id.
+        // A member that sends no group id has lost its log. The condition above exempts a process that has sent the
+        // group id before: its streams can be reordered, so this hello may be from before it learned the id.
         return Err(format!(
             "node {from} was in this group but has lost its log and its votes; let it join again with \
              an empty directory and a new id"
@@ -149,7 +150,8 @@ mod tests {
             assert_eq!(refusal(&hello(&[], &[1; 32]), group, None), "");
         }
         assert!(refusal(&hello(&[7; 16], &[1; 32]), None, Some(2)).contains("different founders"));
-        // Addresses may have changed since.
+        // Once both nodes have the same group id, the founders' hashes may differ, for example after an address
+        // change.
         assert_eq!(refusal(&hello(&[7; 16], &[1; 32]), Some(7), Some(2)), "");
     }
 }

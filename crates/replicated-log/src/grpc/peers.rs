@@ -190,7 +190,7 @@ async fn send_state(
         }
     };
     tokio::select! {
-        // Cancellation is safe: neither future is resumed.
+        // Cancel-safe: the future that does not complete is dropped and never resumed.
         sent = sending => sent,
         // Abort on shutdown, because the log waits for its snapshot threads.
         () = inbox.ended() => Err(StateError::Ended),

@@ -87,7 +87,7 @@ async fn listen(
     tokio::pin!(ended, founded);
     loop {
         let next = tokio::select! {
-            // Cancel-safe: a stream.
+            // Cancel-safe: `next` loses no message.
             next = incoming.next() => next,
             // Cancel-safe: the future is pinned. Check the caller again now that the group id is known.
             () = &mut founded, if !is_introduced => {
@@ -166,7 +166,7 @@ impl ReplicatedLog for Service {
             let Some(next) = next else { break };
             let Some(state_frame::Part::Frame(frame)) = next.part else { break };
             let inbox = self.inbox.clone();
-            // Frames are written to a file.
+            // Use a blocking thread, because frames are written to a file.
             let added = tokio::task::spawn_blocking(move || match state {
                 None => inbox.begin_state(&frame).map(|state| (state, false)),
                 Some(state) => add(state, &frame),
@@ -208,7 +208,8 @@ mod tests {
 
     const STATE: &str = "state";
 
-    /// An initial member that cannot reach its peers, with its service on loopback and a client.
+    /// A test fixture: a founder that cannot reach its peers, with its gRPC service on loopback, and a client of that
+    /// service.
     struct Stage {
         _dir: TempDir,
         log: Log,
@@ -287,7 +288,8 @@ mod tests {
         stage.found(7);
         stage.greet(said(&[])).await.expect("it may be founding still");
         stage.greet(said(&[7; 16])).await.expect("a member");
-        // A plain write may be held back while the disk is busy.
+        // Wait until the store has the record of node 2: the store may delay an unsynced write while the disk is
+        // busy.
         while !stage.log.inbox().has_met(2) {
             tokio::task::yield_now().await;
         }

@@ -35,8 +35,8 @@ impl Node {
     /// a majority has already voted. If the leader is still alive, its next message makes this node follow it
     /// again, and a failed pre-vote changes no term.
     ///
-    /// If another node noticed first and its pre-vote request was ignored, that node gets a head start. The
-    /// next [`Node::drive`] sends the response.
+    /// If another node noticed the failure first and this node ignored its pre-vote request, this node processes that
+    /// request now and delays its own campaign. The next [`Node::drive`] sends the response.
     pub fn forget_leader(&mut self, ticks: usize) {
         if self.is_leader() {
             return;
@@ -47,7 +47,7 @@ impl Node {
         self.election.hurry(ticks + patience);
         if let Some(request) = ignored {
             let from = request.from;
-            // Raft reports the outcome to the candidate.
+            // Ignore errors. If raft accepts the request, it sends its response to the candidate.
             let _ = self.raw.step(request);
             self.stepped(from);
         }
@@ -73,7 +73,7 @@ impl Node {
         voters.iter().filter(|id| **id < own && Some(**id) != leader).count() as u32
     }
 
-    /// The leader that this node knows of.
+    /// Returns the id of the current leader, if this node knows it.
     pub fn leader(&self) -> Option<u64> {
         let leader = self.raw.raft.leader_id;
         (leader != raft::INVALID_ID).then_some(leader)
@@ -122,7 +122,8 @@ impl Node {
         if raft.promotable() {
             return Some(self.election.due_ticks(raft.election_elapsed));
         }
-        // A learner may have been promoted without knowing it, so its lease on a silent leader must expire.
+        // A learner never campaigns, but may have been promoted to a voter without knowing it. It therefore needs
+        // ticks until its lease on a silent leader expires; until then it would ignore vote requests.
         let lease = raft.election_timeout().saturating_sub(raft.election_elapsed);
         (self.leader().is_some() && lease > 0).then_some(lease)
     }

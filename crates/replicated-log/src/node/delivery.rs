@@ -31,7 +31,8 @@ impl Node {
                 let reason = DropReason::Overwritten;
                 emit(Effect::Tell(LogEvent::Dropped { token, reason }));
             });
-            // The first entry of a leader's own term commits everything before it.
+            // Once a leader has committed an entry of its own term, all earlier entries are committed too, so the
+            // consumer can be told that this node leads.
             if self.is_leader() && entry.term == self.raw.raft.term && self.leading.is_none() {
                 self.leading = Some(entry.term);
                 self.told_leader = None;
@@ -52,7 +53,8 @@ impl Node {
             {
                 self.raw.mut_store().set_group(group).map_err(LogError::Write)?;
             }
-            // Raft replaces a membership change with an empty entry while another change is pending.
+            // A token that is still unused belongs to a membership change that raft replaced with an empty entry,
+            // because another change was pending.
             if let Some(token) = token {
                 let reason = DropReason::ChangeUnderWay;
                 emit(Effect::Tell(LogEvent::Dropped { token, reason }));

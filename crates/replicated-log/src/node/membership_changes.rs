@@ -36,8 +36,8 @@ impl Node {
         if let Some(reason) = self.refusal() {
             return Some(reason);
         }
-        // Raft would replace the change with an empty entry. A new leader also waits here for entries of
-        // earlier terms.
+        // While another change is pending, raft would replace this change with an empty entry. Raft also reports a
+        // pending change on a new leader until the entries of earlier terms are applied.
         if self.raw.raft.has_pending_conf() {
             return Some(DropReason::ChangeUnderWay);
         }

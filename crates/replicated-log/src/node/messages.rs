@@ -38,7 +38,8 @@ impl Node {
             return Err(unexpected);
         }
         match MessageType::from_i32(message.msg_type) {
-            // Appends from an earlier term go to raft, which replies with the current term.
+            // A node that knows no members needs a snapshot before it can accept entries. Appends from an earlier
+            // term skip this arm and go to raft, which replies with the current term.
             Some(MessageType::MsgAppend)
                 if self.raw.store().members().voters.is_empty()
                     && message.term >= self.raw.raft.term =>
@@ -130,17 +131,17 @@ fn fault_of(message: &Message, raft: &raft::Raft<LogStorage>) -> Option<&'static
                 before = (entry.index, entry.term);
             }
             (message.log_term == 0 && message.index > 0)
-                .then_some("it follows an entry that has no term")
+                .then_some("it gives term 0 for the entry before its entries")
         }
         Some(MessageType::MsgHeartbeat) => {
             (message.term >= raft.term && message.commit > last).then_some(
-                "the leader knows of entries that this node had and has lost; remove it from the group, and let it join \
-                 with an empty store under a new number",
+                "this node has lost entries that it acknowledged to the leader; remove this node from the group, and \
+                 let it join again with an empty store and a new id",
             )
         }
         Some(MessageType::MsgAppendResponse) => {
             (!message.reject && message.term >= raft.term && message.index > last)
-                .then_some("it has entries that this node has not sent")
+                .then_some("it acknowledges entries beyond the end of this node's log")
         }
         // Raft would campaign immediately, and requires the whole log to be persisted when it wins.
         Some(MessageType::MsgTimeoutNow) => (raft.raft_log.persisted < last)

@@ -75,7 +75,7 @@ impl Reads {
 }
 
 impl Node {
-    /// Asks for a linearizable read; [`LogEvent::ReadIndex`] answers.
+    /// Requests a linearizable read. [`LogEvent::ReadIndex`] reports when the read may be served.
     pub fn read_index(&mut self, token: u64, emit: Emit<'_>) {
         self.abandon_reads(emit);
         let reason = if !self.is_leader() {

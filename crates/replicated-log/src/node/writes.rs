@@ -9,10 +9,10 @@ use crate::error::LogError;
 /// Maximum number of unsynced rounds: one being synced and one queued.
 const AHEAD: usize = 2;
 
-/// The entries of one of raft's rounds.
+/// The unsynced write of one round's entries.
 #[derive(Debug)]
 pub(super) struct Write {
-    /// Raft's number of the round.
+    /// The number of the round's raft `Ready`.
     pub number: u64,
     pub unsynced: Unsynced,
     /// True if the store's sync thread is syncing this write.
@@ -35,8 +35,9 @@ impl Node {
         self.writes.back().is_some_and(|write| !write.is_begun)
     }
 
-    /// Starts syncing the newest round in the background, and calls `then` with its number when done. Returns
-    /// whether the sync was started, which requires free disk space.
+    /// Starts syncing the newest round in the background, and calls `then` with the round's number when the sync is
+    /// done. Returns `false` without starting a sync if the store still holds the write in memory because the disk is
+    /// full or slow.
     pub fn begin_write(&mut self, then: impl FnOnce(u64) + Send + 'static) -> bool {
         let Some(write) = self.writes.back_mut() else { return false };
         let number = write.number;

@@ -1,4 +1,4 @@
-//! Two groups are founded at the same time, and each has a node that was given an address of the other.
+//! Two groups are founded at the same time, and each group has a node that was given an address in the other group.
 
 use tempfile::TempDir;
 

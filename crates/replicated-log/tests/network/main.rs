@@ -1,4 +1,4 @@
-//! Real nodes over loopback.
+//! Tests of groups whose nodes communicate by gRPC over loopback.
 
 mod counter;
 mod foundings;

@@ -16,7 +16,7 @@ pub(crate) struct Tables {
 }
 
 impl Tables {
-    /// Makes the families that are missing.
+    /// Creates those of `families` that do not exist yet.
     pub fn add(&mut self, families: &[&'static str]) {
         for family in families {
             self.tables.entry(family).or_default();

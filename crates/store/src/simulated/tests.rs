@@ -120,7 +120,7 @@ fn power_loss_drops_newest_batches_in_both_engines() {
     let synced = log_length(dir.path());
     (1..5).for_each(|number| store.write_derived(numbered(number)).expect("writes"));
     let unsynced = log_length(dir.path()) - synced;
-    // Each batch is larger than the step size, so every prefix is covered.
+    // Each batch is larger than the 16 bytes between two cuts, so every number of surviving batches is tested.
     let cuts = (0..unsynced).step_by(16).chain([unsynced]);
     let mut found = Vec::from_iter(cuts.map(|lost| without_power(dir.path(), lost)));
     found.dedup();
@@ -156,7 +156,7 @@ fn opening_makes_recovered_data_durable() {
 fn crashes_before_during_or_after_write() {
     let disk = Disk::new("/nowhere");
     let batch = Batch::new().put("one", "k", "v");
-    // Steps, whether it is written, and whether it is synced.
+    // Each case: the steps before the crash, whether the batch is then written, and whether it is synced.
     for (steps, written, synced) in [(0, false, false), (1, true, false), (2, true, true)] {
         let store = simulated(&disk);
         store.write_and_sync(Batch::new().delete("one", "k")).expect("writes");

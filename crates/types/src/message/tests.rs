@@ -14,7 +14,7 @@ fn refuse(text: &str) -> String {
     read(text).unwrap_err()
 }
 
-/// A scalar named `name` with the given amount and further fields.
+/// Returns the JSON of a scalar resource with the given name, amount and further fields.
 fn scalar(name: &str, amount: &str, more: &str) -> String {
     format!(r#"{{"name":"{name}","type":"SCALAR","scalar":{{"value":{amount}}}{more}}}"#)
 }
@@ -44,7 +44,7 @@ fn both_reservation_formats_mean_the_same() {
             r#","reservations":[{"type":"STATIC","role":"a"},{"type":"DYNAMIC","role":"a/b"}]"#,
             "cpus(a)(dynamic a/b):1",
         ),
-        // Both at once, in agreement.
+        // Both reservation formats are set, and they agree.
         (r#","role":"web","reservations":[{"type":"STATIC","role":"web"}]"#, "cpus(web):1"),
         (r#","role":"*","reservations":[{"type":"STATIC","role":"web"}]"#, "cpus(web):1"),
     ];

@@ -295,7 +295,7 @@ fn each_rule_has_its_error_message() {
     }
 }
 
-/// An agent's resources, and an operation that they allow.
+/// Generates an agent's resources and an operation that is valid on them.
 fn possible() -> impl Strategy<Value = (Resources, ResourceOperation)> {
     let amount = 1u32..1000;
     (0usize..6, amount.clone(), amount, any::<bool>(), any::<bool>()).prop_map(
@@ -353,7 +353,7 @@ proptest! {
         prop_assert_eq!(allocated.unallocated(), operation);
     }
 
-    /// UNRESERVE undoes RESERVE and DESTROY undoes CREATE, as operations.
+    /// Applies the opposite operation: UNRESERVE undoes RESERVE, and DESTROY undoes CREATE.
     #[test]
     fn opposites_cancel((agent, operation) in possible()) {
         let opposite = match &operation {

@@ -61,7 +61,7 @@ fn merges_only_fungible_resources() {
     let mut provided = Resource::new("cpus", scalar(1000));
     provided.provider_id = Some("p".into());
     assert_eq!((parse("cpus:1") + provided.into()).iter().count(), 2);
-    // The same name may even be of two types.
+    // Resources with the same name but different value types stay separate.
     assert_eq!((parse("slots:1") + parse("slots:[1-2]")).to_string(), "slots:1; slots:[1-2]");
 }
 

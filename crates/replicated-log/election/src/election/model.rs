@@ -20,7 +20,8 @@ const SETTINGS: ElectionSettings =
     ElectionSettings { campaign: Duration::from_secs(2), settle: Duration::from_secs(1) };
 
 const CHAOS_STEPS: u64 = 1200;
-/// Enough steps for a full rotation at maximum backoff, while all nodes still believe in a dead leader.
+/// Number of steps after the faults end. Enough for every node to have been first in the order at maximum backoff,
+/// even if all nodes still believe in a dead leader.
 const HEALED_STEPS: u64 = 6000;
 /// Number of steps for which the final leader must have been stable.
 const STABLE_STEPS: u64 = 600;
@@ -52,13 +53,13 @@ struct World {
     random: IdSource,
     step: u64,
     nodes: Vec<Node>,
-    /// Pairs that do not reach each other.
+    /// Pairs of nodes that cannot reach each other.
     cut: BTreeSet<(usize, usize)>,
     zookeeper_is_up: bool,
     /// Sequence numbers and owners of the znodes.
     order: Vec<(u32, usize)>,
     next_number: u32,
-    /// A follower never notices that its leader is gone.
+    /// If true, a follower never notices that its leader is gone.
     believes_for_ever: bool,
     /// A deliberate bug that the test must find: contenders never give up their position.
     keeps_places: bool,
@@ -156,7 +157,7 @@ impl World {
         voter != candidate && (node.is_leading || hears)
     }
 
-    /// Pre-vote, then vote.
+    /// Runs a campaign of node `who`: first the pre-vote, then the vote.
     fn campaign(&mut self, who: usize) {
         self.tell(who, RaftView::Campaigning);
         let log = self.nodes[who].log;

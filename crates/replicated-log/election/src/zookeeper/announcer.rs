@@ -51,7 +51,7 @@ struct Requests {
     desired: DesiredState,
     /// Number of times that this master became leader.
     leads: u64,
-    /// Number of requests to move to the end.
+    /// Number of requests to move the znode to the end of the order.
     steps_back: u64,
 }
 
@@ -137,7 +137,7 @@ struct Keeper {
     requests: watch::Receiver<Requests>,
     status: watch::Sender<AnnouncerStatus>,
     board: Announcement,
-    /// The requests already passed to `board`.
+    /// The requests that have already been applied to the znode's state machine, `board`.
     noted: Requests,
     zero: Instant,
     backoff: Backoff,
@@ -339,7 +339,7 @@ impl Keeper {
     }
 
     fn report_error(&self, trouble: SessionError) {
-        // After a refusal ZooKeeper is still reachable, so the order stays valid.
+        // If ZooKeeper only rejected a request, it is still reachable, so the known order of the znodes stays valid.
         let order = match &trouble {
             SessionError::Refused(_) => self.status.borrow().order.clone(),
             SessionError::Over(_) | SessionError::Cut(_) => None,

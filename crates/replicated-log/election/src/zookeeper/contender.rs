@@ -24,7 +24,8 @@ pub struct Contender {
     task: JoinHandle<()>,
 }
 
-/// The latest raft view. Lost campaigns are counted, because a campaign can start and end between two reads.
+/// The latest raft view and the number of lost campaigns. The count is needed because a campaign can start and end
+/// between two reads of the view.
 #[derive(Debug, Clone, Copy, Default)]
 struct RaftReport {
     view: RaftView,
@@ -44,7 +45,7 @@ impl Contender {
         board.follow();
         let status = board.status();
         let (raft, views) = watch::channel(RaftReport::default());
-        // Pending turns are coalesced.
+        // The channel holds one signal to campaign; further signals are dropped while that signal is unread.
         let (teller, turns) = mpsc::channel(1);
         let task = tokio::spawn(compete(election, board, views, teller));
         Contender { raft, turns, status, task }
@@ -113,7 +114,7 @@ async fn compete(
             match effect {
                 Effect::Campaign => {
                     tracing::info!("this master is first in ZooKeeper; starting an election");
-                    // If the channel is full, a turn is already pending.
+                    // If the channel is full, the master has an unread signal to campaign already.
                     let _ = turns.try_send(());
                 }
                 Effect::GiveUpPlace => {
@@ -126,7 +127,8 @@ async fn compete(
     board.close().await;
 }
 
-/// Converts a view to inputs. Inserts the start of a campaign that was lost since the last read.
+/// Converts a report to inputs of the election. If a campaign started and was lost since the last report, first adds
+/// the `Campaigning` view that the election has missed.
 fn seen(told: RaftReport, lost: &mut u64) -> Vec<Input> {
     let missed = std::mem::replace(lost, told.lost) != told.lost;
     let campaign = missed.then_some(Input::Raft(RaftView::Campaigning));

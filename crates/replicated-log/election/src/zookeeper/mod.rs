@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!   session          opens sessions and classifies their errors
-//!   sighting         a client's view of the masters that announced themselves
-//!   notice_board     maintains a master's own znode
+//!   master_list      a client's view of the masters that announced themselves
+//!   announcer        maintains a master's own znode
 //!   contender        tells a master when to campaign
 //! ```
 
