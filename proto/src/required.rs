@@ -49,7 +49,7 @@ impl From<prost::DecodeError> for DecodeError {
     }
 }
 
-/// A message type for which the build script has generated a [`Shape`], the table that [`decode_checked`] uses.
+/// A message type for which the build script has generated a `Shape`, the table that [`decode_checked`] uses.
 pub trait Required: Message + Default {
     #[doc(hidden)]
     const SHAPE: &'static Shape;
