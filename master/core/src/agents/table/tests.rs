@@ -53,7 +53,7 @@ fn check_finds_each_broken_index() {
     };
     finds(|agents| agents.by_link.clear(), "links");
     finds(|agents| _ = agents.unreachable.insert((1, "a".into())), "unreachable");
-    finds(|agents| _ = agents.recovered.insert("a".into()), "awaited");
+    finds(|agents| _ = agents.recovered.insert("a".into()), "listed as recovered");
     finds(|agents| _ = agents.gone.insert("a".into(), 1), "gone and known");
     finds(|agents| _ = agents.gone.insert("b".into(), 1), "lists of gone agents");
     finds(|agents| agents.budgets = AgentBudgets::default(), "no budget");
