@@ -84,6 +84,7 @@ fn limits_memory_of_unacknowledged_operations() {
         let mut operation = labelled(&"k".repeat(500_000), 1);
         let resources = &mut operation.reserve.as_mut().expect("a RESERVE").resources;
         resources[0].reservations[0].principal.clone_from(&framework.info().principal);
+        resources[0].reservations[0].role = framework.info().roles.first().cloned();
         let large = |id: usize| with_id(operation.clone(), &id.to_string());
         for first in ids.step_by(10) {
             rig.accept((first..first + 10).map(large).collect());
@@ -105,8 +106,9 @@ fn limits_memory_of_unacknowledged_operations() {
     assert_eq!(flood(&mut rig, 0..10).len(), 0, "the principal's limit on the agent");
 
     rig.cluster.call(rig.stream, &rig.id, call::Type::Teardown, |_| ()).expect("removed");
-    rig.stream =
-        rig.cluster.subscribe(v1::FrameworkInfo { principal: Some("other".into()), ..capable() });
+    // The role `web` has no room for a second reservation of this size.
+    let (principal, roles) = (Some("other".into()), vec!["batch".into()]);
+    rig.stream = rig.cluster.subscribe(v1::FrameworkInfo { principal, roles, ..capable() });
     rig.id = rig.events().remove(0).subscribed.expect("SUBSCRIBED").framework_id;
     rig.next_offer();
     assert_eq!(flood(&mut rig, 0..20).len(), 17, "the agent's limit");
