@@ -161,7 +161,7 @@ mod tests {
     fn rejects_non_linearizable_histories() {
         // A lost write, which looks the same as a stale read.
         check(&[(Write(1), 1, Some(2)), (Read(0), 3, Some(4))], "there again after another");
-        check(&[(Read(7), 1, Some(2))], "nobody wrote");
+        check(&[(Read(7), 1, Some(2))], "never written");
         check(&[(Read(1), 1, Some(2)), (Write(1), 3, Some(4))], "before");
         check(&[(Write(1), 1, Some(9)), (Read(1), 2, Some(3)), (Read(0), 4, Some(5))], "again");
         check(
