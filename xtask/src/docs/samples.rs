@@ -19,9 +19,9 @@ const THREE_MASTERS: (&str, &str) = ("docs/high-availability.md", "### Try it on
 /// Commands that select or start a cluster. The runner provides the cluster instead.
 const SKIPPED: [&str; 2] = ["export ", "mezzo dev"];
 
-/// End of the script that starts three masters: on SIGINT, it stops the daemons as the page describes.
-const STOP_ON_SIGINT: &str =
-    "agent=$!; trap 'kill -USR1 $agent; wait $agent; kill $(jobs -p); wait; exit' INT; wait";
+/// End of the script that starts three masters: on SIGTERM, it stops the daemons as the page describes.
+const STOP_ON_SIGTERM: &str =
+    "agent=$!; trap 'kill -USR1 $agent; wait $agent; kill $(jobs -p); wait; exit' TERM; wait";
 
 /// Runs the samples with the `mezzo` in the directory `binaries`. Needs root.
 ///
@@ -51,7 +51,7 @@ fn three_masters(binaries: &Path, lines: &[String]) -> Result<()> {
     let _cluster = Cluster::start(|directory| {
         let script = lines.join("\n").replace("/tmp/mezzo", &directory.to_string_lossy());
         let mut bash = command(binaries, "bash");
-        bash.arg("-c").arg(format!("{script}\n{STOP_ON_SIGINT}"));
+        bash.arg("-c").arg(format!("{script}\n{STOP_ON_SIGTERM}"));
         // Use a separate runtime directory, to avoid conflicts with an agent that is installed on this machine.
         bash.env("MEZZO_RUNTIME_DIR", directory.join("run"));
         bash.env("MEZZO_CGROUPS_ROOT", format!("mezzo-docs-{}", std::process::id()));

@@ -155,7 +155,7 @@ fn shell(binaries: &Path, line: &str) -> Result<String> {
     Ok(text)
 }
 
-/// A process that runs a cluster. Dropping it sends SIGINT, which stops the tasks and removes their cgroups.
+/// A process that runs a cluster. Dropping it sends SIGTERM, which stops the tasks and removes their cgroups.
 pub(super) struct Cluster {
     process: Child,
     directory: TempDir,
@@ -188,7 +188,7 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        let _ = kill(Pid::from_raw(self.process.id().cast_signed()), Signal::SIGINT);
+        let _ = kill(Pid::from_raw(self.process.id().cast_signed()), Signal::SIGTERM);
         if retry(|| self.process.try_wait()?.map(drop).context("still running")).is_err() {
             eprintln!("warning: killing the cluster, which did not stop; its tasks may remain");
             let _ = self.process.kill();
