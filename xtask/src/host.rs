@@ -96,6 +96,27 @@ const TO_TEST: &[Need] = &[
         present: || on_path("mkfs.btrfs"),
     },
     Need {
+        package: "umoci",
+        reason: "unpacks images for comparison",
+        present: || on_path("umoci"),
+    },
+    Need { package: "skopeo", reason: "pushes and converts images", present: || on_path("skopeo") },
+    Need {
+        package: "docker-registry",
+        reason: "serves the images that tests pull",
+        present: || on_path("docker-registry"),
+    },
+    Need {
+        package: "apache2-utils",
+        reason: "writes the password file of the registry",
+        present: || on_path("htpasswd"),
+    },
+    Need {
+        package: "busybox-static",
+        reason: "is the content of test images",
+        present: || succeeds("dpkg-query", &["--listfiles", "busybox-static"]),
+    },
+    Need {
         package: "zookeeper",
         reason: "tests master discovery",
         present: || Path::new("/usr/share/java/zookeeper.jar").exists() && on_path("java"),

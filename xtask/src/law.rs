@@ -74,10 +74,11 @@ const ONE_IMPORTER: &[(&str, &str)] = &[
 /// Each part of the agent, and the parts that it may use. The core and the containerizer meet only in the container types,
 /// and only the containerizer talks to the launcher. A new part must be listed here before it can use another part.
 const AGENT_LAYERS: &[(&str, &[&str])] = &[
-    ("mezzo-agent", &["accounting", "container", "containerizer", "core", "sys"]),
+    ("mezzo-agent", &["accounting", "container", "containerizer", "core", "images", "sys"]),
     ("mezzo-agent-simulated", &["container", "core"]),
     ("mezzo-agent-core", &["container"]),
-    ("mezzo-agent-containerizer", &["accounting", "container", "launcher", "sys"]),
+    ("mezzo-agent-containerizer", &["accounting", "container", "images", "launcher", "sys"]),
+    ("mezzo-agent-images", &[]),
     ("mezzo-agent-launcher", &["container", "sys"]),
     ("mezzo-agent-accounting", &["ebpf-common", "sys"]),
 ];

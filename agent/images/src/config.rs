@@ -1,0 +1,65 @@
+//! The operator's settings.
+
+use std::env::consts::ARCH;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// Settings of [`Images`](crate::Images).
+#[derive(Debug, Clone, PartialEq)]
+pub struct ImagesConfig {
+    /// Directory of the store. Its file system must be usable as a lower layer of an overlay.
+    pub directory: PathBuf,
+    /// Source of images whose name has no host: a host, a URL, or an absolute directory with saved archives named
+    /// `NAME:TAG.tar` or `NAME.tar`.
+    pub default_registry: String,
+    /// Docker configuration file with `auths`, `credHelpers` and `credsStore`. It is read for every login.
+    pub docker_config: Option<PathBuf>,
+    /// Directory with one `HOST/hosts.toml` per registry, or `_default/hosts.toml`, as in containerd.
+    pub hosts_dir: Option<PathBuf>,
+    /// Directories that may contain `oci:`, `oci-archive:` and `docker-archive:` sources. The agent reads as root, so
+    /// all other paths are refused.
+    pub local_dirs: Vec<PathBuf>,
+    /// Fraction of the file system, from 0 to 1, that garbage collection keeps free.
+    pub disk_headroom: f64,
+    /// References of images that garbage collection never removes.
+    pub excluded_images: Vec<String>,
+    /// Whether to create the device nodes that a layer contains. Otherwise they are skipped.
+    pub allow_devices: bool,
+    /// Architecture to pull, with an optional variant, for example `amd64` or `arm/v7`.
+    pub architecture: String,
+    /// Time without any data from a registry after which a request is retried.
+    pub stall_timeout: Duration,
+    /// Delay before the first retry of a request. It doubles with each further retry.
+    pub retry_delay: Duration,
+}
+
+impl ImagesConfig {
+    /// Returns the defaults: Docker Hub, no credentials, no local sources and a headroom of 10 %.
+    pub fn new(directory: impl Into<PathBuf>) -> ImagesConfig {
+        let architecture = match ARCH {
+            "x86_64" => "amd64",
+            "aarch64" => "arm64",
+            other => other,
+        };
+        ImagesConfig {
+            directory: directory.into(),
+            default_registry: "https://registry-1.docker.io".to_owned(),
+            docker_config: None,
+            hosts_dir: None,
+            local_dirs: Vec::new(),
+            disk_headroom: 0.1,
+            excluded_images: Vec::new(),
+            allow_devices: false,
+            architecture: architecture.to_owned(),
+            stall_timeout: Duration::from_secs(60),
+            retry_delay: Duration::from_millis(500),
+        }
+    }
+
+    /// Returns the host of the default registry, or `None` if that registry is a directory.
+    pub(crate) fn default_host(&self) -> Option<&str> {
+        let registry = self.default_registry.as_str();
+        let address = registry.split_once("://").map_or(registry, |(_, address)| address);
+        address.split('/').next().filter(|host| !host.is_empty())
+    }
+}

@@ -1,0 +1,102 @@
+//! A pulled image.
+
+use std::fmt;
+use std::sync::Arc;
+
+use crate::digest::Digest;
+use crate::image_config::ImageConfig;
+use crate::reference::Reference;
+use crate::store::Layer;
+use crate::users::{Accounts, ImageUser, UserError};
+
+/// An unpacked image. Garbage collection keeps its layers while this value or a clone exists.
+#[derive(Clone)]
+pub struct Image {
+    pub(crate) reference: Arc<Reference>,
+    pub(crate) content: Arc<Content>,
+}
+
+/// The identity of a stored image.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ImageKey {
+    /// The reference without tag and digest.
+    pub(crate) location: String,
+    pub(crate) digest: Digest,
+}
+
+/// The part of an image that all its references share.
+pub(crate) struct Content {
+    pub(crate) key: ImageKey,
+    pub(crate) config: ImageConfig,
+    pub(crate) accounts: Accounts,
+    pub(crate) layers: Vec<Arc<Layer>>,
+    digest: String,
+    layer_numbers: Vec<u64>,
+}
+
+impl Image {
+    /// Returns the requested reference, with the host of the default registry if it had no host.
+    pub fn reference(&self) -> &Reference {
+        &self.reference
+    }
+
+    /// Returns the digest that pins this image as `NAME@DIGEST`. It is the digest of the index or else of the
+    /// manifest. A `docker-archive:` has neither, so its digest is that of the configuration.
+    pub fn digest(&self) -> &str {
+        &self.content.digest
+    }
+
+    /// Returns the defaults for the image's containers.
+    pub fn config(&self) -> &ImageConfig {
+        &self.content.config
+    }
+
+    /// Returns the names of the layers in [`Images::layers_dir`](crate::Images::layers_dir), bottom first. The names
+    /// are distinct and never 0. There are between 0 and 499 layers.
+    pub fn layers(&self) -> &[u64] {
+        &self.content.layer_numbers
+    }
+
+    /// Resolves `user`, `uid`, `user:group` or `uid:gid` in the image's `passwd` and `group` files, without I/O.
+    /// An empty user is root, and `root` exists in every image.
+    ///
+    /// # Errors
+    /// Fails if the image lacks a name, or if a number is not a valid id.
+    pub fn resolve_user(&self, spec: &str) -> Result<ImageUser, UserError> {
+        self.content.accounts.resolve(spec)
+    }
+}
+
+impl ImageKey {
+    pub(crate) fn new(reference: &Reference, digest: Digest) -> ImageKey {
+        ImageKey { location: reference.location.to_string(), digest }
+    }
+}
+
+impl Content {
+    pub(crate) fn new(
+        key: ImageKey,
+        config: ImageConfig,
+        accounts: Accounts,
+        layers: Vec<Arc<Layer>>,
+    ) -> Content {
+        let layer_numbers = layers.iter().map(|layer| layer.number).collect();
+        Content { digest: key.digest.to_string(), key, config, accounts, layers, layer_numbers }
+    }
+}
+
+impl fmt::Display for ImageKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}@{}", self.location, self.digest)
+    }
+}
+
+impl fmt::Debug for Image {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Image")
+            .field("reference", &format_args!("{}", self.reference))
+            .field("digest", &self.digest())
+            .field("layers", &self.layers())
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,122 @@
+//! The configuration document of an image.
+
+use serde::{Deserialize, Serialize};
+
+use crate::digest::Digest;
+use crate::manifest::{LAYERS_MAX, ManifestError, Platform, parse_json};
+
+/// Memory limit of an [`ImageConfig`], which stays in memory for as long as its image is cached.
+const CONFIG_BYTES_MAX: usize = 256 << 10;
+
+/// The defaults that an image sets for its containers. An unset field is empty. No string contains a NUL byte.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageConfig {
+    /// The argument for [`Image::resolve_user`](crate::Image::resolve_user).
+    pub user: String,
+    /// Environment variables, normally as `NAME=VALUE`.
+    pub env: Vec<String>,
+    /// The program and its fixed arguments.
+    pub entrypoint: Vec<String>,
+    /// The default arguments, or the default command if there is no entrypoint.
+    pub cmd: Vec<String>,
+    /// The working directory inside the image.
+    pub working_dir: String,
+}
+
+/// The identity of a layer.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LayerIds {
+    /// Digest of the uncompressed archive.
+    pub(crate) diff_id: Digest,
+    /// Digest of this layer together with all layers below it.
+    pub(crate) chain_id: Digest,
+}
+
+#[derive(Deserialize)]
+struct Document {
+    os: Option<String>,
+    architecture: Option<String>,
+    config: Option<Defaults>,
+    rootfs: RootFs,
+}
+
+/// Docker writes `null` for unset fields.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Defaults {
+    user: Option<String>,
+    env: Option<Vec<String>>,
+    entrypoint: Option<Vec<String>>,
+    cmd: Option<Vec<String>>,
+    working_dir: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct RootFs {
+    diff_ids: Option<Vec<Digest>>,
+}
+
+impl ImageConfig {
+    /// Parses the configuration of an image whose manifest lists `layers` layers. Returns the bottom layer first.
+    pub(crate) fn parse(
+        bytes: &[u8],
+        platform: &Platform,
+        layers: usize,
+    ) -> Result<(ImageConfig, Vec<LayerIds>), ManifestError> {
+        let document: Document = parse_json("configuration", bytes)?;
+        let or_ours = |field: Option<String>, ours: &String| {
+            field.filter(|value| !value.is_empty()).unwrap_or_else(|| ours.clone())
+        };
+        let os = or_ours(document.os, &platform.os);
+        let architecture = or_ours(document.architecture, &platform.architecture);
+        if os != platform.os || architecture != platform.architecture {
+            return Err(platform.missing_in([&Platform {
+                os,
+                architecture,
+                ..Platform::default()
+            }]));
+        }
+        if layers > LAYERS_MAX {
+            return Err(ManifestError::TooManyLayers(layers));
+        }
+        let diff_ids = document.rootfs.diff_ids.unwrap_or_default();
+        if diff_ids.len() != layers {
+            let reason = "its manifest and its configuration list different numbers of layers";
+            return Err(ManifestError::Invalid(reason));
+        }
+        let defaults = document.config.unwrap_or_default();
+        let config = ImageConfig {
+            user: defaults.user.unwrap_or_default(),
+            env: defaults.env.unwrap_or_default(),
+            entrypoint: defaults.entrypoint.unwrap_or_default(),
+            cmd: defaults.cmd.unwrap_or_default(),
+            working_dir: defaults.working_dir.unwrap_or_default(),
+        };
+        config.check()?;
+        Ok((config, chain(diff_ids)))
+    }
+
+    fn check(&self) -> Result<(), ManifestError> {
+        let lists = [&self.env, &self.entrypoint, &self.cmd].into_iter().flatten();
+        let strings = lists.chain([&self.user, &self.working_dir]);
+        if strings.clone().any(|text| text.contains('\0')) {
+            return Err(ManifestError::Invalid("its configuration contains a NUL byte"));
+        }
+        if strings.map(|text| size_of::<String>() + text.len()).sum::<usize>() > CONFIG_BYTES_MAX {
+            return Err(ManifestError::Invalid("its environment and command exceed 256 KiB"));
+        }
+        Ok(())
+    }
+}
+
+/// Computes the ChainIDs of the OCI image specification, except that the bottom layer's diff ID is hashed too.
+/// Otherwise a bottom layer could name the ChainID of a stack of layers as its diff ID, and prove it with a blob that
+/// contains only two digests.
+fn chain(diff_ids: Vec<Digest>) -> Vec<LayerIds> {
+    let mut chain_id = Digest::MIN;
+    let link = |diff_id| {
+        chain_id = Digest::of(format!("{chain_id} {diff_id}"));
+        LayerIds { diff_id, chain_id }
+    };
+    diff_ids.into_iter().map(link).collect()
+}

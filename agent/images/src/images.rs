@@ -1,0 +1,183 @@
+//! The handle through which an agent uses its images.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::fs::File;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, OnceLock};
+
+use crate::config::ImagesConfig;
+use crate::image::Image;
+use crate::pull::{Flights, Pull, PullError, PullRequest};
+use crate::reference::Reference;
+use crate::store::{
+    Access, CacheError, CachedFile, ImageStore, ImageSummary, LAYERS_DIR, Pruned, RemoveError,
+    StoreError,
+};
+use crate::sync::{blocking, lock};
+
+/// The images and cached files of an agent. Clones share the store and the running pulls.
+///
+/// [`Images::pull`] needs a tokio runtime. All other methods block.
+#[derive(Clone)]
+pub struct Images(Arc<Shared>);
+
+struct Shared {
+    config: Arc<ImagesConfig>,
+    store: OnceLock<Arc<ImageStore>>,
+    /// Held while the store opens.
+    opening: Mutex<()>,
+    flights: Flights,
+}
+
+impl Images {
+    /// Creates the handle without any I/O. The store opens on first use.
+    pub fn new(config: ImagesConfig) -> Images {
+        Images(Arc::new(Shared {
+            config: Arc::new(config),
+            store: OnceLock::new(),
+            opening: Mutex::default(),
+            flights: Flights::default(),
+        }))
+    }
+
+    /// Returns the directory that contains the layers of [`Image::layers`].
+    pub fn layers_dir(&self) -> PathBuf {
+        self.0.config.directory.join(LAYERS_DIR)
+    }
+
+    /// Returns an image from the cache without any I/O, or pulls it. Equal requests share one pull, which stops when
+    /// the last of their futures is dropped. A later pull resumes the downloads.
+    ///
+    /// # Errors
+    /// Fails if the source refuses the request or stays unavailable after several retries, if the image is invalid,
+    /// or if the disk is still full after garbage collection.
+    pub async fn pull(&self, request: PullRequest) -> Result<Image, PullError> {
+        let PullRequest { reference, always_pull, credentials, owner, progress } = request;
+        let store = match self.0.store.get() {
+            Some(store) => store.clone(),
+            None => {
+                let images = self.clone();
+                blocking(move || images.store().cloned()).await?
+            }
+        };
+        let reference = Arc::new(self.qualify(reference));
+        let access = Access::of(credentials.as_deref());
+        if !always_pull && let Some(image) = store.cached_image(&reference, access) {
+            return Ok(image);
+        }
+        let config = self.0.config.clone();
+        let pull = Pull { config, store, reference, always_pull, credentials, access };
+        self.0.flights.join(pull, owner, progress).await
+    }
+
+    /// Replaces the persistent lease of `holder` with a lease on `images`. The lease survives `kill -9`, but may be
+    /// lost in a power loss, which also ends the containers that need it.
+    ///
+    /// # Errors
+    /// Fails if the lease cannot be written.
+    pub fn hold(&self, holder: &str, images: &[Image]) -> Result<(), StoreError> {
+        if images.is_empty() {
+            self.release(holder);
+            return Ok(());
+        }
+        self.store()?.hold(holder, images)
+    }
+
+    /// Ends the persistent lease of `holder`, if any. If that cannot be written, the next [`Images::recover`] ends it.
+    pub fn release(&self, holder: &str) {
+        if let Ok(Some(store)) = self.existing_store() {
+            store.release(holder);
+        }
+    }
+
+    /// Ends the persistent leases of all holders that are not `live`. Returns the images of the remaining holders, in
+    /// the order given to [`Images::hold`]. Does not create a store.
+    ///
+    /// # Errors
+    /// Fails if an existing store cannot be opened.
+    pub fn recover(
+        &self,
+        live: &BTreeSet<String>,
+    ) -> Result<BTreeMap<String, Vec<Image>>, StoreError> {
+        Ok(self.existing_store()?.map(|store| store.retain_leases(live)).unwrap_or_default())
+    }
+
+    /// Lists the stored images by name. An image appears once per tag, or by its digest if it has no tag.
+    ///
+    /// # Errors
+    /// Fails if an existing store cannot be opened.
+    pub fn list(&self) -> Result<Vec<ImageSummary>, StoreError> {
+        Ok(self.existing_store()?.map(|store| store.list()).unwrap_or_default())
+    }
+
+    /// Removes an image and the layers that only this image uses. If the reference names one of several tags of the
+    /// image, only that tag is removed.
+    ///
+    /// # Errors
+    /// Fails if the image is not stored or is in use.
+    pub fn remove(&self, reference: &Reference) -> Result<(), RemoveError> {
+        let reference = self.qualify(reference.clone());
+        match self.existing_store()? {
+            Some(store) => store.remove(&reference),
+            None => Err(RemoveError::NotFound { name: reference.to_string() }),
+        }
+    }
+
+    /// Removes all unused images, cached files and partial downloads. Keeps `excluded` and
+    /// [`ImagesConfig::excluded_images`].
+    ///
+    /// # Errors
+    /// Fails if the store cannot be opened or written.
+    pub fn prune(&self, excluded: &[Reference]) -> Result<Pruned, StoreError> {
+        let excluded = Vec::from_iter(excluded.iter().map(|image| self.qualify(image.clone())));
+        self.existing_store()?.map_or(Ok(Pruned::default()), |store| store.prune(&excluded))
+    }
+
+    /// Removes the least recently used images and cached files until [`ImagesConfig::disk_headroom`] is met, and the
+    /// data of pulls that were abandoned an hour ago. Logs failures. Does nothing if the store was never opened.
+    pub fn collect(&self) {
+        if let Some(store) = self.0.store.get() {
+            store.collect(0);
+        }
+    }
+
+    /// Returns the cached file of `key`. If there is none, calls `fill` to write it. Other callers with the same key
+    /// wait meanwhile; if `fill` fails, the next caller uses its own. The key is stored only as a digest.
+    ///
+    /// # Errors
+    /// Fails if `fill` fails, if `is_cancelled` returns true while waiting, or if the file cannot be stored.
+    pub fn cached_file<E>(
+        &self,
+        key: &str,
+        is_cancelled: &dyn Fn() -> bool,
+        fill: impl FnOnce(&File) -> Result<(), E>,
+    ) -> Result<CachedFile, CacheError<E>> {
+        self.store()?.cached_file(key, is_cancelled, fill)
+    }
+
+    fn qualify(&self, reference: Reference) -> Reference {
+        reference.qualified(self.0.config.default_host())
+    }
+
+    /// Returns the store, and opens or creates it if needed. After a failure, the next call tries again.
+    fn store(&self) -> Result<&Arc<ImageStore>, StoreError> {
+        let _opening = lock(&self.0.opening);
+        if let Some(store) = self.0.store.get() {
+            return Ok(store);
+        }
+        let store = ImageStore::open(&self.0.config)?;
+        Ok(self.0.store.get_or_init(|| Arc::new(store)))
+    }
+
+    fn existing_store(&self) -> Result<Option<&Arc<ImageStore>>, StoreError> {
+        let exists = self.0.store.get().is_some() || ImageStore::exists(&self.0.config.directory)?;
+        exists.then(|| self.store()).transpose()
+    }
+}
+
+impl fmt::Debug for Images {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Images").field("config", &self.0.config).finish_non_exhaustive()
+    }
+}

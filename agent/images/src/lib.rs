@@ -1,0 +1,61 @@
+//! The container images of an agent: references, registries, the unpacker and the layer store. The crate knows
+//! nothing about tasks.
+//!
+//! - [`Images::pull`] turns a [`Reference`] into an [`Image`]: read-only layer directories for an overlay mount, and
+//!   the image's configuration.
+//! - An [`Image`] is a lease in memory. [`Images::hold`] adds a lease that survives a restart.
+//! - [`Images::collect`] and [`Images::prune`] remove data without a lease.
+//! - [`Images::cached_file`] keeps the fetcher's downloads under the same rules.
+//!
+//! # Directory
+//! | Path | Content |
+//! |---|---|
+//! | `records/` | Records of layers, images, leases and cached files |
+//! | `layers/N/` | An unpacked layer; `layers/0` belongs to the caller |
+//! | `blobs/` | Downloads that are incomplete or not unpacked yet |
+//! | `files/N` | A cached file |
+//!
+//! Data is synced before its record is written, and data without a record is deleted when the store opens. A crash or
+//! a power loss therefore never leaves a partial layer in use.
+//!
+//! # Tenants
+//! Tenants share layers, and a tenant may run a registry that lies. Knowing a digest must not give access to content:
+//!
+//! - An image that was pulled with a task's credentials is served from the cache only to requests with the same
+//!   credentials. Any other request must first get the manifest from the registry.
+//! - A stored layer is reused without a download only if the same registry host once delivered the same blob, and now
+//!   confirms that the requester may read that blob. Any other source must deliver the content.
+//! - A layer enters the store only after its content matched its diff ID, so no source can poison the cache.
+//!
+//! # Modules
+//! - Names and documents: `reference`, `digest`, `manifest`, `image_config`, `users`.
+//! - Sources: `registry`, `local`.
+//! - Work: `pull`, `unpack`, `store`.
+
+mod config;
+mod digest;
+mod image;
+mod image_config;
+mod images;
+mod local;
+mod manifest;
+mod pull;
+mod reference;
+mod registry;
+mod store;
+mod sync;
+mod unpack;
+mod users;
+
+pub use config::ImagesConfig;
+pub use image::Image;
+pub use image_config::ImageConfig;
+pub use images::Images;
+pub use local::LocalError;
+pub use manifest::ManifestError;
+pub use pull::{Progress, PullError, PullRequest};
+pub use reference::{Reference, ReferenceError};
+pub use registry::{CredentialsError, HostsError, RegistryError, RegistryFault};
+pub use store::{CacheError, CachedFile, ImageSummary, Pruned, RemoveError, StoreError};
+pub use unpack::{UnpackError, UnpackLimits, unpack};
+pub use users::{ImageUser, UserError};

@@ -1,0 +1,51 @@
+//! Errors of local sources.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use crate::manifest::ManifestError;
+use crate::unpack::UnpackError;
+
+/// An image on the agent's file system that cannot be read.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum LocalError {
+    /// The cases are not distinguished, so that a task cannot probe the host's files.
+    #[error(
+        "{path} does not exist or is not below a directory in the agent's --image-local-dirs; move the image there or extend that flag"
+    )]
+    NotAllowed { path: PathBuf },
+
+    #[error("image {name} was not found; save it as {path} on the agent")]
+    NotSaved { name: String, path: PathBuf },
+
+    #[error("{path} contains no image {wanted:?}; name one of [{available}]")]
+    NoSuchImage { path: PathBuf, wanted: String, available: String },
+
+    #[error("{path} is not a valid image: {name} {problem}; export the image again")]
+    Invalid { path: PathBuf, name: String, problem: &'static str },
+
+    #[error("{path} is not an uncompressed tar archive")]
+    Archive {
+        path: PathBuf,
+        #[source]
+        source: Arc<UnpackError>,
+    },
+
+    #[error("could not read {path}")]
+    Read {
+        path: PathBuf,
+        #[source]
+        source: Arc<io::Error>,
+    },
+
+    #[error(transparent)]
+    Manifest(#[from] ManifestError),
+}
+
+impl LocalError {
+    /// Returns a conversion for `map_err`.
+    pub(super) fn read<E: Into<io::Error>>(path: &Path) -> impl FnOnce(E) -> LocalError {
+        move |error| LocalError::Read { path: path.to_owned(), source: Arc::new(error.into()) }
+    }
+}

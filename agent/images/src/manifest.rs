@@ -1,0 +1,193 @@
+//! Manifests and indexes, in the formats of OCI and Docker v2.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+use crate::digest::Digest;
+
+/// Size limit of a manifest or an image configuration. Registries apply the same limit to manifests.
+pub(crate) const DOCUMENT_BYTES_MAX: u64 = 4 << 20;
+
+/// Maximum number of indexes above a manifest. Real images have one at most.
+pub(crate) const INDEX_DEPTH_MAX: usize = 3;
+
+/// Maximum number of layers. An overlay has at most 500 lower directories, and the caller adds its own.
+pub(crate) const LAYERS_MAX: usize = 499;
+
+/// Maximum number of names, and of characters per name, that an error quotes from an untrusted document.
+const QUOTED_NAMES_MAX: usize = 16;
+const QUOTED_CHARS_MAX: usize = 100;
+
+const LAYER_TYPES: [&str; 6] = [
+    "application/vnd.oci.image.layer.v1.tar",
+    "application/vnd.oci.image.layer.v1.tar+gzip",
+    "application/vnd.oci.image.layer.v1.tar+zstd",
+    "application/vnd.docker.image.rootfs.diff.tar",
+    "application/vnd.docker.image.rootfs.diff.tar.gzip",
+    "application/vnd.docker.image.rootfs.diff.tar.zstd",
+];
+
+const CONFIG_TYPES: [&str; 2] =
+    ["application/vnd.oci.image.config.v1+json", "application/vnd.docker.container.image.v1+json"];
+
+/// A manifest, an index or an image configuration that cannot be used.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ManifestError {
+    /// The parser's message is omitted, because it would quote the answer of any server that a registry redirects to.
+    #[error("the image's {document} is invalid at line {line}, column {column}; rebuild the image")]
+    Syntax { document: &'static str, line: usize, column: usize },
+
+    #[error("the image is invalid: {0}; rebuild the image")]
+    Invalid(&'static str),
+
+    #[error("the image has the obsolete manifest schema 1; push it again with a current tool")]
+    Schema1,
+
+    #[error(
+        "the image is not available for {wanted}, only for [{available}]; build it for {wanted}"
+    )]
+    Platform { wanted: String, available: String },
+
+    #[error(
+        "media type {0} is not supported; use a container image whose layers are unencrypted tar, gzip or zstd archives"
+    )]
+    MediaType(String),
+
+    #[error("the image has {0} layers, but at most {LAYERS_MAX} can be mounted; merge some layers")]
+    TooManyLayers(usize),
+}
+
+impl ManifestError {
+    pub(crate) const NESTED_TOO_DEEPLY: ManifestError =
+        ManifestError::Invalid("its indexes are nested too deeply");
+}
+
+/// A pointer to a blob or a manifest. The field `urls` is ignored: it would send requests to foreign hosts.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Descriptor {
+    #[serde(default)]
+    pub(crate) media_type: String,
+    pub(crate) digest: Digest,
+    pub(crate) size: u64,
+    pub(crate) platform: Option<Platform>,
+    pub(crate) annotations: Option<BTreeMap<String, String>>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Platform {
+    pub(crate) os: String,
+    pub(crate) architecture: String,
+    pub(crate) variant: String,
+}
+
+pub(crate) enum Manifest {
+    Index(Vec<Descriptor>),
+    Image { config: Descriptor, layers: Vec<Descriptor> },
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Document {
+    schema_version: u32,
+    manifests: Option<Vec<Descriptor>>,
+    config: Option<Descriptor>,
+    layers: Option<Vec<Descriptor>>,
+}
+
+impl Manifest {
+    /// Parses a manifest or an index. The content decides the kind, so that a digest has only one meaning.
+    pub(crate) fn parse(bytes: &[u8]) -> Result<Manifest, ManifestError> {
+        match parse_json("manifest", bytes)? {
+            Document { schema_version: 1, .. } => Err(ManifestError::Schema1),
+            Document { manifests: Some(manifests), config: None, layers: None, .. } => {
+                Ok(Manifest::Index(manifests))
+            }
+            Document { manifests: None, config: Some(config), layers, .. } => {
+                let layers = layers.unwrap_or_default();
+                config.check_type(&CONFIG_TYPES)?;
+                layers.iter().try_for_each(|layer| layer.check_type(&LAYER_TYPES))?;
+                Ok(Manifest::Image { config, layers })
+            }
+            _ => Err(ManifestError::Invalid("its manifest is neither an index nor an image")),
+        }
+    }
+}
+
+impl Descriptor {
+    fn check_type(&self, supported: &[&str]) -> Result<(), ManifestError> {
+        if supported.contains(&self.media_type.as_str()) {
+            return Ok(());
+        }
+        Err(ManifestError::MediaType(quote([&self.media_type])))
+    }
+
+    pub(crate) fn describes(&self, bytes: &[u8]) -> bool {
+        self.size == bytes.len() as u64 && self.digest == Digest::of(bytes)
+    }
+}
+
+impl Platform {
+    /// Returns Linux on `architecture`, which may end with a variant.
+    pub(crate) fn linux(architecture: &str) -> Platform {
+        let (architecture, variant) = architecture.split_once('/').unwrap_or((architecture, ""));
+        Platform { os: "linux".into(), architecture: architecture.into(), variant: variant.into() }
+    }
+
+    /// Selects this platform's entry of an index, or else an entry without a platform.
+    pub(crate) fn select(&self, index: Vec<Descriptor>) -> Result<Descriptor, ManifestError> {
+        let matches = |other: &Platform| other.normalized() == self.normalized();
+        let exact = index.iter().find(|entry| entry.platform.as_ref().is_some_and(matches));
+        let selected = exact.or_else(|| index.iter().find(|entry| entry.platform.is_none()));
+        selected.cloned().ok_or_else(|| {
+            let platforms = index.iter().filter_map(|entry| entry.platform.as_ref());
+            // Build attestations have the platform unknown/unknown.
+            self.missing_in(platforms.filter(|platform| platform.os != "unknown"))
+        })
+    }
+
+    pub(crate) fn missing_in<'a>(
+        &self,
+        available: impl IntoIterator<Item = &'a Platform>,
+    ) -> ManifestError {
+        let available = quote(available.into_iter().map(Platform::name));
+        ManifestError::Platform { wanted: self.name(), available }
+    }
+
+    /// Returns the fields without the baseline variant, which an index may omit.
+    fn normalized(&self) -> [&str; 3] {
+        match [self.os.as_str(), &self.architecture, &self.variant] {
+            [os, architecture @ "amd64", "v1"]
+            | [os, architecture @ "arm64", "v8"]
+            | [os, architecture @ "arm", "v7"] => [os, architecture, ""],
+            fields => fields,
+        }
+    }
+
+    fn name(&self) -> String {
+        format!("{}/{}/{}", self.os, self.architecture, self.variant).trim_end_matches('/').into()
+    }
+}
+
+pub(crate) fn parse_json<T: DeserializeOwned>(
+    document: &'static str,
+    bytes: &[u8],
+) -> Result<T, ManifestError> {
+    serde_json::from_slice(bytes).map_err(|error| ManifestError::Syntax {
+        document,
+        line: error.line(),
+        column: error.column(),
+    })
+}
+
+/// Lists untrusted names for an error message: few, short, and without control characters.
+pub(crate) fn quote(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    let printable = |name: &str| -> String {
+        name.chars().filter(char::is_ascii_graphic).take(QUOTED_CHARS_MAX).collect()
+    };
+    let names = names.into_iter().take(QUOTED_NAMES_MAX).map(|name| printable(name.as_ref()));
+    Vec::from_iter(names).join(", ")
+}

@@ -1,0 +1,157 @@
+//! Pulls an image: resolves its reference, obtains its layers and commits it to the store.
+//!
+//! `flight` lets equal requests share one [`Pull`]. `source` reads the manifest, and `pipeline` downloads and unpacks
+//! the layers.
+
+mod error;
+mod flight;
+mod pipeline;
+mod progress;
+mod request;
+mod source;
+
+use std::sync::Arc;
+
+pub use error::PullError;
+pub(crate) use flight::Flights;
+pub use progress::Progress;
+pub(crate) use progress::{Meter, Reporter};
+pub use request::PullRequest;
+
+use crate::config::ImagesConfig;
+use crate::image::{Content, Image, ImageKey};
+use crate::reference::Reference;
+use crate::store::{Access, ImageStore, Layer};
+use crate::sync::blocking;
+use crate::users::Accounts;
+use pipeline::Pipeline;
+use source::{Plan, Source};
+
+/// Typical ratio of the unpacked to the compressed size of a layer.
+const EXPANSION: u64 = 3;
+
+/// The work that one or more equal requests wait for.
+pub(crate) struct Pull {
+    pub(crate) config: Arc<ImagesConfig>,
+    pub(crate) store: Arc<ImageStore>,
+    pub(crate) reference: Arc<Reference>,
+    pub(crate) always_pull: bool,
+    pub(crate) credentials: Option<Vec<u8>>,
+    pub(crate) access: Access,
+}
+
+impl Pull {
+    async fn run(self, reporter: Reporter) -> Result<Image, PullError> {
+        // Another pull may have finished while this pull waited for its turn.
+        if !self.always_pull
+            && let Some(image) = self.store.cached_image(&self.reference, self.access)
+        {
+            return Ok(image);
+        }
+        let source = Source::open(&self, &reporter).await?;
+        let key = ImageKey::new(&self.reference, source.digest());
+        if let Some(content) = self.store.content(&key) {
+            return self.commit(content).await;
+        }
+        let plan = source.plan(&self.config).await?;
+        tracing::debug!(image = %key, layers = plan.steps.len(), "resolved an image");
+        let mut result = self.install(&key, &plan, &reporter).await;
+        // After a network failure, the next pull continues where this pull stopped.
+        let keep_data = result.as_ref().is_err_and(PullError::is_transient);
+        let store = self.store.clone();
+        let (origins, chain_ids) = (plan.origins(), plan.chain_ids());
+        blocking(move || {
+            if !keep_data {
+                store.discard(&origins, &chain_ids);
+            }
+            store.collect(0);
+        })
+        .await;
+        match &result {
+            Ok(_) => {
+                tracing::info!(image = %self.reference, digest = %key.digest, "pulled an image")
+            }
+            // Report the space that is available without the data of this pull.
+            Err(error) if error.is_disk_full() => result = self.disk_full(&plan),
+            Err(_) => {}
+        }
+        result
+    }
+
+    /// Stores a new image. If the disk fills up, removes all unused data and tries once more.
+    async fn install(
+        &self,
+        key: &ImageKey,
+        plan: &Plan,
+        reporter: &Reporter,
+    ) -> Result<Image, PullError> {
+        let stored_layers = || plan.chain_ids().into_iter().filter_map(|id| self.store.layer(id));
+        // These leases keep garbage collection from removing the layers that this pull needs.
+        let mut leases = Vec::from_iter(stored_layers());
+        let result = self.attempt(key, plan, reporter).await;
+        if !result.as_ref().is_err_and(PullError::is_disk_full) || self.exceeds_disk(plan)? {
+            return result;
+        }
+        reporter.set_retrying(Some("the disk is full; removing unused images".to_owned()));
+        leases.extend(stored_layers());
+        let store = self.store.clone();
+        blocking(move || store.collect(u64::MAX)).await;
+        self.attempt(key, plan, reporter).await
+    }
+
+    async fn attempt(
+        &self,
+        key: &ImageKey,
+        plan: &Plan,
+        reporter: &Reporter,
+    ) -> Result<Image, PullError> {
+        reporter.start(plan.total_bytes(), plan.steps.len());
+        let pipeline = Pipeline::new(self, plan, reporter);
+        self.make_room(plan).await?;
+        let layers = pipeline.run().await?;
+        let accounts = self.read_accounts(&layers).await?;
+        if self.store.is_full() {
+            return self.disk_full(plan);
+        }
+        let content = Content::new(key.clone(), plan.config.clone(), accounts, layers);
+        self.commit(Arc::new(content)).await
+    }
+
+    async fn make_room(&self, plan: &Plan) -> Result<(), PullError> {
+        let missing_bytes = plan.missing_bytes(&self.store);
+        if !self.exceeds_disk(plan)? {
+            let store = self.store.clone();
+            blocking(move || store.collect(missing_bytes.saturating_mul(EXPANSION))).await;
+        }
+        if missing_bytes > self.store.space()?.available { self.disk_full(plan) } else { Ok(()) }
+    }
+
+    /// Returns whether the image cannot fit even on an empty disk. Such an image must not evict other images.
+    fn exceeds_disk(&self, plan: &Plan) -> Result<bool, PullError> {
+        Ok(plan.missing_bytes(&self.store) >= self.store.space()?.total)
+    }
+
+    fn disk_full<T>(&self, plan: &Plan) -> Result<T, PullError> {
+        Err(PullError::DiskFull {
+            directory: self.config.directory.clone(),
+            download_bytes: plan.missing_bytes(&self.store),
+            available_bytes: self.store.space()?.available,
+        })
+    }
+
+    async fn read_accounts(&self, layers: &[Arc<Layer>]) -> Result<Accounts, PullError> {
+        let layers = self.store.layer_paths(layers);
+        let accounts = blocking(move || Accounts::read(&layers)).await;
+        accounts.map_err(|error| PullError::Accounts(Arc::new(error)))
+    }
+
+    async fn commit(&self, content: Arc<Content>) -> Result<Image, PullError> {
+        let (store, reference, access) = (self.store.clone(), self.reference.clone(), self.access);
+        let (image, ticket) = blocking(move || store.commit(reference, access, content)).await?;
+        if let Some(ticket) = ticket {
+            tracing::debug!(image = %self.reference, "wrote the records");
+            ticket.await.map_err(|error| PullError::Store(error.into()))?;
+        }
+        Ok(image)
+    }
+}

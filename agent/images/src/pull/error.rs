@@ -1,0 +1,74 @@
+//! Errors of a pull.
+
+use std::io::{self, ErrorKind};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use crate::local::LocalError;
+use crate::manifest::ManifestError;
+use crate::registry::{HostsError, RegistryError};
+use crate::store::StoreError;
+use crate::unpack::UnpackError;
+
+const MIB: u64 = 1 << 20;
+
+/// A failed pull. The message and its sources may be shown to the requester; they do not name the image.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum PullError {
+    #[error(transparent)]
+    Registry(#[from] RegistryError),
+
+    #[error(transparent)]
+    Hosts(#[from] HostsError),
+
+    #[error(transparent)]
+    Local(#[from] LocalError),
+
+    #[error(transparent)]
+    Manifest(#[from] ManifestError),
+
+    /// The bottom layer has the number 1.
+    #[error("could not unpack layer {number}")]
+    Layer {
+        number: usize,
+        #[source]
+        source: Arc<UnpackError>,
+    },
+
+    #[error("could not read the users and groups of the image")]
+    Accounts(#[source] Arc<UnpackError>),
+
+    #[error(
+        "not enough disk space in {directory}: the image needs {} MiB compressed and more when unpacked, and {} MiB are available; free some space or use a smaller image",
+        download_bytes.div_ceil(MIB),
+        available_bytes / MIB
+    )]
+    DiskFull { directory: PathBuf, download_bytes: u64, available_bytes: u64 },
+
+    #[error(transparent)]
+    Store(#[from] StoreError),
+
+    #[error("the pull ended unexpectedly; see the agent's log and try again")]
+    Interrupted,
+}
+
+impl PullError {
+    /// Returns whether the same request may succeed later without any change, because the network failed.
+    pub fn is_transient(&self) -> bool {
+        matches!(self, PullError::Registry(error) if error.fault.is_transient())
+    }
+
+    pub(super) fn is_disk_full(&self) -> bool {
+        let is_full = |error: &io::Error| {
+            matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+        };
+        match self {
+            PullError::DiskFull { .. } => true,
+            PullError::Store(StoreError::Io { source, .. }) => is_full(source),
+            PullError::Layer { source, .. } => {
+                matches!(&**source, UnpackError::Entry { source, .. } if is_full(source))
+            }
+            _ => false,
+        }
+    }
+}

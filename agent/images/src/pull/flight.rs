@@ -1,0 +1,114 @@
+//! Lets equal requests share one pull, and limits the pulls of each owner.
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::{Progress, Pull, PullError, Reporter};
+use crate::image::Image;
+use crate::reference::Reference;
+use crate::store::Access;
+use crate::sync::WeakMap;
+
+/// Maximum number of running pulls per owner. Owners share no limit, so a slow registry delays only its own users.
+const PULLS_PER_OWNER: usize = 4;
+
+/// Shortest interval between two progress reports to a request. A pull may have a thousand requests.
+const REPORT_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The result of a pull's task. Dropping the last clone aborts the task.
+type Outcome = Shared<BoxFuture<'static, Result<Image, PullError>>>;
+
+/// The pulls that have waiting requests.
+#[derive(Default)]
+pub(crate) struct Flights {
+    /// Requests are equal if they agree in reference, access and `always_pull`.
+    flights: WeakMap<(Arc<Reference>, Access, bool), Flight>,
+    turns: WeakMap<String, Semaphore>,
+}
+
+#[derive(Default)]
+struct Flight {
+    /// `None` until the owner of any waiting request has a turn.
+    outcome: watch::Sender<Option<Outcome>>,
+    reporter: Reporter,
+}
+
+impl Flights {
+    /// Waits for the result of `pull`, or of an equal pull that is already waiting or running.
+    pub(crate) async fn join(
+        &self,
+        pull: Pull,
+        owner: String,
+        progress: Option<watch::Sender<Progress>>,
+    ) -> Result<Image, PullError> {
+        let key = (pull.reference.clone(), pull.access, pull.always_pull);
+        let flight = self.flights.share(key, |flight| !flight.is_finished(), Flight::default);
+        let turns = self.turns.share(owner, |_| true, || Semaphore::new(PULLS_PER_OWNER));
+        let Some(progress) = progress else { return flight.result(pull, turns).await };
+        let mut updates = flight.reporter.subscribe();
+        let result = tokio::select! {
+            result = flight.result(pull, turns) => result,
+            never = forward(&mut updates, &progress) => match never {},
+        };
+        report(&mut updates, &progress);
+        result
+    }
+}
+
+impl Flight {
+    fn is_finished(&self) -> bool {
+        self.outcome.borrow().as_ref().is_some_and(|outcome| outcome.peek().is_some())
+    }
+
+    /// Starts the pull when `turns` has a permit, unless another request starts it first.
+    async fn result(&self, pull: Pull, turns: Arc<Semaphore>) -> Result<Image, PullError> {
+        let mut outcome = self.outcome.subscribe();
+        let started = async { outcome.wait_for(Option::is_some).await.is_ok() };
+        tokio::select! {
+            biased;
+            true = started => {}
+            Ok(turn) = turns.acquire_owned() => self.start(pull, turn),
+        }
+        let outcome = self.outcome.borrow().clone();
+        outcome.ok_or(PullError::Interrupted)?.await
+    }
+
+    fn start(&self, pull: Pull, turn: OwnedSemaphorePermit) {
+        self.outcome.send_modify(|outcome| {
+            outcome.get_or_insert_with(|| {
+                let reporter = self.reporter.clone();
+                let task = AbortOnDropHandle::new(tokio::spawn(async move {
+                    let _turn = turn;
+                    pull.run(reporter).await
+                }));
+                task.map(|result| result.unwrap_or(Err(PullError::Interrupted))).boxed().shared()
+            });
+        });
+    }
+}
+
+async fn forward(
+    updates: &mut watch::Receiver<Progress>,
+    progress: &watch::Sender<Progress>,
+) -> Infallible {
+    loop {
+        report(updates, progress);
+        sleep(REPORT_INTERVAL).await;
+        if updates.changed().await.is_err() {
+            return pending().await;
+        }
+    }
+}
+
+fn report(updates: &mut watch::Receiver<Progress>, progress: &watch::Sender<Progress>) {
+    let update = updates.borrow_and_update().clone();
+    progress.send_if_modified(|current| std::mem::replace(current, update) != *current);
+}

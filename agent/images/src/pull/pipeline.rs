@@ -1,0 +1,191 @@
+//! Downloads the layers of an image in parallel, and unpacks them in order.
+
+use std::fs::File;
+use std::io::{BufRead, Read};
+use std::pin::pin;
+use std::sync::Arc;
+
+use futures::TryStreamExt;
+use futures::stream::FuturesUnordered;
+use tokio::sync::{Semaphore, oneshot};
+use tokio_util::sync::CancellationToken;
+
+use super::source::{LayerSource, Plan, Step};
+use super::{Pull, PullError, Reporter};
+use crate::digest::Digest;
+use crate::image_config::LayerIds;
+use crate::local::{LocalFiles, LocalLayer};
+use crate::store::{Blob, ImageStore, Layer, Origin, StoreError};
+use crate::sync::blocking;
+use crate::unpack::{Expected, UnpackLimits, read_layer, unpack};
+
+/// Maximum number of parallel downloads per pull. More connections would delay the bottom layer, which is needed first.
+const DOWNLOADS_MAX: usize = 4;
+
+pub(super) struct Pipeline<'a> {
+    pull: &'a Pull,
+    reporter: &'a Reporter,
+    inputs: Vec<(&'a Step, Input)>,
+}
+
+/// The data from which a layer is made.
+enum Input {
+    Download {
+        blob: Blob,
+        origin: Origin,
+    },
+    Local {
+        files: Arc<LocalFiles>,
+        layer: LocalLayer,
+    },
+    /// The layer is stored, and the requester has proved its access.
+    Stored {
+        layer: Arc<Layer>,
+    },
+}
+
+/// The blocking work for one layer.
+struct Unpacking {
+    store: Arc<ImageStore>,
+    ids: LayerIds,
+    lower: Vec<Arc<Layer>>,
+    limits: UnpackLimits,
+    cancellation: CancellationToken,
+}
+
+impl<'a> Pipeline<'a> {
+    /// Leases all blobs at once, so that another pull cannot discard a blob which this pull is about to need.
+    pub(super) fn new(pull: &'a Pull, plan: &'a Plan, reporter: &'a Reporter) -> Pipeline<'a> {
+        let input = |step: &Step| match &step.source {
+            &LayerSource::Registry { origin, .. } => {
+                Input::Download { blob: pull.store.blob(origin), origin }
+            }
+            LayerSource::Local { files, layer } => {
+                Input::Local { files: files.clone(), layer: layer.clone() }
+            }
+        };
+        let inputs = plan.steps.iter().map(|step| (step, input(step))).collect();
+        Pipeline { pull, reporter, inputs }
+    }
+
+    /// Returns the layers, bottom first.
+    pub(super) async fn run(mut self) -> Result<Vec<Arc<Layer>>, PullError> {
+        let slots = Semaphore::new(DOWNLOADS_MAX);
+        let (downloads, mut fetched) = (FuturesUnordered::new(), Vec::new());
+        for (step, input) in std::mem::take(&mut self.inputs) {
+            let (sender, receiver) = oneshot::channel();
+            let (pipeline, slots) = (&self, &slots);
+            downloads.push(async move {
+                let _slot = slots.acquire().await;
+                let _ = sender.send(pipeline.fetch(step, input).await?);
+                Ok::<_, PullError>(())
+            });
+            fetched.push((step, receiver));
+        }
+        let mut unpacking = pin!(self.unpack_all(fetched));
+        tokio::select! {
+            biased;
+            Err(error) = downloads.try_collect::<()>() => {
+                // Unpacking ends at the first missing blob. Its thread must finish before the clean-up starts.
+                let _ = unpacking.await;
+                Err(error)
+            }
+            layers = &mut unpacking => layers,
+        }
+    }
+
+    /// Downloads the blob, unless its layer is stored and the registry confirms the requester's access to it.
+    async fn fetch(&self, step: &Step, input: Input) -> Result<Input, PullError> {
+        let (
+            LayerSource::Registry { repository, blob: descriptor, .. },
+            Input::Download { blob, origin },
+        ) = (&step.source, &input)
+        else {
+            return Ok(input);
+        };
+        let mut meter = self.reporter.meter();
+        if let Some(layer) = self.pull.store.layer_from(step.ids.chain_id, *origin) {
+            repository.confirm(descriptor).await?;
+            meter.advance_to(descriptor.size);
+            return Ok(Input::Stored { layer });
+        }
+        repository.download(descriptor, blob, &mut meter).await?;
+        tracing::debug!(digest = %descriptor.digest, "downloaded a blob");
+        Ok(input)
+    }
+
+    async fn unpack_all(
+        &self,
+        fetched: Vec<(&Step, oneshot::Receiver<Input>)>,
+    ) -> Result<Vec<Arc<Layer>>, PullError> {
+        let cancellation = CancellationToken::new();
+        let _cancel_on_drop = cancellation.clone().drop_guard();
+        let allow_devices = self.pull.config.allow_devices;
+        let mut layers = Vec::new();
+        for (step, input) in fetched {
+            let unpacking = Unpacking {
+                store: self.pull.store.clone(),
+                ids: step.ids,
+                lower: layers.clone(),
+                limits: UnpackLimits { allow_devices, ..UnpackLimits::default() },
+                cancellation: cancellation.clone(),
+            };
+            layers.push(match input.await.map_err(|_| PullError::Interrupted)? {
+                Input::Stored { layer } => layer,
+                Input::Download { blob, origin } => unpacking.download(blob, origin).await?,
+                Input::Local { files, layer } => {
+                    let layer = blocking(move || unpacking.local(&files, &layer)).await?;
+                    self.reporter.meter().advance_to(step.size());
+                    layer
+                }
+            });
+            self.reporter.set_unpacked(layers.len());
+        }
+        Ok(layers)
+    }
+}
+
+impl Unpacking {
+    async fn download(self, blob: Blob, origin: Origin) -> Result<Arc<Layer>, PullError> {
+        let blob = blob.lock_owned().await;
+        blocking(move || {
+            // Another pull may have unpacked the blob while this pull waited for the lock.
+            let layer = match self.store.layer_from(self.ids.chain_id, origin) {
+                Some(layer) => layer,
+                None => {
+                    let path = blob.path();
+                    self.run(File::open(path).map_err(StoreError::io("read", path))?, None)?
+                }
+            };
+            self.store.add_origin(&layer, origin);
+            // Deleting the blob now usually saves writing it to the disk.
+            drop(blob);
+            self.store.discard(&[origin], &[]);
+            Ok(layer)
+        })
+        .await
+    }
+
+    fn local(self, files: &LocalFiles, layer: &LocalLayer) -> Result<Arc<Layer>, PullError> {
+        let file = files.file(&layer.name)?;
+        if file.len() != layer.size {
+            return Err(files.invalid(&layer.name, "has the wrong size").into());
+        }
+        self.run(file, layer.digest)
+    }
+
+    fn run(&self, blob: impl Read + Send, digest: Option<Digest>) -> Result<Arc<Layer>, PullError> {
+        let Unpacking { store, ids, lower, limits, cancellation } = self;
+        let expected = Expected { blob: digest, diff_id: ids.diff_id, bytes_max: limits.bytes_max };
+        let failed = |error| PullError::Layer { number: lower.len() + 1, source: Arc::new(error) };
+        if let Some(layer) = store.layer(ids.chain_id) {
+            // The layer came from another source. This source must prove that it has the content too.
+            return read_layer(blob, &expected, cancellation, |_| Ok(layer)).map_err(failed);
+        }
+        let lower = store.layer_paths(lower);
+        store.create_layer(ids.chain_id, |target| {
+            let unpack = |archive: &mut dyn BufRead| unpack(archive, target, &lower, *limits);
+            read_layer(blob, &expected, cancellation, unpack).map_err(failed)
+        })
+    }
+}

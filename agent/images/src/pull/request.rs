@@ -1,0 +1,43 @@
+//! The request for an image.
+
+use std::fmt;
+
+use tokio::sync::watch;
+
+use super::Progress;
+use crate::reference::Reference;
+
+/// The argument of [`Images::pull`](crate::Images::pull).
+#[derive(Clone)]
+pub struct PullRequest {
+    /// The image to pull.
+    pub reference: Reference,
+    /// Whether to ask the source for the manifest even if the reference is cached.
+    pub always_pull: bool,
+    /// Content of a Docker configuration file from a task's secret. Its `auths` take precedence over the agent's file,
+    /// and its credential helpers are ignored. It is never stored or logged.
+    pub credentials: Option<Vec<u8>>,
+    /// The tenant that makes the request. Each owner may run a few pulls at a time, regardless of other owners.
+    pub owner: String,
+    /// Receives the progress, at most ten times per second. An image from the cache reports nothing.
+    pub progress: Option<watch::Sender<Progress>>,
+}
+
+impl PullRequest {
+    /// Returns a request that accepts a cached image, without credentials, owner or progress.
+    pub fn new(reference: Reference) -> PullRequest {
+        let owner = String::new();
+        PullRequest { reference, always_pull: false, credentials: None, owner, progress: None }
+    }
+}
+
+impl fmt::Debug for PullRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PullRequest")
+            .field("reference", &format_args!("{}", self.reference))
+            .field("always_pull", &self.always_pull)
+            .field("has_credentials", &self.credentials.is_some())
+            .field("owner", &self.owner)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,156 @@
+//! Reads the manifest and the configuration of an image from its source.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::{Pull, PullError, Reporter};
+use crate::config::ImagesConfig;
+use crate::digest::Digest;
+use crate::image_config::{ImageConfig, LayerIds};
+use crate::local::{LocalFiles, LocalImage, LocalLayer};
+use crate::manifest::{Descriptor, INDEX_DEPTH_MAX, Manifest, ManifestError, Platform};
+use crate::reference::{DEFAULT_TAG, Location};
+use crate::registry::Repository;
+use crate::store::{ImageStore, Origin};
+use crate::sync::blocking;
+
+/// A source that has resolved the reference to a digest.
+pub(super) enum Source {
+    Registry { repository: Arc<Repository>, manifest: Vec<u8> },
+    Local(LocalImage),
+}
+
+/// The content of an image that is not stored yet.
+pub(super) struct Plan {
+    pub(super) config: ImageConfig,
+    /// One step per layer, bottom first.
+    pub(super) steps: Vec<Step>,
+}
+
+#[derive(Clone)]
+pub(super) struct Step {
+    pub(super) ids: LayerIds,
+    pub(super) source: LayerSource,
+}
+
+#[derive(Clone)]
+pub(super) enum LayerSource {
+    Registry { repository: Arc<Repository>, blob: Descriptor, origin: Origin },
+    Local { files: Arc<LocalFiles>, layer: LocalLayer },
+}
+
+impl Source {
+    pub(super) async fn open(pull: &Pull, reporter: &Reporter) -> Result<Source, PullError> {
+        let (config, reference) = (pull.config.clone(), pull.reference.clone());
+        let (credentials, reporter) = (pull.credentials.clone(), reporter.clone());
+        match pull.reference.location.clone() {
+            Location::Registry { host, repository } => {
+                let open =
+                    move || Repository::open(config, host, &repository, credentials, reporter);
+                let repository = Arc::new(blocking(open).await?);
+                let manifest = match reference.digest {
+                    Some(digest) => repository.manifest(digest).await?,
+                    None => {
+                        let tag = reference.tag.as_deref().unwrap_or(DEFAULT_TAG);
+                        repository.tagged_manifest(tag).await?
+                    }
+                };
+                Ok(Source::Registry { repository, manifest })
+            }
+            Location::DefaultRegistry { repository } => {
+                let open = move || LocalImage::open_saved(&config, &repository, &reference);
+                Ok(Source::Local(blocking(open).await?))
+            }
+            Location::Local { format, path } => {
+                let open = move || LocalImage::open(&config, format, Path::new(&path), &reference);
+                Ok(Source::Local(blocking(open).await?))
+            }
+        }
+    }
+
+    pub(super) fn digest(&self) -> Digest {
+        match self {
+            Source::Registry { manifest, .. } => Digest::of(manifest),
+            Source::Local(image) => image.digest,
+        }
+    }
+
+    pub(super) async fn plan(self, config: &ImagesConfig) -> Result<Plan, PullError> {
+        let platform = Platform::linux(&config.architecture);
+        let (document, sources) = match self {
+            Source::Registry { repository, manifest } => {
+                let (config, layers) = select_manifest(&repository, manifest, &platform).await?;
+                let source = |blob| LayerSource::Registry {
+                    origin: Origin::new(repository.host(), &blob),
+                    repository: repository.clone(),
+                    blob,
+                };
+                (repository.document(&config).await?, layers.into_iter().map(source).collect())
+            }
+            Source::Local(LocalImage { files, config, layers, .. }) => {
+                let files = Arc::new(files);
+                let source = |layer| LayerSource::Local { files: files.clone(), layer };
+                (config, Vec::from_iter(layers.into_iter().map(source)))
+            }
+        };
+        let (config, ids) = ImageConfig::parse(&document, &platform, sources.len())?;
+        let steps = ids.into_iter().zip(sources).map(|(ids, source)| Step { ids, source });
+        Ok(Plan { config, steps: steps.collect() })
+    }
+}
+
+/// Descends through indexes, and returns the configuration and the layers of the platform's manifest.
+async fn select_manifest(
+    repository: &Repository,
+    mut manifest: Vec<u8>,
+    platform: &Platform,
+) -> Result<(Descriptor, Vec<Descriptor>), PullError> {
+    for _ in 0..=INDEX_DEPTH_MAX {
+        match Manifest::parse(&manifest)? {
+            Manifest::Image { config, layers } => return Ok((config, layers)),
+            Manifest::Index(entries) => {
+                manifest = repository.manifest(platform.select(entries)?.digest).await?;
+            }
+        }
+    }
+    Err(ManifestError::NESTED_TOO_DEEPLY.into())
+}
+
+impl Plan {
+    pub(super) fn chain_ids(&self) -> Vec<Digest> {
+        self.steps.iter().map(|step| step.ids.chain_id).collect()
+    }
+
+    pub(super) fn origins(&self) -> Vec<Origin> {
+        self.steps.iter().filter_map(Step::origin).collect()
+    }
+
+    pub(super) fn total_bytes(&self) -> u64 {
+        self.steps.iter().map(Step::size).fold(0, u64::saturating_add)
+    }
+
+    /// Returns the compressed size of the layers that must be downloaded or unpacked.
+    pub(super) fn missing_bytes(&self, store: &ImageStore) -> u64 {
+        let is_missing = |step: &&Step| match step.origin() {
+            Some(origin) => store.layer_from(step.ids.chain_id, origin).is_none(),
+            None => store.layer(step.ids.chain_id).is_none(),
+        };
+        self.steps.iter().filter(is_missing).map(Step::size).fold(0, u64::saturating_add)
+    }
+}
+
+impl Step {
+    pub(super) fn size(&self) -> u64 {
+        match &self.source {
+            LayerSource::Registry { blob, .. } => blob.size,
+            LayerSource::Local { layer, .. } => layer.size,
+        }
+    }
+
+    pub(super) fn origin(&self) -> Option<Origin> {
+        match self.source {
+            LayerSource::Registry { origin, .. } => Some(origin),
+            LayerSource::Local { .. } => None,
+        }
+    }
+}

@@ -1,0 +1,215 @@
+//! Image references, in the syntax of Docker and skopeo.
+
+use std::fmt;
+use std::net::Ipv6Addr;
+use std::str::FromStr;
+
+use crate::digest::Digest;
+
+/// The normalized host of Docker Hub.
+pub(crate) const DOCKER_HUB: &str = "docker.io";
+
+pub(crate) const DEFAULT_TAG: &str = "latest";
+
+/// Longest reference in bytes. It leaves room for a long local path.
+const REFERENCE_MAX: usize = 1024;
+
+/// Longest repository and longest tag in bytes, from the distribution specification.
+const REPOSITORY_MAX: usize = 255;
+const TAG_MAX: usize = 128;
+
+/// The name of an image, in one of these forms:
+///
+/// - `[docker://][HOST[:PORT]/]REPOSITORY[:TAG][@DIGEST]`
+/// - `oci:/DIRECTORY[:TAG][@DIGEST]`
+/// - `oci-archive:/FILE[:TAG][@DIGEST]`
+/// - `docker-archive:/FILE[:NAME:TAG][@DIGEST]`
+///
+/// A digest wins over a tag. `Display` prints the normalized form, which parses to an equal reference. A name without
+/// a host stays without one, because each agent has its own default registry.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Reference {
+    pub(crate) location: Location,
+    pub(crate) tag: Option<String>,
+    pub(crate) digest: Option<Digest>,
+}
+
+/// A reference without its tag and digest.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) enum Location {
+    Registry { host: String, repository: String },
+    DefaultRegistry { repository: String },
+    Local { format: LocalFormat, path: String },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum LocalFormat {
+    OciLayout,
+    OciArchive,
+    DockerArchive,
+}
+
+impl LocalFormat {
+    const ALL: [LocalFormat; 3] = [Self::OciLayout, Self::OciArchive, Self::DockerArchive];
+
+    fn prefix(self) -> &'static str {
+        match self {
+            LocalFormat::OciLayout => "oci:",
+            LocalFormat::OciArchive => "oci-archive:",
+            LocalFormat::DockerArchive => "docker-archive:",
+        }
+    }
+}
+
+/// A text that is not an image reference.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("invalid image reference {text:?}: {rule}")]
+pub struct ReferenceError {
+    text: String,
+    rule: &'static str,
+}
+
+impl Reference {
+    /// Adds the host of the default registry to a name without a host.
+    pub(crate) fn qualified(mut self, default_host: Option<&str>) -> Reference {
+        if let (Location::DefaultRegistry { repository }, Some(host)) =
+            (&self.location, default_host)
+        {
+            self.location = Location::registry(host, repository);
+        }
+        self
+    }
+
+    fn parse(text: &str) -> Result<Reference, &'static str> {
+        if text.len() > REFERENCE_MAX || text.contains(char::is_control) {
+            return Err("it must have at most 1024 bytes and no control characters");
+        }
+        let (name, digest) = match text.rsplit_once('@') {
+            Some((name, digest)) if !digest.contains('/') => {
+                let rule = "the digest must be sha256: followed by 64 lowercase hexadecimal digits";
+                (name, Some(digest.parse().map_err(|_| rule)?))
+            }
+            _ => (text, None),
+        };
+        for format in LocalFormat::ALL {
+            let Some(rest) = name.strip_prefix(format.prefix()) else { continue };
+            let (path, tag) = rest.split_once(':').unwrap_or((rest, ""));
+            if !path.starts_with('/') {
+                return Err("the path must be absolute");
+            }
+            let location = Location::Local { format, path: path.to_owned() };
+            let tag = (!tag.is_empty()).then(|| tag.to_owned());
+            return Ok(Reference { location, tag, digest });
+        }
+        let name = name.strip_prefix("docker://").unwrap_or(name);
+        let (name, tag) = match name.rsplit_once(':') {
+            Some((name, tag)) if !tag.contains('/') => (name, Some(tag)),
+            _ => (name, digest.is_none().then_some(DEFAULT_TAG)),
+        };
+        if !tag.is_none_or(is_tag) {
+            return Err("the tag must have 1 to 128 letters, digits, '_', '.' and '-'");
+        }
+        Ok(Reference { location: Location::parse(name)?, tag: tag.map(str::to_owned), digest })
+    }
+}
+
+impl Location {
+    fn parse(name: &str) -> Result<Location, &'static str> {
+        let (host, repository) = match name.split_once('/') {
+            Some((host, rest)) if host.contains(['.', ':']) || host == "localhost" => {
+                (Some(host), rest)
+            }
+            _ => (None, name),
+        };
+        if !host.is_none_or(is_host) {
+            return Err("the registry must be HOST or HOST:PORT, without a scheme");
+        }
+        if repository.len() > REPOSITORY_MAX || !repository.split('/').all(is_component) {
+            return Err(
+                "the name must have at most 255 lowercase letters and digits, separated by '/', '.', '_' or '-'",
+            );
+        }
+        Ok(match host {
+            Some(host) => Location::registry(host, repository),
+            None => Location::DefaultRegistry { repository: repository.to_owned() },
+        })
+    }
+
+    fn registry(host: &str, repository: &str) -> Location {
+        let host = normalize_host(host);
+        let is_official = host == DOCKER_HUB && !repository.contains('/');
+        let namespace = if is_official { "library/" } else { "" };
+        Location::Registry { host, repository: format!("{namespace}{repository}") }
+    }
+}
+
+/// Converts a host to lowercase, and the aliases of Docker Hub to [`DOCKER_HUB`].
+pub(crate) fn normalize_host(host: &str) -> String {
+    let host = host.to_ascii_lowercase();
+    match host.as_str() {
+        "index.docker.io" | "registry-1.docker.io" => DOCKER_HUB.to_owned(),
+        _ => host,
+    }
+}
+
+fn is_host(address: &str) -> bool {
+    let (host, port) = match address.rsplit_once(':') {
+        Some((host, port)) if !port.ends_with(']') => (host, Some(port)),
+        _ => (address, None),
+    };
+    let is_label = |label: &str| {
+        !label.is_empty() && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
+    };
+    let is_valid = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
+        Some(address) => address.parse::<Ipv6Addr>().is_ok(),
+        None => host.split('.').all(is_label),
+    };
+    is_valid && port.is_none_or(|port| !port.starts_with('+') && port.parse::<u16>().is_ok())
+}
+
+fn is_component(component: &str) -> bool {
+    let is_alphanumeric = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+    let is_separator = |run: &str| matches!(run, "." | "_" | "__") || run.chars().all(|c| c == '-');
+    component.starts_with(is_alphanumeric)
+        && component.ends_with(is_alphanumeric)
+        && component.split(is_alphanumeric).all(is_separator)
+}
+
+fn is_tag(tag: &str) -> bool {
+    (1..=TAG_MAX).contains(&tag.len())
+        && !tag.starts_with(['.', '-'])
+        && tag.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-'))
+}
+
+impl FromStr for Reference {
+    type Err = ReferenceError;
+
+    fn from_str(text: &str) -> Result<Reference, ReferenceError> {
+        let shown = || text.chars().take(REFERENCE_MAX).collect();
+        Reference::parse(text).map_err(|rule| ReferenceError { text: shown(), rule })
+    }
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = match self {
+            Location::Local { format, path } => return write!(f, "{}{path}", format.prefix()),
+            Location::Registry { host, repository } => &format!("{host}/{repository}"),
+            Location::DefaultRegistry { repository } => repository,
+        };
+        // A repository or host named `oci` would otherwise be read as a local source.
+        let first = name.split(':').next();
+        let is_ambiguous = LocalFormat::ALL.iter().any(|f| f.prefix().strip_suffix(':') == first);
+        write!(f, "{}{name}", if is_ambiguous { "docker://" } else { "" })
+    }
+}
+
+impl fmt::Display for Reference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.location)?;
+        if let Some(tag) = &self.tag {
+            write!(f, ":{tag}")?;
+        }
+        self.digest.map_or(Ok(()), |digest| write!(f, "@{digest}"))
+    }
+}

@@ -1,0 +1,85 @@
+//! The order in which a request tries mirrors, and its retries.
+
+use std::collections::VecDeque;
+
+use tokio::time::sleep;
+
+use super::endpoint::Endpoint;
+use super::hosts::Capability;
+use super::{RegistryError, RegistryFault, Repository};
+
+/// Maximum number of retries in a row that receive no new data.
+const RETRIES_MAX: u32 = 5;
+
+/// Tries each endpoint once per round. Another round follows if the last endpoint had a transient failure.
+pub(super) struct Attempts<'a> {
+    repository: &'a Repository,
+    capability: Capability,
+    /// The endpoints that this round has not tried yet.
+    round: VecDeque<&'a Endpoint>,
+    retries: u32,
+    last_error: RegistryError,
+    has_reported: bool,
+}
+
+impl<'a> Attempts<'a> {
+    pub(super) fn new(repository: &'a Repository, capability: Capability) -> Attempts<'a> {
+        let host = repository.host.clone();
+        let fault = RegistryFault::Protocol("hosts.toml allows no host for this request");
+        let mut attempts = Attempts {
+            repository,
+            capability,
+            round: VecDeque::new(),
+            retries: 0,
+            last_error: RegistryError { host, fault },
+            has_reported: false,
+        };
+        attempts.start_round();
+        // A mirror that is down must not delay every request of the pull.
+        let last = attempts.round.pop_back();
+        attempts.round.retain(|mirror| !mirror.is_unreachable());
+        attempts.round.extend(last);
+        attempts
+    }
+
+    /// Returns the next endpoint, after a delay if it starts a new round. Fails if no attempt is left.
+    pub(super) async fn next(&mut self) -> Result<&'a Endpoint, RegistryError> {
+        if self.round.is_empty()
+            && self.last_error.fault.is_transient()
+            && self.retries < RETRIES_MAX
+        {
+            self.repository.reporter.set_retrying(Some(self.last_error.to_string()));
+            self.has_reported = true;
+            sleep(self.repository.config.retry_delay.saturating_mul(1 << self.retries)).await;
+            self.retries += 1;
+            self.start_round();
+        }
+        self.round.pop_front().ok_or_else(|| self.last_error.clone())
+    }
+
+    pub(super) fn failed(&mut self, endpoint: &Endpoint, fault: RegistryFault) {
+        if matches!(fault, RegistryFault::Network(_) | RegistryFault::Stalled(_)) {
+            endpoint.set_unreachable();
+        }
+        self.last_error = RegistryError { host: endpoint.host().to_owned(), fault };
+        tracing::info!(error = %self.last_error, "a request for an image failed");
+    }
+
+    /// Notes that an attempt received new data, so that a long download may be interrupted any number of times.
+    pub(super) fn made_progress(&mut self) {
+        self.retries = 0;
+    }
+
+    fn start_round(&mut self) {
+        let endpoints = self.repository.endpoints.iter();
+        self.round = endpoints.filter(|endpoint| endpoint.can(self.capability)).collect();
+    }
+}
+
+impl Drop for Attempts<'_> {
+    fn drop(&mut self) {
+        if self.has_reported {
+            self.repository.reporter.set_retrying(None);
+        }
+    }
+}

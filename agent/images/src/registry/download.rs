@@ -1,0 +1,162 @@
+//! Resumable downloads of blobs.
+
+use std::iter::from_fn;
+
+use bytes::Bytes;
+use reqwest::header::{CONTENT_RANGE, HeaderMap, RANGE};
+use reqwest::{Method, Response, StatusCode};
+use tokio::sync::{OwnedMutexGuard, mpsc};
+
+use super::attempts::Attempts;
+use super::endpoint::Endpoint;
+use super::hosts::Capability;
+use super::{RegistryFault, Repository, blob_path};
+use crate::manifest::Descriptor;
+use crate::pull::{Meter, PullError};
+use crate::store::{Blob, BlobFile, StoreError};
+use crate::sync::blocking;
+
+/// Number of received chunks, of up to 400 KiB each, that may wait for the thread that hashes and writes them.
+const CHUNKS_AHEAD: usize = 8;
+
+type LockedFile = OwnedMutexGuard<BlobFile>;
+
+/// The failure of one attempt. Only a registry's fault is worth another attempt.
+enum Failure {
+    Registry(RegistryFault),
+    Store(StoreError),
+}
+
+impl From<RegistryFault> for Failure {
+    fn from(fault: RegistryFault) -> Failure {
+        Failure::Registry(fault)
+    }
+}
+
+impl From<StoreError> for Failure {
+    fn from(error: StoreError) -> Failure {
+        Failure::Store(error)
+    }
+}
+
+impl Repository {
+    /// Completes the file of a blob and verifies it. Always makes a request, so that the registry checks the requester's
+    /// access even if another pull downloaded the content.
+    pub(crate) async fn download(
+        &self,
+        descriptor: &Descriptor,
+        blob: &Blob,
+        meter: &mut Meter<'_>,
+    ) -> Result<(), PullError> {
+        let mut attempts = Attempts::new(self, Capability::Pull);
+        loop {
+            let endpoint = attempts.next().await?;
+            let position = meter.position();
+            let file = blob.clone().lock_owned().await;
+            match (Download { endpoint, descriptor, meter }).attempt(file).await {
+                Ok(()) => return Ok(()),
+                Err(Failure::Store(error)) => return Err(error.into()),
+                Err(Failure::Registry(fault)) => attempts.failed(endpoint, fault),
+            }
+            if meter.position() > position {
+                attempts.made_progress();
+            }
+        }
+    }
+}
+
+struct Download<'a, 'm> {
+    endpoint: &'a Endpoint,
+    descriptor: &'a Descriptor,
+    meter: &'a mut Meter<'m>,
+}
+
+impl Download<'_, '_> {
+    async fn attempt(mut self, file: LockedFile) -> Result<(), Failure> {
+        let path = blob_path(self.descriptor);
+        let (mut file, (mut offset, _)) = with_file(file, BlobFile::content).await?;
+        if offset >= self.descriptor.size {
+            self.endpoint.request(Method::HEAD, &path, HeaderMap::new()).await?;
+        } else {
+            let response = self.request_from(&path, offset).await?;
+            if offset > 0 && response.status() != StatusCode::PARTIAL_CONTENT {
+                (file, ()) = with_file(file, BlobFile::clear).await?;
+                offset = 0;
+            }
+            file = self.receive(response, file, offset).await?;
+        }
+        let (file, content) = with_file(file, BlobFile::content).await?;
+        if content == (self.descriptor.size, self.descriptor.digest) {
+            self.meter.advance_to(self.descriptor.size);
+            return Ok(());
+        }
+        with_file(file, BlobFile::clear).await?;
+        // The earlier part may be the wrong one, for example after a power loss.
+        let is_resumed = offset > 0;
+        Err(Failure::Registry(if is_resumed {
+            RegistryFault::NotResumed { path }
+        } else {
+            RegistryFault::WrongContent { path }
+        }))
+    }
+
+    /// Requests the blob from `offset` on. The response has the whole blob unless its status is Partial Content.
+    async fn request_from(&self, path: &str, offset: u64) -> Result<Response, RegistryFault> {
+        if offset > 0 {
+            let range =
+                HeaderMap::from_iter(format!("bytes={offset}-").parse().map(|r| (RANGE, r)));
+            match self.endpoint.request(Method::GET, path, range).await {
+                Ok(response) if is_usable_from(&response, offset) => return Ok(response),
+                Err(fault) if fault != RegistryFault::status(StatusCode::RANGE_NOT_SATISFIABLE) => {
+                    return Err(fault);
+                }
+                _ => {}
+            }
+        }
+        self.endpoint.request(Method::GET, path, HeaderMap::new()).await
+    }
+
+    /// Appends the body to the file. The writing thread keeps the lock, so it finishes safely if the pull is cancelled.
+    async fn receive(
+        &mut self,
+        mut response: Response,
+        file: LockedFile,
+        mut position: u64,
+    ) -> Result<LockedFile, Failure> {
+        let (sender, mut chunks) = mpsc::channel::<Bytes>(CHUNKS_AHEAD);
+        let writing = with_file(file, move |file| file.append(from_fn(|| chunks.blocking_recv())));
+        let receiving = async move {
+            while let Some(chunk) = self.endpoint.chunk(&mut response).await? {
+                position += chunk.len() as u64;
+                if position > self.descriptor.size {
+                    return Err(RegistryFault::WrongContent { path: blob_path(self.descriptor) });
+                }
+                // The receiver is gone only if writing failed.
+                if sender.send(chunk).await.is_err() {
+                    break;
+                }
+                self.meter.advance_to(position);
+            }
+            Ok(())
+        };
+        let received = receiving.await;
+        let (file, ()) = writing.await?;
+        received?;
+        Ok(file)
+    }
+}
+
+fn is_usable_from(response: &Response, offset: u64) -> bool {
+    let expected = format!("bytes {offset}-");
+    let range = response.headers().get(CONTENT_RANGE);
+    response.status() != StatusCode::PARTIAL_CONTENT
+        || range.is_some_and(|range| range.as_bytes().starts_with(expected.as_bytes()))
+}
+
+/// Starts `operation` on a blocking thread, and returns the lock with its result.
+fn with_file<T: Send + 'static>(
+    mut file: LockedFile,
+    operation: impl FnOnce(&mut BlobFile) -> Result<T, StoreError> + Send + 'static,
+) -> impl Future<Output = Result<(LockedFile, T), StoreError>> {
+    blocking(move || operation(&mut file).map(|value| (file, value)))
+}

@@ -1,0 +1,217 @@
+//! Requests to one registry or mirror.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use reqwest::header::{AUTHORIZATION, HeaderMap, LOCATION};
+use reqwest::redirect::Policy;
+use reqwest::{Client, Method, RequestBuilder, Response, StatusCode, Url};
+use tokio::sync::Mutex;
+use tokio_rustls::rustls::crypto::ring;
+
+use super::credentials::Keychain;
+use super::hosts::{Capability, HostSettings, is_loopback};
+use super::login::Session;
+use super::{HostsError, RegistryFault};
+
+/// Maximum number of redirects per request.
+const REDIRECTS_MAX: usize = 10;
+
+/// One repository on one host.
+pub(super) struct Endpoint {
+    pub(super) settings: HostSettings,
+    pub(super) repository: String,
+    pub(super) keychain: Arc<Keychain>,
+    pub(super) client: Client,
+    stall_timeout: Duration,
+    /// Locked during a login, so that parallel requests share its token.
+    session: Mutex<Session>,
+    /// True if the server turned out not to use TLS.
+    uses_http: AtomicBool,
+    is_unreachable: AtomicBool,
+}
+
+impl Endpoint {
+    /// Blocks while it loads the system's CA certificates.
+    pub(super) fn new(
+        settings: HostSettings,
+        repository: &str,
+        keychain: &Arc<Keychain>,
+        stall_timeout: Duration,
+    ) -> Result<Endpoint, HostsError> {
+        // Fails harmlessly if a provider is already installed.
+        let _ = ring::default_provider().install_default();
+        let builder = || {
+            let mut builder = Client::builder()
+                .redirect(Policy::none())
+                .connect_timeout(stall_timeout)
+                .read_timeout(stall_timeout)
+                .tls_danger_accept_invalid_certs(settings.skip_verify)
+                .user_agent(concat!("mezzo-agent/", env!("CARGO_PKG_VERSION")));
+            if let Some(identity) = &settings.identity {
+                builder = builder.identity(identity.clone());
+            }
+            if is_loopback(&settings.url) { builder.no_proxy() } else { builder }
+        };
+        let certificates = || settings.certificates.iter().cloned();
+        // A machine without CA certificates can still use a private CA or plain HTTP.
+        let client = builder().tls_certs_merge(certificates()).build();
+        let client = client.or_else(|_| builder().tls_certs_only(certificates()).build());
+        let client = client.map_err(|_| HostsError {
+            host: settings.host.clone(),
+            problem: "TLS cannot use its certificates".to_owned(),
+        })?;
+        Ok(Endpoint {
+            settings,
+            repository: repository.to_owned(),
+            keychain: keychain.clone(),
+            client,
+            stall_timeout,
+            session: Mutex::default(),
+            uses_http: AtomicBool::new(false),
+            is_unreachable: AtomicBool::new(false),
+        })
+    }
+
+    pub(super) fn host(&self) -> &str {
+        &self.settings.host
+    }
+
+    pub(super) fn can(&self, capability: Capability) -> bool {
+        self.settings.capabilities.contains(&capability)
+    }
+
+    pub(super) fn is_unreachable(&self) -> bool {
+        self.is_unreachable.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_unreachable(&self) {
+        self.is_unreachable.store(true, Ordering::Relaxed);
+    }
+
+    /// Requests a path of the repository, and logs in if the registry asks for it. Returns only a successful response.
+    pub(super) async fn request(
+        &self,
+        method: Method,
+        path: &str,
+        headers: HeaderMap,
+    ) -> Result<Response, RegistryFault> {
+        let mut session = self.session.lock().await.clone();
+        let mut response = match self.send(&method, path, &headers, &session).await {
+            Err(RegistryFault::PlainHttp) if self.settings.may_use_http => {
+                self.uses_http.store(true, Ordering::Relaxed);
+                self.send(&method, path, &headers, &session).await?
+            }
+            response => response?,
+        };
+        // A challenge from the target of a redirect is ignored, because it could name any token service.
+        let is_own = response.url().origin() == self.url(path).origin();
+        if response.status() == StatusCode::UNAUTHORIZED && is_own {
+            let mut current = self.session.lock().await;
+            if *current == session {
+                *current = self.login(&response).await?;
+            }
+            session = current.clone();
+            drop(current);
+            response = self.send(&method, path, &headers, &session).await?;
+        }
+        match response.status() {
+            status if status.is_success() => Ok(response),
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(session.denial()),
+            StatusCode::NOT_FOUND => {
+                Err(RegistryFault::NotFound { path: format!("{}/{path}", self.repository) })
+            }
+            status => Err(RegistryFault::status(status)),
+        }
+    }
+
+    /// Reads a body of at most `limit` bytes.
+    pub(super) async fn body(
+        &self,
+        mut response: Response,
+        limit: u64,
+    ) -> Result<Vec<u8>, RegistryFault> {
+        let mut body = Vec::new();
+        while let Some(chunk) = self.chunk(&mut response).await? {
+            if (body.len() + chunk.len()) as u64 > limit {
+                return Err(RegistryFault::Protocol("a response is too large"));
+            }
+            body.extend_from_slice(&chunk);
+        }
+        Ok(body)
+    }
+
+    pub(super) async fn chunk(
+        &self,
+        response: &mut Response,
+    ) -> Result<Option<Bytes>, RegistryFault> {
+        response.chunk().await.map_err(|error| RegistryFault::transport(&error, self.stall_timeout))
+    }
+
+    /// Sends a request and follows its redirects. The `secret` headers go only to the origin of `url`.
+    pub(super) async fn follow(
+        &self,
+        method: &Method,
+        mut url: Url,
+        headers: &HeaderMap,
+        secret: &HeaderMap,
+    ) -> Result<Response, RegistryFault> {
+        let origin = url.origin();
+        for _ in 0..=REDIRECTS_MAX {
+            let mut request =
+                self.client.request(method.clone(), url.clone()).headers(headers.clone());
+            if url.origin() == origin {
+                request = request.headers(secret.clone());
+            }
+            let response = self.execute(request).await?;
+            let location = response.headers().get(LOCATION);
+            let Some(location) = location.filter(|_| response.status().is_redirection()) else {
+                return Ok(response);
+            };
+            let target = location.to_str().ok().and_then(|location| url.join(location).ok());
+            url = target.filter(|target| is_as_secure(target, &url)).ok_or(
+                RegistryFault::Protocol("a redirect leads to an invalid or insecure address"),
+            )?;
+        }
+        Err(RegistryFault::Protocol("it redirects more than 10 times"))
+    }
+
+    pub(super) async fn execute(&self, request: RequestBuilder) -> Result<Response, RegistryFault> {
+        request.send().await.map_err(|error| RegistryFault::transport(&error, self.stall_timeout))
+    }
+
+    async fn send(
+        &self,
+        method: &Method,
+        path: &str,
+        headers: &HeaderMap,
+        session: &Session,
+    ) -> Result<Response, RegistryFault> {
+        let mut secret = self.settings.headers.clone();
+        if let Some(authorization) = &session.authorization {
+            secret.insert(AUTHORIZATION, authorization.clone());
+        }
+        self.follow(method, self.url(path), headers, &secret).await
+    }
+
+    fn url(&self, path: &str) -> Url {
+        let mut url = self.settings.url.clone();
+        let root = url.path().trim_end_matches('/');
+        url.set_path(&format!("{root}/{}/{path}", self.repository));
+        if self.uses_http.load(Ordering::Relaxed) {
+            // Changing between these two schemes cannot fail.
+            let _ = url.set_scheme("http");
+        }
+        if let Some(namespace) = &self.settings.namespace {
+            url.query_pairs_mut().append_pair("ns", namespace);
+        }
+        url
+    }
+}
+
+/// Returns whether a request may continue from `from` to `to` without losing TLS.
+pub(super) fn is_as_secure(to: &Url, from: &Url) -> bool {
+    matches!((from.scheme(), to.scheme()), (_, "https") | ("http", "http"))
+}

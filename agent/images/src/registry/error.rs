@@ -1,0 +1,133 @@
+//! Errors of registries. They never quote a response body: a registry can redirect the agent to any internal server,
+//! whose answer must not reach the requester.
+
+use std::error::Error;
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use reqwest::StatusCode;
+use tokio_rustls::rustls;
+
+/// Longest reason of a transport error. A TLS error quotes names from the peer's certificate.
+const REASON_CHARS_MAX: usize = 200;
+
+/// The last failure of a request that no mirror and no retry could serve.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("registry {host} {fault}")]
+pub struct RegistryError {
+    /// The host of the registry or mirror.
+    pub host: String,
+    /// The reason of the failure.
+    pub fault: RegistryFault,
+}
+
+/// The reason why a request to a registry failed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RegistryFault {
+    #[error("could not be reached: {0}; check the address and the network")]
+    Network(String),
+
+    #[error("sent no data for {0:?}; check the registry and the network")]
+    Stalled(Duration),
+
+    #[error("failed the TLS handshake: {0}; add its CA certificate to the agent's hosts.toml")]
+    Tls(String),
+
+    #[error("does not use TLS; allow plain HTTP for it in the agent's hosts.toml")]
+    PlainHttp,
+
+    #[error("has no {path}; check the name and the tag of the image")]
+    NotFound { path: String },
+
+    #[error(
+        "denied access without credentials; check the name of the image, or provide credentials"
+    )]
+    LoginRequired,
+
+    #[error("denied access with the given credentials; check them and the name of the image")]
+    Denied,
+
+    #[error(
+        "uses the token service {service} in another domain, to which credentials are not sent; list it under token_services in the agent's hosts.toml"
+    )]
+    ForeignTokenService { service: String },
+
+    #[error("requires a login, but {0}")]
+    Credentials(CredentialsError),
+
+    #[error("answered with HTTP status {0}; see the registry's log, or try again later")]
+    Status(u16),
+
+    #[error("sent content for {path} that does not match its digest or size; push the image again")]
+    WrongContent { path: String },
+
+    #[error("could not resume the download of {path}; try again")]
+    NotResumed { path: String },
+
+    #[error("broke the protocol: {0}; check that the address is a registry")]
+    Protocol(&'static str),
+}
+
+impl RegistryFault {
+    pub(crate) fn is_transient(&self) -> bool {
+        match self {
+            Self::Network(_) | Self::Stalled(_) | Self::NotResumed { .. } => true,
+            Self::Status(status) => matches!(status, 408 | 429 | 500 | 502..=504),
+            _ => false,
+        }
+    }
+
+    pub(super) fn status(status: StatusCode) -> RegistryFault {
+        RegistryFault::Status(status.as_u16())
+    }
+
+    /// Classifies a client error by its innermost cause. The outer errors repeat the URL, which may contain a token.
+    pub(super) fn transport(error: &reqwest::Error, stall_timeout: Duration) -> RegistryFault {
+        if error.is_timeout() {
+            return RegistryFault::Stalled(stall_timeout);
+        }
+        let mut cause: &(dyn Error + 'static) = error;
+        while let Some(inner) = inner_error(cause) {
+            cause = inner;
+        }
+        let reason = || {
+            let reason = cause.to_string();
+            reason.chars().filter(|c| !c.is_control()).take(REASON_CHARS_MAX).collect()
+        };
+        match cause.downcast_ref() {
+            Some(rustls::Error::InvalidMessage(_)) => RegistryFault::PlainHttp,
+            Some(_) => RegistryFault::Tls(reason()),
+            None => RegistryFault::Network(reason()),
+        }
+    }
+}
+
+/// Like [`Error::source`], which skips the error that an [`io::Error`] wraps.
+fn inner_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a (dyn Error + 'static)> {
+    match error.downcast_ref::<io::Error>() {
+        Some(error) => Some(error.get_ref()?),
+        None => error.source(),
+    }
+}
+
+/// Credentials that cannot be read. The messages never quote the credentials.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum CredentialsError {
+    #[error("the task's secret is not a valid Docker configuration; create it with `docker login`")]
+    Task,
+
+    #[error("the agent's Docker configuration {path} {problem}; correct that file")]
+    Agent { path: PathBuf, problem: String },
+
+    #[error("the credential helper {program} {problem}; check its installation on the agent")]
+    Helper { program: String, problem: String },
+}
+
+/// Settings of a registry host that cannot be used.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("invalid settings for registry {host}: {problem}; correct the agent's hosts.toml")]
+pub struct HostsError {
+    pub(super) host: String,
+    pub(super) problem: String,
+}

@@ -1,0 +1,214 @@
+//! The settings of registry hosts, in containerd's `hosts.toml` format.
+//!
+//! The key `token_services` is an addition: it lists hosts in other domains that may receive the credentials.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::ErrorKind;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+
+use reqwest::header::{HeaderMap, HeaderName};
+use reqwest::{Certificate, Identity, Url};
+use serde::Deserialize;
+
+use super::HostsError;
+use crate::config::ImagesConfig;
+use crate::reference::{DOCKER_HUB, normalize_host};
+
+const DOCKER_HUB_SERVER: &str = "https://registry-1.docker.io";
+
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Capability {
+    /// Convert a tag to a manifest. This needs trust, because no digest can verify the answer.
+    Resolve,
+    Pull,
+    Push,
+}
+
+/// The settings of a registry or of one of its mirrors.
+pub(super) struct HostSettings {
+    /// The root of the API, normally `/v2`.
+    pub(super) url: Url,
+    /// The normalized host and port, under which credentials are looked up.
+    pub(super) host: String,
+    /// The host of the original registry, if this host is a mirror.
+    pub(super) namespace: Option<String>,
+    /// True if plain HTTP may be used when the server turns out not to use TLS.
+    pub(super) may_use_http: bool,
+    pub(super) capabilities: Vec<Capability>,
+    pub(super) certificates: Vec<Certificate>,
+    pub(super) identity: Option<Identity>,
+    pub(super) skip_verify: bool,
+    pub(super) headers: HeaderMap,
+    pub(super) token_services: Vec<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct HostsFile {
+    server: Option<String>,
+    /// The mirrors, in the order of the file.
+    host: toml::Table,
+    #[serde(flatten)]
+    settings: Section,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Section {
+    capabilities: Option<Vec<Capability>>,
+    ca: Option<List<PathBuf>>,
+    /// Files with a certificate and its key, or pairs of files.
+    client: Option<List<List<PathBuf>>>,
+    skip_verify: bool,
+    override_path: bool,
+    header: BTreeMap<String, List<String>>,
+    token_services: Vec<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum List<T> {
+    Many(Vec<T>),
+    One(T),
+}
+
+impl<T> List<T> {
+    fn items(&self) -> &[T] {
+        match self {
+            List::Many(items) => items,
+            List::One(item) => std::slice::from_ref(item),
+        }
+    }
+}
+
+/// Returns the mirrors of `host` in order, and then the registry itself.
+pub(super) fn load(config: &ImagesConfig, host: &str) -> Result<Vec<HostSettings>, HostsError> {
+    let settings = || {
+        let (directory, file) = read_file(config.hosts_dir.as_deref(), host)?;
+        let mut hosts = Vec::new();
+        for (address, section) in file.host {
+            let section: Section =
+                section.try_into().map_err(|error| format!("{address}: {error}"))?;
+            hosts.push(section.resolve(&address, host, &directory)?);
+        }
+        let server = file.server.unwrap_or_else(|| default_server(config, host));
+        hosts.push(file.settings.resolve(&server, host, &directory)?);
+        Ok(hosts)
+    };
+    settings().map_err(|problem| HostsError { host: host.to_owned(), problem })
+}
+
+fn default_server(config: &ImagesConfig, host: &str) -> String {
+    if host == DOCKER_HUB {
+        DOCKER_HUB_SERVER.to_owned()
+    } else if config.default_host().is_some_and(|default| normalize_host(default) == host) {
+        config.default_registry.clone()
+    } else {
+        host.to_owned()
+    }
+}
+
+/// Returns the file for `host` and its directory, or the defaults if there is no file.
+fn read_file(hosts_dir: Option<&Path>, host: &str) -> Result<(PathBuf, HostsFile), String> {
+    // containerd also accepts `HOST_PORT_`, for file systems without colons.
+    let portable = host.rsplit_once(':').map(|(name, port)| format!("{name}_{port}_"));
+    let names = portable.as_deref().into_iter().chain([host, "_default"]);
+    for directory in names.filter_map(|name| Some(hosts_dir?.join(name))) {
+        let path = directory.join("hosts.toml");
+        match fs::read_to_string(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            Err(error) => return Err(format!("{}: {error}", path.display())),
+            // The full error would quote the line, which may contain a secret header.
+            Ok(text) => match toml::from_str(&text) {
+                Ok(file) => return Ok((directory, file)),
+                Err(error) => return Err(format!("{}: {}", path.display(), error.message())),
+            },
+        }
+    }
+    Ok(Default::default())
+}
+
+impl Section {
+    fn resolve(
+        self,
+        address: &str,
+        registry: &str,
+        directory: &Path,
+    ) -> Result<HostSettings, String> {
+        let has_scheme = address.contains("://");
+        let url = if has_scheme {
+            Url::parse(address)
+        } else {
+            Url::parse(&format!("https://{address}"))
+        };
+        let url = url.ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+        let mut url = url.ok_or_else(|| format!("{address:?} is not an HTTP or HTTPS address"))?;
+        let path = url.path().trim_end_matches('/');
+        let suffix = if self.override_path || path.ends_with("/v2") { "" } else { "/v2" };
+        url.set_path(&format!("{path}{suffix}"));
+        let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
+        let host = normalize_host(&format!("{}{port}", url.host_str().unwrap_or_default()));
+        // The URL omits a default port.
+        let is_registry = address == registry || host == registry;
+        Ok(HostSettings {
+            may_use_http: !has_scheme && is_loopback(&url),
+            url,
+            namespace: (!is_registry).then(|| registry.to_owned()),
+            host: if is_registry { registry.to_owned() } else { host },
+            certificates: self.certificates(directory)?,
+            identity: self.identity(directory)?,
+            headers: self.headers()?,
+            capabilities: self.capabilities.unwrap_or(vec![Capability::Resolve, Capability::Pull]),
+            skip_verify: self.skip_verify,
+            token_services: self.token_services,
+        })
+    }
+
+    fn certificates(&self, directory: &Path) -> Result<Vec<Certificate>, String> {
+        let mut certificates = Vec::new();
+        for file in self.ca.iter().flat_map(List::items) {
+            let bundle = Certificate::from_pem_bundle(&read(directory, file)?).ok();
+            let bundle = bundle.filter(|bundle| !bundle.is_empty());
+            certificates
+                .extend(bundle.ok_or(format!("{} has no PEM certificate", file.display()))?);
+        }
+        Ok(certificates)
+    }
+
+    fn identity(&self, directory: &Path) -> Result<Option<Identity>, String> {
+        let Some(files) = self.client.iter().flat_map(List::items).next() else { return Ok(None) };
+        let files = files.items().iter().filter(|file| !file.as_os_str().is_empty());
+        let pems = files.map(|file| read(directory, file)).collect::<Result<Vec<_>, _>>()?;
+        let identity = Identity::from_pem(&pems.join(&b'\n'));
+        identity
+            .map(Some)
+            .map_err(|_| "`client` must name a PEM certificate and its key".to_owned())
+    }
+
+    fn headers(&self) -> Result<HeaderMap, String> {
+        let mut headers = HeaderMap::new();
+        for (name, values) in &self.header {
+            for value in values.items() {
+                let (Ok(parsed), Ok(value)) = (name.parse::<HeaderName>(), value.parse()) else {
+                    return Err(format!("header {name:?} is invalid"));
+                };
+                headers.append(parsed, value);
+            }
+        }
+        Ok(headers)
+    }
+}
+
+fn read(directory: &Path, file: &Path) -> Result<Vec<u8>, String> {
+    let path = directory.join(file);
+    fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))
+}
+
+pub(super) fn is_loopback(url: &Url) -> bool {
+    let host = url.host_str().unwrap_or_default();
+    host == "localhost"
+        || host.trim_matches(['[', ']']).parse().is_ok_and(|address: IpAddr| address.is_loopback())
+}

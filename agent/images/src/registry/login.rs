@@ -1,0 +1,183 @@
+//! Answers a registry's challenge, with a password or with a token from a token service.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
+use reqwest::{Method, Response, StatusCode, Url};
+use serde::Deserialize;
+
+use super::RegistryFault;
+use super::challenge::Challenge;
+use super::credentials::Credentials;
+use super::endpoint::{Endpoint, is_as_secure};
+use crate::manifest::quote;
+
+/// Size limit of a token service's response. Tokens with a certificate chain have a few KiB.
+const TOKEN_RESPONSE_BYTES_MAX: u64 = 64 << 10;
+
+/// The result of the last login.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(super) struct Session {
+    pub(super) authorization: Option<HeaderValue>,
+    identity: Identity,
+}
+
+#[derive(Clone, Default, PartialEq, Eq)]
+enum Identity {
+    #[default]
+    Anonymous,
+    Authenticated,
+    /// Credentials exist, but were not sent to this token service.
+    Withheld {
+        service: String,
+    },
+}
+
+#[derive(Deserialize)]
+struct TokenResponse {
+    token: Option<String>,
+    access_token: Option<String>,
+}
+
+impl Session {
+    /// Explains why the registry refuses this session.
+    pub(super) fn denial(&self) -> RegistryFault {
+        match self.identity.clone() {
+            Identity::Anonymous => RegistryFault::LoginRequired,
+            Identity::Authenticated => RegistryFault::Denied,
+            Identity::Withheld { service } => RegistryFault::ForeignTokenService { service },
+        }
+    }
+}
+
+impl Endpoint {
+    /// Logs in as the response `unauthorized` demands.
+    pub(super) async fn login(&self, unauthorized: &Response) -> Result<Session, RegistryFault> {
+        let challenge =
+            Challenge::find(unauthorized.headers()).ok_or(RegistryFault::LoginRequired)?;
+        let credentials = self.keychain.find(self.host(), &self.repository).await;
+        let credentials = credentials.map_err(RegistryFault::Credentials)?;
+        let Challenge::Bearer { realm, service, scope } = challenge else {
+            let Some(Credentials::Password { user, password }) = credentials else {
+                return Err(RegistryFault::LoginRequired);
+            };
+            let authorization = Some(basic(&user, &password)?);
+            return Ok(Session { authorization, identity: Identity::Authenticated });
+        };
+        let realm = Url::parse(&realm).ok().filter(|realm| is_as_secure(realm, unauthorized.url()));
+        let realm = realm.ok_or(RegistryFault::Protocol(
+            "its token service has an invalid or insecure address",
+        ))?;
+        let service_host = realm.host_str().unwrap_or_default();
+        let (credentials, identity) = match credentials {
+            None => (None, Identity::Anonymous),
+            credentials if self.trusts(service_host) => (credentials, Identity::Authenticated),
+            Some(_) => (None, Identity::Withheld { service: quote([service_host]) }),
+        };
+        let scope = scope.unwrap_or_else(|| format!("repository:{}:pull", self.repository));
+        let response = self.request_token(realm, service, &scope, credentials).await?;
+        let mut session = Session { authorization: None, identity };
+        match response.status() {
+            StatusCode::OK => session.authorization = Some(self.read_token(response).await?),
+            StatusCode::BAD_REQUEST | StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
+                return Err(session.denial());
+            }
+            status => return Err(RegistryFault::status(status)),
+        }
+        Ok(session)
+    }
+
+    fn trusts(&self, service: &str) -> bool {
+        let registry = &self.settings.url;
+        registry.host_str() == Some(service)
+            || registry.domain().is_some_and(|registry| is_same_domain(registry, service))
+            || self.settings.token_services.iter().any(|trusted| trusted == service)
+    }
+
+    async fn request_token(
+        &self,
+        mut realm: Url,
+        service: Option<String>,
+        scope: &str,
+        credentials: Option<Credentials>,
+    ) -> Result<Response, RegistryFault> {
+        let mut query = realm.clone();
+        query.query_pairs_mut().extend_pairs(service.map(|service| ("service", service)));
+        query.query_pairs_mut().append_pair("scope", scope);
+        let mut secret = HeaderMap::new();
+        match credentials {
+            None => {}
+            Some(Credentials::Password { user, password }) => {
+                secret.insert(AUTHORIZATION, basic(&user, &password)?);
+            }
+            // OAuth 2 takes the same parameters as a form. A redirect is not followed, because it would repeat the form.
+            Some(Credentials::RefreshToken(token)) => {
+                query.query_pairs_mut().extend_pairs([
+                    ("grant_type", "refresh_token"),
+                    ("client_id", "mezzo"),
+                    ("refresh_token", &token),
+                ]);
+                realm.set_query(None);
+                let form = query.query().unwrap_or_default().to_owned();
+                let request = self.client.post(realm).body(form);
+                return self
+                    .execute(request.header(CONTENT_TYPE, "application/x-www-form-urlencoded"))
+                    .await;
+            }
+        }
+        self.follow(&Method::GET, query, &HeaderMap::new(), &secret).await
+    }
+
+    async fn read_token(&self, response: Response) -> Result<HeaderValue, RegistryFault> {
+        let body = self.body(response, TOKEN_RESPONSE_BYTES_MAX).await?;
+        let token = serde_json::from_slice(&body).ok().and_then(|response: TokenResponse| {
+            response.token.filter(|token| !token.is_empty()).or(response.access_token)
+        });
+        let token = token.ok_or(RegistryFault::Protocol("its token service sent no token"))?;
+        sensitive(format!("Bearer {token}"))
+    }
+}
+
+fn basic(user: &str, password: &str) -> Result<HeaderValue, RegistryFault> {
+    sensitive(format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}"))))
+}
+
+fn sensitive(value: String) -> Result<HeaderValue, RegistryFault> {
+    let mut value = HeaderValue::try_from(value)
+        .map_err(|_| RegistryFault::Protocol("its token contains invalid characters"))?;
+    value.set_sensitive(true);
+    Ok(value)
+}
+
+/// Returns whether `service` lies in the registry's parent domain, as `auth.docker.io` does for `registry-1.docker.io`.
+/// A top-level domain, or a public suffix such as `co.uk`, does not count as a parent.
+fn is_same_domain(registry: &str, service: &str) -> bool {
+    let is_private = |domain: &&str| match Vec::from_iter(domain.split('.'))[..] {
+        [_] => false,
+        [name, country] => name.len() > 3 || country.len() > 2,
+        _ => true,
+    };
+    let parent = registry.split_once('.').map(|(_, parent)| parent).filter(is_private);
+    let prefix = service.strip_suffix(parent.unwrap_or(registry));
+    prefix.is_some_and(|prefix| prefix.is_empty() || prefix.ends_with('.'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn trusts_only_token_services_in_the_domain_of_the_registry() {
+        for (registry, service, is_trusted) in [
+            ("registry-1.docker.io", "auth.docker.io", true),
+            ("registry.gitlab.com", "gitlab.com", true),
+            ("example.com", "auth.example.com", true),
+            ("example.com", "other.com", false),
+            ("registry.example.com", "badexample.com", false),
+            ("registry.example.com", "example.com.evil.org", false),
+            ("example.co.uk", "other.co.uk", false),
+        ] {
+            assert_eq!(is_same_domain(registry, service), is_trusted, "{registry} {service}");
+        }
+    }
+}

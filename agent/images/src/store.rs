@@ -1,0 +1,64 @@
+//! The store: layers, images, downloads and cached files on disk, their records, and an index in memory.
+//!
+//! Leases are reference counts. The index holds one `Arc` of each item and hands out clones only under its lock. An item
+//! with a count of one is therefore unused, and stays unused until the lock is released.
+//!
+//! Records are written under the same lock, so that they change in the same order as the index. No thread waits for the
+//! disk while it holds the lock.
+
+mod blobs;
+mod catalog;
+mod collection;
+mod error;
+mod files;
+mod index;
+mod layers;
+mod leases;
+mod paths;
+mod records;
+mod recovery;
+mod removal;
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Condvar, Mutex, MutexGuard};
+
+use mezzo_store::Store;
+
+pub(crate) use blobs::{Blob, BlobFile, Origin};
+pub(crate) use catalog::Access;
+pub use catalog::ImageSummary;
+pub use collection::Pruned;
+pub use error::{CacheError, RemoveError, StoreError};
+pub use files::CachedFile;
+pub(crate) use layers::Layer;
+pub(crate) use paths::{LAYERS_DIR, Space};
+
+use crate::reference::Reference;
+use crate::sync::lock;
+use index::Index;
+use paths::Paths;
+
+pub(crate) struct ImageStore {
+    paths: Paths,
+    records: Store,
+    index: Mutex<Index>,
+    /// Signals that a key was removed from [`Index::filling`].
+    filled: Condvar,
+    /// Held during garbage collection, so that two collections do not both free the same missing space.
+    collecting: Mutex<()>,
+    next_number: AtomicU64,
+    disk_headroom: f64,
+    excluded: Vec<Reference>,
+}
+
+impl ImageStore {
+    fn index(&self) -> MutexGuard<'_, Index> {
+        lock(&self.index)
+    }
+
+    /// Returns a name for a new layer, blob or file. Numbers are not reused while the store is open: after a power
+    /// loss, the record of a deleted layer could otherwise describe a new directory.
+    fn next_number(&self) -> u64 {
+        self.next_number.fetch_add(1, Ordering::Relaxed)
+    }
+}

@@ -1,0 +1,119 @@
+//! Downloaded blobs. A blob stays on disk until it is unpacked, so that an interrupted download can resume.
+
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
+
+use super::index::{BlobEntry, now_micros};
+use super::{ImageStore, StoreError};
+use crate::digest::{Digest, Hasher};
+use crate::manifest::Descriptor;
+
+const READ_BUFFER_BYTES: usize = 256 << 10;
+
+/// Identifies a blob of one registry host. Hosts do not share downloads, because a host could otherwise finish another
+/// host's private download with its last byte, or corrupt it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct Origin(Digest);
+
+impl Origin {
+    pub(crate) fn new(host: &str, blob: &Descriptor) -> Origin {
+        Origin(Digest::of(format!("{host} {} {}", blob.digest, blob.size)))
+    }
+}
+
+/// A lease on a blob. A pull holds the lock while it downloads or unpacks the blob, so other pulls wait for its result.
+pub(crate) type Blob = Arc<Mutex<BlobFile>>;
+
+/// The file of a blob. All methods block.
+pub(crate) struct BlobFile {
+    path: PathBuf,
+    /// The hash of the file's content. `None` before the first use and after a failed write.
+    hasher: Option<Hasher>,
+}
+
+impl BlobFile {
+    pub(super) fn at(path: PathBuf) -> Blob {
+        Arc::new(Mutex::new(BlobFile { path, hasher: None }))
+    }
+
+    /// Parses the name `ORIGIN.NUMBER`. The number lets a new download start while an old file is being deleted.
+    pub(super) fn parse_name(path: &Path) -> Option<(Origin, u64)> {
+        let (origin, number) = path.file_name()?.to_str()?.split_once('.')?;
+        Some((Origin(Digest::from_hex(origin).ok()?), number.parse().ok()?))
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns the length and the digest of the content so far. The first call reads the whole file.
+    pub(crate) fn content(&mut self) -> Result<(u64, Digest), StoreError> {
+        let hasher = self.take_hasher()?;
+        let hasher = self.hasher.insert(hasher);
+        Ok((hasher.length(), hasher.digest()))
+    }
+
+    pub(crate) fn append(
+        &mut self,
+        mut chunks: impl Iterator<Item = impl AsRef<[u8]>>,
+    ) -> Result<(), StoreError> {
+        let mut hasher = self.take_hasher()?;
+        let appended = self.open().and_then(|mut file| {
+            chunks.try_for_each(|chunk| {
+                hasher.update(chunk.as_ref());
+                file.write_all(chunk.as_ref())
+            })
+        });
+        appended.map_err(StoreError::io("write", &self.path))?;
+        self.hasher = Some(hasher);
+        Ok(())
+    }
+
+    pub(crate) fn clear(&mut self) -> Result<(), StoreError> {
+        self.hasher = None;
+        File::create(&self.path).map(drop).map_err(StoreError::io("truncate", &self.path))
+    }
+
+    fn take_hasher(&mut self) -> Result<Hasher, StoreError> {
+        match self.hasher.take() {
+            Some(hasher) => Ok(hasher),
+            None => self.open().and_then(hash).map_err(StoreError::io("read", &self.path)),
+        }
+    }
+
+    fn open(&self) -> io::Result<File> {
+        File::options().read(true).append(true).create(true).open(&self.path)
+    }
+}
+
+fn hash(file: File) -> io::Result<Hasher> {
+    let mut reader = BufReader::with_capacity(READ_BUFFER_BYTES, file);
+    let mut hasher = Hasher::default();
+    loop {
+        let bytes = reader.fill_buf()?;
+        let length = bytes.len();
+        if length == 0 {
+            return Ok(hasher);
+        }
+        hasher.update(bytes);
+        reader.consume(length);
+    }
+}
+
+impl ImageStore {
+    /// Leases a blob, without any I/O. Its file is created on first use.
+    pub(crate) fn blob(&self, origin: Origin) -> Blob {
+        let mut index = self.index();
+        let entry = index.blobs.entry(origin).or_insert_with(|| {
+            let name = format!("{}.{}", origin.0.hex(), self.next_number());
+            BlobEntry { blob: BlobFile::at(self.paths.blobs.join(name)), last_used_micros: 0 }
+        });
+        entry.last_used_micros = now_micros();
+        entry.blob.clone()
+    }
+}

@@ -1,0 +1,189 @@
+//! The stored images: their tags, and who may use them.
+
+use std::fs::File;
+use std::sync::Arc;
+
+use mezzo_store::{Batch, Ticket};
+use rustix::fs::syncfs;
+
+use super::index::{ImageEntry, Index, is_leased, now_micros, remember};
+use super::records::{IMAGES, ImageRecord, LAYERS, LayerRecord, USES, encode};
+use super::{ImageStore, StoreError};
+use crate::digest::Digest;
+use crate::image::{Content, Image, ImageKey};
+use crate::reference::Reference;
+
+/// Maximum number of tags, and of credentials, per image. A request with a forgotten value asks the registry again.
+const TAGS_MAX: usize = 64;
+const CREDENTIALS_MAX: usize = 64;
+
+/// The authority with which a request reads from a registry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Access {
+    /// No credentials, or those of the agent, which every task may use.
+    Public,
+    /// The credentials of a task, by their digest.
+    Task(Digest),
+}
+
+impl Access {
+    pub(crate) fn of(credentials: Option<&[u8]>) -> Access {
+        credentials.map_or(Access::Public, |credentials| Access::Task(Digest::of(credentials)))
+    }
+}
+
+/// A stored image, as [`Images::list`](crate::Images::list) reports it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ImageSummary {
+    /// A reference to the image.
+    pub name: String,
+    /// See [`Image::digest`].
+    pub digest: String,
+    /// Approximate disk usage, including the layers that other images share.
+    pub size_bytes: u64,
+    /// Time at which the image was last requested or released.
+    pub last_used_unix_secs: u64,
+    /// True if the image has a lease.
+    pub in_use: bool,
+}
+
+impl ImageStore {
+    /// Returns an image that `access` has pulled before, without any I/O.
+    pub(crate) fn cached_image(&self, reference: &Arc<Reference>, access: Access) -> Option<Image> {
+        let mut index = self.index();
+        let entry = index.find(reference).filter(|entry| entry.admits(access))?;
+        entry.last_used_micros = now_micros();
+        Some(Image { reference: reference.clone(), content: entry.content.clone() })
+    }
+
+    /// Leases a stored image for a request that has just received its manifest from the source.
+    pub(crate) fn content(&self, key: &ImageKey) -> Option<Arc<Content>> {
+        Some(self.index().images.get(key)?.content.clone())
+    }
+
+    /// Syncs the image's new layers, then records them and the image, and points the reference's tag to the image.
+    /// Returns a ticket if the records changed.
+    pub(crate) fn commit(
+        &self,
+        reference: Arc<Reference>,
+        access: Access,
+        content: Arc<Content>,
+    ) -> Result<(Image, Option<Ticket>), StoreError> {
+        if !self.index().is_durable(&content) {
+            let layers = &self.paths.layers;
+            let synced = File::open(layers).and_then(|directory| Ok(syncfs(directory)?));
+            synced.map_err(StoreError::io("sync", layers))?;
+            tracing::debug!(image = %content.key, "synced the layers");
+        }
+        let mut index = self.index();
+        let mut batch = Batch::new();
+        let content = index.add_image(content, access, &mut batch);
+        if reference.digest.is_none() {
+            index.move_tag(&reference.tag, &content.key, &mut batch);
+        }
+        let ticket = (!batch.is_empty()).then(|| self.records.write_synced(batch)).transpose()?;
+        Ok((Image { reference, content }, ticket))
+    }
+
+    pub(crate) fn list(&self) -> Vec<ImageSummary> {
+        let mut summaries = Vec::new();
+        for (key, entry) in &self.index().images {
+            let summary = |name| ImageSummary {
+                name,
+                digest: key.digest.to_string(),
+                size_bytes: entry.content.layers.iter().map(|layer| layer.size_bytes).sum(),
+                last_used_unix_secs: entry.last_used_micros / 1_000_000,
+                in_use: is_leased(&entry.content),
+            };
+            summaries.extend(entry.tags.iter().map(|tag| match tag {
+                Some(tag) => summary(format!("{}:{tag}", key.location)),
+                None => summary(key.location.clone()),
+            }));
+            if entry.tags.is_empty() {
+                summaries.push(summary(key.to_string()));
+            }
+        }
+        summaries.sort_by(|a, b| a.name.cmp(&b.name));
+        summaries
+    }
+}
+
+impl Index {
+    fn is_durable(&self, content: &Content) -> bool {
+        let mut entries =
+            content.layers.iter().filter_map(|layer| self.layers.get(&layer.chain_id));
+        entries.all(|entry| entry.is_durable)
+    }
+
+    /// Adds an image whose layers are synced, or grants `access` to the stored copy. Returns the stored content.
+    fn add_image(
+        &mut self,
+        content: Arc<Content>,
+        access: Access,
+        batch: &mut Batch,
+    ) -> Arc<Content> {
+        let is_new = !self.images.contains_key(&content.key);
+        for layer in content.layers.iter().filter(|_| is_new) {
+            let Some(entry) = self.layers.get_mut(&layer.chain_id) else { continue };
+            entry.is_durable = true;
+            let origins = entry.origins.clone();
+            let record =
+                LayerRecord { number: layer.number, size_bytes: layer.size_bytes, origins };
+            batch.add_put(LAYERS, layer.chain_id.to_string(), encode(&record));
+        }
+        let entry = self.images.entry(content.key.clone()).or_insert_with(|| ImageEntry {
+            content,
+            tags: Vec::new(),
+            is_public: false,
+            credentials: Vec::new(),
+            last_used_micros: 0,
+        });
+        let was_public = entry.is_public;
+        match access {
+            Access::Public => entry.is_public = true,
+            Access::Task(digest) => remember(&mut entry.credentials, digest, CREDENTIALS_MAX),
+        }
+        entry.last_used_micros = now_micros();
+        if is_new || entry.is_public != was_public {
+            entry.record(batch);
+        }
+        entry.content.clone()
+    }
+
+    fn move_tag(&mut self, tag: &Option<String>, image: &ImageKey, batch: &mut Batch) {
+        for entry in self.images_at(&image.location) {
+            match (entry.content.key == *image, entry.tags.contains(tag)) {
+                (true, false) => remember(&mut entry.tags, tag.clone(), TAGS_MAX),
+                (false, true) => entry.tags.retain(|other| other != tag),
+                _ => continue,
+            }
+            entry.record(batch);
+        }
+    }
+}
+
+impl ImageEntry {
+    fn admits(&self, access: Access) -> bool {
+        self.is_public
+            || matches!(access, Access::Task(digest) if self.credentials.contains(&digest))
+    }
+
+    pub(super) fn record(&self, batch: &mut Batch) {
+        let Content { key, config, accounts, layers, .. } = &*self.content;
+        let record = ImageRecord {
+            location: key.location.clone(),
+            digest: key.digest,
+            tags: self.tags.clone(),
+            is_public: self.is_public,
+            layers: layers.iter().map(|layer| layer.chain_id).collect(),
+            config: config.clone(),
+            accounts: accounts.clone(),
+        };
+        batch.add_put(IMAGES, key.to_string(), encode(&record));
+        self.record_use(batch);
+    }
+
+    pub(super) fn record_use(&self, batch: &mut Batch) {
+        batch.add_put(USES, self.content.key.to_string(), encode(&self.last_used_micros));
+    }
+}

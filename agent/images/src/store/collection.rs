@@ -1,0 +1,101 @@
+//! Garbage collection.
+//!
+//! *Leftovers* are the blobs and layers of pulls that did not finish. They are removed first, then images and cached
+//! files in the order of their last use.
+
+use std::error::Error;
+
+use super::blobs::Origin;
+use super::index::is_leased;
+use super::removal::Removal;
+use super::{ImageStore, RemoveError, Space, StoreError};
+use crate::digest::Digest;
+use crate::reference::Reference;
+use crate::sync::lock;
+
+/// The data that [`Images::prune`](crate::Images::prune) removed.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Pruned {
+    /// Number of images.
+    pub images: usize,
+    /// Approximate size of all removed layers, downloads and cached files.
+    pub bytes: u64,
+}
+
+impl ImageStore {
+    pub(crate) fn space(&self) -> Result<Space, StoreError> {
+        self.paths.space()
+    }
+
+    /// Returns whether the disk is too full to record more images.
+    pub(crate) fn is_full(&self) -> bool {
+        self.records.check_disk_space().is_err()
+    }
+
+    /// Removes unused data until the headroom and `extra_bytes` more are free. Logs a failure.
+    pub(crate) fn collect(&self, extra_bytes: u64) {
+        let missing_bytes = || {
+            let space = self.space()?;
+            let headroom = (space.total as f64 * self.disk_headroom) as u64;
+            Ok(headroom.saturating_add(extra_bytes).saturating_sub(space.available))
+        };
+        match self.free(missing_bytes, &[]) {
+            Ok(Pruned { images: 0, bytes: 0 }) => {}
+            Ok(Pruned { images, bytes }) => tracing::info!(images, bytes, "removed unused images"),
+            Err(error) => {
+                tracing::warn!(error = &error as &dyn Error, "could not remove unused images");
+            }
+        }
+    }
+
+    pub(crate) fn prune(&self, excluded: &[Reference]) -> Result<Pruned, StoreError> {
+        self.free(|| Ok(u64::MAX), excluded)
+    }
+
+    pub(crate) fn remove(&self, reference: &Reference) -> Result<(), RemoveError> {
+        let mut removal = Removal::new(self);
+        let name = reference.to_string();
+        match removal.index.find(reference) {
+            None => return Err(RemoveError::NotFound { name }),
+            Some(entry) if is_leased(&entry.content) => return Err(RemoveError::InUse { name }),
+            Some(entry) if reference.digest.is_none() && entry.tags.len() > 1 => {
+                entry.tags.retain(|tag| *tag != reference.tag);
+                entry.record(&mut removal.batch);
+            }
+            Some(entry) => {
+                let key = entry.content.key.clone();
+                removal.image(&key);
+            }
+        }
+        removal.finish()?;
+        Ok(())
+    }
+
+    /// Removes the given blobs and layers, unless they are leased. Logs a failure.
+    pub(crate) fn discard(&self, blobs: &[Origin], layers: &[Digest]) {
+        let mut removal = Removal::new(self);
+        blobs.iter().for_each(|origin| removal.blob(*origin));
+        layers.iter().for_each(|chain_id| removal.layer(*chain_id));
+        if let Err(error) = removal.finish() {
+            tracing::warn!(error = &error as &dyn Error, "could not remove the data of a pull");
+        }
+    }
+
+    fn free(
+        &self,
+        missing_bytes: impl Fn() -> Result<u64, StoreError>,
+        excluded: &[Reference],
+    ) -> Result<Pruned, StoreError> {
+        let _collecting = lock(&self.collecting);
+        let is_short = missing_bytes()? > 0;
+        let mut removal = Removal::new(self);
+        removal.leftovers(is_short);
+        let leftovers = removal.finish()?;
+
+        let missing_bytes = missing_bytes()?;
+        let mut removal = Removal::new(self);
+        removal.least_recently_used(missing_bytes, excluded);
+        let removed = removal.finish()?;
+        Ok(Pruned { images: removed.images, bytes: leftovers.bytes + removed.bytes })
+    }
+}

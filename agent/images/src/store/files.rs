@@ -1,0 +1,128 @@
+//! The fetcher's cache.
+
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use mezzo_store::Batch;
+
+use super::index::{FileEntry, is_leased, now_micros};
+use super::paths::Partial;
+use super::records::{FILES, FileRecord, encode};
+use super::{CacheError, ImageStore, StoreError};
+use crate::digest::Digest;
+
+/// Interval at which a waiting caller checks for its cancellation. The end of a fill wakes it immediately.
+const CANCEL_CHECK: Duration = Duration::from_millis(250);
+
+/// A complete file in the cache. Garbage collection keeps it while this value or a clone exists.
+#[derive(Debug, Clone)]
+pub struct CachedFile(Arc<Stored>);
+
+#[derive(Debug)]
+struct Stored {
+    number: u64,
+    path: PathBuf,
+    size_bytes: u64,
+}
+
+impl CachedFile {
+    pub(super) fn new(number: u64, path: PathBuf, size_bytes: u64) -> CachedFile {
+        CachedFile(Arc::new(Stored { number, path, size_bytes }))
+    }
+
+    /// Opens the file for reading, at its start.
+    ///
+    /// # Errors
+    /// Fails if the disk fails or the process has too many open files.
+    pub fn open(&self) -> io::Result<File> {
+        File::open(self.path())
+    }
+
+    /// Returns the length of the file.
+    pub fn size_bytes(&self) -> u64 {
+        self.0.size_bytes
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.0.path
+    }
+
+    pub(super) fn is_leased(&self) -> bool {
+        is_leased(&self.0)
+    }
+}
+
+/// The exclusive right to fill a key. Dropping it wakes the callers that wait for the key.
+struct Filling<'a> {
+    store: &'a ImageStore,
+    key: Digest,
+}
+
+impl Drop for Filling<'_> {
+    fn drop(&mut self) {
+        self.store.index().filling.remove(&self.key);
+        self.store.filled.notify_all();
+    }
+}
+
+impl ImageStore {
+    pub(crate) fn cached_file<E>(
+        &self,
+        key: &str,
+        is_cancelled: &dyn Fn() -> bool,
+        fill: impl FnOnce(&File) -> Result<(), E>,
+    ) -> Result<CachedFile, CacheError<E>> {
+        // A key is typically a URL, which may contain a token.
+        let key = Digest::of(key);
+        let _filling = loop {
+            let mut index = self.index();
+            if let Some(entry) = index.files.get_mut(&key) {
+                return Ok(self.use_file(key, entry)?);
+            }
+            if index.filling.insert(key) {
+                break Filling { store: self, key };
+            }
+            drop(
+                self.filled
+                    .wait_timeout(index, CANCEL_CHECK)
+                    .unwrap_or_else(PoisonError::into_inner),
+            );
+            if is_cancelled() {
+                return Err(CacheError::Cancelled);
+            }
+        };
+        self.collect(0);
+        let entry = FileEntry { file: self.create_file(fill)?, last_used_micros: 0 };
+        let file = self.use_file(key, self.index().files.entry(key).or_insert(entry))?;
+        self.collect(0);
+        Ok(file)
+    }
+
+    fn create_file<E>(
+        &self,
+        fill: impl FnOnce(&File) -> Result<(), E>,
+    ) -> Result<CachedFile, CacheError<E>> {
+        let number = self.next_number();
+        let path = self.paths.file(number);
+        let partial = Partial::of(&path);
+        let file =
+            File::create_new(&partial.path).map_err(StoreError::io("create", &partial.path))?;
+        fill(&file).map_err(CacheError::Fill)?;
+        let synced = file.sync_all().and_then(|()| file.metadata());
+        let metadata = synced.map_err(StoreError::io("sync", &partial.path))?;
+        // The rename needs no sync: if it is lost, the next start drops the record.
+        partial.publish(&path)?;
+        Ok(CachedFile::new(number, path, metadata.len()))
+    }
+
+    fn use_file(&self, key: Digest, entry: &mut FileEntry) -> Result<CachedFile, StoreError> {
+        entry.last_used_micros = now_micros();
+        let Stored { number, size_bytes, .. } = *entry.file.0;
+        let record = FileRecord { number, size_bytes, last_used_micros: entry.last_used_micros };
+        self.records.write(Batch::new().put(FILES, key.to_string(), encode(&record)))?;
+        Ok(entry.file.clone())
+    }
+}

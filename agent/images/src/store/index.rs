@@ -1,0 +1,92 @@
+//! The content of the store, in memory.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use super::blobs::{Blob, Origin};
+use super::files::CachedFile;
+use super::layers::Layer;
+use crate::digest::Digest;
+use crate::image::{Content, Image, ImageKey};
+use crate::reference::Reference;
+
+/// Garbage collection limits the number of entries that are not in use.
+#[derive(Default)]
+pub(super) struct Index {
+    /// Layers by ChainID.
+    pub(super) layers: HashMap<Digest, LayerEntry>,
+    pub(super) images: BTreeMap<ImageKey, ImageEntry>,
+    pub(super) blobs: HashMap<Origin, BlobEntry>,
+    /// Cached files by the digest of their key.
+    pub(super) files: HashMap<Digest, FileEntry>,
+    /// The keys of the cached files that are being written.
+    pub(super) filling: HashSet<Digest>,
+    /// Persistent leases by holder.
+    pub(super) leases: BTreeMap<String, Vec<Image>>,
+}
+
+pub(super) struct LayerEntry {
+    pub(super) layer: Arc<Layer>,
+    /// The registry blobs that were verified to contain this layer.
+    pub(super) origins: Vec<Origin>,
+    /// False until the layer is synced and has a record.
+    pub(super) is_durable: bool,
+    pub(super) last_used_micros: u64,
+}
+
+pub(super) struct ImageEntry {
+    pub(super) content: Arc<Content>,
+    /// The tags that point to this image. `None` stands for a local source that was named without a tag.
+    pub(super) tags: Vec<Option<String>>,
+    /// True if the image was pulled without the credentials of a task.
+    pub(super) is_public: bool,
+    /// Digests of the task credentials that the registry accepted. They are never written to disk.
+    pub(super) credentials: Vec<Digest>,
+    pub(super) last_used_micros: u64,
+}
+
+pub(super) struct BlobEntry {
+    pub(super) blob: Blob,
+    pub(super) last_used_micros: u64,
+}
+
+pub(super) struct FileEntry {
+    pub(super) file: CachedFile,
+    pub(super) last_used_micros: u64,
+}
+
+impl Index {
+    /// Returns the images that share a location.
+    pub(super) fn images_at(&mut self, location: &str) -> impl Iterator<Item = &mut ImageEntry> {
+        let key = |digest| ImageKey { location: location.to_owned(), digest };
+        self.images.range_mut(key(Digest::MIN)..=key(Digest::MAX)).map(|(_, entry)| entry)
+    }
+
+    pub(super) fn find(&mut self, reference: &Reference) -> Option<&mut ImageEntry> {
+        match reference.digest {
+            Some(digest) => self.images.get_mut(&ImageKey::new(reference, digest)),
+            None => self
+                .images_at(&reference.location.to_string())
+                .find(|entry| entry.tags.contains(&reference.tag)),
+        }
+    }
+}
+
+/// Returns whether anything but the index refers to `item`.
+pub(super) fn is_leased<T>(item: &Arc<T>) -> bool {
+    Arc::strong_count(item) > 1
+}
+
+/// Appends `item` unless the list contains it. Drops the oldest item if the list exceeds `limit`.
+pub(super) fn remember<T: PartialEq>(list: &mut Vec<T>, item: T, limit: usize) {
+    if !list.contains(&item) {
+        list.push(item);
+        list.drain(..list.len().saturating_sub(limit));
+    }
+}
+
+/// Returns the microseconds since 1970.
+pub(super) fn now_micros() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |elapsed| elapsed.as_micros() as u64)
+}

@@ -1,0 +1,76 @@
+//! Unpacked layers. A new layer is usable for other pulls at once, but gets a record only with its image.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::blobs::Origin;
+use super::index::{LayerEntry, now_micros, remember};
+use super::paths::{Partial, delete};
+use super::{ImageStore, StoreError};
+use crate::digest::Digest;
+
+/// Maximum number of origins per layer. A pull from a forgotten origin downloads the layer again.
+const ORIGINS_MAX: usize = 16;
+
+/// A complete and verified layer.
+pub(crate) struct Layer {
+    pub(crate) chain_id: Digest,
+    pub(crate) number: u64,
+    pub(crate) size_bytes: u64,
+}
+
+impl ImageStore {
+    /// Leases a stored layer. The caller must not show it to a requester who has not proved access to its content.
+    pub(crate) fn layer(&self, chain_id: Digest) -> Option<Arc<Layer>> {
+        Some(self.index().layers.get(&chain_id)?.layer.clone())
+    }
+
+    /// Leases a stored layer if `origin` is known to contain it.
+    pub(crate) fn layer_from(&self, chain_id: Digest, origin: Origin) -> Option<Arc<Layer>> {
+        let index = self.index();
+        let entry = index.layers.get(&chain_id).filter(|entry| entry.origins.contains(&origin))?;
+        Some(entry.layer.clone())
+    }
+
+    /// Notes that the blob `origin` was verified to contain `layer`.
+    pub(crate) fn add_origin(&self, layer: &Layer, origin: Origin) {
+        if let Some(entry) = self.index().layers.get_mut(&layer.chain_id) {
+            remember(&mut entry.origins, origin, ORIGINS_MAX);
+        }
+    }
+
+    pub(crate) fn layer_paths(&self, layers: &[Arc<Layer>]) -> Vec<PathBuf> {
+        layers.iter().map(|layer| self.paths.layer(layer.number)).collect()
+    }
+
+    /// Creates a layer. `unpack` fills a temporary directory, verifies the content and returns its size in bytes.
+    pub(crate) fn create_layer<E: From<StoreError>>(
+        &self,
+        chain_id: Digest,
+        unpack: impl FnOnce(&Path) -> Result<u64, E>,
+    ) -> Result<Arc<Layer>, E> {
+        let number = self.next_number();
+        let path = self.paths.layer(number);
+        let partial = Partial::of(&path);
+        fs::create_dir(&partial.path).map_err(StoreError::io("create", &partial.path))?;
+        tracing::debug!(number, "unpacking a layer");
+        let size_bytes = unpack(&partial.path)?;
+        tracing::debug!(number, size_bytes, "unpacked a layer");
+        partial.publish(&path)?;
+        let mut index = self.index();
+        let entry = index.layers.entry(chain_id).or_insert_with(|| LayerEntry {
+            layer: Arc::new(Layer { chain_id, number, size_bytes }),
+            origins: Vec::new(),
+            is_durable: false,
+            last_used_micros: now_micros(),
+        });
+        let layer = entry.layer.clone();
+        drop(index);
+        if layer.number != number {
+            // A pull from another source finished the same layer first.
+            delete(&path);
+        }
+        Ok(layer)
+    }
+}

@@ -1,0 +1,102 @@
+//! The files and directories of the store.
+
+use std::fs::{self, File};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::statvfs;
+
+use super::StoreError;
+
+pub(crate) const LAYERS_DIR: &str = "layers";
+
+pub(super) struct Paths {
+    pub(super) root: PathBuf,
+    pub(super) records: PathBuf,
+    pub(super) layers: PathBuf,
+    pub(super) blobs: PathBuf,
+    pub(super) files: PathBuf,
+}
+
+/// The size of the store's file system, in bytes.
+#[derive(Clone, Copy)]
+pub(crate) struct Space {
+    /// Free space without the blocks that are reserved for root.
+    pub(crate) available: u64,
+    pub(crate) total: u64,
+}
+
+impl Paths {
+    pub(super) fn new(root: &Path) -> Paths {
+        Paths {
+            root: root.to_owned(),
+            records: root.join("records"),
+            layers: root.join(LAYERS_DIR),
+            blobs: root.join("blobs"),
+            files: root.join("files"),
+        }
+    }
+
+    pub(super) fn layer(&self, number: u64) -> PathBuf {
+        self.layers.join(number.to_string())
+    }
+
+    pub(super) fn file(&self, number: u64) -> PathBuf {
+        self.files.join(number.to_string())
+    }
+
+    pub(super) fn space(&self) -> Result<Space, StoreError> {
+        let status = statvfs(&self.root).map_err(StoreError::io("measure", &self.root))?;
+        Ok(Space {
+            available: status.f_bavail.saturating_mul(status.f_frsize),
+            total: status.f_blocks.saturating_mul(status.f_frsize),
+        })
+    }
+}
+
+/// A layer or file under a temporary name, because it is being written or deleted. Dropping this value deletes it.
+pub(super) struct Partial {
+    pub(super) path: PathBuf,
+}
+
+impl Partial {
+    /// Returns the temporary name next to `complete`.
+    pub(super) fn of(complete: &Path) -> Partial {
+        Partial { path: complete.with_extension("partial") }
+    }
+
+    /// Moves `complete` to its temporary name.
+    pub(super) fn retire(complete: &Path) -> Result<Partial, StoreError> {
+        let partial = Partial::of(complete);
+        match fs::rename(complete, &partial.path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(partial),
+            moved => moved.map(|()| partial).map_err(StoreError::io("rename", complete)),
+        }
+    }
+
+    pub(super) fn publish(self, complete: &Path) -> Result<(), StoreError> {
+        fs::rename(&self.path, complete).map_err(StoreError::io("rename", &self.path))
+    }
+}
+
+impl Drop for Partial {
+    fn drop(&mut self) {
+        delete(&self.path);
+    }
+}
+
+/// Deletes a file or a tree, if it exists. Only logs a failure, because the next start tries again.
+pub(super) fn delete(path: &Path) {
+    let deleted = fs::symlink_metadata(path).and_then(|metadata| {
+        if metadata.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }
+    });
+    if let Err(error) = deleted
+        && error.kind() != ErrorKind::NotFound
+    {
+        tracing::warn!(path = %path.display(), %error, "could not delete unused image data");
+    }
+}
+
+pub(super) fn sync_directory(path: &Path) -> Result<(), StoreError> {
+    File::open(path).and_then(|file| file.sync_all()).map_err(StoreError::io("sync", path))
+}

@@ -1,0 +1,81 @@
+//! The stored form of the index. Keys are text, and values are JSON.
+
+use mezzo_store::{Layout, Store};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::StoreError;
+use super::blobs::Origin;
+use crate::digest::Digest;
+use crate::image_config::ImageConfig;
+use crate::users::Accounts;
+
+/// ChainID to [`LayerRecord`].
+pub(super) const LAYERS: &str = "layers";
+/// `LOCATION@DIGEST` to [`ImageRecord`].
+pub(super) const IMAGES: &str = "images";
+/// `LOCATION@DIGEST` to the time of the image's last use. It changes far more often than the image's record.
+pub(super) const USES: &str = "uses";
+/// Holder to a list of [`LeaseRecord`]s.
+pub(super) const LEASES: &str = "leases";
+/// Digest of a cache key to [`FileRecord`].
+pub(super) const FILES: &str = "files";
+
+pub(super) fn layout() -> Layout {
+    Layout::new("image-store", 1, [LAYERS, IMAGES, USES, LEASES, FILES])
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct LayerRecord {
+    pub(super) number: u64,
+    pub(super) size_bytes: u64,
+    pub(super) origins: Vec<Origin>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct ImageRecord {
+    pub(super) location: String,
+    pub(super) digest: Digest,
+    pub(super) tags: Vec<Option<String>>,
+    pub(super) is_public: bool,
+    /// The ChainIDs, bottom first.
+    pub(super) layers: Vec<Digest>,
+    pub(super) config: ImageConfig,
+    pub(super) accounts: Accounts,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct LeaseRecord {
+    pub(super) reference: String,
+    pub(super) digest: Digest,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct FileRecord {
+    pub(super) number: u64,
+    pub(super) size_bytes: u64,
+    pub(super) last_used_micros: u64,
+}
+
+pub(super) fn encode(record: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(record).expect("records contain only strings, numbers and lists")
+}
+
+/// Passes each record of a family to `restore`. Adds a deletion to `stale` for each record that cannot be decoded or
+/// for which `restore` returns `None`; the cache then pulls that data again.
+pub(super) fn load<T: DeserializeOwned>(
+    records: &Store,
+    family: &'static str,
+    stale: &mut mezzo_store::Batch,
+    mut restore: impl FnMut(&str, T) -> Option<()>,
+) -> Result<(), StoreError> {
+    for record in records.scan(family, []) {
+        let (key, value) = record?;
+        let name = String::from_utf8_lossy(&key);
+        if serde_json::from_slice(&value).ok().and_then(|value| restore(&name, value)).is_none() {
+            tracing::info!(family, key = %name, "dropping an image record whose data is missing");
+            stale.add_delete(family, key);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,175 @@
+//! Opens the store, and reconciles its records with its directories.
+
+use std::collections::HashSet;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Condvar, Mutex};
+
+use mezzo_store::{Batch, Store};
+
+use super::blobs::BlobFile;
+use super::files::CachedFile;
+use super::index::{BlobEntry, FileEntry, ImageEntry, Index, LayerEntry, now_micros};
+use super::paths::{Paths, delete};
+use super::records::{
+    FILES, FileRecord, IMAGES, ImageRecord, LAYERS, LEASES, LayerRecord, LeaseRecord, USES, layout,
+    load,
+};
+use super::{ImageStore, Layer, StoreError};
+use crate::config::ImagesConfig;
+use crate::image::{Content, Image, ImageKey};
+use crate::reference::Reference;
+
+/// The layer that belongs to the caller.
+const RESERVED_LAYER: u64 = 0;
+
+/// Layers contain setuid programs and private data, so only root may reach them.
+const ROOT_MODE: u32 = 0o700;
+
+impl ImageStore {
+    pub(crate) fn exists(directory: &Path) -> Result<bool, StoreError> {
+        Paths::new(directory).records.try_exists().map_err(StoreError::io("read", directory))
+    }
+
+    pub(crate) fn open(config: &ImagesConfig) -> Result<ImageStore, StoreError> {
+        let parse = |name: &String| Ok(name.parse::<Reference>()?.qualified(config.default_host()));
+        let excluded =
+            config.excluded_images.iter().map(parse).collect::<Result<_, StoreError>>()?;
+        let paths = Paths::new(&config.directory);
+        for directory in [&paths.layers, &paths.blobs, &paths.files] {
+            fs::create_dir_all(directory).map_err(StoreError::io("create", directory))?;
+        }
+        fs::set_permissions(&paths.root, Permissions::from_mode(ROOT_MODE))
+            .map_err(StoreError::io("set the mode of", &paths.root))?;
+        // This locks the store against other processes, so it must precede any deletion.
+        let records = Store::open(&paths.records, &layout())
+            .map_err(|error| StoreError::Open(Arc::new(error)))?;
+
+        let mut recovery =
+            Recovery { paths: &paths, index: Index::default(), highest_number: RESERVED_LAYER };
+        let stale = recovery.load(&records)?;
+        if !stale.is_empty() {
+            // The numbers of these records may be reused, so their deletion must be durable first.
+            records.write_and_sync(stale)?;
+        }
+        recovery.sweep()?;
+        let Recovery { index, highest_number, .. } = recovery;
+        Ok(ImageStore {
+            paths,
+            records,
+            index: Mutex::new(index),
+            filled: Condvar::new(),
+            collecting: Mutex::default(),
+            next_number: AtomicU64::new(highest_number + 1),
+            disk_headroom: config.disk_headroom.clamp(0.0, 1.0),
+            excluded,
+        })
+    }
+}
+
+struct Recovery<'a> {
+    paths: &'a Paths,
+    index: Index,
+    highest_number: u64,
+}
+
+impl Recovery<'_> {
+    /// Builds the index. Returns the deletions of the records whose data is missing.
+    fn load(&mut self, records: &Store) -> Result<Batch, StoreError> {
+        let mut stale = Batch::new();
+        load(records, LAYERS, &mut stale, |key, record| self.restore_layer(key, record))?;
+        load(records, IMAGES, &mut stale, |_, record| self.restore_image(record))?;
+        load(records, USES, &mut stale, |key, micros| self.restore_use(key, micros))?;
+        load(records, LEASES, &mut stale, |key, record| self.restore_lease(key, record))?;
+        load(records, FILES, &mut stale, |key, record| self.restore_file(key, record))?;
+        Ok(stale)
+    }
+
+    fn restore_layer(&mut self, key: &str, record: LayerRecord) -> Option<()> {
+        let LayerRecord { number, size_bytes, origins } = record;
+        let chain_id = key.parse().ok()?;
+        self.claim(number, &self.paths.layer(number))?;
+        let layer = Arc::new(Layer { chain_id, number, size_bytes });
+        let entry = LayerEntry { layer, origins, is_durable: true, last_used_micros: 0 };
+        self.index.layers.insert(chain_id, entry);
+        Some(())
+    }
+
+    fn restore_image(&mut self, record: ImageRecord) -> Option<()> {
+        let ImageRecord { location, digest, tags, is_public, layers, config, accounts } = record;
+        let layer = |chain_id| Some(self.index.layers.get(chain_id)?.layer.clone());
+        let layers = layers.iter().map(layer).collect::<Option<_>>()?;
+        let key = ImageKey { location, digest };
+        let content = Arc::new(Content::new(key.clone(), config, accounts, layers));
+        let credentials = Vec::new();
+        let entry = ImageEntry { content, tags, is_public, credentials, last_used_micros: 0 };
+        self.index.images.insert(key, entry);
+        Some(())
+    }
+
+    fn restore_use(&mut self, key: &str, micros: u64) -> Option<()> {
+        let (location, digest) = key.rsplit_once('@')?;
+        let key = ImageKey { location: location.to_owned(), digest: digest.parse().ok()? };
+        self.index.images.get_mut(&key)?.last_used_micros = micros;
+        Some(())
+    }
+
+    fn restore_lease(&mut self, holder: &str, records: Vec<LeaseRecord>) -> Option<()> {
+        let image = |record: &LeaseRecord| {
+            let reference = record.reference.parse().ok()?;
+            let entry = self.index.images.get(&ImageKey::new(&reference, record.digest))?;
+            Some(Image { reference: Arc::new(reference), content: entry.content.clone() })
+        };
+        let images = records.iter().map(image).collect::<Option<_>>()?;
+        self.index.leases.insert(holder.to_owned(), images);
+        Some(())
+    }
+
+    fn restore_file(&mut self, key: &str, record: FileRecord) -> Option<()> {
+        let FileRecord { number, size_bytes, last_used_micros } = record;
+        let (key, path) = (key.parse().ok()?, self.paths.file(number));
+        self.claim(number, &path)?;
+        let file = CachedFile::new(number, path, size_bytes);
+        self.index.files.insert(key, FileEntry { file, last_used_micros });
+        Some(())
+    }
+
+    /// Marks `number` as used. Returns `None` if its data is certainly missing.
+    fn claim(&mut self, number: u64, path: &Path) -> Option<()> {
+        self.highest_number = self.highest_number.max(number);
+        path.try_exists().unwrap_or(true).then_some(())
+    }
+
+    /// Deletes layers and files without a record, and adopts the downloads so that pulls can resume them.
+    fn sweep(&mut self) -> Result<(), StoreError> {
+        let layers = self.index.layers.values().map(|entry| entry.layer.number);
+        let layers = layers.chain([RESERVED_LAYER]).map(|number| self.paths.layer(number));
+        let files = self.index.files.values().map(|entry| entry.file.path().to_owned());
+        let recorded = HashSet::<PathBuf>::from_iter(layers.chain(files));
+        for path in [list(&self.paths.layers)?, list(&self.paths.files)?].concat() {
+            if !recorded.contains(&path) {
+                delete(&path);
+            }
+        }
+        for path in list(&self.paths.blobs)? {
+            match BlobFile::parse_name(&path) {
+                Some((origin, number)) if !self.index.blobs.contains_key(&origin) => {
+                    self.highest_number = self.highest_number.max(number);
+                    let entry =
+                        BlobEntry { blob: BlobFile::at(path), last_used_micros: now_micros() };
+                    self.index.blobs.insert(origin, entry);
+                }
+                _ => delete(&path),
+            }
+        }
+        Ok(())
+    }
+}
+
+fn list(directory: &Path) -> Result<Vec<PathBuf>, StoreError> {
+    let paths =
+        fs::read_dir(directory).and_then(|entries| entries.map(|e| Ok(e?.path())).collect());
+    paths.map_err(StoreError::io("list", directory))
+}

@@ -1,0 +1,166 @@
+//! Takes entries out of the index under its lock, and deletes their data afterwards.
+
+use std::fs;
+use std::path::PathBuf;
+use std::sync::{Arc, MutexGuard};
+
+use mezzo_store::Batch;
+
+use super::blobs::Origin;
+use super::index::{Index, is_leased, now_micros};
+use super::paths::{Partial, Paths, delete, sync_directory};
+use super::records::{FILES, IMAGES, LAYERS, USES};
+use super::{ImageStore, Pruned, StoreError};
+use crate::digest::Digest;
+use crate::image::ImageKey;
+use crate::reference::Reference;
+
+/// Time for which leftovers are kept, so that a restarted task can resume its pull.
+const LEFTOVER_MICROS: u64 = 3600 * 1_000_000;
+
+/// Number of blobs, or of layers, beyond which all leftovers are removed. It bounds the index's memory.
+const LEFTOVER_THRESHOLD: usize = 50_000;
+
+/// Number of images, or of cached files, beyond which the oldest are removed. It bounds the index's memory.
+const IMAGES_MAX: usize = 1_000;
+const FILES_MAX: usize = 50_000;
+
+enum Candidate {
+    Image(ImageKey),
+    File(Digest),
+}
+
+/// Entries that were taken out of the index, and whose data must be deleted.
+pub(super) struct Removal<'a> {
+    store: &'a ImageStore,
+    pub(super) index: MutexGuard<'a, Index>,
+    pub(super) batch: Batch,
+    layers: Vec<PathBuf>,
+    blobs: Vec<PathBuf>,
+    files: Vec<PathBuf>,
+    removed: Pruned,
+}
+
+impl Removal<'_> {
+    pub(super) fn new(store: &ImageStore) -> Removal<'_> {
+        Removal {
+            store,
+            index: store.index(),
+            batch: Batch::new(),
+            layers: Vec::new(),
+            blobs: Vec::new(),
+            files: Vec::new(),
+            removed: Pruned::default(),
+        }
+    }
+
+    pub(super) fn leftovers(&mut self, is_short_of_space: bool) {
+        let Index { blobs, layers, .. } = &*self.index;
+        let remove_all = is_short_of_space || blobs.len().max(layers.len()) > LEFTOVER_THRESHOLD;
+        let expiry = now_micros().saturating_sub(LEFTOVER_MICROS);
+        let is_due = |last_used_micros| remove_all || last_used_micros < expiry;
+        let blobs = blobs.iter().filter(|(_, entry)| is_due(entry.last_used_micros));
+        let blobs = Vec::from_iter(blobs.map(|(origin, _)| *origin));
+        let layers = layers.iter().filter(|(_, entry)| is_due(entry.last_used_micros));
+        let layers = Vec::from_iter(layers.map(|(chain_id, _)| *chain_id));
+        blobs.into_iter().for_each(|origin| self.blob(origin));
+        layers.into_iter().for_each(|chain_id| self.layer(chain_id));
+    }
+
+    pub(super) fn least_recently_used(&mut self, missing_bytes: u64, excluded: &[Reference]) {
+        let Index { images, files, .. } = &*self.index;
+        if missing_bytes == 0 && images.len() <= IMAGES_MAX && files.len() <= FILES_MAX {
+            return;
+        }
+        let excluded = self.store.excluded.iter().chain(excluded);
+        let excluded =
+            excluded.filter_map(|image| Some(self.index.find(image)?.content.key.clone()));
+        let excluded = Vec::from_iter(excluded);
+        let images = self.index.images.iter();
+        let images = images
+            .filter(|(key, entry)| !is_leased(&entry.content) && !excluded.contains(key))
+            .map(|(key, entry)| (entry.last_used_micros, Candidate::Image(key.clone())));
+        let files = self.index.files.iter();
+        let files = files
+            .filter(|(_, entry)| !entry.file.is_leased())
+            .map(|(key, entry)| (entry.last_used_micros, Candidate::File(*key)));
+        let mut candidates = Vec::from_iter(images.chain(files));
+        candidates.sort_by_key(|(last_used_micros, _)| *last_used_micros);
+        for (_, candidate) in candidates {
+            let is_short = self.removed.bytes < missing_bytes;
+            match candidate {
+                Candidate::Image(key) if is_short || self.index.images.len() > IMAGES_MAX => {
+                    self.image(&key);
+                }
+                Candidate::File(key) if is_short || self.index.files.len() > FILES_MAX => {
+                    self.file(key);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Removes an image without a lease, and the layers that only this image uses.
+    pub(super) fn image(&mut self, key: &ImageKey) {
+        let Some(entry) = self.index.images.remove(key) else { return };
+        let layers = Vec::from_iter(entry.content.layers.iter().map(|layer| layer.chain_id));
+        drop(entry);
+        self.batch.add_delete(IMAGES, key.to_string());
+        self.batch.add_delete(USES, key.to_string());
+        self.removed.images += 1;
+        layers.into_iter().for_each(|chain_id| self.layer(chain_id));
+    }
+
+    /// Removes a cached file without a lease.
+    fn file(&mut self, key: Digest) {
+        let Some(entry) = self.index.files.remove(&key) else { return };
+        self.batch.add_delete(FILES, key.to_string());
+        self.removed.bytes += entry.file.size_bytes();
+        self.files.push(entry.file.path().to_owned());
+    }
+
+    /// Removes a layer, unless an image or a pull uses it.
+    pub(super) fn layer(&mut self, chain_id: Digest) {
+        if self.index.layers.get(&chain_id).is_some_and(|entry| !is_leased(&entry.layer))
+            && let Some(entry) = self.index.layers.remove(&chain_id)
+        {
+            self.batch.add_delete(LAYERS, chain_id.to_string());
+            self.removed.bytes += entry.layer.size_bytes;
+            self.layers.push(self.store.paths.layer(entry.layer.number));
+        }
+    }
+
+    /// Removes a blob, unless a pull uses it.
+    pub(super) fn blob(&mut self, origin: Origin) {
+        if self.index.blobs.get(&origin).is_some_and(|entry| !is_leased(&entry.blob))
+            && let Some(entry) = self.index.blobs.remove(&origin)
+            && let Some(file) = Arc::into_inner(entry.blob)
+        {
+            self.blobs.push(file.into_inner().path().to_owned());
+        }
+    }
+
+    /// Deletes the records, releases the index, and deletes the data.
+    pub(super) fn finish(self) -> Result<Pruned, StoreError> {
+        let Removal { store, index, batch, layers, blobs, files, mut removed } = self;
+        let written = if batch.is_empty() { Ok(()) } else { store.records.write(batch) };
+        drop(index);
+        removed.bytes += blobs.iter().flat_map(fs::metadata).map(|blob| blob.len()).sum::<u64>();
+        blobs.iter().chain(&files).for_each(|path| delete(path));
+        delete_layers(&store.paths, &layers)?;
+        written?;
+        Ok(removed)
+    }
+}
+
+/// Renames the layers durably before it deletes their files, so that a record which survives a crash never describes
+/// half a layer. Syncing the records instead could wait forever on a full disk.
+fn delete_layers(paths: &Paths, layers: &[PathBuf]) -> Result<(), StoreError> {
+    if layers.is_empty() {
+        return Ok(());
+    }
+    let retired = Vec::from_iter(layers.iter().map(|layer| Partial::retire(layer)));
+    sync_directory(&paths.layers)?;
+    tracing::debug!(layers = layers.len(), "deleting unused layers");
+    retired.into_iter().try_for_each(|partial| partial.map(drop))
+}

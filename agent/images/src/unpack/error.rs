@@ -1,0 +1,83 @@
+//! Errors of the unpacker.
+
+use std::io;
+use std::path::Path;
+
+/// Maximum number of characters of a path in an error.
+const SHOWN_PATH_MAX: usize = 256;
+
+/// A layer that cannot be unpacked.
+#[derive(Debug, thiserror::Error)]
+pub enum UnpackError {
+    #[error("could not read the archive")]
+    Read(#[source] io::Error),
+
+    #[error("the archive is damaged: {0}; rebuild the image")]
+    Damaged(&'static str),
+
+    #[error("the content does not match its digest {expected}; rebuild the image")]
+    DigestMismatch { expected: String },
+
+    #[error("entry {path:?} {rule}; rebuild the image without it")]
+    Refused { path: String, rule: &'static str },
+
+    #[error("the layer has more than {limit} {unit}; split it into smaller layers")]
+    TooLarge { limit: u64, unit: &'static str },
+
+    #[error("could not unpack entry {path:?}")]
+    Entry {
+        path: String,
+        #[source]
+        source: io::Error,
+    },
+}
+
+impl UnpackError {
+    pub(crate) fn entry(path: &Path, source: io::Error) -> UnpackError {
+        UnpackError::Entry { path: shown(path), source }
+    }
+
+    pub(crate) fn refused(path: &Path, rule: &'static str) -> UnpackError {
+        UnpackError::Refused { path: shown(path), rule }
+    }
+}
+
+fn shown(path: &Path) -> String {
+    path.to_string_lossy().chars().take(SHOWN_PATH_MAX).collect()
+}
+
+/// A failure while writing an entry, before the entry's path is added.
+#[derive(Debug)]
+pub(super) enum Fault {
+    Io(io::Error),
+    Refused(&'static str),
+    Layer(UnpackError),
+}
+
+impl Fault {
+    pub(super) fn at(self, path: &Path) -> UnpackError {
+        match self {
+            Fault::Io(source) => UnpackError::entry(path, source),
+            Fault::Refused(rule) => UnpackError::refused(path, rule),
+            Fault::Layer(error) => error,
+        }
+    }
+}
+
+impl From<io::Error> for Fault {
+    fn from(error: io::Error) -> Fault {
+        Fault::Io(error)
+    }
+}
+
+impl From<rustix::io::Errno> for Fault {
+    fn from(errno: rustix::io::Errno) -> Fault {
+        Fault::Io(errno.into())
+    }
+}
+
+impl From<UnpackError> for Fault {
+    fn from(error: UnpackError) -> Fault {
+        Fault::Layer(error)
+    }
+}

@@ -1,0 +1,135 @@
+//! The maps of sparse files, in the old GNU format and in the PAX formats 0.0, 0.1 and 1.0.
+
+use std::io::{BufRead, Read, Take};
+
+use tar::{GnuExtSparseHeader, GnuSparseHeader, Header};
+
+use super::error::UnpackError;
+use super::pax::decimal;
+use super::tar_reader::{BLOCK_BYTES, read_exact, skip};
+
+/// Maximum number of extents per file. Their map takes 4 MiB of memory.
+const EXTENTS_MAX: usize = 1 << 18;
+
+/// Longest line of a map in format 1.0: a 64-bit number and a newline.
+const LINE_BYTES_MAX: u64 = 21;
+
+const BAD_MAP: UnpackError = UnpackError::Damaged("a sparse file has an invalid or too large map");
+
+/// A range of a file that contains data.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Extent {
+    pub(super) offset: u64,
+    pub(super) length: u64,
+}
+
+/// The size of a sparse file, and its extents.
+type Map = (u64, Vec<Extent>);
+
+impl Extent {
+    pub(super) fn whole(size: u64) -> Extent {
+        Extent { offset: 0, length: size }
+    }
+
+    pub(super) fn end(self) -> u64 {
+        self.offset.saturating_add(self.length)
+    }
+}
+
+/// The `GNU.sparse.*` records of a PAX header.
+#[derive(Default)]
+pub(super) struct PaxSparse {
+    /// The real name. The main header has a placeholder.
+    pub(super) name: Option<Vec<u8>>,
+    size: Option<u64>,
+    /// True for format 1.0, in which the map precedes the data.
+    has_inline_map: bool,
+    /// Offsets and lengths, alternating.
+    numbers: Vec<u64>,
+}
+
+impl PaxSparse {
+    pub(super) fn set(&mut self, key: &[u8], value: &[u8]) -> Result<(), UnpackError> {
+        match key {
+            b"name" => self.name = Some(value.to_vec()),
+            b"size" | b"realsize" => self.size = Some(decimal(value)?),
+            b"major" => self.has_inline_map = decimal(value)? == 1,
+            b"offset" | b"numbytes" | b"map" if !value.is_empty() => {
+                for number in value.split(|byte| *byte == b',') {
+                    self.numbers.push(decimal(number)?);
+                }
+            }
+            _ => {}
+        }
+        if self.numbers.len() > 2 * EXTENTS_MAX { Err(BAD_MAP) } else { Ok(()) }
+    }
+
+    /// Returns the map, or `None` if the file is not sparse. Leaves `content` at the data of the first extent.
+    pub(super) fn into_map(
+        self,
+        content: &mut Take<impl BufRead>,
+    ) -> Result<Option<Map>, UnpackError> {
+        let Some(size) = self.size else { return Ok(None) };
+        let numbers = if self.has_inline_map { read_inline_map(content)? } else { self.numbers };
+        let (pairs, []) = numbers.as_chunks() else { return Err(BAD_MAP) };
+        Ok(Some((size, pairs.iter().map(|&[offset, length]| Extent { offset, length }).collect())))
+    }
+}
+
+/// Reads the number of extents and their offsets and lengths, one per line, padded to a block.
+fn read_inline_map(content: &mut Take<impl BufRead>) -> Result<Vec<u64>, UnpackError> {
+    let start = content.limit();
+    let mut number = || {
+        let mut line = Vec::new();
+        let mut limited = content.by_ref().take(LINE_BYTES_MAX);
+        limited.read_until(b'\n', &mut line).map_err(UnpackError::Read)?;
+        decimal(line.strip_suffix(b"\n").ok_or(BAD_MAP)?)
+    };
+    let extents = number()?;
+    if extents > EXTENTS_MAX as u64 {
+        return Err(BAD_MAP);
+    }
+    let numbers = (0..2 * extents).map(|_| number()).collect::<Result<_, _>>()?;
+    let padding = (start - content.limit()).wrapping_neg() % BLOCK_BYTES;
+    skip(&mut content.take(padding))?;
+    Ok(numbers)
+}
+
+/// Reads the map from an old GNU header and from the blocks that continue it.
+pub(super) fn read_gnu_map(header: &Header, input: &mut impl Read) -> Result<Map, UnpackError> {
+    let header = header.as_gnu().ok_or(BAD_MAP)?;
+    let mut extents = Vec::new();
+    let mut add = |fields: &[GnuSparseHeader]| {
+        for field in fields.iter().filter(|field| !field.is_empty()) {
+            match (field.offset(), field.length()) {
+                (Ok(offset), Ok(length)) if extents.len() < EXTENTS_MAX => {
+                    extents.push(Extent { offset, length });
+                }
+                _ => return Err(BAD_MAP),
+            }
+        }
+        Ok(())
+    };
+    add(&header.sparse)?;
+    let mut is_continued = header.is_extended();
+    while is_continued {
+        let mut block = GnuExtSparseHeader::new();
+        read_exact(input, block.as_mut_bytes())?;
+        add(block.sparse())?;
+        is_continued = block.is_extended();
+    }
+    Ok((header.real_size().map_err(|_| BAD_MAP)?, extents))
+}
+
+/// Checks that the extents are in order, lie within the file, and contain exactly `stored` bytes.
+pub(super) fn check(size: u64, extents: &[Extent], stored: u64) -> Result<(), UnpackError> {
+    let (mut end, mut total) = (0, 0);
+    for extent in extents {
+        if extent.offset < end || extent.offset > size || extent.length > size - extent.offset {
+            return Err(BAD_MAP);
+        }
+        end = extent.end();
+        total += extent.length;
+    }
+    if total == stored { Ok(()) } else { Err(BAD_MAP) }
+}

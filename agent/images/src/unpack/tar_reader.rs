@@ -1,0 +1,264 @@
+//! Reads tar archives with bounded memory.
+//!
+//! The tar crate only parses single headers here. Its iterator reads a name of any announced length into memory, and
+//! misreads sparse files in the PAX format.
+
+use std::ffi::OsString;
+use std::io::{self, BufRead, ErrorKind, Read, Seek, Take};
+use std::ops::Range;
+use std::os::unix::ffi::OsStringExt;
+use std::path::PathBuf;
+
+use rustix::fs::{FileType, Timespec, makedev};
+use tar::{EntryType, Header};
+
+use super::attributes::Attributes;
+use super::error::UnpackError;
+use super::pax::Overrides;
+use super::sparse::{self, Extent};
+
+pub(super) const BLOCK_BYTES: u64 = 512;
+
+/// Size limit of an extension header, which holds long names, extended attributes or a sparse map.
+const EXTENSION_BYTES_MAX: u64 = 1 << 20;
+
+/// Maximum number of extension headers per entry. The usual tools write three at most.
+const EXTENSIONS_MAX: usize = 8;
+
+const CHECKSUM_FIELD: Range<usize> = 148..156;
+
+const TRUNCATED: UnpackError = UnpackError::Damaged("it ends in the middle of an entry");
+pub(super) const BAD_NUMBER: UnpackError = UnpackError::Damaged("a header has an invalid number");
+
+/// An archive, entry by entry. Reading from it returns the content of the current entry.
+pub(crate) struct TarReader<R> {
+    /// The input, limited to the unread content of the current entry.
+    content: Take<R>,
+    padding: u64,
+}
+
+pub(crate) struct Entry {
+    pub(crate) path: PathBuf,
+    pub(crate) kind: Kind,
+    pub(super) attributes: Attributes,
+}
+
+pub(crate) enum Kind {
+    /// A regular file. The archive contains the data of the extents, in order; the rest are holes.
+    File {
+        size: u64,
+        extents: Vec<Extent>,
+    },
+    Directory,
+    Symlink {
+        target: PathBuf,
+    },
+    HardLink {
+        target: PathBuf,
+    },
+    /// A pipe or a device.
+    Special {
+        file_type: FileType,
+        device: u64,
+    },
+}
+
+impl<R: BufRead> TarReader<R> {
+    pub(crate) fn new(archive: R) -> TarReader<R> {
+        TarReader { content: archive.take(0), padding: 0 }
+    }
+
+    /// Skips the rest of the current entry and returns the next entry, if any.
+    pub(crate) fn next_entry(&mut self) -> Result<Option<Entry>, UnpackError> {
+        let mut overrides = Overrides::default();
+        for _ in 0..=EXTENSIONS_MAX {
+            self.skip_rest()?;
+            let Some(header) = self.header()? else { return Ok(None) };
+            match header.entry_type() {
+                EntryType::GNULongName => overrides.path = Some(self.long_name(&header)?),
+                EntryType::GNULongLink => overrides.link = Some(self.long_name(&header)?),
+                EntryType::XHeader => overrides.parse(&self.extension(&header)?)?,
+                // Container runtimes ignore global defaults.
+                EntryType::XGlobalHeader => _ = self.extension(&header)?,
+                _ => return self.entry(&header, overrides).map(Some),
+            }
+        }
+        Err(UnpackError::Damaged("an entry has too many extension headers"))
+    }
+
+    fn entry(&mut self, header: &Header, mut overrides: Overrides) -> Result<Entry, UnpackError> {
+        let path = overrides.sparse.name.take().or(overrides.path.take());
+        let path = path.unwrap_or_else(|| header.path_bytes().into_owned());
+        let has_slash = path.ends_with(b"/");
+        let path = to_path(path);
+        let link = overrides.link.take().or_else(|| Some(header.link_name_bytes()?.into_owned()));
+        let target = || {
+            link.map(to_path)
+                .ok_or_else(|| UnpackError::refused(&path, "is a link without a target"))
+        };
+        let device = |file_type| match (header.device_major(), header.device_minor()) {
+            (Ok(Some(major)), Ok(Some(minor))) => {
+                Ok(Kind::Special { file_type, device: makedev(major, minor) })
+            }
+            _ => Err(BAD_NUMBER),
+        };
+        let kind = match header.entry_type() {
+            // The oldest format marks a directory with a slash.
+            EntryType::Regular if has_slash => Kind::Directory,
+            EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
+                self.file(header, &mut overrides)?
+            }
+            EntryType::Directory => Kind::Directory,
+            EntryType::Symlink => Kind::Symlink { target: target()? },
+            EntryType::Link => Kind::HardLink { target: target()? },
+            EntryType::Fifo => Kind::Special { file_type: FileType::Fifo, device: 0 },
+            EntryType::Char => device(FileType::CharacterDevice)?,
+            EntryType::Block => device(FileType::BlockDevice)?,
+            _ => return Err(UnpackError::refused(&path, "has an unsupported type")),
+        };
+        let fields = header.as_old();
+        let id = |id: Option<u64>, field: &[u8], value: io::Result<u64>| {
+            let id = id.map_or_else(|| number(field, value), Ok)?;
+            // The kernel reads the largest value as "leave the owner unchanged".
+            let id = u32::try_from(id).ok().filter(|id| *id != u32::MAX);
+            id.ok_or_else(|| UnpackError::refused(&path, "has an owner above 4294967294"))
+        };
+        let seconds = header.mtime().unwrap_or(0).cast_signed();
+        let attributes = Attributes {
+            uid: id(overrides.uid, &fields.uid, header.uid())?,
+            gid: id(overrides.gid, &fields.gid, header.gid())?,
+            mode: number(&fields.mode, header.mode())?,
+            modified: overrides.modified.unwrap_or(Timespec { tv_sec: seconds, tv_nsec: 0 }),
+            xattrs: overrides.xattrs,
+        };
+        Ok(Entry { path, kind, attributes })
+    }
+
+    fn file(&mut self, header: &Header, overrides: &mut Overrides) -> Result<Kind, UnpackError> {
+        let stored = overrides.size.map_or_else(|| stored_size(header), Ok)?;
+        let map = if header.entry_type() == EntryType::GNUSparse {
+            let map = sparse::read_gnu_map(header, self.content.get_mut())?;
+            self.set_content(stored);
+            Some(map)
+        } else {
+            self.set_content(stored);
+            std::mem::take(&mut overrides.sparse).into_map(&mut self.content)?
+        };
+        let Some((size, extents)) = map else {
+            return Ok(Kind::File { size: stored, extents: vec![Extent::whole(stored)] });
+        };
+        sparse::check(size, &extents, self.content.limit())?;
+        Ok(Kind::File { size, extents })
+    }
+
+    /// Reads the next header. Returns `None` at the end of the archive.
+    fn header(&mut self) -> Result<Option<Header>, UnpackError> {
+        let input = self.content.get_mut();
+        if input.fill_buf().map_err(UnpackError::Read)?.is_empty() {
+            return Ok(None);
+        }
+        let mut header = Header::new_old();
+        read_exact(input, header.as_mut_bytes())?;
+        let block = header.as_bytes();
+        if *block == [0; BLOCK_BYTES as usize] {
+            return Ok(None);
+        }
+        // The checksum counts its own field as spaces.
+        let sum = |bytes: &[u8]| bytes.iter().map(|byte| u32::from(*byte)).sum::<u32>();
+        let checksum = sum(block) - sum(&block[CHECKSUM_FIELD]) + sum(&[b' '; 8]);
+        if header.cksum().ok() != Some(checksum) {
+            return Err(UnpackError::Damaged("a header does not match its checksum"));
+        }
+        Ok(Some(header))
+    }
+
+    fn extension(&mut self, header: &Header) -> Result<Vec<u8>, UnpackError> {
+        let size = stored_size(header)?;
+        if size > EXTENSION_BYTES_MAX {
+            return Err(UnpackError::Damaged("an extension header is larger than 1 MiB"));
+        }
+        self.set_content(size);
+        let mut bytes = vec![0; size as usize];
+        read_exact(&mut self.content, &mut bytes)?;
+        Ok(bytes)
+    }
+
+    fn long_name(&mut self, header: &Header) -> Result<Vec<u8>, UnpackError> {
+        let mut name = self.extension(header)?;
+        name.truncate(name.iter().position(|byte| *byte == 0).unwrap_or(name.len()));
+        Ok(name)
+    }
+
+    fn set_content(&mut self, size: u64) {
+        self.content.set_limit(size);
+        self.padding = size.wrapping_neg() % BLOCK_BYTES;
+    }
+
+    fn skip_rest(&mut self) -> Result<(), UnpackError> {
+        skip(&mut self.content)?;
+        if self.content.limit() > 0 {
+            return Err(TRUNCATED);
+        }
+        // Some tools omit the padding of the last entry.
+        skip(&mut self.content.get_mut().take(std::mem::take(&mut self.padding)))
+    }
+}
+
+impl<R: BufRead + Seek> TarReader<R> {
+    /// Seeks past the content of the current entry, and returns the content's position in the archive.
+    pub(crate) fn locate_content(&mut self) -> Result<Range<u64>, UnpackError> {
+        let length = i64::try_from(self.content.limit()).map_err(|_| BAD_NUMBER)?;
+        self.content.set_limit(0);
+        let input = self.content.get_mut();
+        let start = input.stream_position().map_err(UnpackError::Read)?;
+        input.seek_relative(length).map_err(UnpackError::Read)?;
+        Ok(start..start + length.cast_unsigned())
+    }
+}
+
+impl<R: BufRead> Read for TarReader<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.content.read(buffer)
+    }
+}
+
+impl<R: BufRead> BufRead for TarReader<R> {
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        self.content.fill_buf()
+    }
+
+    fn consume(&mut self, length: usize) {
+        self.content.consume(length);
+    }
+}
+
+fn to_path(bytes: Vec<u8>) -> PathBuf {
+    OsString::from_vec(bytes).into()
+}
+
+fn stored_size(header: &Header) -> Result<u64, UnpackError> {
+    number(&header.as_old().size, header.entry_size())
+}
+
+/// Returns the parsed `value` of a header field. Some tools leave a field blank instead of writing zero.
+fn number<T: Default>(field: &[u8], value: io::Result<T>) -> Result<T, UnpackError> {
+    let is_blank = || field.iter().all(|byte| matches!(byte, 0 | b' '));
+    value.or_else(|_| if is_blank() { Ok(T::default()) } else { Err(BAD_NUMBER) })
+}
+
+pub(super) fn read_exact(input: &mut impl Read, buffer: &mut [u8]) -> Result<(), UnpackError> {
+    input.read_exact(buffer).map_err(|error| match error.kind() {
+        ErrorKind::UnexpectedEof => TRUNCATED,
+        _ => UnpackError::Read(error),
+    })
+}
+
+/// Discards all remaining input.
+pub(super) fn skip(input: &mut impl BufRead) -> Result<(), UnpackError> {
+    loop {
+        match input.fill_buf().map_err(UnpackError::Read)?.len() {
+            0 => return Ok(()),
+            length => input.consume(length),
+        }
+    }
+}
