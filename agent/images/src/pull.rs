@@ -110,9 +110,6 @@ impl Pull {
         self.make_room(plan).await?;
         let layers = pipeline.run().await?;
         let accounts = self.read_accounts(&layers).await?;
-        if self.store.is_full() {
-            return self.disk_full(plan);
-        }
         let content = Content::new(key.clone(), plan.config.clone(), accounts, layers);
         self.commit(Arc::new(content)).await
     }
@@ -123,7 +120,7 @@ impl Pull {
             let store = self.store.clone();
             blocking(move || store.collect(missing_bytes.saturating_mul(EXPANSION))).await;
         }
-        if missing_bytes > self.store.space()?.available { self.disk_full(plan) } else { Ok(()) }
+        if missing_bytes > self.store.space()?.usable() { self.disk_full(plan) } else { Ok(()) }
     }
 
     /// Returns whether the image cannot fit even on an empty disk. Such an image must not evict other images.
@@ -135,7 +132,7 @@ impl Pull {
         Err(PullError::DiskFull {
             directory: self.config.directory.clone(),
             download_bytes: plan.missing_bytes(&self.store),
-            available_bytes: self.store.space()?.available,
+            available_bytes: self.store.space()?.usable(),
         })
     }
 

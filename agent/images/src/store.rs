@@ -46,7 +46,10 @@ pub(crate) struct ImageStore {
     filled: Condvar,
     /// Held during garbage collection, so that two collections do not both free the same missing space.
     collecting: Mutex<()>,
-    next_number: AtomicU64,
+    /// Layers have their own numbers, which must stay short because mount options list them.
+    layer_numbers: Counter,
+    /// Numbers of blobs and cached files.
+    file_numbers: Counter,
     disk_headroom: f64,
     excluded: Vec<Reference>,
 }
@@ -55,10 +58,21 @@ impl ImageStore {
     fn index(&self) -> MutexGuard<'_, Index> {
         lock(&self.index)
     }
+}
 
-    /// Returns a name for a new layer, blob or file. Numbers are not reused while the store is open: after a power
-    /// loss, the record of a deleted layer could otherwise describe a new directory.
-    fn next_number(&self) -> u64 {
-        self.next_number.fetch_add(1, Ordering::Relaxed)
+/// Hands out names for new data. A number is not reused while the store is open: after a power loss, the record of a
+/// deleted layer could otherwise describe a new directory.
+#[derive(Default)]
+struct Counter {
+    highest: AtomicU64,
+}
+
+impl Counter {
+    fn next(&self) -> u64 {
+        self.highest.fetch_add(1, Ordering::Relaxed) + 1
+    }
+
+    fn skip(&self, used: u64) {
+        self.highest.fetch_max(used, Ordering::Relaxed);
     }
 }

@@ -1,7 +1,7 @@
 //! Downloads the layers of an image in parallel, and unpacks them in order.
 
 use std::fs::File;
-use std::io::{BufRead, Read};
+use std::io::{BufRead, ErrorKind, Read};
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::image_config::LayerIds;
 use crate::local::{LocalFiles, LocalLayer};
 use crate::store::{Blob, ImageStore, Layer, Origin, StoreError};
 use crate::sync::blocking;
-use crate::unpack::{Expected, UnpackLimits, read_layer, unpack};
+use crate::unpack::{Expected, UnpackError, UnpackLimits, read_layer, unpack};
 
 /// Maximum number of parallel downloads per pull. More connections would delay the bottom layer, which is needed first.
 const DOWNLOADS_MAX: usize = 4;
@@ -183,9 +183,16 @@ impl Unpacking {
             return read_layer(blob, &expected, cancellation, |_| Ok(layer)).map_err(failed);
         }
         let lower = store.layer_paths(lower);
+        let usable_bytes = store.space()?.usable();
+        let limits = UnpackLimits { bytes_max: limits.bytes_max.min(usable_bytes), ..*limits };
         store.create_layer(ids.chain_id, |target| {
-            let unpack = |archive: &mut dyn BufRead| unpack(archive, target, &lower, *limits);
-            read_layer(blob, &expected, cancellation, unpack).map_err(failed)
+            let unpack = |archive: &mut dyn BufRead| unpack(archive, target, &lower, limits);
+            read_layer(blob, &expected, cancellation, unpack).map_err(|error| match error {
+                UnpackError::TooLarge { limit_bytes } if limit_bytes == usable_bytes => {
+                    StoreError::io("fill", target)(ErrorKind::StorageFull).into()
+                }
+                error => failed(error),
+            })
         })
     }
 }

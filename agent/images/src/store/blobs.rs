@@ -110,7 +110,7 @@ impl ImageStore {
     pub(crate) fn blob(&self, origin: Origin) -> Blob {
         let mut index = self.index();
         let entry = index.blobs.entry(origin).or_insert_with(|| {
-            let name = format!("{}.{}", origin.0.hex(), self.next_number());
+            let name = format!("{}.{}", origin.0.hex(), self.file_numbers.next());
             BlobEntry { blob: BlobFile::at(self.paths.blobs.join(name)), last_used_micros: 0 }
         });
         entry.last_used_micros = now_micros();

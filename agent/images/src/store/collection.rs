@@ -27,11 +27,6 @@ impl ImageStore {
         self.paths.space()
     }
 
-    /// Returns whether the disk is too full to record more images.
-    pub(crate) fn is_full(&self) -> bool {
-        self.records.check_disk_space().is_err()
-    }
-
     /// Removes unused data until the headroom and `extra_bytes` more are free. Logs a failure.
     pub(crate) fn collect(&self, extra_bytes: u64) {
         let missing_bytes = || {

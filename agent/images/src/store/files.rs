@@ -105,7 +105,7 @@ impl ImageStore {
         &self,
         fill: impl FnOnce(&File) -> Result<(), E>,
     ) -> Result<CachedFile, CacheError<E>> {
-        let number = self.next_number();
+        let number = self.file_numbers.next();
         let path = self.paths.file(number);
         let partial = Partial::of(&path);
         let file =

@@ -50,7 +50,7 @@ impl ImageStore {
         chain_id: Digest,
         unpack: impl FnOnce(&Path) -> Result<u64, E>,
     ) -> Result<Arc<Layer>, E> {
-        let number = self.next_number();
+        let number = self.layer_numbers.next();
         let path = self.paths.layer(number);
         let partial = Partial::of(&path);
         fs::create_dir(&partial.path).map_err(StoreError::io("create", &partial.path))?;

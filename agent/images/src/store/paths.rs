@@ -10,6 +10,10 @@ use super::StoreError;
 
 pub(crate) const LAYERS_DIR: &str = "layers";
 
+/// Space that pulls leave free for the agent's records and for running tasks, at most an eighth of the file system.
+const RESERVE_BYTES: u64 = 256 << 20;
+const RESERVE_SHARE: u64 = 8;
+
 pub(super) struct Paths {
     pub(super) root: PathBuf,
     pub(super) records: PathBuf,
@@ -24,6 +28,13 @@ pub(crate) struct Space {
     /// Free space without the blocks that are reserved for root.
     pub(crate) available: u64,
     pub(crate) total: u64,
+}
+
+impl Space {
+    /// Returns the space that a pull may fill.
+    pub(crate) fn usable(self) -> u64 {
+        self.available.saturating_sub(RESERVE_BYTES.min(self.total / RESERVE_SHARE))
+    }
 }
 
 impl Paths {

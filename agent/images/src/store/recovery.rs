@@ -4,7 +4,6 @@ use std::collections::HashSet;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Condvar, Mutex};
 
 use mezzo_store::{Batch, Store};
@@ -17,7 +16,7 @@ use super::records::{
     FILES, FileRecord, IMAGES, ImageRecord, LAYERS, LEASES, LayerRecord, LeaseRecord, USES, layout,
     load,
 };
-use super::{ImageStore, Layer, StoreError};
+use super::{Counter, ImageStore, Layer, StoreError};
 use crate::config::ImagesConfig;
 use crate::image::{Content, Image, ImageKey};
 use crate::reference::Reference;
@@ -47,22 +46,27 @@ impl ImageStore {
         let records = Store::open(&paths.records, &layout())
             .map_err(|error| StoreError::Open(Arc::new(error)))?;
 
-        let mut recovery =
-            Recovery { paths: &paths, index: Index::default(), highest_number: RESERVED_LAYER };
+        let mut recovery = Recovery {
+            paths: &paths,
+            index: Index::default(),
+            layer_numbers: Counter::default(),
+            file_numbers: Counter::default(),
+        };
         let stale = recovery.load(&records)?;
         if !stale.is_empty() {
             // The numbers of these records may be reused, so their deletion must be durable first.
             records.write_and_sync(stale)?;
         }
         recovery.sweep()?;
-        let Recovery { index, highest_number, .. } = recovery;
+        let Recovery { index, layer_numbers, file_numbers, .. } = recovery;
         Ok(ImageStore {
             paths,
             records,
             index: Mutex::new(index),
             filled: Condvar::new(),
             collecting: Mutex::default(),
-            next_number: AtomicU64::new(highest_number + 1),
+            layer_numbers,
+            file_numbers,
             disk_headroom: config.disk_headroom.clamp(0.0, 1.0),
             excluded,
         })
@@ -72,7 +76,8 @@ impl ImageStore {
 struct Recovery<'a> {
     paths: &'a Paths,
     index: Index,
-    highest_number: u64,
+    layer_numbers: Counter,
+    file_numbers: Counter,
 }
 
 impl Recovery<'_> {
@@ -90,7 +95,8 @@ impl Recovery<'_> {
     fn restore_layer(&mut self, key: &str, record: LayerRecord) -> Option<()> {
         let LayerRecord { number, size_bytes, origins } = record;
         let chain_id = key.parse().ok()?;
-        self.claim(number, &self.paths.layer(number))?;
+        self.layer_numbers.skip(number);
+        require(&self.paths.layer(number))?;
         let layer = Arc::new(Layer { chain_id, number, size_bytes });
         let entry = LayerEntry { layer, origins, is_durable: true, last_used_micros: 0 };
         self.index.layers.insert(chain_id, entry);
@@ -130,16 +136,11 @@ impl Recovery<'_> {
     fn restore_file(&mut self, key: &str, record: FileRecord) -> Option<()> {
         let FileRecord { number, size_bytes, last_used_micros } = record;
         let (key, path) = (key.parse().ok()?, self.paths.file(number));
-        self.claim(number, &path)?;
+        self.file_numbers.skip(number);
+        require(&path)?;
         let file = CachedFile::new(number, path, size_bytes);
         self.index.files.insert(key, FileEntry { file, last_used_micros });
         Some(())
-    }
-
-    /// Marks `number` as used. Returns `None` if its data is certainly missing.
-    fn claim(&mut self, number: u64, path: &Path) -> Option<()> {
-        self.highest_number = self.highest_number.max(number);
-        path.try_exists().unwrap_or(true).then_some(())
     }
 
     /// Deletes layers and files without a record, and adopts the downloads so that pulls can resume them.
@@ -156,7 +157,7 @@ impl Recovery<'_> {
         for path in list(&self.paths.blobs)? {
             match BlobFile::parse_name(&path) {
                 Some((origin, number)) if !self.index.blobs.contains_key(&origin) => {
-                    self.highest_number = self.highest_number.max(number);
+                    self.file_numbers.skip(number);
                     let entry =
                         BlobEntry { blob: BlobFile::at(path), last_used_micros: now_micros() };
                     self.index.blobs.insert(origin, entry);
@@ -166,6 +167,11 @@ impl Recovery<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns `None` if `path` is certainly missing. A failing disk must not cause the deletion of records.
+fn require(path: &Path) -> Option<()> {
+    path.try_exists().unwrap_or(true).then_some(())
 }
 
 fn list(directory: &Path) -> Result<Vec<PathBuf>, StoreError> {

@@ -21,8 +21,11 @@ pub enum UnpackError {
     #[error("entry {path:?} {rule}; rebuild the image without it")]
     Refused { path: String, rule: &'static str },
 
-    #[error("the layer has more than {limit} {unit}; split it into smaller layers")]
-    TooLarge { limit: u64, unit: &'static str },
+    #[error("the layer has more than {limit_bytes} bytes; split it into smaller layers")]
+    TooLarge { limit_bytes: u64 },
+
+    #[error("the layer has more than {limit} entries; split it into smaller layers")]
+    TooManyEntries { limit: u64 },
 
     #[error("could not unpack entry {path:?}")]
     Entry {

@@ -197,7 +197,8 @@ impl<'a> LayerWriter<'a> {
             self.count_bytes(extent.length)?;
             copy(content, &file, *extent)?;
         }
-        if extents.last().is_none_or(|last| last.length == 0 || last.end() < size) && size > 0 {
+        // A sparse file may end with a hole.
+        if extents.iter().rfind(|extent| extent.length > 0).map_or(0, |last| last.end()) < size {
             file.set_len(size)?;
         }
         if size >= EARLY_WRITEBACK_BYTES {
@@ -250,18 +251,16 @@ impl<'a> LayerWriter<'a> {
 
     fn count_entry(&mut self) -> Result<(), UnpackError> {
         self.entries += 1;
-        check_limit(self.entries, self.limits.entries_max, "entries")
+        let limit = self.limits.entries_max;
+        if self.entries > limit { Err(UnpackError::TooManyEntries { limit }) } else { Ok(()) }
     }
 
     fn count_bytes(&mut self, bytes: u64) -> Result<(), UnpackError> {
         let allocated = bytes.div_ceil(BLOCK_BYTES).saturating_mul(BLOCK_BYTES);
         self.bytes = self.bytes.saturating_add(allocated);
-        check_limit(self.bytes, self.limits.bytes_max, "bytes")
+        let limit_bytes = self.limits.bytes_max;
+        if self.bytes > limit_bytes { Err(UnpackError::TooLarge { limit_bytes }) } else { Ok(()) }
     }
-}
-
-fn check_limit(used: u64, limit: u64, unit: &'static str) -> Result<(), UnpackError> {
-    if used > limit { Err(UnpackError::TooLarge { limit, unit }) } else { Ok(()) }
 }
 
 fn inherited_attributes(view: &MergedView, directory: &Path) -> io::Result<Attributes> {

@@ -70,7 +70,7 @@ fn decompress(
         }
         total += length as u64;
         if total > expected.bytes_max {
-            return Err(UnpackError::TooLarge { limit: expected.bytes_max, unit: "bytes" });
+            return Err(UnpackError::TooLarge { limit_bytes: expected.bytes_max });
         }
         chunk.truncate(length);
         if chunks.send(chunk).is_err() {

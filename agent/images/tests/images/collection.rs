@@ -1,0 +1,193 @@
+//! Leases, garbage collection and full disks.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use mezzo_agent_images::{Image, ImageSummary, RemoveError};
+
+use crate::support::archive::{archive, file};
+use crate::support::image::{Compression, TestImage};
+use crate::support::mount::Mount;
+use crate::support::registry::Registry;
+use crate::support::{Agent, assert_fails, until};
+
+const MIB: usize = 1 << 20;
+
+/// Returns an image that is tiny when compressed.
+fn zeros(name: &str, mebibytes: usize) -> TestImage {
+    TestImage::new(&[archive([file(name, vec![0; mebibytes * MIB])])], Compression::Zstd)
+}
+
+/// Returns an agent whose store has about 45 MiB for images.
+fn on_small_disk(disk: &Mount) -> Agent {
+    Agent::with(|config| config.directory = disk.path().join("store"))
+}
+
+fn repositories(agent: &Agent) -> Vec<String> {
+    let repository = |name: &String| name.rsplit(['/', ':']).nth(1).unwrap().to_owned();
+    agent.image_names().iter().map(repository).collect()
+}
+
+/// Bug 2.
+#[tokio::test]
+async fn prune_keeps_the_layers_and_blobs_of_a_running_pull() {
+    let (agent, registry) = (Agent::new(), Registry::start());
+    let files: [(&str, &[u8]); 4] = [("a", b"1"), ("b", b"2"), ("c", b"3"), ("d", b"4")];
+    agent.pull(&registry.push("base", &TestImage::of_files(&files[..1]))).await.unwrap();
+    let source = TestImage::of_files(&files);
+    let (reference, gate) =
+        (registry.push("app", &source), registry.hold_back(&source.layer_digest(2)));
+    let (image, ()) = tokio::join!(agent.pull(&reference), async {
+        // Layer 1 belongs to an unused image, layer 2 is new, and the last blob waits for the third.
+        until(|| agent.stored("layers") == ["1", "2"] && registry.connections() == 1).await;
+        assert_eq!(agent.images.prune(&[]).unwrap().images, 1);
+        gate.call_once(|| ());
+    });
+    let image = image.unwrap();
+    for (layer, (path, content)) in files.into_iter().enumerate() {
+        assert_eq!(agent.read(&image, path), content);
+        assert_eq!(registry.gets(&source.layer_digest(layer)), 1);
+    }
+}
+
+/// Bug 6.
+#[tokio::test]
+async fn leases_and_unused_images_survive_a_restart() {
+    let mut agent = Agent::new();
+    let mut images = Vec::new();
+    for name in ["a", "b", "dead", "released", "unused"] {
+        images.push(agent.load(name, &TestImage::of_files(&[(name, b"")])).await.unwrap());
+    }
+    let live = [images[1].clone(), images[0].clone()];
+    agent.images.hold("live", &live).unwrap();
+    agent.images.hold("dead", &images[2..3]).unwrap();
+    agent.images.hold("released", &images[3..4]).unwrap();
+    agent.images.release("released");
+    agent.restart();
+
+    assert_eq!(agent.images.prune(&[]).unwrap().images, 2, "leases apply before the recovery");
+    let holders = BTreeSet::from(["live".to_owned(), "unknown".to_owned()]);
+    let recovered = agent.images.recover(&holders).unwrap();
+    let describe = |images: &[Image]| format!("{images:?}");
+    assert_eq!((recovered.len(), describe(&recovered["live"])), (1, describe(&live)));
+    drop(recovered);
+    assert_eq!(agent.images.prune(&[]).unwrap().images, 1);
+    assert_eq!(agent.stored("layers"), ["1", "2"]);
+
+    agent.images.release("live");
+    agent.images.prune(&[]).unwrap();
+    agent.assert_empty();
+}
+
+#[tokio::test]
+async fn remove_keeps_used_images_shared_layers_and_other_tags() {
+    let agent = Agent::new();
+    let base = agent.load("base", &TestImage::of_files(&[("a", b"1")])).await.unwrap();
+    let app = agent.load("app", &TestImage::of_files(&[("a", b"1"), ("b", b"2")])).await.unwrap();
+    let untagged = format!("oci:{}", agent.path("app").display());
+    agent.pull(&untagged).await.unwrap();
+    let reference = app.reference().clone();
+    assert!(matches!(agent.images.remove(&reference), Err(RemoveError::InUse { .. })));
+    drop(app);
+    let summary = |image: ImageSummary| (image.size_bytes, image.in_use);
+    let listed = Vec::from_iter(agent.images.list().unwrap().into_iter().map(summary));
+    assert_eq!(listed, [(8192, false), (8192, false), (4096, true)]);
+
+    agent.images.remove(&reference).unwrap();
+    assert!(matches!(agent.images.remove(&reference), Err(RemoveError::NotFound { .. })));
+    assert_eq!(agent.stored("layers"), ["1", "2"]);
+    agent.images.remove(&untagged.parse().unwrap()).unwrap();
+    assert_eq!(agent.stored("layers"), ["1"]);
+    assert_eq!(agent.image_names(), [base.reference().to_string()]);
+}
+
+#[tokio::test]
+async fn prune_keeps_excluded_images() {
+    let registry = Registry::start();
+    let agent = Agent::with(|config| {
+        config.default_registry = registry.host();
+        config.excluded_images = vec!["configured".to_owned()];
+    });
+    for name in ["configured", "named", "other"] {
+        agent.pull(&registry.push(name, &TestImage::of_files(&[(name, b"1")]))).await.unwrap();
+    }
+    let pruned = agent.images.prune(&["named".parse().unwrap()]).unwrap();
+    assert_eq!((pruned.images, pruned.bytes), (1, 4096));
+    assert_eq!(repositories(&agent), ["configured", "named"]);
+}
+
+#[tokio::test]
+async fn start_deletes_unrecorded_data_but_not_layer_zero() {
+    let mut agent = Agent::new();
+    agent.load("kept", &TestImage::of_files(&[("a", b"")])).await.unwrap();
+    agent.load("lost", &TestImage::of_files(&[("b", b"")])).await.unwrap();
+    for path in ["layers/0/own", "layers/7/a", "layers/8.partial/a", "files/9", "blobs/junk"] {
+        agent.write(&format!("store/{path}"), "");
+    }
+    fs::remove_dir_all(agent.path("store/layers/2")).unwrap();
+    agent.restart();
+    assert_eq!(repositories(&agent), ["kept"]);
+    assert_eq!(["layers", "files", "blobs"].map(|name| agent.stored(name)).concat(), ["0", "1"]);
+}
+
+#[tokio::test]
+async fn collects_the_least_recently_used_images_until_the_headroom_is_met() {
+    let disk = Mount::ext4(64);
+    let mut agent = on_small_disk(&disk);
+    for name in ["a", "b", "c"] {
+        agent.load(name, &zeros(name, 8)).await.unwrap();
+    }
+    let used = agent.load("a", &zeros("a", 8)).await.unwrap();
+    agent.images.hold("container", &[used]).unwrap();
+    agent.images.release("container");
+
+    // Opening the records again frees the space that was allocated for their log.
+    agent.restart();
+    agent.images.list().unwrap();
+    let space = rustix::fs::statvfs(disk.path()).unwrap();
+    let missing_blocks = MIB as u64 / space.f_frsize;
+    agent.config.disk_headroom = (space.f_bavail + missing_blocks) as f64 / space.f_blocks as f64;
+    agent.restart();
+    assert_eq!(repositories(&agent), ["a", "b", "c"]);
+    agent.images.collect();
+    assert_eq!(repositories(&agent), ["a", "c"]);
+    agent.load("d", &zeros("d", 8)).await.unwrap();
+    assert_eq!(repositories(&agent), ["a", "d"]);
+}
+
+/// Bug 8.
+#[tokio::test]
+async fn full_disk_fails_the_pull_and_leaves_nothing_behind() {
+    let (disk, registry) = (Mount::ext4(64), Registry::start());
+    let agent = on_small_disk(&disk);
+    let too_large = archive([file("large", vec![0; 70 * MIB])]);
+    let too_many = archive((0..1100).map(|number| file(&number.to_string(), "")));
+    for layer in [too_large, too_many] {
+        let image = TestImage::new(&[archive([file("small", "1")]), layer], Compression::Zstd);
+        assert_fails(agent.pull(&registry.push("app", &image)).await, "not enough disk space");
+        agent.assert_empty();
+    }
+    agent.load("fitting", &zeros("a", 30)).await.unwrap();
+}
+
+/// Bug 8.
+#[tokio::test]
+async fn full_disk_removes_unused_images_and_tries_again() {
+    let disk = Mount::ext4(64);
+    let agent = on_small_disk(&disk);
+    let _used = agent.load("used", &zeros("a", 1)).await.unwrap();
+    agent.load("old", &zeros("b", 28)).await.unwrap();
+    agent.load("new", &zeros("c", 28)).await.unwrap();
+    assert_eq!(repositories(&agent), ["new", "used"]);
+}
+
+#[tokio::test]
+async fn image_larger_than_the_disk_is_refused_before_any_download_or_eviction() {
+    let (agent, registry) = (Agent::new(), Registry::start());
+    agent.load("cached", &zeros("a", 0)).await.unwrap();
+    let mut image = zeros("b", 0);
+    image.manifest["layers"][0]["size"] = (1_u64 << 60).into();
+    assert_fails(agent.pull(&registry.push("app", &image)).await, "needs 1099511627776 MiB");
+    assert_eq!(registry.gets(&image.layer_digest(0)), 0);
+    assert_eq!(repositories(&agent), ["cached"]);
+}

@@ -1,0 +1,130 @@
+//! Shared pulls, turns and progress, and bug 3: pulls that hang.
+
+use futures::FutureExt;
+use futures::future::{join_all, try_join_all};
+use mezzo_agent_images::{Progress, PullRequest};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use crate::support::http::Delivery;
+use crate::support::image::TestImage;
+use crate::support::registry::Registry;
+use crate::support::{Agent, forced, request, until};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn thousand_concurrent_requests_need_one_pull() {
+    let (agent, registry) = (Agent::new(), Registry::start());
+    let reference = registry.push("app", &TestImage::of_files(&[("a", b"1"), ("b", b"2")]));
+    let pulls = JoinSet::from_iter((0..1000).map(|number| {
+        let request = PullRequest { owner: format!("owner-{}", number % 7), ..request(&reference) };
+        let images = agent.images.clone();
+        async move { images.pull(request).await.unwrap() }
+    }));
+    assert!(pulls.join_all().await.iter().all(|image| image.layers() == [1, 2]));
+    assert_eq!(registry.requests().len(), 4, "the manifest, the configuration and two layers");
+}
+
+#[tokio::test]
+async fn images_with_repeated_and_shared_layers_download_each_blob_once() {
+    let (agent, registry) = (Agent::new(), Registry::start());
+    let (a, b) = (("a", &b"1"[..]), ("b", &b"2"[..]));
+    let repeated = TestImage::of_files(&[a, b, a, a, a, a, b, a]);
+    let shared = TestImage::of_files(&[a, b, ("c", b"3")]);
+    let references = [registry.push("repeated", &repeated), registry.push("shared", &shared)];
+    let images = try_join_all(references.iter().map(|name| agent.pull(name))).await.unwrap();
+    assert_eq!(images[0].layers()[..2], images[1].layers()[..2]);
+    assert_eq!((agent.stored("layers").len(), agent.stored("blobs").len()), (9, 0));
+    assert_eq!([0, 1].map(|layer| registry.gets(&repeated.layer_digest(layer))), [1, 1]);
+}
+
+#[tokio::test]
+async fn images_with_the_same_layers_in_opposite_order_do_not_deadlock() {
+    let (agent, registry) = (Agent::new(), Registry::start());
+    let mut files = ["a", "b", "c", "d", "e", "f", "g", "h"].map(|name| (name, name.as_bytes()));
+    let forward = registry.push("forward", &TestImage::of_files(&files));
+    files.reverse();
+    let backward = registry.push("backward", &TestImage::of_files(&files));
+    tokio::try_join!(agent.pull(&forward), agent.pull(&backward)).unwrap();
+}
+
+#[tokio::test]
+async fn pull_continues_after_its_first_request_is_cancelled() {
+    let (agent, registry) = (Agent::new(), Registry::start());
+    let reference = registry.push("app", &TestImage::of_files(&[("a", b"1")]));
+    let gate = registry.hold_back("/manifests/");
+    let (mut first, mut second) = (agent.pull(&reference).boxed(), agent.pull(&reference).boxed());
+    tokio::select! {
+        _ = &mut first => unreachable!(),
+        () = until(|| registry.gets("/manifests/") == 1) => {}
+    }
+    assert!((&mut second).now_or_never().is_none());
+    drop(first);
+    gate.call_once(|| ());
+    second.await.unwrap();
+    assert_eq!(registry.gets("/manifests/"), 1);
+}
+
+#[tokio::test]
+async fn stalled_pulls_of_one_owner_do_not_block_another_owner() {
+    let (agent, registry) = (Agent::new(), Registry::start());
+    let image = TestImage::of_files(&[("a", b"1")]);
+    let wanted = registry.push("wanted", &image);
+    let stalled = Vec::from_iter((0..20).map(|n| registry.push(&format!("stalled{n}"), &image)));
+    registry.filter(|request, response| match request.gets("stalled") {
+        true => response.deliver(Delivery::Stall(0)),
+        false => response,
+    });
+    let of = |owner: &str, name| agent.send(PullRequest { owner: owner.into(), ..request(name) });
+    let greedy = join_all(stalled.iter().map(|name| of("greedy", name)));
+    let modest = async {
+        until(|| registry.gets("stalled") == 4).await;
+        // The greedy owner asks for the same image first, and has no turn for it.
+        let (first, second) = tokio::join!(biased; of("greedy", &wanted), of("modest", &wanted));
+        first.and(second).unwrap();
+    };
+    tokio::select! {
+        _ = greedy => unreachable!(),
+        () = modest => assert_eq!(registry.gets("stalled"), 4),
+    }
+}
+
+#[tokio::test]
+async fn reports_progress_only_if_the_image_is_not_cached() {
+    let (agent, registry) = (Agent::new(), Registry::start());
+    let source = TestImage::of_files(&[("a", b"1"), ("b", b"2")]);
+    let reference = registry.push("app", &source);
+    let watched = |sender| PullRequest { progress: Some(sender), ..request(&reference) };
+    let (sender, progress) = watch::channel(Progress::default());
+    agent.send(watched(sender)).await.unwrap();
+    let total_bytes = 2 * source.blobs[&source.layer_digest(0)].len() as u64;
+    let done = Progress { total_bytes, total_layers: 2, ..Progress::default() };
+    assert_eq!(
+        *progress.borrow(),
+        Progress { downloaded_bytes: total_bytes, unpacked_layers: 2, ..done }
+    );
+
+    let (sender, progress) = watch::channel(Progress::default());
+    let cached = agent.images.pull(watched(sender.clone())).now_or_never();
+    cached.expect("a cached image needs no waiting").unwrap();
+    assert!(!progress.has_changed().unwrap());
+}
+
+#[tokio::test]
+async fn forced_pull_follows_the_tag_and_downloads_only_new_layers() {
+    let (agent, registry) = (Agent::new(), Registry::start());
+    let [old, new] = [b"1", b"2"].map(|version| TestImage::of_files(&[("a", b""), ("v", version)]));
+    let reference = registry.push("app", &old);
+    agent.pull(&reference).await.unwrap();
+    agent.send(forced(&reference)).await.unwrap();
+    assert_eq!(registry.requests().len(), 5, "an unchanged image needs only its manifest");
+
+    registry.push("app", &new);
+    assert_eq!(agent.pull(&reference).await.unwrap().digest(), old.digest());
+    assert_eq!(agent.send(forced(&reference)).await.unwrap().digest(), new.digest());
+    assert_eq!(registry.gets(&old.layer_digest(0)), 1);
+
+    drop(registry);
+    assert_eq!(agent.pull(&reference).await.unwrap().digest(), new.digest());
+    let pinned = agent.pull(&format!("{reference}@{}", old.digest())).await.unwrap();
+    assert_eq!(agent.read(&pinned, "v"), b"1");
+}

@@ -1,0 +1,116 @@
+//! `kill -9` and power loss at every step of a pull and of its removal.
+//!
+//! Each test runs again as a child process, which kills itself at the n-th message that the crate logs.
+
+use std::env;
+use std::os::unix::process::ExitStatusExt;
+use std::path::Path;
+use std::process::{self, Command, Stdio};
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use mezzo_agent_images::Images;
+use rustix::process::{Signal, getpid, kill_process};
+use tracing::span::{Attributes, Id, Record};
+use tracing::{Event, Metadata, Subscriber};
+
+use crate::support::image::TestImage;
+use crate::support::mount::Mount;
+use crate::support::registry::Registry;
+use crate::support::{Agent, Random, config, request};
+
+/// The child's step, store directory and reference, one per line.
+const CHILD: &str = "MEZZO_TEST_CRASH";
+
+/// Kills the process when the number of remaining steps reaches zero.
+struct Killer(AtomicUsize);
+
+impl Subscriber for Killer {
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        let target = metadata.target();
+        target.starts_with("mezzo_agent_images") || target == module_path!()
+    }
+
+    fn event(&self, _: &Event<'_>) {
+        if self.0.fetch_sub(1, Ordering::SeqCst) == 0 {
+            kill_process(getpid(), Signal::KILL).unwrap();
+        }
+    }
+
+    fn new_span(&self, _: &Attributes<'_>) -> Id {
+        Id::from_u64(1)
+    }
+
+    fn record(&self, _: &Id, _: &Record<'_>) {}
+    fn record_follows_from(&self, _: &Id, _: &Id) {}
+    fn enter(&self, _: &Id) {}
+    fn exit(&self, _: &Id) {}
+}
+
+/// Pulls, holds and removes an image, and exits. Returns if this process is not a child.
+async fn act_as_child() {
+    let Ok(arguments) = env::var(CHILD) else { return };
+    let [step, directory, reference] = Vec::from_iter(arguments.lines())[..] else { panic!() };
+    tracing::subscriber::set_global_default(Killer(step.parse::<usize>().unwrap().into())).unwrap();
+    let images = Images::new(config(Path::new(directory)));
+    let image = images.pull(request(reference)).await.unwrap();
+    images.hold("container", &[image]).unwrap();
+    tracing::info!("holding the image");
+    images.release("container");
+    images.prune(&[]).unwrap();
+    process::exit(0);
+}
+
+/// Kills a child at each step, calls `after_kill`, and checks the store. Returns how often the lease was recovered.
+async fn crash_at_every_step(directory: &Path, after_kill: impl Fn()) -> usize {
+    let registry = Registry::start();
+    let contents = [1, 2].map(|seed| Random(seed).bytes(100_000));
+    let files = [("a", &contents[0][..]), ("b", &contents[1][..])];
+    let reference = registry.push("app", &TestImage::of_files(&files));
+    let (mut complete, mut leases) = (0, 0);
+    for step in 0.. {
+        let store = directory.join(step.to_string());
+        let mut child = Command::new(env::current_exe().unwrap());
+        child.args(["--exact", "--nocapture", std::thread::current().name().unwrap()]);
+        child.env(CHILD, format!("{step}\n{}\n{reference}", store.display()));
+        let status = child.stdout(Stdio::null()).status().unwrap();
+        if status.success() {
+            assert!(step > 10 && complete > 0, "{complete} of {step} steps left an image");
+            break;
+        }
+        assert_eq!(status.signal(), Some(Signal::KILL.as_raw()));
+        after_kill();
+
+        let agent = Agent::with(|config| config.directory = store);
+        leases += agent.images.recover(&["container".to_owned()].into()).unwrap().len();
+        let images = agent.image_names().len();
+        assert_eq!(agent.stored("layers").len(), images * files.len(), "step {step}");
+        complete += images;
+        let image = agent.pull(&reference).await.unwrap();
+        for (path, content) in files {
+            assert!(agent.read(&image, path) == content, "step {step} damaged {path}");
+        }
+        drop(image);
+        agent.images.release("container");
+        agent.images.prune(&[]).unwrap();
+        agent.assert_empty();
+        let store = agent.config.directory.clone();
+        drop(agent);
+        std::fs::remove_dir_all(store).unwrap();
+    }
+    leases
+}
+
+#[tokio::test]
+async fn kill_at_any_step_leaves_no_partial_layer_and_keeps_the_lease() {
+    act_as_child().await;
+    let directory = tempfile::tempdir().unwrap();
+    assert_eq!(crash_at_every_step(directory.path(), || ()).await, 1);
+}
+
+/// Bug 1.
+#[tokio::test]
+async fn power_loss_at_any_step_leaves_no_empty_files() {
+    act_as_child().await;
+    let disk = Mount::ext4(64);
+    crash_at_every_step(&disk.path(), || disk.lose_power()).await;
+}
