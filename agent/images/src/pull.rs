@@ -69,7 +69,7 @@ impl Pull {
         .await;
         match &result {
             Ok(_) => {
-                tracing::info!(image = %self.reference, digest = %key.digest, "pulled an image")
+                tracing::info!(image = %self.reference, digest = %key.digest, "pulled an image");
             }
             // Report the space that is available without the data of this pull.
             Err(error) if error.is_disk_full() => result = self.disk_full(&plan),

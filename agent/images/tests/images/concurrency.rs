@@ -29,10 +29,10 @@ async fn images_with_repeated_and_shared_layers_download_each_blob_once() {
     let (agent, registry) = (Agent::new(), Registry::start());
     let (a, b) = (("a", &b"1"[..]), ("b", &b"2"[..]));
     let repeated = TestImage::of_files(&[a, b, a, a, a, a, b, a]);
-    let shared = TestImage::of_files(&[a, b, ("c", b"3")]);
+    let shared = TestImage::of_files(&[a, b, a, a, a, a, b, a, ("c", b"3")]);
     let references = [registry.push("repeated", &repeated), registry.push("shared", &shared)];
     let images = try_join_all(references.iter().map(|name| agent.pull(name))).await.unwrap();
-    assert_eq!(images[0].layers()[..2], images[1].layers()[..2]);
+    assert_eq!(images[0].layers(), &images[1].layers()[..8]);
     assert_eq!((agent.stored("layers").len(), agent.stored("blobs").len()), (9, 0));
     assert_eq!([0, 1].map(|layer| registry.gets(&repeated.layer_digest(layer))), [1, 1]);
 }
