@@ -281,7 +281,9 @@ impl Running {
             }
             ContainerEvent::Exited { .. } => mezzo_fault_points::hit!("agent.exit.observed"),
             ContainerEvent::Destroyed { container } => self.agent.launch_times.forget(container),
-            ContainerEvent::Updated { .. }
+            ContainerEvent::Pulling { .. }
+            | ContainerEvent::Pulled { .. }
+            | ContainerEvent::Updated { .. }
             | ContainerEvent::Limited { .. }
             | ContainerEvent::Checked { .. } => {}
         }

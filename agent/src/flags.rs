@@ -1,6 +1,7 @@
 //! The agent's command-line flags. Names match Mesos where Mesos has the flag; underscores work too.
 
 pub(crate) mod access;
+mod images;
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -22,6 +23,7 @@ use mezzo_proto::v1;
 use mezzo_types::{format_domain, format_duration, parse_domain, parse_duration};
 
 use crate::flags::access::AccessFlags;
+use crate::flags::images::ImageFlags;
 
 /// Minimum of `--disk-watch-interval`; more frequent checks are not worth their cost.
 const DISK_WATCH_MIN: Duration = Duration::from_millis(100);
@@ -292,6 +294,9 @@ pub struct Flags {
     pub launcher: Option<PathBuf>,
 
     #[command(flatten)]
+    pub images: ImageFlags,
+
+    #[command(flatten)]
     pub pages: PageFlags,
 
     /// Allow listening on an address other than loopback without authentication.
@@ -464,7 +469,7 @@ impl Flags {
         let AccessFlags { http_credentials, jwt_keys, jwt_secret_key, .. } = &self.access;
         let all =
             [credential, token, tls_key, http_credentials, jwt_keys, jwt_secret_key, &self.secrets];
-        let paths = all.into_iter().flatten().cloned();
+        let paths = all.into_iter().chain([&self.images.docker_config]).flatten().cloned();
         let authorizer = match &self.access.acls {
             Some(AclsFlag::Authorizer(socket)) => Some(socket.clone()),
             _ => None,
@@ -592,7 +597,12 @@ impl Flags {
         };
         let named = self.identity.flag_values().chain(self.pages.flag_values());
         let named = named.map(|(name, value)| (name, Some(value)));
-        set.into_iter().chain(named).chain(self.access.flag_values()).filter_map(flag).collect()
+        set.into_iter()
+            .chain(self.images.flag_values())
+            .chain(named)
+            .chain(self.access.flag_values())
+            .filter_map(flag)
+            .collect()
     }
 }
 

@@ -289,6 +289,9 @@ impl Prepared {
             // The agent has raised its own limit for its connections; tasks get the original limit.
             open_files: mezzo_http_server::open_files_at_start(),
             volume_roots: VolumeRoot::all(&self.work_dir, &resources),
+            images: flags.images.config(&self.work_dir),
+            allowed_host_paths: flags.images.allowed_host_paths.clone().unwrap_or_default(),
+            allow_privileged: flags.images.allow_privileged,
             ..ContainerizerConfig::new(&self.work_dir, &self.runtime_dir, &self.launcher)
         };
         let (sender, events) = mpsc::channel(CONTAINER_EVENTS_MAX);
@@ -403,6 +406,7 @@ impl Recovered {
             meter,
             metrics,
             files,
+            images: containers.images().clone(),
             executors,
             tokens,
             store: store.clone(),

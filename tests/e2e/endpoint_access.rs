@@ -503,6 +503,10 @@ fn table_of_agent(fixture: &Fixture) -> Vec<String> {
         ("mezzo.v1.agent.Operator/Invoke", framed(&flags)),
         ("mezzo.v1.agent.Operator/ReadFile", framed(&read)),
         ("mezzo.v1.agent.Operator/Statistics", framed(&())),
+        ("mezzo.v1.agent.Images/List", framed(&())),
+        ("mezzo.v1.agent.Images/Pull", framed(&())),
+        ("mezzo.v1.agent.Images/Remove", framed(&())),
+        ("mezzo.v1.agent.Images/Prune", framed(&())),
     ] {
         rows.push(fixture.row_at(
             address,

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::http::{Answer, JSON, SCHEDULER, request};
 
 /// A subscribed framework with the role `db`.
-struct Client {
+pub(crate) struct Client {
     framework: Option<String>,
     id: String,
     stream: Answer,
@@ -18,7 +18,7 @@ struct Client {
 }
 
 impl Client {
-    fn subscribe(cluster: &Cluster, framework: Option<&str>) -> Client {
+    pub(crate) fn subscribe(cluster: &Cluster, framework: Option<&str>) -> Client {
         let mut info = json!({
             "user": "nobody", "name": "db", "roles": ["db"], "failover_timeout": 600,
             "capabilities": [{"type": "MULTI_ROLE"}, {"type": "RESERVATION_REFINEMENT"},
@@ -66,7 +66,7 @@ impl Client {
     }
 
     /// Returns the next offer with a resource that matches `wanted`.
-    fn offer(&mut self, wanted: impl Fn(&Value) -> bool) -> Value {
+    pub(crate) fn offer(&mut self, wanted: impl Fn(&Value) -> bool) -> Value {
         let has = |offer: &Value| {
             offer["resources"].as_array().is_some_and(|all| all.iter().any(&wanted))
         };
@@ -76,7 +76,7 @@ impl Client {
         offers(&event).and_then(|all| all.into_iter().find(has)).expect("it was there")
     }
 
-    fn accept(&self, cluster: &Cluster, offer: &Value, operations: Value) {
+    pub(crate) fn accept(&self, cluster: &Cluster, offer: &Value, operations: Value) {
         let filters = json!({"refuse_seconds": 0});
         let body =
             json!({"offer_ids": [offer["id"]], "operations": operations, "filters": filters});
@@ -90,7 +90,7 @@ impl Client {
     }
 
     /// Follows a task to its end.
-    fn end_of(&mut self, cluster: &Cluster, task: &str) -> Value {
+    pub(crate) fn end_of(&mut self, cluster: &Cluster, task: &str) -> Value {
         loop {
             let event = self.until("UPDATE", |e| e["update"]["status"]["task_id"]["value"] == task);
             let status = event["update"]["status"].clone();

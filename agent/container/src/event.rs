@@ -2,15 +2,20 @@
 
 use std::fmt;
 
+use mezzo_proto::v1::container_status::ResolvedImage;
 use mezzo_types::ContainerId;
 
 use crate::{CheckKind, CheckOutcome, Ending, Limitation};
 
-/// An event of one container. The order is: `Started` or `LaunchFailed`, then `Limited` if a limit was breached, then
+/// An event of one container. The order is: `Pulling` and `Pulled` if it has images, then `Started` or `LaunchFailed`, then `Limited` if a limit was breached, then
 /// `Exited` if the command started. `Destroyed` answers each destroy request and is the last event. A container is
 /// destroyed only on request, even after an exit, a failed launch or a breach.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ContainerEvent {
+    /// The launch waits for an image. `progress` is a sentence for the framework. Repeated at growing intervals.
+    Pulling { container: ContainerId, progress: String },
+    /// All images are available. `image` is the root file system, unless only volumes are images.
+    Pulled { container: ContainerId, image: Option<ResolvedImage> },
     /// The command was executed. `pid` is the container's first process, its init. With the boot id, `pid` and `start_time_ticks`
     /// (field 22 of `/proc/PID/stat`) name it uniquely.
     Started { container: ContainerId, pid: i32, start_time_ticks: u64 },
@@ -34,6 +39,8 @@ pub enum ContainerEvent {
 pub enum LaunchStage {
     /// Interpreting the task's command, environment, user and limits.
     Task,
+    /// Pulling its images.
+    Image,
     Sandbox,
     /// Fetching the task's URIs.
     Fetch,
@@ -47,6 +54,7 @@ impl fmt::Display for LaunchStage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             LaunchStage::Task => "task",
+            LaunchStage::Image => "image",
             LaunchStage::Sandbox => "sandbox",
             LaunchStage::Fetch => "fetch",
             LaunchStage::Isolate => "isolate",

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! - [`ContainerSpec`], [`Workload`]: the container that a framework asked for;
-//! - [`ProcessSpec`], [`Namespaces`], [`Confinement`]: the same container in the kernel's terms;
+//! - [`ProcessSpec`], [`Namespaces`], [`Confinement`], [`Rootfs`], [`Mount`]: the same container in the kernel's terms;
 //! - [`ContainerEvent`], [`Ending`], [`Limitation`], [`LaunchStage`]: the outcome;
 //! - [`Check`], [`Probe`], [`CheckOutcome`]: health checks;
 //! - [`Observed`]: the state of a container after a restart of the agent.
@@ -15,8 +15,10 @@ mod check;
 mod confinement;
 mod ending;
 mod event;
+mod id_map;
 mod observed;
 mod process;
+mod rootfs;
 mod signal;
 mod spec;
 
@@ -24,7 +26,11 @@ pub use check::{Check, CheckKind, CheckOutcome, Probe};
 pub use confinement::{Confinement, path_bytes};
 pub use ending::{Ending, Limitation};
 pub use event::{ContainerEvent, LaunchStage};
+pub use id_map::{HOST_ID_OF_ROOT, MAPPED_IDS, host_id, id_in_container, namespace_owner};
 pub use observed::Observed;
-pub use process::{Namespaces, ProcessSpec};
+pub use process::{Namespaces, ProcessSpec, ResourceLimit};
+pub use rootfs::{
+    Mount, MountSource, OVERLAY_UPPER, OVERLAY_WORK, Overlay, Rootfs, SANDBOX_IN_IMAGE,
+};
 pub use signal::signal_name;
 pub use spec::{ContainerSpec, Workload};

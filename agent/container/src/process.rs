@@ -1,6 +1,6 @@
 //! The first process of a container, in the kernel's terms.
 
-use crate::Confinement;
+use crate::{Confinement, Mount, Rootfs};
 
 /// Specification of a container's first process. The containerizer and its isolators fill it in; the launcher carries it out.
 ///
@@ -21,6 +21,7 @@ pub struct ProcessSpec {
     /// The whole environment as `NAME=value`; nothing is inherited.
     #[prost(bytes = "vec", repeated, tag = "4")]
     pub environment: Vec<Vec<u8>>,
+    /// User id on the host, also with a user namespace. The same holds for the groups.
     #[prost(uint32, tag = "5")]
     pub uid: u32,
     #[prost(uint32, tag = "6")]
@@ -68,6 +69,42 @@ pub struct ProcessSpec {
     /// accompanies the request.
     #[prost(bool, tag = "20")]
     pub pause: bool,
+    /// Replaces the host's file system, so the paths of `confinement` do not apply. Needs a mount namespace.
+    #[prost(message, optional, tag = "21")]
+    pub rootfs: Option<Rootfs>,
+    /// Mounted in this order. Needs a mount namespace.
+    #[prost(message, repeated, tag = "22")]
+    pub mounts: Vec<Mount>,
+    /// Runs the command in a user namespace with the map of [`host_id`](crate::host_id). The open namespace accompanies the
+    /// request. The other namespaces belong to the host, so capabilities in the container give no control over them.
+    #[prost(bool, tag = "23")]
+    pub user_namespace: bool,
+    /// Gives the container a network with only a loopback interface.
+    #[prost(bool, tag = "24")]
+    pub network_namespace: bool,
+    /// Size of the private `/dev/shm`; 0 for the kernel's default.
+    #[prost(uint64, tag = "25")]
+    pub shm_bytes: u64,
+    #[prost(message, repeated, tag = "26")]
+    pub rlimits: Vec<ResourceLimit>,
+    /// Capabilities that the command has even if it does not run as root: bit N for capability N.
+    #[prost(uint64, tag = "27")]
+    pub ambient_capabilities: u64,
+    /// Gives the command a pseudo-terminal without input. All its output goes to the file of stdout.
+    #[prost(bool, tag = "28")]
+    pub terminal: bool,
+}
+
+/// Arguments of setrlimit(2).
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct ResourceLimit {
+    /// The kernel's number, such as `RLIMIT_NOFILE`.
+    #[prost(uint32, tag = "1")]
+    pub resource: u32,
+    #[prost(uint64, tag = "2")]
+    pub soft: u64,
+    #[prost(uint64, tag = "3")]
+    pub hard: u64,
 }
 
 /// Namespaces that a container has for itself. It shares the remaining namespaces with the host.

@@ -5,15 +5,16 @@ use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use mezzo_agent_images::ImagesConfig;
 use mezzo_agent_launcher::{ClientError, SpawnError};
 
-use crate::ExecutorSettings;
 use crate::accounts::AccountsOptions;
 use crate::cgroups::{CgroupError, FactsError};
 use crate::isolators::{DEFAULT_ISOLATION, IsolationError, IsolationOptions, IsolatorError};
 use crate::sandbox::SandboxOptions;
 use crate::secrets::Secrets;
-use crate::volumes::VolumeRoot;
+use crate::volumes::{AllowedHostPaths, VolumeRoot};
+use crate::{ExecutorSettings, IMAGES};
 
 /// Settings of a [`Containerizer`](super::Containerizer).
 #[derive(Clone, Debug)]
@@ -51,6 +52,11 @@ pub struct ContainerizerConfig {
     pub hidden: Vec<PathBuf>,
     /// Directories of persistent volumes. A confined task sees only its own volumes there.
     pub volume_roots: Vec<VolumeRoot>,
+    /// The image store and its registries.
+    pub images: ImagesConfig,
+    pub allowed_host_paths: AllowedHostPaths,
+    /// `--allow-privileged`.
+    pub allow_privileged: bool,
 }
 
 impl ContainerizerConfig {
@@ -63,6 +69,9 @@ impl ContainerizerConfig {
         let work_dir = work_dir.into();
         ContainerizerConfig {
             volume_roots: vec![VolumeRoot::own(&work_dir)],
+            images: ImagesConfig::new(work_dir.join(IMAGES)),
+            allowed_host_paths: AllowedHostPaths::default(),
+            allow_privileged: false,
             work_dir,
             runtime_dir: runtime_dir.into(),
             launcher: launcher.into(),

@@ -26,7 +26,7 @@ pub struct Container {
     pub cgroup: ContainerCgroup,
     /// Absolute path on the host. `None` for an orphan: a container that was found without a record.
     pub sandbox: Option<PathBuf>,
-    /// Path of the root file system on the host.
+    /// `/` for a container on the host's file system. For a container with an image, the path of its writable layer.
     pub rootfs: PathBuf,
     pub namespaces: Namespaces,
     /// The first process, with its pid. `None` before the process exists and after it has ended.
@@ -34,6 +34,11 @@ pub struct Container {
 }
 
 impl Container {
+    /// Returns whether the container has an image as its root file system.
+    pub fn has_image(&self) -> bool {
+        self.rootfs.as_os_str() != HOST_ROOTFS
+    }
+
     /// Runs `work` as root in the container's mount namespace, and blocks meanwhile.
     ///
     /// A task controls the files that its user can write, so `work` must not follow symbolic links there.

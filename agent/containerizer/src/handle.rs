@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use mezzo_agent_accounting::{Devices, Feature, PortPolicy, Status};
 use mezzo_agent_container::{Check, ContainerEvent, ContainerSpec, LaunchStage, Observed};
+use mezzo_agent_images::Images;
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_telemetry::Counter;
 use mezzo_types::{AgentId, ContainerId, ExecutorId, FrameworkId, Resources};
@@ -113,6 +114,10 @@ impl Containerizer {
         // Scan in the background, because there may be many old sandboxes.
         let sandboxes = self.shared.sandboxes.clone();
         task::spawn_blocking(move || sandboxes.scan(&recorded));
+        self.spawn(collect_images(
+            self.images().clone(),
+            self.shared.config.sandboxes.disk_watch_interval,
+        ));
         Ok(observed)
     }
 
@@ -292,6 +297,11 @@ impl Containerizer {
         &self.shared.destroy_errors
     }
 
+    /// Returns the image store.
+    pub fn images(&self) -> &Images {
+        self.shared.provisioner.images()
+    }
+
     pub fn fetches(&self) -> &Fetches {
         self.shared.fetcher.fetches()
     }
@@ -358,5 +368,15 @@ impl Containerizer {
         // Drop finished supervisors, so that the set stays bounded.
         while runs.try_join_next().is_some() {}
         runs.spawn(run);
+    }
+}
+
+/// Removes unused images whenever the disk is too full. The kernel has no event for that.
+async fn collect_images(images: Images, interval: Duration) {
+    loop {
+        tokio::time::sleep(interval).await;
+        let images = images.clone();
+        // The store logs its failures.
+        let _ = task::spawn_blocking(move || images.collect()).await;
     }
 }

@@ -1,16 +1,20 @@
 //! The launch pipeline: from a [`ContainerSpec`] to a request to the launcher.
 //!
-//! 1. [`prepare`](prepare::prepare) validates the task, lets the isolators plan, creates the sandbox and fetches URIs.
-//! 2. [`start`](start::start) creates the cgroup, lets the isolators act, and sends the request.
+//! 1. [`pull_images`](pull::pull_images) waits for the container's images, if it has any.
+//! 2. [`prepare`](prepare::prepare) validates the task, lets the isolators plan, creates the sandbox and fetches URIs.
+//! 3. [`start`](start::start) creates the cgroup, lets the isolators act, and sends the request.
 
 mod command;
 mod environment;
 mod executor;
 mod fetch_slots;
+mod mounts;
 mod prepare;
+mod pull;
+mod rootfs;
 mod secret_files;
+mod settings;
 mod start;
-mod support;
 mod user;
 mod visibility;
 
@@ -20,6 +24,7 @@ use std::sync::{Arc, Weak};
 
 use mezzo_agent_container::{ContainerSpec, LaunchStage};
 use mezzo_agent_launcher::LauncherClient;
+use mezzo_types::ContainerRequest;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::{self, JoinError};
 
@@ -31,6 +36,8 @@ pub(crate) use command::CommandLine;
 pub(crate) use environment::value_of;
 pub use executor::ExecutorSettings;
 use fetch_slots::FetchSlots;
+use prepare::{Launch, invalid_task};
+pub use pull::describe_pull;
 pub use user::{User, UserError};
 pub(crate) use visibility::private_paths;
 
@@ -112,29 +119,36 @@ pub(crate) async fn launch(
     spec: ContainerSpec,
     cancellation: Arc<Cancellation>,
 ) -> Result<Weak<LauncherClient>, LaunchError> {
+    let spec = Arc::new(spec);
+    let request = ContainerRequest::parse(spec.container()).map_err(invalid_task)?;
+    settings::check_privileged(&request, shared.config.allow_privileged).map_err(invalid_task)?;
+    let images = cancellation.guard(pull::pull_images(&shared, &spec, &request)).await??;
+    let launch = Arc::new(Launch { request, images });
+
     // A container that is being destroyed may still hold these GPUs.
     cancellation.guard(shared.gpus().turn(&spec.container_id)).await?;
 
-    let (limits, spec) = (&shared.launch_limits, Arc::new(spec));
-    let context = || (Arc::clone(&shared), Arc::clone(&spec), Arc::clone(&cancellation));
+    let limits = &shared.launch_limits;
+    let context =
+        || (Arc::clone(&shared), Arc::clone(&spec), Arc::clone(&launch), Arc::clone(&cancellation));
     // Downloads and secret resolvers have their own limit, so that slow servers delay only the launches that need them.
     let mut prepared = None;
     if !spec.uris().is_empty() || (shared.config.secrets.may_be_slow() && spec.has_secrets()) {
         let turn = limits.fetches.acquire(&spec.framework_id, spec.framework.principal.as_deref());
         let _turn = cancellation.guard(turn).await?;
-        let (shared, spec, cancellation) = context();
-        let prepare = move || prepare::prepare(&shared, &spec, &cancellation);
+        let (shared, spec, launch, cancellation) = context();
+        let prepare = move || prepare::prepare(&shared, &spec, &launch, &cancellation);
         prepared = Some(task::spawn_blocking(prepare).await??);
     }
 
     let permits = || async {
         (limits.per_framework.acquire(&spec.framework_id).await, limits.total.acquire().await)
     };
-    let (shared, spec, cancellation) = context();
+    let (shared, spec, launch, cancellation) = context();
     let start = async move {
         let prepared = match prepared {
             Some(prepared) => prepared,
-            None => prepare::prepare(&shared, &spec, &cancellation)?,
+            None => prepare::prepare(&shared, &spec, &launch, &cancellation)?,
         };
         cancellation.guard(start::start(&shared, &spec, prepared, &cancellation)).await?
     };

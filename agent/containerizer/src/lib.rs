@@ -17,6 +17,7 @@
 //! | [`isolators`] | Limits, selected by `--isolation` |
 //! | [`cgroups`], [`accounts`], [`seccomp`], [`gpus`] | The mechanisms behind the isolators: cgroups, eBPF, filters, devices |
 //! | [`sandbox`], [`fetcher`], [`volumes`], [`secrets`] | The files of a container |
+//! | `provisioner` | Leases and writable layers of containers with images |
 //! | `checks` | Health checks |
 //! | [`host`] | Clock, memory and directories of the host |
 
@@ -38,6 +39,7 @@ mod launcher_link;
 mod lifecycle;
 mod paths;
 mod process;
+mod provisioner;
 mod recover;
 mod report;
 mod retry;
@@ -55,8 +57,9 @@ pub use container::Container;
 pub use device_guard::DeviceGuard;
 pub use handle::Containerizer;
 pub(crate) use launch::{CommandLine, value_of};
-pub use launch::{ExecutorSettings, User, UserError};
+pub use launch::{ExecutorSettings, User, UserError, describe_pull};
 pub use paths::ContainerPaths;
 pub use process::Process;
+pub use provisioner::IMAGES;
 pub use report::chain;
 pub(crate) use retry::retry;

@@ -182,6 +182,7 @@ impl ContainerTask {
             process: (process.pid, process.start_time_ticks),
             cgroup: self.container().map(|container| container.cgroup.clone()),
             sandbox: self.sandbox.clone(),
+            has_image: self.container().is_some_and(|container| container.has_image()),
             isolators: self.shared.isolators.clone(),
         };
         let (shared, container) = (Arc::clone(&self.shared), self.id.clone());

@@ -19,7 +19,7 @@ use crate::isolators::{BoxError, Demand};
 use crate::lifecycle::State;
 use crate::process::recorded_ending;
 use crate::shared::Shared;
-use crate::{Container, Process, StartError};
+use crate::{Container, Process, StartError, chain};
 
 /// Number of launchers that may die during one recovery before it fails.
 const LAUNCHERS_LOST: u32 = 3;
@@ -66,6 +66,13 @@ pub(crate) async fn recover(
     let containers =
         Vec::from_iter(all.iter().filter_map(|found| shared.containers.get(&found.id)));
     shared.isolators.recover(&containers).await.map_err(StartError::Recover)?;
+
+    let live = BTreeSet::from_iter(all.iter().map(|found| found.id.to_string()));
+    match shared.provisioner.recover(&live) {
+        Ok(stale) => stale.into_iter().for_each(|id| shared.release_images(id)),
+        // Running tasks and tasks without an image do not depend on the store.
+        Err(error) => tracing::error!(error = chain(&error), "could not open the image store"),
+    }
 
     let accounts = Vec::from_iter(records.iter().filter_map(|record| account(&shared, record)));
     // If an exit status is missing, eBPF may have recorded it. Only in that case is accounting opened during recovery.
@@ -139,12 +146,14 @@ fn find(
             }
             _ => None,
         };
+        let layer = shared.provisioner.writable_layer(&id);
+        let privileged = layer.as_ref().is_some_and(|layer| layer.is_privileged);
         shared.containers.insert(Container {
             id: id.clone(),
-            demand: record.map(demand).unwrap_or_default(),
+            demand: Demand { privileged, ..record.map(demand).unwrap_or_default() },
             cgroup,
             sandbox: sandbox.clone(),
-            rootfs: HOST_ROOTFS.into(),
+            rootfs: layer.map_or_else(|| HOST_ROOTFS.into(), |layer| layer.path),
             namespaces: process.map(Process::namespaces).unwrap_or_default(),
             process,
         });

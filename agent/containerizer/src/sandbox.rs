@@ -18,16 +18,16 @@ mod retention;
 mod rotation;
 mod sandboxes;
 
-use std::fs::{self, DirBuilder};
+use std::fs::{self, DirBuilder, Permissions};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::fs::{DirBuilderExt, fchown, symlink};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt, fchown, symlink};
 use std::path::{Path, PathBuf};
 
 use mezzo_types::{AgentId, ContainerId, ExecutorId, FrameworkId};
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open, openat};
-use nix::sys::stat::Mode;
+use nix::sys::stat::{Mode, fchmod};
 
 use crate::host::open_directory::create_open;
 
@@ -188,6 +188,15 @@ impl Sandbox {
         let stderr = output(&directory, &path, "stderr", owner)?;
         point_latest(runs, of.container.as_str())?;
         Ok(Sandbox { path, directory, stdout, stderr })
+    }
+
+    /// Lets all users of an image read the sandbox, because many entrypoints start as root and then change their user. The
+    /// container reaches it through a mount; the users of the host are kept out by its parent directory instead.
+    pub(crate) fn open_to_container(&self) -> Result<(), SandboxError> {
+        let runs = self.path.parent().unwrap_or(&self.path);
+        fs::set_permissions(runs, Permissions::from_mode(0o700))
+            .and_then(|()| Ok(fchmod(&self.directory, Mode::from_bits_truncate(0o755))?))
+            .map_err(|source| SandboxError::Create { path: self.path.clone(), source })
     }
 }
 

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use mezzo_agent_accounting::Grant;
 use mezzo_agent_container::ContainerEvent;
+use mezzo_agent_images::Images;
 use mezzo_telemetry::Counter;
 use mezzo_types::ContainerId;
 use tokio::sync::{Semaphore, mpsc};
@@ -21,6 +22,7 @@ use crate::isolators::Isolators;
 use crate::launch::{LaunchLimits, private_paths};
 use crate::launcher_link::LauncherLink;
 use crate::lifecycle::Mailboxes;
+use crate::provisioner::Provisioner;
 use crate::sandbox::Sandboxes;
 use crate::{ContainerizerConfig, DeviceGuard, StartError};
 
@@ -29,6 +31,9 @@ const EXITS: &str = "exits";
 
 /// Threads that remove cgroups at the same time. The kernel does that under one lock.
 const DESTROYS_AT_ONCE: usize = 4;
+
+/// Threads that remove writable layers at the same time.
+const REMOVALS_AT_ONCE: usize = 4;
 
 #[derive(Debug)]
 pub(crate) struct Shared {
@@ -42,11 +47,13 @@ pub(crate) struct Shared {
     pub(crate) isolators: Isolators,
     pub(crate) sandboxes: Sandboxes,
     pub(crate) fetcher: Fetcher,
+    pub(crate) provisioner: Provisioner,
     pub(crate) checks: Arc<Checks>,
     pub(crate) link: LauncherLink,
     pub(crate) mailboxes: Mailboxes,
     pub(crate) launch_limits: LaunchLimits,
     pub(crate) destroy_permits: Semaphore,
+    removal_permits: Semaphore,
     /// Number of containers whose destruction failed or took too long.
     pub(crate) destroy_errors: Counter,
     /// `/dev/null`, the standard input of all commands.
@@ -98,14 +105,18 @@ impl Shared {
             root = config.cgroups_root,
             "containers are ready"
         );
+        let images = Images::new(config.images.clone());
         Ok(Shared {
             containers: Containers::default(),
             accounts: Accounts::new(config.accounts.clone(), &cgroups),
             recovered_accounts: Mutex::default(),
             device_guard: OnceLock::new(),
-            fetcher: Fetcher::new(fetcher::Limits::default(), private_paths(&config)),
+            fetcher: Fetcher::new(fetcher::Limits::default(), private_paths(&config))
+                .with_cache(images.clone()),
+            provisioner: Provisioner::new(&config.work_dir, images),
             launch_limits: LaunchLimits::default(),
             destroy_permits: Semaphore::new(DESTROYS_AT_ONCE),
+            removal_permits: Semaphore::new(REMOVALS_AT_ONCE),
             destroy_errors: Counter::default(),
             config,
             cgroups,
@@ -123,6 +134,18 @@ impl Shared {
     pub(crate) async fn emit(&self, event: ContainerEvent) {
         // Without a receiver the agent is stopping, and its next start recovers the container.
         let _ = self.events.send(event).await;
+    }
+
+    /// Releases a container's images in the background, because its writable layer may have millions of files.
+    pub(crate) fn release_images(self: &Arc<Self>, container: ContainerId) {
+        let shared = Arc::clone(self);
+        tokio::spawn(async move {
+            let _permit = shared.removal_permits.acquire().await;
+            let shared = Arc::clone(&shared);
+            // If this fails, the next start of the agent releases the images.
+            let _ =
+                tokio::task::spawn_blocking(move || shared.provisioner.release(&container)).await;
+        });
     }
 
     pub(crate) fn gpus(&self) -> &Gpus {

@@ -11,10 +11,13 @@
 //! Nothing else ever deletes a volume's data.
 //!
 //! - `link`: a task's volumes in its sandbox;
+//! - `named`, `host_paths`: volumes that are not resources;
 //! - `visible`: the volumes that a container sees; `live_mount`: mounts a volume into a running container.
 
+mod host_paths;
 mod link;
 mod live_mount;
+mod named;
 mod remover;
 mod visible;
 
@@ -27,8 +30,10 @@ use mezzo_types::{DiskKind, Resource, Resources};
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 
-pub(crate) use self::link::{link, put_link};
+pub use self::host_paths::AllowedHostPaths;
+pub(crate) use self::link::{PersistentVolume, claim, link, put_link};
 pub(crate) use self::live_mount::show;
+pub(crate) use self::named::open_named;
 use self::remover::Remover;
 pub(crate) use self::visible::Visibility;
 pub use self::visible::VolumeRoot;

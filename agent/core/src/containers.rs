@@ -1,5 +1,6 @@
 //! Containers: launching them, and routing their events to the task or executor that owns them.
 
+mod images;
 mod orphans;
 mod table;
 
@@ -75,6 +76,12 @@ impl Core {
 
     pub(crate) fn container_event(&mut self, now: Now, event: ContainerEvent) {
         match event {
+            ContainerEvent::Pulling { container, progress } => {
+                self.container_pulling(now, &container, &progress)
+            }
+            ContainerEvent::Pulled { container, image } => {
+                self.container_pulled(now, &container, image)
+            }
             ContainerEvent::Started { container, pid, start_time_ticks } => {
                 self.container_started(now, &container, Process { pid, start_time_ticks });
             }

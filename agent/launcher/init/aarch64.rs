@@ -5,6 +5,7 @@ use core::arch::{asm, global_asm};
 pub mod number {
     pub const DUP3: usize = 24;
     pub const FCNTL: usize = 25;
+    pub const IOCTL: usize = 29;
     pub const CHDIR: usize = 49;
     pub const FCHMOD: usize = 52;
     pub const OPENAT: usize = 56;

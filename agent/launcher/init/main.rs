@@ -39,7 +39,7 @@ mod syscall;
 use command::Command;
 use output::Output;
 use protocol::{
-    CHECK_NAME, EXIT_FD, INIT_NAME, KIND_FAILED, KIND_STARTED, STATUS_FD, STEP_EXEC, STEP_INIT,
+    CHECK_NAME, EXIT_FD, INIT_NAME, KIND_FAILED, KIND_STARTED, STATUS_FD, STEP_EXEC, STEP_INIT, TERMINAL_NAME,
 };
 
 const SIGPIPE: i32 = 13;
@@ -69,7 +69,8 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     // see those it has no handler for. The launcher has blocked them before the exec already.
     syscall::block_all_signals();
     // SAFETY: argv[0] is a C string.
-    let checks = unsafe { command::bytes(*argv) } == CHECK_NAME.to_bytes();
+    let name = unsafe { command::bytes(*argv) };
+    let checks = name == CHECK_NAME.to_bytes();
     syscall::set_name(if checks { CHECK_NAME } else { INIT_NAME });
     let has_namespace = syscall::own_pid() == 1;
     if !has_namespace {
@@ -81,8 +82,9 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     let record = if checks { Ok(core::ptr::null_mut()) } else { syscall::map_record(EXIT_FD) };
     syscall::close(EXIT_FD);
     // Open the pipes before the signalfd: the agent relies on their descriptor numbers (`src/last_output.rs`).
+    let output = if name == TERMINAL_NAME.to_bytes() { Output::open_terminal() } else { Output::open() };
     let (record, mut output, signals) =
-        match (record, Output::open(), syscall::signal_descriptor()) {
+        match (record, output, syscall::signal_descriptor()) {
             (Ok(record), Ok(output), signals @ 0..) => (record, output, signals),
             (Err(errno), ..) | (_, Err(errno), _) => fail(errno),
             (.., signals) => fail(-signals),

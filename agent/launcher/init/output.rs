@@ -17,17 +17,29 @@ pub struct Output {
     /// Negative once all writers have closed the pipe.
     readers: [i32; 2],
     writers: [i32; 2],
+    /// Both writers are the slave of one pseudo-terminal, and only the first reader exists.
+    is_terminal: bool,
 }
 
 impl Output {
     /// Makes the pipes. Returns the errno on failure.
     pub fn open() -> Result<Output, i32> {
         let (stdout, stderr) = (syscall::pipe()?, syscall::pipe()?);
-        Ok(Output { readers: [stdout.0, stderr.0], writers: [stdout.1, stderr.1] })
+        Ok(Output { readers: [stdout.0, stderr.0], writers: [stdout.1, stderr.1], is_terminal: false })
+    }
+
+    /// Creates a pseudo-terminal instead of pipes. All output then goes to the log file of stdout, as with `docker run --tty`.
+    pub fn open_terminal() -> Result<Output, i32> {
+        let (master, slave) = syscall::pseudo_terminal()?;
+        Ok(Output { readers: [master, -1], writers: [slave; 2], is_terminal: true })
     }
 
     /// Redirects stdout and stderr to the pipes. Called in the child that executes the command.
     pub fn redirect(&self) {
+        if self.is_terminal {
+            syscall::set_controlling_terminal(self.writers[0]);
+            syscall::duplicate(self.writers[0], 0);
+        }
         syscall::duplicate(self.writers[0], 1);
         syscall::duplicate(self.writers[1], 2);
     }
@@ -35,7 +47,9 @@ impl Output {
     /// Closes this process' write ends.
     pub fn close_writers(&self) {
         syscall::close(self.writers[0]);
-        syscall::close(self.writers[1]);
+        if !self.is_terminal {
+            syscall::close(self.writers[1]);
+        }
     }
 
     /// Copies output until `signals` or `agent` is readable, and returns whether `agent` is. A negative `agent` is

@@ -13,6 +13,9 @@
 /// First argument, and name in process lists.
 pub const INIT_NAME: &core::ffi::CStr = c"mezzo-init";
 
+/// First argument of an init that gives its command a pseudo-terminal. Its process name is still `INIT_NAME`.
+pub const TERMINAL_NAME: &core::ffi::CStr = c"mezzo-init-tty";
+
 /// First argument and process name of a check's supervisor. A check has no exit file. Its status pipe is a socket that
 /// also carries the exit status; closing the socket kills the command.
 pub const CHECK_NAME: &core::ffi::CStr = c"mezzo-check";

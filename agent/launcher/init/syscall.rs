@@ -35,6 +35,11 @@ const P_ALL: usize = 0;
 const WALL: usize = 0x4000_0000;
 const AT_FDCWD: isize = -100;
 const O_CLOEXEC: usize = 0x8_0000;
+const O_RDWR: usize = 2;
+const O_NOCTTY: usize = 0x100;
+const TIOCSCTTY: usize = 0x540e;
+const TIOCSPTLCK: usize = 0x4004_5431;
+const TIOCGPTPEER: usize = 0x5441;
 const POLLIN: i16 = 1;
 const CLONE_VM: usize = 0x100;
 const CLONE_VFORK: usize = 0x4000;
@@ -106,6 +111,25 @@ pub fn pipe() -> Result<(i32, i32), i32> {
     // SAFETY: no pointer arguments.
     unsafe { call(number::FCHMOD, [ends[1] as usize, 0o666, 0, 0]) };
     Ok((ends[0], ends[1]))
+}
+
+/// Creates a pseudo-terminal. Returns its master and its slave, or the errno.
+pub fn pseudo_terminal() -> Result<(i32, i32), i32> {
+    let checked = |result: isize| if result < 0 { Err(-result as i32) } else { Ok(result as usize) };
+    let (flags, unlocked) = (O_RDWR | O_NOCTTY | O_CLOEXEC, 0_i32);
+    // SAFETY: the kernel reads a C string and one integer.
+    unsafe {
+        let master = checked(call(number::OPENAT, [AT_FDCWD as usize, c"/dev/ptmx".as_ptr() as usize, flags, 0]))?;
+        checked(call(number::IOCTL, [master, TIOCSPTLCK, &raw const unlocked as usize, 0]))?;
+        let slave = checked(call(number::IOCTL, [master, TIOCGPTPEER, flags, 0]))?;
+        Ok((master as i32, slave as i32))
+    }
+}
+
+/// Makes `terminal` the controlling terminal of this process, which must lead a new session.
+pub fn set_controlling_terminal(terminal: i32) {
+    // SAFETY: no pointer arguments.
+    unsafe { call(number::IOCTL, [terminal as usize, TIOCSCTTY, 0, 0]) };
 }
 
 /// Makes `number` a copy of `fd` that survives exec.

@@ -5,25 +5,21 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use mezzo_agent_container::Namespaces;
-use mezzo_agent_sys::{
-    Keep, Parent, bound_capabilities, execute, filter_system_calls, fork, fork_beside,
-};
+use mezzo_agent_sys::{Keep, Parent, bring_loopback_up, execute, fork, fork_beside};
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
-use nix::sys::prctl::{set_dumpable, set_no_new_privs};
+use nix::sys::prctl::set_dumpable;
 use nix::sys::resource::{Resource, rlim_t, setrlimit};
 use nix::sys::stat::{Mode, SFlag, fstat, umask};
-use nix::unistd::{
-    Gid, Uid, chdir, fchdir, read, setgroups, sethostname, setresgid, setresuid, setsid, write,
-};
+use nix::unistd::{chdir, fchdir, read, sethostname, setsid, write};
 
 use crate::enter::EnterPlan;
 use crate::failure::{Failure, Step, failure_record};
 use crate::launch::Plan;
 use crate::protocol::{EXIT_FD, STATUS_FD};
-use crate::secrets;
+use crate::{file_systems, secrets};
 
 /// File mode mask of a command: by default, only the owner can write the files that it creates.
 const UMASK: Mode = Mode::S_IWGRP.union(Mode::S_IWOTH);
@@ -94,7 +90,7 @@ fn report(status: BorrowedFd<'_>, failure: Failure) {
 /// The order matters. Cgroups come first, so that all later work is charged and limited. Mounts need root. The ids come
 /// last, because each change gives up the privilege for the previous step.
 fn prepare(plan: &Plan, child_context: &ChildContext) -> Result<(), Failure> {
-    let Plan { spec, files, confinement, .. } = plan;
+    let Plan { spec, files, .. } = plan;
     let at = |step| move |errno| Failure::new(step, errno);
     setsid().map_err(at(Step::Session))?;
     join(&files.cgroup_procs)?;
@@ -112,15 +108,11 @@ fn prepare(plan: &Plan, child_context: &ChildContext) -> Result<(), Failure> {
             .map_err(|error| Failure::new(Step::Secrets, errno_of(&error)))?;
     }
     set_oom_score(child_context, spec.oom_score_adj.min(1000))?;
-    if spec.pid_namespace {
-        let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-        mount(Some("proc"), "/proc", Some("proc"), flags, None::<&str>).map_err(at(Step::Proc))?;
+    if spec.network_namespace {
+        isolate_network().map_err(|error| Failure::new(Step::Network, errno_of(&error)))?;
     }
-    if spec.ipc_namespace && spec.mount_namespace {
-        mount_shared_memory().map_err(at(Step::SharedMemory))?;
-    }
-    if let Some(confinement) = confinement {
-        confinement.apply().map_err(|error| Failure::new(Step::Confinement, errno_of(&error)))?;
+    if spec.mount_namespace {
+        file_systems::set_up(plan)?;
     }
     if let Some(hostname) = &spec.hostname {
         sethostname(hostname).map_err(at(Step::Hostname))?;
@@ -129,12 +121,19 @@ fn prepare(plan: &Plan, child_context: &ChildContext) -> Result<(), Failure> {
         pause(socket).map_err(at(Step::Pause))?;
     }
     limit(child_context)?;
-    filter(&spec.system_calls)?;
-    become_user(spec.uid, spec.gid, &spec.groups)?;
+    plan.credentials().apply()?;
     if let Some(file) = &files.late_limit {
         write(file, &spec.late_limit).map_err(at(Step::Limits))?;
     }
-    give_up_new_privileges(spec.no_new_privileges())
+    Ok(())
+}
+
+/// Moves this process into a network with only a loopback interface.
+fn isolate_network() -> io::Result<()> {
+    unshare(CloneFlags::CLONE_NEWNET)?;
+    // The namespace belongs to the host's root, so a task could never have the capability to bind low ports.
+    std::fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0")?;
+    bring_loopback_up()
 }
 
 /// Waits while the agent's isolators act inside the container. If the agent ends meanwhile, the command must not start.
@@ -143,16 +142,6 @@ fn pause(socket: &OwnedFd) -> Result<(), Errno> {
     match read(socket, &mut [0])? {
         0 => Err(Errno::ECANCELED),
         _ => Ok(()),
-    }
-}
-
-/// Mounts a private `/dev/shm`. Files in the host's `/dev/shm` would keep using memory after the container ends.
-fn mount_shared_memory() -> Result<(), Errno> {
-    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-    match mount(Some("shm"), "/dev/shm", Some("tmpfs"), flags, Some("mode=1777")) {
-        // The machine has no such directory.
-        Err(Errno::ENOENT) => Ok(()),
-        mounted => mounted,
     }
 }
 
@@ -183,33 +172,6 @@ fn limit(child_context: &ChildContext) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Installs the seccomp filter, which must allow changing the user and executing a program.
-fn filter(system_calls: &[u8]) -> Result<(), Failure> {
-    if system_calls.is_empty() {
-        return Ok(());
-    }
-    filter_system_calls(system_calls)
-        .map_err(|error| Failure::new(Step::SystemCalls, errno_of(&error)))
-}
-
-fn become_user(uid: u32, gid: u32, groups: &[u32]) -> Result<(), Failure> {
-    let at = |step| move |errno| Failure::new(step, errno);
-    let groups: Vec<Gid> = groups.iter().copied().map(Gid::from_raw).collect();
-    setgroups(&groups).map_err(at(Step::Groups))?;
-    let gid = Gid::from_raw(gid);
-    setresgid(gid, gid, gid).map_err(at(Step::Gid))?;
-    let uid = Uid::from_raw(uid);
-    setresuid(uid, uid, uid).map_err(at(Step::Uid))
-}
-
-/// Sets `no_new_privs`, which all descendants inherit. Must be the last step.
-fn give_up_new_privileges(is_wanted: bool) -> Result<(), Failure> {
-    if !is_wanted {
-        return Ok(());
-    }
-    set_no_new_privs().map_err(|errno| Failure::new(Step::Confinement, errno))
-}
-
 pub(crate) fn errno_of(error: &io::Error) -> Errno {
     error.raw_os_error().map_or(Errno::UnknownErrno, Errno::from_raw)
 }
@@ -234,15 +196,17 @@ pub(crate) fn enter(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
 fn beside(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
     let prepared = || {
         limit(child_context)?;
-        // Do this as root: the user may lack access to the parent directories.
-        chdir(plan.directory.as_c_str()).map_err(|errno| Failure::new(Step::Directory, errno))?;
-        bound_capabilities(plan.capabilities)
-            .map_err(|error| Failure::new(Step::Confinement, errno_of(&error)))?;
-        filter(&plan.system_calls)?;
-        become_user(plan.uid, plan.gid, &plan.groups)?;
+        let enter_sandbox = || {
+            chdir(plan.directory.as_c_str()).map_err(|errno| Failure::new(Step::Directory, errno))
+        };
+        // On the host the user may lack access to the parent directories. In an image the task controls the path.
+        if !plan.user_namespace {
+            enter_sandbox()?;
+        }
+        plan.credentials().apply()?;
         // The kernel has just set this to fs.suid_dumpable. With 1, the task could read this copy of the launcher's memory.
         set_dumpable(false).map_err(|errno| Failure::new(Step::Uid, errno))?;
-        give_up_new_privileges(plan.no_new_privileges)
+        if plan.user_namespace { enter_sandbox() } else { Ok(()) }
     };
     if let Err(failure) = prepared() {
         report(plan.report.as_fd(), failure);
@@ -250,6 +214,10 @@ fn beside(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
     }
     // Open the file as the user, because the task controls this path.
     let opened = appended(&plan.output);
+    if !plan.working_directory.is_empty() {
+        // The task may have removed the directory. Then the command runs in the sandbox.
+        let _ = chdir(plan.working_directory.as_c_str());
+    }
     let output = opened.as_ref().map_or(plan.stdin.as_fd(), AsFd::as_fd);
     let stdin = plan.stdin.as_fd();
     const _: () = assert!(EXIT_FD == 3 && STATUS_FD == 4);

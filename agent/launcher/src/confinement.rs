@@ -5,7 +5,7 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 
 use mezzo_agent_container::Confinement;
-use mezzo_agent_sys::{Forbidden, attach_mount, bound_capabilities, copy_mount, forbid};
+use mezzo_agent_sys::{Forbidden, attach_mount, copy_mount, forbid};
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
 use nix::mount::{MsFlags, mount};
@@ -30,10 +30,9 @@ const EMPTY: &[u8] = b"/.empty";
 const READABLE: Mode = Mode::from_bits_truncate(0o755);
 const NONE: Option<&CStr> = None;
 
-/// A validated [`Confinement`], with its paths as C strings.
+/// The validated paths of a [`Confinement`], as C strings.
 #[derive(Debug)]
 pub(crate) struct ConfinementPlan {
-    capabilities: u64,
     read_only: Vec<CString>,
     hidden: Vec<CString>,
     volumes: Vec<CString>,
@@ -57,7 +56,6 @@ impl ConfinementPlan {
             return Err(format!("the volume {volume:?} is not in a hidden directory"));
         }
         Ok(Self {
-            capabilities: spec.capabilities,
             read_only: spec.read_only.iter().map(path).collect::<Result<_, _>>()?,
             hidden: spec.hidden.iter().map(path).collect::<Result<_, _>>()?,
             volumes: spec.volumes.iter().map(path).collect::<Result<_, _>>()?,
@@ -71,11 +69,8 @@ impl ConfinementPlan {
         for path in &self.read_only {
             ignore_missing(forbid(path, Forbidden::Writing))?;
         }
-        for path in MACHINE {
-            ignore_missing(bind(path, path).and_then(|()| forbid(path, Forbidden::Writing)))?;
-        }
-        self.cover()?;
-        bound_capabilities(self.capabilities)
+        protect_proc()?;
+        self.cover()
     }
 
     /// Mounts a ramfs over all sandboxes, then restores the container's own sandbox. Hidden directories are covered
@@ -133,6 +128,13 @@ impl ConfinementPlan {
         ways.try_for_each(|way| create_dirs(&cover, way))?;
         Ok(Some(cover))
     }
+}
+
+/// Makes the host-wide parts of `/proc` read-only.
+pub(crate) fn protect_proc() -> io::Result<()> {
+    MACHINE.iter().try_for_each(|path| {
+        ignore_missing(bind(path, path).and_then(|()| forbid(path, Forbidden::Writing)))
+    })
 }
 
 /// Returns the suffix of `path` after `top`: empty for `top` itself, `None` for a path outside of `top`.

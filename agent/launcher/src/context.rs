@@ -4,6 +4,7 @@
 //! the launch, and passes it to the new binary in memory during an upgrade. The context cannot be read from the
 //! container's processes, because a task may change them. It cannot be kept in a file, because it may contain secrets.
 
+use mezzo_agent_container::ResourceLimit;
 use prost::bytes::Bytes;
 
 use crate::launch::Plan;
@@ -11,6 +12,7 @@ use crate::wire::EnterCall;
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct CommandContext {
+    /// The ids are those of the host, so a launcher that ignores `user_namespace` grants no more privileges.
     #[prost(uint32, tag = "1")]
     pub uid: u32,
     #[prost(uint32, tag = "2")]
@@ -28,11 +30,21 @@ pub struct CommandContext {
     pub environment: Vec<u8>,
     #[prost(bool, tag = "7")]
     pub no_new_privileges: bool,
+    #[prost(bool, tag = "8")]
+    pub user_namespace: bool,
+    /// Empty for the sandbox.
+    #[prost(bytes = "vec", tag = "9")]
+    pub working_directory: Vec<u8>,
+    #[prost(message, repeated, tag = "10")]
+    pub rlimits: Vec<ResourceLimit>,
+    #[prost(uint64, tag = "11")]
+    pub ambient_capabilities: u64,
 }
 
 impl CommandContext {
     pub fn of(plan: &Plan) -> CommandContext {
         let variables = plan.environment.iter().map(|variable| variable.as_bytes_with_nul());
+        let rootfs = plan.spec.rootfs.as_ref();
         CommandContext {
             uid: plan.spec.uid,
             gid: plan.spec.gid,
@@ -41,12 +53,19 @@ impl CommandContext {
             system_calls: plan.spec.system_calls.clone().into(),
             environment: variables.collect::<Vec<_>>().concat(),
             no_new_privileges: plan.spec.no_new_privileges(),
+            user_namespace: plan.spec.user_namespace,
+            working_directory: rootfs.map(|of| of.working_directory.clone()).unwrap_or_default(),
+            rlimits: plan.spec.rlimits.clone(),
+            ambient_capabilities: plan.spec.ambient_capabilities,
         }
     }
 
     /// Returns the approximate memory use in bytes.
     pub fn size(&self) -> usize {
-        self.environment.len() + self.system_calls.len() + size_of_val(self.groups.as_slice())
+        self.environment.len()
+            + self.system_calls.len()
+            + size_of_val(self.groups.as_slice())
+            + self.working_directory.len()
     }
 
     /// Applies this context to a request. The request's own variables take precedence.
@@ -56,6 +75,10 @@ impl CommandContext {
         call.groups.clone_from(&self.groups);
         call.capabilities = Some(self.capabilities);
         call.no_new_privileges = self.no_new_privileges;
+        call.user_namespace = self.user_namespace;
+        call.working_directory.clone_from(&self.working_directory);
+        call.rlimits.clone_from(&self.rlimits);
+        call.ambient_capabilities = self.ambient_capabilities;
         call.system_calls = self.system_calls.to_vec();
         let variables = self.environment.split(|&byte| byte == 0).filter(|text| !text.is_empty());
         call.environment.splice(0..0, variables.map(<[u8]>::to_vec));
@@ -76,6 +99,7 @@ mod tests {
             system_calls: vec![1; 8].into(),
             environment: b"A=1\0B=2\0".to_vec(),
             no_new_privileges: true,
+            ..CommandContext::default()
         };
         let own = vec![b"A=3".to_vec()];
         let mut call = EnterCall { groups: vec![0], environment: own, ..EnterCall::default() };

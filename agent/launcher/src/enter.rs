@@ -9,8 +9,10 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 
+use mezzo_agent_container::{ResourceLimit, id_in_container};
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socketpair};
 
+use crate::credentials::Credentials;
 use crate::failure::{Failure, Report, parse_report};
 use crate::features::Features;
 use crate::launch::{check_environment, check_ids, text, texts};
@@ -47,6 +49,7 @@ pub enum RunAs {
     /// Uses the settings and environment of this container's launch; variables of [`Enter`] take precedence. Refused
     /// with `Unknown` if the launcher does not remember the launch, for example because another launcher performed it.
     Container(String),
+    /// Uses these ids of the host. If they belong to a user namespace, the command enters that of the container.
     User {
         uid: u32,
         gid: u32,
@@ -110,6 +113,7 @@ impl Enter<'_> {
             RunAs::Container(container) => call.container.clone_from(container),
             RunAs::User { uid, gid, groups, capabilities, no_new_privileges, system_calls } => {
                 (call.uid, call.gid) = (*uid, *gid);
+                call.user_namespace = id_in_container(*uid).is_some();
                 call.groups.clone_from(groups);
                 call.capabilities = Some(*capabilities);
                 call.no_new_privileges = *no_new_privileges;
@@ -120,6 +124,7 @@ impl Enter<'_> {
             (Features::CONTEXT, !call.container.is_empty()),
             (Features::SYSTEM_CALLS, !call.system_calls.is_empty()),
             (Features::NO_NEW_PRIVILEGES, call.no_new_privileges),
+            (Features::IMAGES, call.user_namespace),
         ]);
         call.features = features.0;
         Call::Enter(call)
@@ -144,7 +149,12 @@ pub(crate) struct EnterPlan {
     pub capabilities: u64,
     pub no_new_privileges: bool,
     pub system_calls: Vec<u8>,
+    pub user_namespace: bool,
+    pub rlimits: Vec<ResourceLimit>,
+    pub ambient_capabilities: u64,
     pub directory: CString,
+    /// Replaces `directory` after the output file has been opened; may be empty.
+    pub working_directory: CString,
     /// Name of the output file; may be empty.
     pub output: CString,
     pub pidfd: OwnedFd,
@@ -192,13 +202,31 @@ impl EnterPlan {
             capabilities: call.capabilities.unwrap_or(u64::MAX),
             no_new_privileges: call.no_new_privileges,
             system_calls: call.system_calls,
+            user_namespace: call.user_namespace,
+            rlimits: call.rlimits,
+            ambient_capabilities: call.ambient_capabilities,
             directory: text("the working directory", call.directory)?,
+            working_directory: text("the working directory", call.working_directory)?,
             output: text("the output", call.output)?,
             pidfd,
             stdin,
             report,
             cgroup_procs,
         })
+    }
+
+    pub fn credentials(&self) -> Credentials<'_> {
+        Credentials {
+            uid: self.uid,
+            gid: self.gid,
+            groups: &self.groups,
+            user_namespace: self.user_namespace.then(|| self.pidfd.as_fd()),
+            rlimits: &self.rlimits,
+            capabilities: self.capabilities,
+            ambient_capabilities: self.ambient_capabilities,
+            system_calls: &self.system_calls,
+            no_new_privileges: self.no_new_privileges,
+        }
     }
 
     /// All descriptors that the child needs.

@@ -25,7 +25,7 @@ pub enum Step {
     Hostname = 6,
     /// Entering the sandbox.
     Directory = 7,
-    /// Restoring the limit of open files.
+    /// Setting resource limits.
     Limits = 8,
     /// Supplementary groups.
     Groups = 9,
@@ -47,12 +47,22 @@ pub enum Step {
     SharedMemory = 19,
     /// Waiting for the agent's isolators.
     Pause = 20,
+    /// Mounting the layers of the image.
+    Image = 21,
+    /// Entering the image, and mounting `/dev`, `/sys` and the sandbox in it.
+    Rootfs = 22,
+    /// Mounting a volume.
+    Volume = 23,
+    /// Creating the network namespace.
+    Network = 24,
+    /// Entering the user namespace.
+    UserNamespace = 25,
     /// Executing the command.
     Exec = protocol::STEP_EXEC,
 }
 
 impl Step {
-    const ALL: [Step; 20] = [
+    const ALL: [Step; 25] = [
         Step::Fork,
         Step::Session,
         Step::Cgroup,
@@ -72,6 +82,11 @@ impl Step {
         Step::SystemCalls,
         Step::SharedMemory,
         Step::Pause,
+        Step::Image,
+        Step::Rootfs,
+        Step::Volume,
+        Step::Network,
+        Step::UserNamespace,
         Step::Exec,
     ];
 
@@ -110,7 +125,7 @@ impl fmt::Display for Failure {
             Step::Proc => f.write_str("mount /proc"),
             Step::Hostname => f.write_str("set the host name"),
             Step::Directory => f.write_str("enter the working directory"),
-            Step::Limits => f.write_str("set the limit of open files"),
+            Step::Limits => f.write_str("set the resource limits"),
             Step::Groups => f.write_str("set supplementary groups"),
             Step::Gid => f.write_str("set the group id"),
             Step::Uid => f.write_str("set the user id"),
@@ -122,6 +137,13 @@ impl fmt::Display for Failure {
             Step::SystemCalls => f.write_str("install the seccomp filter"),
             Step::SharedMemory => f.write_str("mount /dev/shm"),
             Step::Pause => f.write_str("wait for the agent to isolate the container"),
+            Step::Image => f.write_str(
+                "mount the image, which needs Linux 5.19 and a work directory on ext4, XFS or Btrfs",
+            ),
+            Step::Rootfs => f.write_str("set up the root file system"),
+            Step::Volume => f.write_str("mount a volume (see the task's stderr)"),
+            Step::Network => f.write_str("create the network namespace"),
+            Step::UserNamespace => f.write_str("enter the user namespace"),
             Step::Exec => f.write_str("execute the command"),
         }?;
         match self.status {

@@ -18,7 +18,7 @@ pub(crate) const UNKNOWN_REQUEST: &str = "the request asks for nothing that this
 pub(crate) struct Features(pub u64);
 
 /// Feature names in the order of their bits. Add new names only at the end.
-const NAMES: [&str; 9] = [
+const NAMES: [&str; 12] = [
     "confinement",
     "secret files",
     "system call filters",
@@ -28,6 +28,9 @@ const NAMES: [&str; 9] = [
     "tasks without privilege escalation",
     "limits that begin with the command",
     "pausing before the command",
+    "images and volumes",
+    "resource limits and ambient capabilities",
+    "terminals",
 ];
 
 impl Features {
@@ -40,6 +43,10 @@ impl Features {
     pub const NO_NEW_PRIVILEGES: Features = Features(1 << 6);
     pub const LATE_LIMIT: Features = Features(1 << 7);
     pub const PAUSE: Features = Features(1 << 8);
+    /// Root file systems, mounts, user and network namespaces, and the size of `/dev/shm`.
+    pub const IMAGES: Features = Features(1 << 9);
+    pub const LIMITS: Features = Features(1 << 10);
+    pub const TERMINAL: Features = Features(1 << 11);
 
     pub fn required_by(spec: &ProcessSpec) -> Features {
         let confinement = spec.confinement.as_ref();
@@ -52,6 +59,10 @@ impl Features {
             (Features::NO_NEW_PRIVILEGES, spec.no_new_privileges()),
             (Features::LATE_LIMIT, !spec.late_limit.is_empty()),
             (Features::PAUSE, spec.pause),
+            (Features::IMAGES, spec.rootfs.is_some() || !spec.mounts.is_empty()),
+            (Features::IMAGES, spec.user_namespace || spec.network_namespace || spec.shm_bytes > 0),
+            (Features::TERMINAL, spec.terminal),
+            (Features::LIMITS, !spec.rlimits.is_empty() || spec.ambient_capabilities != 0),
         ])
     }
 

@@ -2,15 +2,17 @@
 
 use std::ffi::CString;
 use std::mem::take;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 
 use mezzo_agent_container::ProcessSpec;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::stat::{SFlag, fstat};
 
 use crate::confinement::ConfinementPlan;
+use crate::credentials::Credentials;
 use crate::launch_files::LaunchFiles;
-use crate::protocol::{EXIT_RECORD_SIZE, INIT_NAME};
+use crate::mounts;
+use crate::protocol::{EXIT_RECORD_SIZE, INIT_NAME, TERMINAL_NAME};
 
 /// Maximum length of a container id in bytes. The id is also used as a directory name.
 const MAX_ID: usize = 255;
@@ -30,6 +32,7 @@ pub(crate) struct Plan {
     /// Arguments of `mezzo-init`.
     pub arguments: Vec<CString>,
     pub environment: Vec<CString>,
+    /// `None` also for a container with an image, which sees nothing of the host.
     pub confinement: Option<ConfinementPlan>,
 }
 
@@ -39,12 +42,29 @@ impl Plan {
         check_spec(&spec)?;
         let files = LaunchFiles::received(&spec, descriptors)?;
         check_exit_file(&files.exit_file)?;
+        let init_name = if spec.terminal { TERMINAL_NAME } else { INIT_NAME };
         let mut arguments =
-            vec![INIT_NAME.to_owned(), text("the program", take(&mut spec.program))?];
+            vec![init_name.to_owned(), text("the program", take(&mut spec.program))?];
         arguments.extend(texts("an argument", take(&mut spec.arguments))?);
         let environment = texts("the environment", take(&mut spec.environment))?;
-        let confinement = spec.confinement.as_ref().map(ConfinementPlan::new).transpose()?;
+        let confinement = spec.confinement.as_ref().filter(|_| spec.rootfs.is_none());
+        let confinement = confinement.map(ConfinementPlan::new).transpose()?;
         Ok(Plan { spec, files, arguments, environment, confinement })
+    }
+
+    pub fn credentials(&self) -> Credentials<'_> {
+        let spec = &self.spec;
+        Credentials {
+            uid: spec.uid,
+            gid: spec.gid,
+            groups: &spec.groups,
+            user_namespace: self.files.user_namespace.as_ref().map(AsFd::as_fd),
+            rlimits: &spec.rlimits,
+            capabilities: spec.capabilities(),
+            ambient_capabilities: spec.ambient_capabilities,
+            system_calls: &spec.system_calls,
+            no_new_privileges: spec.no_new_privileges(),
+        }
     }
 }
 
@@ -73,6 +93,13 @@ fn check_spec(spec: &ProcessSpec) -> Result<(), String> {
     if !spec.mount_namespace && (spec.confinement.is_some() || !spec.secrets.is_empty()) {
         return Err("confinement and secrets need a mount namespace".to_owned());
     }
+    if !spec.mount_namespace && (spec.rootfs.is_some() || !spec.mounts.is_empty()) {
+        return Err("images and volumes need a mount namespace".to_owned());
+    }
+    if spec.rootfs.as_ref().is_some_and(|rootfs| !rootfs.working_directory.starts_with(b"/")) {
+        return Err("the working directory in an image must be absolute".to_owned());
+    }
+    mounts::check(&spec.mounts, spec.rootfs.is_some())?;
     check_environment(&spec.environment)
 }
 

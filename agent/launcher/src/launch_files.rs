@@ -26,13 +26,15 @@ pub struct LaunchFiles<F> {
     /// One end of a socket pair, if [`ProcessSpec::pause`] is set. The process sends a byte when it has paused, and continues
     /// when it receives a byte. The launch fails if the other end is closed instead.
     pub pause: Option<F>,
+    /// The user namespace, if [`ProcessSpec::user_namespace`] is set.
+    pub user_namespace: Option<F>,
 }
 
 impl<F: AsFd> LaunchFiles<F> {
     pub(crate) fn descriptors(&self) -> Vec<BorrowedFd<'_>> {
         let required = [&self.directory].into_iter().chain(&self.stdio).chain([&self.exit_file]);
         let optional = self.cgroup_procs.iter().chain(&self.late_limit).chain(&self.pause);
-        required.chain(optional).map(AsFd::as_fd).collect()
+        required.chain(optional).chain(&self.user_namespace).map(AsFd::as_fd).collect()
     }
 }
 
@@ -42,13 +44,22 @@ impl LaunchFiles<OwnedFd> {
         spec: &ProcessSpec,
         mut descriptors: Vec<OwnedFd>,
     ) -> Result<Self, String> {
+        let user_namespace = descriptors.pop_if(|_| spec.user_namespace);
         let pause = descriptors.pop_if(|_| spec.pause);
         let late_limit = descriptors.pop_if(|_| !spec.late_limit.is_empty());
         let count = descriptors.len();
         let cgroup_procs = descriptors.split_off(REQUIRED.min(count));
         match <[OwnedFd; REQUIRED]>::try_from(descriptors) {
             Ok([directory, stdio @ .., exit_file]) if cgroup_procs.len() <= MAX_CGROUPS => {
-                Ok(LaunchFiles { directory, stdio, exit_file, cgroup_procs, late_limit, pause })
+                Ok(LaunchFiles {
+                    directory,
+                    stdio,
+                    exit_file,
+                    cgroup_procs,
+                    late_limit,
+                    pause,
+                    user_namespace,
+                })
             }
             _ => Err(format!(
                 "{count} descriptors came with the launch, {REQUIRED} to {} are needed",

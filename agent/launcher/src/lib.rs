@@ -11,8 +11,8 @@
 //! already. The launcher is still their parent.
 //!
 //! One launcher serves one work directory during one boot. It is small, has one thread, and gets
-//! numeric ids and open descriptors only: it never asks a name service and never looks up a path
-//! on a file system of a user, so that nothing which hangs there can stop it from reaping.
+//! numeric ids and open descriptors only: it never asks a name service, and leaves paths on the file systems
+//! of users to its children, so that nothing which hangs there can stop it from reaping.
 //!
 //! - [`LauncherClient`], [`LaunchFiles`], [`Event`]: the agent's side;
 //! - [`Enter`], [`CheckReport`]: runs the command of a check in a container;
@@ -37,19 +37,24 @@ mod confinement;
 mod connection;
 mod container;
 mod context;
+mod credentials;
 mod daemon;
 mod enter;
 mod exit_file;
 mod failure;
 mod features;
+mod file_systems;
 mod inspect;
 mod last_output;
 mod launch;
 mod launch_files;
 mod log;
+mod mounts;
+mod overlay;
 #[path = "../init/protocol.rs"]
 mod protocol;
 mod rate_limited_log;
+mod rootfs;
 mod secrets;
 mod server;
 mod socket;

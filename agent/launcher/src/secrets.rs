@@ -2,13 +2,15 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::{OpenOptionsExt, fchown};
 use std::path::PathBuf;
 
 use nix::fcntl::{OFlag, open};
 use nix::mount::{MsFlags, mount};
 use nix::sys::stat::Mode;
+
+use crate::mounts::descriptor_path;
 
 /// Directory of the secret files in the sandbox.
 pub const SECRETS: &str = ".secrets";
@@ -19,9 +21,15 @@ pub(crate) fn put(secrets: &[Vec<u8>], uid: u32, gid: u32) -> io::Result<()> {
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     // Mount through a descriptor, because the user could replace the path.
     let below = directory()?;
-    mount(Some("secrets"), &path(&below), Some("ramfs"), flags, Some("mode=0500"))?;
+    mount(
+        Some("secrets"),
+        descriptor_path(&below).as_str(),
+        Some("ramfs"),
+        flags,
+        Some("mode=0500"),
+    )?;
     let inside = directory()?;
-    let endpoint = path(&inside);
+    let endpoint = PathBuf::from(descriptor_path(&inside));
     for (number, secret) in secrets.iter().enumerate() {
         let file = OpenOptions::new()
             .write(true)
@@ -40,8 +48,4 @@ pub(crate) fn put(secrets: &[Vec<u8>], uid: u32, gid: u32) -> io::Result<()> {
 fn directory() -> io::Result<OwnedFd> {
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     Ok(open(SECRETS, flags, Mode::empty())?)
-}
-
-fn path(directory: &OwnedFd) -> PathBuf {
-    format!("/proc/self/fd/{}", directory.as_raw_fd()).into()
 }

@@ -4,7 +4,7 @@
 //! Only [`LauncherClient`](crate::LauncherClient) speaks this protocol, so it is not part of `proto/`. File descriptors travel
 //! beside a request; [`LaunchFiles`](crate::LaunchFiles) has their order for a launch.
 
-use mezzo_agent_container::ProcessSpec;
+use mezzo_agent_container::{ProcessSpec, ResourceLimit};
 
 use crate::features::Features;
 
@@ -123,6 +123,16 @@ pub struct EnterCall {
     pub container: String,
     #[prost(bool, tag = "13")]
     pub no_new_privileges: bool,
+    /// Enter the user namespace of the process, too. The ids of this message are those of the host.
+    #[prost(bool, tag = "14")]
+    pub user_namespace: bool,
+    /// Replaces `directory` as the working directory, unless it is empty.
+    #[prost(bytes = "vec", tag = "15")]
+    pub working_directory: Vec<u8>,
+    #[prost(message, repeated, tag = "16")]
+    pub rlimits: Vec<ResourceLimit>,
+    #[prost(uint64, tag = "17")]
+    pub ambient_capabilities: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -154,9 +154,9 @@ fn run(request: &[u8], descriptors: Vec<OwnedFd>, child_context: &ChildContext) 
     let (request, mut descriptors) = parse_packet::<Request>(request, descriptors).ok()??;
     let status = descriptors.pop()?;
     let Call::Launch(mut call) = request.call?.current() else { return None };
-    // The filter and the capabilities are inherited.
+    // The filter is inherited. So is the bounding set, until the process enters a user namespace.
     call.system_calls.clear();
-    if let Some(confinement) = &mut call.confinement {
+    if let Some(confinement) = call.confinement.as_mut().filter(|_| !call.user_namespace) {
         confinement.capabilities = ALL;
     }
     let plan = Plan::new(call, descriptors).ok()?;

@@ -7,6 +7,8 @@ mod executor_grpc;
 mod executor_http;
 mod executor_service;
 mod files;
+mod images;
+mod images_grpc;
 mod logging;
 mod mime;
 mod open_files;
@@ -19,6 +21,7 @@ mod statistics;
 mod virtual_path;
 
 use mezzo_access::ExecutorTokens;
+use mezzo_agent_images::Images;
 use mezzo_http_server::{Budget, Limits};
 use mezzo_proto::v1;
 use mezzo_store::Store;
@@ -54,6 +57,7 @@ pub(crate) struct Context {
     /// Memory that large requests and answers share.
     pub(crate) budget: Budget,
     pub(crate) files: Files,
+    pub(crate) images: Images,
     pub(crate) executors: ExecutorHandle,
     /// Verifies executor tokens; `None` if executor authentication is off.
     pub(crate) tokens: Option<ExecutorTokens>,
@@ -83,6 +87,7 @@ impl Context {
             limits: Limits::new(8),
             budget: Budget::new(1 << 20),
             files,
+            images: Images::new(mezzo_agent_images::ImagesConfig::new(nowhere.to_owned())),
             executors: ExecutorHandle::new().0,
             tokens: None,
             store: Store::open(dir.path(), &layout).unwrap(),

@@ -20,7 +20,7 @@ use mezzo_telemetry::Verbosity;
 use prost::Message;
 
 use super::encoding::{Encoding, Refusal};
-use super::{Context, MAX_MESSAGE_BYTES, MESOS_VERSION, statistics};
+use super::{Context, MAX_MESSAGE_BYTES, MESOS_VERSION, images, statistics};
 
 /// Returns the body of `/version`: the Mesos API version and Mezzo's own version.
 pub(super) fn version_json() -> String {
@@ -130,6 +130,12 @@ pub(super) async fn invoke(
             set_logging_level(caller, order.ok_or_else(|| expected("set_logging_level"))?)?;
             return Ok(response);
         }
+        Type::PruneImages => {
+            let excluded =
+                call.prune_images.as_ref().map(|prune| images::names(&prune.excluded_images));
+            images::prune(&context.images, caller, excluded.unwrap_or_default()).await?;
+            return Ok(response);
+        }
         Type::GetOperations => {
             let operations = view.operations();
             response.get_operations = Some(GetOperations { operations });
@@ -168,8 +174,7 @@ fn not_implemented(call: &Call) -> Option<Refusal> {
             | Type::AddResourceProviderConfig
             | Type::UpdateResourceProviderConfig
             | Type::RemoveResourceProviderConfig
-            | Type::MarkResourceProviderGone
-            | Type::PruneImages),
+            | Type::MarkResourceProviderGone),
         ) => {
             format!("call {} is not supported by this version of Mezzo", kind.as_str_name())
         }
@@ -183,7 +188,7 @@ pub(super) fn logging_level() -> u32 {
     Verbosity::of_this_process().map_or(0, |verbosity| verbosity.level())
 }
 
-/// Handles SET_LOGGING_LEVEL, which sets the level temporarily. It is the agent's only mutating operator call.
+/// Handles SET_LOGGING_LEVEL, which sets the level temporarily.
 pub(super) fn set_logging_level(caller: &Caller, order: &SetLoggingLevel) -> Result<(), Refusal> {
     let audited = Audited::new(caller, format!("SET_LOGGING_LEVEL {}", json::to_string(order)));
     let outcome = match caller.check(Action::SetLogLevel, None) {

@@ -64,13 +64,14 @@ impl Operator for Api {
     }
 }
 
-fn refused(Refusal { code, message }: Refusal) -> Status {
+pub(super) fn refused(Refusal { code, message }: Refusal) -> Status {
     // HTTP error messages end with a newline.
     let message = message.trim_end();
     match code {
         StatusCode::BAD_REQUEST => Status::invalid_argument(message),
         StatusCode::FORBIDDEN => Status::permission_denied(message),
         StatusCode::NOT_FOUND => Status::not_found(message),
+        StatusCode::CONFLICT => Status::failed_precondition(message),
         StatusCode::NOT_IMPLEMENTED => Status::unimplemented(message),
         _ => Status::unknown(message),
     }

@@ -6,6 +6,7 @@ use axum::response::{IntoResponse, Response};
 use http::{Method, StatusCode, header};
 use mezzo_access::{Caller, known_endpoint};
 use mezzo_authorization::Action;
+use mezzo_proto::v1::agent::images_server::ImagesServer;
 use mezzo_proto::v1::agent::operator_server::OperatorServer;
 
 use super::browse::answer_text;
@@ -13,8 +14,8 @@ use super::encoding::Refusal;
 use super::executor_service::ExecutorService;
 use super::statistics::off_the_loop;
 use super::{
-    Context, MAX_MESSAGE_BYTES, browse, executor_grpc, executor_http, logging, operator,
-    operator_grpc, state, statistics,
+    Context, MAX_MESSAGE_BYTES, browse, executor_grpc, executor_http, images_grpc, logging,
+    operator, operator_grpc, state, statistics,
 };
 
 /// Endpoints that need the `get_endpoints` permission: the same as in Mesos, plus the Prometheus metrics.
@@ -59,7 +60,9 @@ pub(crate) async fn router(context: Context) -> Result<axum::Router, RoutesError
     health.set_serving::<OperatorServer<operator_grpc::Api>>().await;
     let executor = ExecutorService::new(executor_grpc::Api::new(context.clone()));
     health.set_serving::<ExecutorService>().await;
+    let images = ImagesServer::new(images_grpc::Api(context.images.clone()));
     let routes = tonic::service::Routes::new(operator)
+        .add_service(images)
         .add_service(executor)
         .add_service(reflection)
         .add_service(health_service);
@@ -270,7 +273,7 @@ mod tests {
         assert_eq!(call(&[JSON], "{").await.0, 400);
         assert_eq!(call(&[JSON], "{}").await, (400, "Expecting 'type' to be present".into()));
         assert_eq!(call(&[JSON, ("Accept", "text/html")], r#"{"type":"GET_HEALTH"}"#).await.0, 406);
-        let later = call(&[JSON], r#"{"type":"PRUNE_IMAGES","prune_images":{}}"#).await;
+        let later = call(&[JSON], r#"{"type":"ATTACH_CONTAINER_INPUT"}"#).await;
         assert_eq!(later.0, 501, "{}", later.1);
     }
 }

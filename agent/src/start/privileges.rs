@@ -8,9 +8,9 @@ use mezzo_agent_sys::{
     bound_capabilities, filter_system_calls, filters_system_calls, limit_capabilities,
 };
 
-/// Capabilities that the agent needs to create, inspect and confine containers.
+/// Capabilities that the agent needs to unpack images, and to create, inspect and confine containers.
 const OWN: &str = "BPF,CHOWN,DAC_OVERRIDE,DAC_READ_SEARCH,FOWNER,FSETID,KILL,LINUX_IMMUTABLE,MKNOD,NET_ADMIN,NET_BIND_SERVICE,\
-                   PERFMON,SETGID,SETPCAP,SETUID,SYS_ADMIN,SYS_CHROOT,SYS_PTRACE,SYS_RESOURCE,SYSLOG";
+                   PERFMON,SETFCAP,SETGID,SETPCAP,SETUID,SYS_ADMIN,SYS_CHROOT,SYS_PTRACE,SYS_RESOURCE,SYSLOG";
 
 /// Capabilities removed from the bounding set regardless of flags: kernel modules, raw I/O, the clock, reboot, audit
 /// and MAC policy. The list is fixed, because the launcher keeps the bounding set of the agent that started it.
@@ -55,7 +55,7 @@ mod tests {
     #[test]
     fn capability_lists_are_valid_and_disjoint() {
         let [own, forbidden] = [OWN, FORBIDDEN].map(|names| capabilities(names).expect("known"));
-        assert_eq!((own.count_ones(), forbidden.count_ones()), (20, 11));
+        assert_eq!((own.count_ones(), forbidden.count_ones()), (21, 11));
         assert_eq!(own & forbidden, 0);
     }
 }

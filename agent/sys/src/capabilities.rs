@@ -44,16 +44,39 @@ pub fn bound_capabilities(kept: u64) -> io::Result<()> {
 /// Drops all capabilities except `kept` from this thread and the threads that it starts. A program executed as root
 /// regains the whole [bounding set](bound_capabilities).
 pub fn limit_capabilities(kept: u64) -> io::Result<()> {
+    change_sets(kept, |half, kept| {
+        half.effective &= kept;
+        half.permitted &= kept;
+        half.inheritable &= kept;
+    })
+}
+
+/// Makes `kept` ambient, so that programs executed from now on have these capabilities even if they do not run as root.
+/// This thread must have them in its permitted set.
+pub fn keep_capabilities_across_exec(kept: u64) -> io::Result<()> {
+    change_sets(kept, |half, kept| half.inheritable = kept)?;
+    for number in (0..NUMBERS).filter(|number| kept >> number & 1 == 1) {
+        let (raise, number) =
+            (libc::PR_CAP_AMBIENT_RAISE as libc::c_ulong, libc::c_ulong::from(number));
+        let unused: libc::c_ulong = 0;
+        // SAFETY: takes no pointers.
+        if unsafe { libc::prctl(libc::PR_CAP_AMBIENT, raise, number, unused, unused) } == -1 {
+            return Err(io::Error::last_os_error());
+        }
+    }
+    Ok(())
+}
+
+/// Calls `change` with each half of this thread's sets and the matching half of `set`.
+fn change_sets(set: u64, change: impl Fn(&mut Half, u32)) -> io::Result<()> {
     let mut header = Header { version: VERSION, pid: 0 };
     let mut halves = [Half::default(); 2];
     // SAFETY: the kernel writes two halves for this version.
     if unsafe { libc::syscall(libc::SYS_capget, &raw mut header, halves.as_mut_ptr()) } == -1 {
         return Err(io::Error::last_os_error());
     }
-    for (half, kept) in halves.iter_mut().zip([kept as u32, (kept >> 32) as u32]) {
-        half.effective &= kept;
-        half.permitted &= kept;
-        half.inheritable &= kept;
+    for (half, set) in halves.iter_mut().zip([set as u32, (set >> 32) as u32]) {
+        change(half, set);
     }
     // SAFETY: the kernel reads two halves for this version.
     match unsafe { libc::syscall(libc::SYS_capset, &raw const header, halves.as_ptr()) } {

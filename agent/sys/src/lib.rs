@@ -13,6 +13,9 @@
 //! - [`send_packet`], [`receive_packet`]: packets with descriptors over a unix socket;
 //! - [`BpfMap`], [`bpf_link_cgroup`], [`bpf_pin`]: maps, links and pins of eBPF programs;
 //! - [`copy_mount`], [`attach_mount`], [`forbid`], [`allow_writing`]: descriptor-based mounts and mount attributes;
+//! - [`create_user_namespace`], [`map_ids`]: user namespaces and idmapped mounts;
+//! - [`set_resource_limit`], [`hard_resource_limit`]: resource limits by their numbers;
+//! - [`bring_loopback_up`]: the only interface of a new network namespace;
 //! - [`in_mount_namespace`]: running code in the mount namespace of another process;
 //! - [`bound_capabilities`], [`limit_capabilities`], [`filter_system_calls`]: capabilities and seccomp filters;
 //! - [`with_file_access`]: files opened with the permissions of another user;
@@ -38,29 +41,36 @@ mod packet;
 mod pidfd;
 mod process;
 mod protection;
+mod resource_limits;
 mod signals;
 mod system_calls;
+mod user_namespace;
 mod xattr;
 
 pub use bpf::{
     BpfLink, BpfMap, bpf_link_cgroup, bpf_link_info, bpf_link_tracepoint, bpf_link_update,
     bpf_open, bpf_pin, bpf_run_time_statistics,
 };
-pub use capabilities::{bound_capabilities, limit_capabilities};
+pub use capabilities::{bound_capabilities, keep_capabilities_across_exec, limit_capabilities};
 pub use exec::execute;
 pub use file_access::{FileAccess, with_file_access};
 pub use fork::{Keep, Parent, fork};
 pub use inherited::inherited_descriptors;
 pub use memfd::{executable_memfd, sealed_memfd};
 pub use memory::free_memory_last;
-pub use mounts::{Forbidden, allow_writing, attach_mount, copy_mount, forbid, in_mount_namespace};
-pub use net::tcp_socket_beside;
+pub use mounts::{
+    Forbidden, allow_writing, attach_mount, attach_mount_at, copy_mount, forbid, forbid_at,
+    in_mount_namespace, map_ids,
+};
+pub use net::{bring_loopback_up, tcp_socket_beside};
 pub use nsenter::fork_beside;
 pub use open_files::limit_open_files;
 pub use packet::{MAX_DESCRIPTORS, Packet, receive_packet, send_packet};
 pub use pidfd::PidFd;
 pub use process::{boot_id, exit_at_once, monotonic, reap, start_time, threads};
 pub use protection::clear_protection;
+pub use resource_limits::{hard_resource_limit, set_resource_limit};
 pub use signals::{default_signals, ignore_signal};
 pub use system_calls::{filter_system_calls, filters_system_calls};
+pub use user_namespace::create_user_namespace;
 pub use xattr::{get_xattr, set_xattr};

@@ -6,6 +6,7 @@ use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 
 const AT_RECURSIVE: libc::c_int = 0x8000;
 const MOVE_MOUNT_F_EMPTY_PATH: libc::c_uint = 0x4;
+const MOVE_MOUNT_T_EMPTY_PATH: libc::c_uint = 0x40;
 
 /// A restriction on a mount.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,44 +32,78 @@ pub fn copy_mount(directory: BorrowedFd<'_>) -> io::Result<OwnedFd> {
 
 /// Attaches a [copied](copy_mount) mount at `path`, which must exist.
 pub fn attach_mount(mount: BorrowedFd<'_>, path: &CStr) -> io::Result<()> {
+    move_mount(mount, libc::AT_FDCWD, path, 0)
+}
+
+/// Attaches a [copied](copy_mount) mount at an open file or directory.
+pub fn attach_mount_at(mount: BorrowedFd<'_>, target: BorrowedFd<'_>) -> io::Result<()> {
+    move_mount(mount, target.as_raw_fd(), c"", MOVE_MOUNT_T_EMPTY_PATH)
+}
+
+fn move_mount(
+    mount: BorrowedFd<'_>,
+    directory: libc::c_int,
+    path: &CStr,
+    flags: libc::c_uint,
+) -> io::Result<()> {
     // SAFETY: passes an open descriptor, two C strings and integers.
     let moved = unsafe {
         libc::syscall(
             libc::SYS_move_mount,
             mount.as_raw_fd(),
             c"".as_ptr(),
-            libc::AT_FDCWD,
+            directory,
             path.as_ptr(),
-            MOVE_MOUNT_F_EMPTY_PATH,
+            MOVE_MOUNT_F_EMPTY_PATH | flags,
         )
     };
     if moved == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
+const UNCHANGED: libc::mount_attr =
+    libc::mount_attr { attr_set: 0, attr_clr: 0, propagation: 0, userns_fd: 0 };
+
+impl Forbidden {
+    fn attributes(self) -> libc::mount_attr {
+        let attr_set = match self {
+            Forbidden::Writing => libc::MOUNT_ATTR_RDONLY,
+            Forbidden::Privileges => libc::MOUNT_ATTR_NOSUID | libc::MOUNT_ATTR_NODEV,
+        };
+        libc::mount_attr { attr_set, ..UNCHANGED }
+    }
+}
+
 /// Restricts the mount at `path` and all mounts below it, in this namespace.
 pub fn forbid(path: &CStr, what: Forbidden) -> io::Result<()> {
-    let forbidden = match what {
-        Forbidden::Writing => libc::MOUNT_ATTR_RDONLY,
-        Forbidden::Privileges => libc::MOUNT_ATTR_NOSUID | libc::MOUNT_ATTR_NODEV,
-    };
-    change_attributes(libc::AT_FDCWD, path, AT_RECURSIVE, forbidden, 0)
+    change_attributes(libc::AT_FDCWD, path, AT_RECURSIVE, what.attributes())
+}
+
+/// Restricts an open mount and all mounts below it.
+pub fn forbid_at(mount: BorrowedFd<'_>, what: Forbidden) -> io::Result<()> {
+    change_attributes(mount.as_raw_fd(), c"", libc::AT_EMPTY_PATH | AT_RECURSIVE, what.attributes())
 }
 
 /// Makes a detached [copied](copy_mount) mount writable, even if the original is read-only.
 pub fn allow_writing(mount: BorrowedFd<'_>) -> io::Result<()> {
-    change_attributes(mount.as_raw_fd(), c"", libc::AT_EMPTY_PATH, 0, libc::MOUNT_ATTR_RDONLY)
+    let attributes = libc::mount_attr { attr_clr: libc::MOUNT_ATTR_RDONLY, ..UNCHANGED };
+    change_attributes(mount.as_raw_fd(), c"", libc::AT_EMPTY_PATH, attributes)
 }
 
-/// Sets and clears attributes of the mount at `path`, which is relative to `directory`; see mount_setattr(2).
+/// Makes a detached [copied](copy_mount) mount show the owners on its disk as the same ids in a user namespace. Fails
+/// with `EINVAL` if a file system does not support that.
+pub fn map_ids(mount: BorrowedFd<'_>, user_namespace: BorrowedFd<'_>) -> io::Result<()> {
+    let userns_fd = u64::from(user_namespace.as_raw_fd().unsigned_abs());
+    let attributes = libc::mount_attr { attr_set: libc::MOUNT_ATTR_IDMAP, userns_fd, ..UNCHANGED };
+    change_attributes(mount.as_raw_fd(), c"", libc::AT_EMPTY_PATH | AT_RECURSIVE, attributes)
+}
+
+/// Changes the mount at `path`, which is relative to `directory`; see mount_setattr(2).
 fn change_attributes(
     directory: libc::c_int,
     path: &CStr,
     flags: libc::c_int,
-    set: u64,
-    clear: u64,
+    attributes: libc::mount_attr,
 ) -> io::Result<()> {
-    let attributes =
-        libc::mount_attr { attr_set: set, attr_clr: clear, propagation: 0, userns_fd: 0 };
     // SAFETY: passes integers, a C string, and a struct with its size, which the kernel only reads.
     let changed = unsafe {
         libc::syscall(

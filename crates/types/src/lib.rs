@@ -8,6 +8,7 @@
 
 mod attribute_sizes;
 mod attributes;
+mod container;
 pub mod deliberate_bug;
 mod duration;
 mod fault_domain;
@@ -40,6 +41,10 @@ pub use attribute_sizes::{AttributeSizeError, check_attribute_sizes};
 pub use attributes::{
     Attribute, AttributeError, AttributeFault, AttributeValue, Attributes, ParseAttributesError,
 };
+pub use container::{
+    CapabilityRequest, CommandOverrides, ContainerError, ContainerRequest, ImageRequest, Rlimit,
+    SeccompRequest, VolumeRequest, VolumeSource, capability_bit,
+};
 pub use duration::{DurationError, format_duration, parse_duration};
 pub use fault_domain::{DomainError, format_domain, parse_domain};
 pub use id_map::IdMap;
@@ -65,7 +70,7 @@ pub use resources::{RESOURCES_MAX, Resources};
 pub use resources_text::{ParseResourcesError, RESOURCES_SYNTAX_HINT};
 pub use role::{RoleError, UNRESERVED_ROLE, is_same_or_subrole, is_strict_subrole, validate_role};
 pub use scalar::{Scalar, ScalarError};
-pub use secrets::{HasSecrets, is_secret_volume};
+pub use secrets::HasSecrets;
 pub use syntax::SyntaxError;
 pub use task_digest::TaskDigest;
 pub use task_state::is_terminal;

@@ -33,14 +33,6 @@ pub trait HasSecrets: Clone {
     }
 }
 
-/// Returns whether the volume's source is a secret.
-pub fn is_secret_volume(volume: &v1::Volume) -> bool {
-    let is_secret = |source: &v1::volume::Source| {
-        source.r#type() == v1::volume::source::Type::Secret && source.secret.is_some()
-    };
-    volume.source.as_ref().is_some_and(is_secret)
-}
-
 /// Returns whether the secret's value was removed.
 fn is_withheld(secret: &v1::Secret) -> bool {
     secret.r#type() == v1::secret::Type::Value && secret.value.is_none()
@@ -63,6 +55,7 @@ impl HasSecrets for v1::ContainerInfo {
             of_image(&mut mesos.image);
         }
         self.volumes.iter_mut().for_each(|volume| of_image(&mut volume.image));
+        self.docker.iter_mut().filter_map(|docker| docker.config.as_mut()).for_each(&mut *visit);
         for source in self.volumes.iter_mut().filter_map(|volume| volume.source.as_mut()) {
             source.secret.iter_mut().for_each(&mut *visit);
             let csi = source.csi_volume.as_mut().and_then(|csi| csi.static_provisioning.as_mut());

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use mezzo_authorization::{Acls, Action, Denied};
 use mezzo_proto::v1;
-use mezzo_types::{Resource, ResourceOperation, Resources, UNRESERVED_ROLE};
+use mezzo_types::{ContainerRequest, Resource, ResourceOperation, Resources, UNRESERVED_ROLE};
 
 use crate::frameworks::Framework;
 
@@ -57,13 +57,27 @@ impl Framework {
         let executor = task.executor.as_ref().or(executor);
         let commands = [task.command.as_ref(), executor.and_then(|e| e.command.as_ref())];
         let user = commands.into_iter().flatten().find_map(|command| command.user.as_deref());
-        acls.check(self.acl_principal(), Action::RunTasks, Some(user.unwrap_or(&self.info().user)))
+        let container = executor.map_or(&task.container, |executor| &executor.container);
+        self.may_run_as(acls, user, container.as_ref())
     }
 
     /// Checks whether the framework may start a task group's executor, whose user can differ from the tasks' users.
     pub(crate) fn may_start(&self, acls: &Acls, executor: &v1::ExecutorInfo) -> Result<(), Denied> {
         let user = executor.command.as_ref().and_then(|command| command.user.as_deref());
-        acls.check(self.acl_principal(), Action::RunTasks, Some(user.unwrap_or(&self.info().user)))
+        self.may_run_as(acls, user, executor.container.as_ref())
+    }
+
+    /// A container with the privileges of root needs the permission for root, whichever user it names.
+    fn may_run_as(
+        &self,
+        acls: &Acls,
+        user: Option<&str>,
+        container: Option<&v1::ContainerInfo>,
+    ) -> Result<(), Denied> {
+        // Validation refuses a container that cannot be parsed.
+        let is_root = ContainerRequest::parse(container).is_ok_and(|of| of.is_root_equivalent());
+        let user = if is_root { "root" } else { user.unwrap_or(&self.info().user) };
+        acls.check(self.acl_principal(), Action::RunTasks, Some(user))
     }
 
     /// Checks whether the framework may apply the operation to an agent with the resources `total`.

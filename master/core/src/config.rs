@@ -11,7 +11,7 @@ use crate::frameworks::CallRates;
 pub struct Config {
     /// Description of this master, sent in SUBSCRIBED.
     pub master_info: v1::MasterInfo,
-    /// Allow frameworks and tasks to run as root (`--root-submissions`).
+    /// Allow tasks to run as root of the host (`--root-submissions`).
     pub root_submissions: bool,
     /// Require agents to have a fault domain (`--require-agent-domain`).
     pub require_agent_domain: bool,

@@ -6,7 +6,7 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::sync::Arc;
 use std::time::Duration;
 
-use mezzo_agent_container::{CheckOutcome, signal_name};
+use mezzo_agent_container::{CheckOutcome, SANDBOX_IN_IMAGE, signal_name};
 use mezzo_agent_launcher::{
     CheckReport, ClientError, Enter, LauncherClient, RefusalCode, RunAs, check_socket,
 };
@@ -91,7 +91,7 @@ fn enter(
         arguments: line.arguments,
         environment: own.clone(),
         run_as: RunAs::Container(target.container.to_string()),
-        directory: target.sandbox.clone(),
+        directory: if target.has_image { SANDBOX_IN_IMAGE.into() } else { target.sandbox.clone() },
         output: Some("stderr".into()),
         pidfd: pidfd.as_fd(),
         stdin: checks.null.as_fd(),

@@ -24,7 +24,15 @@ const ENVIRONMENT_MAX: u64 = 1024 * 1024;
 
 /// Returns the credentials for a command in the container, with the default capabilities and seccomp filter of tasks.
 pub(super) fn run_as(target: &Target) -> io::Result<RunAs> {
-    let User { uid, gid, groups, .. } = owner(&target.sandbox)?;
+    let (uid, gid, groups) = if target.has_image {
+        // The host does not know the users of an image. Only root in the image can change this owner, and only to another
+        // user of the image.
+        let sandbox = fs::symlink_metadata(&target.sandbox)?;
+        (sandbox.uid(), sandbox.gid(), Vec::new())
+    } else {
+        let User { uid, gid, groups, .. } = owner(&target.sandbox)?;
+        (uid, gid, groups)
+    };
     let usual = target.isolators.prepare(&Demand::default()).map_err(io::Error::other)?.process;
     Ok(RunAs::User {
         uid,

@@ -68,8 +68,9 @@ pub(crate) struct Target {
     /// Pid and start time, in ticks, of the container's first process.
     pub(crate) process: (i32, u64),
     pub(crate) cgroup: Option<ContainerCgroup>,
-    /// Sandbox path as the task sees it.
+    /// Path of the sandbox on the host.
     pub(crate) sandbox: PathBuf,
+    pub(crate) has_image: bool,
     pub(crate) isolators: Isolators,
 }
 

@@ -58,6 +58,7 @@ impl Task {
             process: (pid, ticks),
             cgroup: None,
             sandbox: "/".into(),
+            has_image: false,
             isolators: Isolators::parse("", &IsolationOptions::default()).expect("none"),
         }
     }

@@ -17,7 +17,7 @@ use super::{Context, local};
 const CHUNK: usize = 128 * 1024;
 
 /// Mode of downloaded files.
-const WEB_MODE: u32 = 0o644;
+pub(super) const WEB_MODE: u32 = 0o644;
 /// Mask of the permission bits that the copy of a local file keeps. The task's user can always read the copy.
 const LOCAL_MODES: u32 = 0o755;
 const READABLE: u32 = 0o400;
@@ -55,6 +55,15 @@ pub(super) fn download(
     };
     hasher.check(source.checksum.as_ref())?;
     Ok(mode)
+}
+
+/// Copies a file whose checksum has been verified already.
+pub(super) fn copy_file(
+    from: &mut File,
+    to: &File,
+    context: &Context<'_>,
+) -> Result<(), FetchFault> {
+    copy(from, to, &mut Hasher::None, context, |_, error| FetchFault::ReadSource(error))
 }
 
 /// Copies to the end of the input. `fault` converts a read error, given the number of bytes copied so far.

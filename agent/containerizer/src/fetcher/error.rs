@@ -56,6 +56,8 @@ pub enum FetchFault {
     Hidden,
     #[error("could not read it: {0}")]
     ReadSource(io::Error),
+    #[error("could not use the agent's cache: {0}")]
+    Cache(String),
 
     #[error("the server answered with status {status}{}", reason(.status))]
     Status { status: u16 },

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `source` | reads a URI: where from, which checksum, which file name |
 //! | `download` | copies a local file or a web resource, hashing as it goes |
+//! | `cache` | downloads a URI with `cache: true` once for all tasks of a user |
 //! | `local` | opens local files, as the task's user |
 //! | `web`, `pace` | makes HTTP requests, and aborts downloads that are too slow |
 //! | `archive`, `decoder`, `tar_reader` | unpacks what was fetched |
@@ -19,6 +20,7 @@
 //! permissions, and files that the task does not see are refused.
 
 mod archive;
+mod cache;
 mod decoder;
 mod download;
 mod error;
@@ -39,6 +41,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use mezzo_agent_images::Images;
 use mezzo_agent_sys::FileAccess;
 use mezzo_proto::v1::command_info::Uri;
 use mezzo_telemetry::Counter;
@@ -89,6 +92,8 @@ pub struct Fetcher {
     hidden: Arc<[PathBuf]>,
     fetches: Fetches,
     large_archives: LargeArchives,
+    /// Keeps cached files beside the images. Without it, every task downloads its files.
+    cache: Option<Images>,
 }
 
 /// Counts the outcomes of fetches with at least one URI. Clones share the counters.
@@ -124,6 +129,12 @@ impl Fetcher {
         Fetcher { limits, hidden: hidden.into(), ..Fetcher::default() }
     }
 
+    /// Keeps the URIs that ask for it in the image store.
+    #[must_use]
+    pub fn with_cache(self, store: Images) -> Fetcher {
+        Fetcher { cache: Some(store), ..self }
+    }
+
     pub fn fetches(&self) -> &Fetches {
         &self.fetches
     }
@@ -152,8 +163,8 @@ impl Fetcher {
         };
         let owner = user.map(|user| Owner { uid: user.uid, gid: user.gid });
         let fetch = |uri: &Uri| {
-            let fetched =
-                Tree::open(sandbox, owner).and_then(|tree| fetch_one(uri, &tree, user, &context));
+            let fetched = Tree::open(sandbox, owner)
+                .and_then(|tree| fetch_one(uri, &tree, user, self.cache.as_ref(), &context));
             fetched.map_err(|fault| FetchError { uri: source::redacted(&uri.value), fault })
         };
         let fetched: Result<Vec<PathBuf>, FetchError> = uris.iter().map(fetch).collect();
@@ -170,6 +181,7 @@ fn fetch_one(
     uri: &Uri,
     tree: &Tree,
     user: Option<FileAccess<'_>>,
+    cache: Option<&Images>,
     context: &Context<'_>,
 ) -> Result<PathBuf, FetchFault> {
     let source = Source::parse(&uri.value)?;
@@ -185,7 +197,10 @@ fn fetch_one(
         });
     }
     let file = tree.create_file(&name)?;
-    let mode = download::download(&source, &file, user, context)?;
+    let mode = match cache.filter(|_| uri.cache() && source.is_remote()) {
+        Some(store) => cache::download(store, &uri.value, &source, &file, user, context)?,
+        None => download::download(&source, &file, user, context)?,
+    };
     let executable = uri.executable();
     tree.finish_file(&file, if executable { 0o755 } else { mode }, None)?;
     if !executable

@@ -29,6 +29,10 @@ pub(super) enum Checksum {
 const CHECKSUM_PREFIXES: [&str; 2] = ["sha", "md5"];
 
 impl Source {
+    pub(super) fn is_remote(&self) -> bool {
+        matches!(self.place, Location::Web(_))
+    }
+
     pub(super) fn parse(uri: &str) -> Result<Source, FetchFault> {
         let uri = uri.trim();
         if uri.is_empty() {

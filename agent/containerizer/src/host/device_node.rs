@@ -1,5 +1,6 @@
 //! Resolves device nodes to device numbers.
 
+use std::fs::{DirEntry, FileType};
 use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
@@ -39,4 +40,30 @@ pub(crate) fn device_at(path: &Path, access: Access) -> Result<Device, NodeError
     };
     let (major, minor) = (number(major(facts.rdev()))?, number(minor(facts.rdev()))?);
     Ok(Device { kind, major, minor: Some(minor), access })
+}
+
+/// Returns whether a path without links is in `/dev`, and not in a directory there in which tasks can create files.
+pub(crate) fn is_in_device_directory(path: &Path) -> bool {
+    path.starts_with("/dev")
+        && !["/dev/shm", "/dev/mqueue", "/dev/pts"].iter().any(|shared| path.starts_with(shared))
+}
+
+/// Returns the nodes of `devices` in `/dev` and in its direct subdirectories.
+pub(crate) fn nodes_of(devices: &[Device]) -> Vec<PathBuf> {
+    if devices.is_empty() {
+        return Vec::new();
+    }
+    let entries = |directory: &Path| std::fs::read_dir(directory).into_iter().flatten().flatten();
+    let has_type =
+        |entry: &DirEntry, is: fn(&FileType) -> bool| entry.file_type().is_ok_and(|kind| is(&kind));
+    let directories = entries(Path::new("/dev"))
+        .filter(|entry| has_type(entry, FileType::is_dir) && is_in_device_directory(&entry.path()));
+    let all = entries(Path::new("/dev"))
+        .chain(directories.flat_map(|directory| entries(&directory.path())));
+    let is_wanted = |path: &PathBuf| {
+        let Ok(node) = device_at(path, Access::default()) else { return false };
+        devices.iter().any(|device| Device { access: node.access, ..*device } == node)
+    };
+    let nodes = all.filter(|entry| !has_type(entry, FileType::is_symlink));
+    nodes.map(|entry| entry.path()).filter(is_wanted).collect()
 }

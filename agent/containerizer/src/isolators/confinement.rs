@@ -1,16 +1,13 @@
 //! `confinement`: drops capabilities, makes kernel settings read-only, and hides the files of the agent and of other
 //! containers.
 
-use mezzo_proto::v1::capability_info::Capability;
+use mezzo_types::capability_bit;
 
 use super::{BoxError, Demand, Isolator, Plan};
 
 /// Docker's default capabilities without `NET_RAW`, with which a task could read all network traffic of the host.
 pub const DEFAULT_CAPABILITIES: &str = "AUDIT_WRITE,CHOWN,DAC_OVERRIDE,FOWNER,FSETID,KILL,MKNOD,NET_BIND_SERVICE,\
                                         SETFCAP,SETGID,SETPCAP,SETUID,SYS_CHROOT";
-
-/// Offset between the kernel's capability numbers and the values in Mesos' API.
-const API_OFFSET: i32 = 1000;
 
 /// Parses `NAME,…`, `ALL` or Mesos' JSON format into a set with bit N for capability N.
 ///
@@ -31,11 +28,9 @@ pub fn capabilities(text: &str) -> Result<u64, String> {
         None => text.split(',').map(|name| name.trim().to_owned()).collect(),
     };
     names.iter().filter(|name| !name.is_empty()).try_fold(0, |set, name| {
-        let known = Capability::from_str_name(name.strip_prefix("CAP_").unwrap_or(name));
-        match known.map(|known| known as i32 - API_OFFSET) {
-            Some(number @ 0..64) => Ok(set | 1 << number),
-            _ => Err(format!("unknown capability `{name}`; use a name such as NET_ADMIN, or ALL")),
-        }
+        let unknown =
+            || format!("unknown capability `{name}`; use a name such as NET_ADMIN, or ALL");
+        capability_bit(name).map(|bit| set | bit).ok_or_else(unknown)
     })
 }
 

@@ -27,6 +27,8 @@ pub struct Demand {
     /// Ids of the GPUs that were assigned to the container.
     pub gpu_ids: Vec<String>,
     pub system_calls: SystemCalls,
+    /// The container keeps all capabilities, and may use all devices.
+    pub privileged: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

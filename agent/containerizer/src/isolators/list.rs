@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryFutureExt};
+use mezzo_agent_accounting::Devices;
 use mezzo_agent_container::Limitation;
 use mezzo_types::ContainerId;
 
@@ -48,6 +49,10 @@ impl Isolators {
         let mut plan = Plan::default();
         for isolator in &*self.0 {
             isolator.prepare(demand, &mut plan).map_err(failed(isolator.name(), "prepare"))?;
+        }
+        if demand.privileged {
+            plan.process.confinement = None;
+            plan.grant.devices = Devices::Unguarded;
         }
         Ok(plan)
     }

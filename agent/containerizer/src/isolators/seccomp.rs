@@ -4,8 +4,6 @@ use std::fs;
 use std::io;
 use std::path::{Component, Path, PathBuf};
 
-use mezzo_proto::v1;
-
 use super::{BoxError, Demand, Isolator, Plan};
 use crate::seccomp::{Filter, ProfileError};
 
@@ -22,22 +20,6 @@ pub enum SystemCalls {
     AllButUserNamespaces,
     /// The named profile.
     Profile(String),
-}
-
-impl SystemCalls {
-    /// Returns the container's setting, or `None` if it both names a profile and asks to be unconfined.
-    pub fn of(container: Option<&v1::ContainerInfo>) -> Option<SystemCalls> {
-        let linux = container.and_then(|container| container.linux_info.as_ref());
-        let Some(asked) = linux.and_then(|linux| linux.seccomp.as_ref()) else {
-            return Some(SystemCalls::Default);
-        };
-        match (&asked.profile_name, asked.unconfined()) {
-            (None, false) => Some(SystemCalls::Default),
-            (None, true) => Some(SystemCalls::All),
-            (Some(name), false) => Some(SystemCalls::Profile(name.clone())),
-            (Some(_), true) => None,
-        }
-    }
 }
 
 /// Configuration of seccomp profiles.
@@ -131,33 +113,23 @@ mod tests {
         fs::write(directory.path().join("own.json"), profile).expect("written");
         let profiles = Profiles { directory: Some(directory.path().to_owned()), usual: None };
         let isolator = SeccompIsolator::new(profiles.clone(), 0).expect("valid");
-        let planned = |info: Option<v1::SeccompInfo>| {
-            let linux_info = Some(v1::LinuxInfo { seccomp: info, ..Default::default() });
-            let container = v1::ContainerInfo { linux_info, ..Default::default() };
-            let system_calls = SystemCalls::of(Some(&container)).expect("one thing");
+        let planned = |system_calls| {
             let mut plan = Plan::default();
             let demand = Demand { system_calls, ..Demand::default() };
             isolator
                 .prepare(&demand, &mut plan)
                 .map(|()| (plan.process.system_calls, plan.process.use_zygote))
         };
-        let named = |name: &str| v1::SeccompInfo {
-            profile_name: Some(name.to_owned()),
-            ..Default::default()
-        };
-        let unconfined = v1::SeccompInfo { unconfined: Some(true), ..Default::default() };
+        let named = |name: &str| SystemCalls::Profile(name.to_owned());
         assert_eq!(
-            planned(None).expect("usual"),
+            planned(SystemCalls::Default).expect("usual"),
             (Filter::of_tasks(0).expect("valid").program().to_vec(), true)
         );
-        assert_eq!(planned(Some(unconfined)).expect("none"), (Vec::new(), false));
+        assert_eq!(planned(SystemCalls::All).expect("none"), (Vec::new(), false));
         let own = Filter::new(profile, 0).expect("valid");
-        assert_eq!(
-            planned(Some(named("own.json"))).expect("its own"),
-            (own.program().to_vec(), false)
-        );
+        assert_eq!(planned(named("own.json")).expect("its own"), (own.program().to_vec(), false));
         for name in ["none.json", "../own.json", "/etc/passwd", ""] {
-            planned(Some(named(name))).expect_err(name);
+            planned(named(name)).expect_err(name);
         }
         let usual = Profiles { usual: Some("own.json".to_owned()), ..profiles };
         assert_eq!(SeccompIsolator::new(usual, 0).expect("valid").usual, own);

@@ -73,7 +73,7 @@ async fn failed_launch_reports_reason() {
             ..Default::default()
         });
     });
-    cases.push((docker, LaunchStage::Task, "container.type is not supported"));
+    cases.push((docker, LaunchStage::Task, "container.docker is missing"));
     let limit = with_task(spec("limit", "true"), |task| {
         task.limits.insert("mem".to_owned(), v1::value::Scalar { value: 16.0 });
     });

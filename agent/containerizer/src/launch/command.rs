@@ -2,7 +2,9 @@
 
 use std::ffi::OsString;
 
+use mezzo_agent_images::ImageConfig;
 use mezzo_proto::v1;
+use mezzo_types::ContainerRequest;
 
 /// A program and its arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +24,8 @@ pub(crate) enum CommandError {
     NoValue,
     #[error("{field} must not contain a zero byte")]
     ZeroByte { field: String },
+    #[error("the image '{image}' has no default command; give the task a command")]
+    NoneInImage { image: String },
 }
 
 impl CommandLine {
@@ -57,6 +61,45 @@ impl CommandLine {
         }
         Ok(CommandLine { program: value.into(), arguments })
     }
+
+    /// Combines the command with the image's Entrypoint and Cmd. `docs/images.md` has the rules, which are those of Mesos'
+    /// `docker/runtime` isolator and of its Docker containerizer.
+    pub(crate) fn in_image(
+        command: Option<&v1::CommandInfo>,
+        request: &ContainerRequest,
+        image: &ImageConfig,
+    ) -> Result<Self, CommandError> {
+        let info = command.ok_or(CommandError::Missing)?;
+        let value = info.value.as_ref().filter(|value| !value.is_empty());
+        if info.shell() || (value.is_some() && !request.is_docker) {
+            return CommandLine::of(command);
+        }
+        // Like `docker run --entrypoint`, a new entrypoint also removes the image's Cmd.
+        let (entrypoint, default) = match &request.overrides.entrypoint {
+            Some(program) if program.is_empty() => (&[][..], &[][..]),
+            Some(program) => (std::slice::from_ref(program), &[][..]),
+            None => (&image.entrypoint[..], &image.cmd[..]),
+        };
+        let given = Vec::from_iter(value.into_iter().chain(&info.arguments));
+        let kept = match (given.is_empty(), entrypoint.is_empty() && !request.is_docker) {
+            (true, _) => default.len(),
+            // Mesos keeps the program of a Cmd, and replaces only its arguments.
+            (false, true) if default.is_empty() => return Err(CommandError::none_in(request)),
+            (false, true) => 1,
+            (false, false) => 0,
+        };
+        let arguments = entrypoint.iter().chain(&default[..kept]).chain(given);
+        let arguments = Vec::from_iter(arguments.map(OsString::from));
+        let program = arguments.first().cloned().ok_or_else(|| CommandError::none_in(request))?;
+        Ok(CommandLine { program, arguments })
+    }
+}
+
+impl CommandError {
+    fn none_in(request: &ContainerRequest) -> Self {
+        let image = request.image.as_ref().map(|image| image.name.clone()).unwrap_or_default();
+        CommandError::NoneInImage { image }
+    }
 }
 
 #[cfg(test)]
@@ -91,6 +134,39 @@ mod tests {
             line(&command(Some(false), Some("date"), &[])),
             ("date".to_owned(), vec!["date".to_owned()])
         );
+    }
+
+    #[test]
+    fn image_supplies_entrypoint_and_default_command() {
+        const REFUSED: &str = "refused";
+        let words = |text: &str| Vec::from_iter(text.split_whitespace().map(str::to_owned));
+        // shell, value, arguments, Entrypoint, Cmd; then the command in a MESOS and in a DOCKER container.
+        for (shell, value, arguments, entrypoint, cmd, mesos, docker) in [
+            (true, Some("v"), "a", "e", "c", "sh -c v", "sh -c v"),
+            (true, None, "a", "e", "c", REFUSED, REFUSED),
+            (false, Some("v"), "a b", "e", "c", "a b", "e v a b"),
+            (false, Some("v"), "", "", "c", "v", "v"),
+            (false, None, "a", "e f", "c", "e f a", "e f a"),
+            (false, None, "", "e", "c d", "e c d", "e c d"),
+            (false, None, "a", "", "c d", "c a", "a"),
+            (false, None, "", "", "c d", "c d", "c d"),
+            (false, None, "a", "", "", REFUSED, "a"),
+            (false, None, "", "", "", REFUSED, REFUSED),
+        ] {
+            let info =
+                v1::CommandInfo { arguments: words(arguments), ..command(Some(shell), value, &[]) };
+            let image = ImageConfig {
+                entrypoint: words(entrypoint),
+                cmd: words(cmd),
+                ..Default::default()
+            };
+            let line = |is_docker| {
+                let request = ContainerRequest { is_docker, ..ContainerRequest::default() };
+                let line = CommandLine::in_image(Some(&info), &request, &image);
+                line.map_or(REFUSED.into(), |line| line.arguments.join(" ".as_ref()))
+            };
+            assert_eq!([line(false), line(true)], [mesos, docker], "{info:?} in {image:?}");
+        }
     }
 
     #[test]

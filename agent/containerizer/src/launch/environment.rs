@@ -6,6 +6,7 @@ use std::os::unix::ffi::OsStringExt;
 use std::path::Path;
 
 use mezzo_agent_container::ContainerSpec;
+use mezzo_agent_images::Image;
 use mezzo_proto::v1;
 use mezzo_proto::v1::environment::variable::Type;
 use nix::sys::resource::{Resource, getrlimit};
@@ -58,13 +59,13 @@ const VARIABLE_BYTES_MAX: usize = (128 << 10) - 1;
 const ALL_BYTES_MAX: usize = 6 << 20;
 
 /// Builds the environment. In increasing precedence: defaults of the machine and the operator, the task's location and
-/// resources, and the command's own variables.
+/// resources, the variables `added` by its image, isolators and Docker parameters, and the command's own variables.
 pub(super) fn environment(
     spec: &ContainerSpec,
     user: &User,
     sandbox: &Path,
     config: &ContainerizerConfig,
-    isolators: &[(String, String)],
+    added: &[(String, String)],
 ) -> Result<Vec<(OsString, OsString)>, EnvironmentError> {
     let mut variables: BTreeMap<String, OsString> = BTreeMap::new();
     let mut set = |name: &str, value: OsString| variables.insert(name.to_owned(), value);
@@ -112,7 +113,7 @@ pub(super) fn environment(
             set(&format!("PORT{number}"), port.into());
         }
     }
-    for (name, value) in isolators {
+    for (name, value) in added {
         set(name, value.into());
     }
     let own = spec.command().and_then(|command| command.environment.as_ref());
@@ -125,6 +126,13 @@ pub(super) fn environment(
     }
     check_size(&variables)?;
     Ok(variables.into_iter().map(|(name, value)| (name.into(), value)).collect())
+}
+
+/// Returns the variables that an image sets. Entries that are not `NAME=value` are skipped.
+pub(super) fn image_variables(image: &Image) -> impl Iterator<Item = (String, String)> {
+    let variables = image.config().env.iter().filter_map(|entry| entry.split_once('='));
+    let valid = variables.filter(|(name, _)| !name.is_empty());
+    valid.map(|(name, value)| (name.to_owned(), value.to_owned()))
 }
 
 /// Checks the kernel's size limits in advance, to give a clearer error than `E2BIG`.

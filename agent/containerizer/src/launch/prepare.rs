@@ -1,16 +1,38 @@
-//! First step of a launch: everything that needs no cgroup and no process.
+//! Second step of a launch: everything that needs no cgroup and no process.
 
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::path::Path;
 
-use mezzo_agent_container::{ContainerSpec, LaunchStage};
+use mezzo_agent_container::{ContainerSpec, LaunchStage, SANDBOX_IN_IMAGE};
+use mezzo_agent_images::Image;
 use mezzo_agent_sys::FileAccess;
+use mezzo_types::{ContainerRequest, SeccompRequest};
 
-use super::environment::environment;
-use super::{Cancellation, CommandLine, LaunchError, User, secret_files, support, visibility};
+use super::environment::{environment, image_variables};
+use super::mounts::Sources;
+use super::settings::{self, Policy};
+use super::{Cancellation, CommandLine, LaunchError, User, rootfs, secret_files, visibility};
 use crate::isolators::{Demand, Plan, SystemCalls};
 use crate::sandbox::{Owner, Sandbox, SandboxId};
 use crate::shared::Shared;
 use crate::volumes;
+
+/// A validated launch whose images are in the store.
+pub(super) struct Launch {
+    pub(super) request: ContainerRequest,
+    /// The images in the order of [`ContainerRequest::images`].
+    pub(super) images: Vec<Image>,
+}
+
+impl Launch {
+    /// Returns the image of the root file system, if any, and the images of the volumes.
+    fn split_images(&self) -> (Option<&Image>, &[Image]) {
+        match self.images.split_first() {
+            Some((root, volumes)) if self.request.image.is_some() => (Some(root), volumes),
+            _ => (None, &self.images),
+        }
+    }
+}
 
 /// A launch whose sandbox is filled and whose process is specified.
 pub(super) struct Prepared {
@@ -19,22 +41,27 @@ pub(super) struct Prepared {
     pub(super) sandbox: Sandbox,
 }
 
-/// Validates the task, creates its sandbox and fetches its URIs. Blocks.
+/// Validates the task, creates its sandbox and its writable layers, and fetches its URIs. Blocks.
 pub(super) fn prepare(
     shared: &Shared,
     spec: &ContainerSpec,
+    launch: &Launch,
     cancellation: &Cancellation,
 ) -> Result<Prepared, LaunchError> {
-    let config = &shared.config;
-    let command = CommandLine::of(spec.command()).map_err(invalid_task)?;
-    let user = User::of_task(&spec.user, config.master_user).map_err(invalid_task)?;
-    let demand = demand(shared, spec, &user)?;
+    let (config, request, (image, _)) = (&shared.config, &launch.request, launch.split_images());
+    let (command, user) = match image {
+        Some(image) => (
+            CommandLine::in_image(spec.command(), request, image.config()),
+            User::in_image(spec, request, image),
+        ),
+        None => (CommandLine::of(spec.command()), User::of_task(&spec.user, config.master_user)),
+    };
+    let (command, user) = (command.map_err(invalid_task)?, user.map_err(invalid_task)?);
+    let demand = demand(shared, spec, request, &user)?;
     let mut plan = shared.isolators.prepare(&demand).map_err(invalid_task)?;
     let process = &mut plan.process;
-    let (namespaces, hostname) =
-        support::container(spec.container(), process).map_err(invalid_task)?;
-    process.set_namespaces(namespaces);
-    process.hostname = hostname;
+    let policy = Policy { allow_privileged: config.allow_privileged, is_root: user.is_root() };
+    settings::apply(request, policy, process).map_err(invalid_task)?;
     process.container = spec.container_id.to_string();
     process.program = command.program.into_vec();
     process.arguments = command.arguments.into_iter().map(OsStringExt::into_vec).collect();
@@ -42,15 +69,18 @@ pub(super) fn prepare(
 
     let owner = Owner { uid: user.uid, gid: user.gid };
     let sandbox = create_sandbox(shared, spec, owner)?;
-    process.secrets =
-        secret_files::place(spec, &config.secrets, &sandbox, owner).map_err(invalid_task)?;
-    if let Some(confinement) = &mut process.confinement {
-        confinement.no_new_privileges &= user.uid != 0;
-        visibility::restrict(confinement, config, &spec.resources, &sandbox.path)?;
-    }
-    let variables =
-        environment(spec, &user, &sandbox.path, config, &plan.environment).map_err(invalid_task)?;
-    process.environment = variables
+    // Volumes come before fetched files: archives may contain symbolic links that lead out of the sandbox.
+    add_file_systems(shared, spec, launch, &sandbox, owner, &mut plan)?;
+    let visible_path = if image.is_some() { Path::new(SANDBOX_IN_IMAGE) } else { &sandbox.path };
+    plan.process.secrets =
+        secret_files::place(spec, request, &config.secrets, &sandbox, visible_path, owner)
+            .map_err(invalid_task)?;
+
+    let added = image.into_iter().flat_map(image_variables);
+    let added = added.chain(plan.environment.iter().chain(&request.overrides.environment).cloned());
+    let variables = environment(spec, &user, visible_path, config, &Vec::from_iter(added))
+        .map_err(invalid_task)?;
+    plan.process.environment = variables
         .iter()
         .map(|(name, value)| [name.as_bytes(), b"=", value.as_bytes()].concat())
         .collect();
@@ -67,17 +97,25 @@ pub(super) fn prepare(
     Ok(Prepared { demand, plan, sandbox })
 }
 
-fn demand(shared: &Shared, spec: &ContainerSpec, user: &User) -> Result<Demand, LaunchError> {
+fn demand(
+    shared: &Shared,
+    spec: &ContainerSpec,
+    request: &ContainerRequest,
+    user: &User,
+) -> Result<Demand, LaunchError> {
     // An executor and its tasks have no limits beyond their resources.
     let limits = spec.task().map(|task| task.limits.clone()).unwrap_or_default();
-    let mut demand = Demand::new(spec.resources.clone(), &limits)
+    let demand = Demand::new(spec.resources.clone(), &limits)
         .and_then(|demand| demand.with_gpus(shared.gpus().of(&spec.container_id)))
         .map_err(invalid_task)?;
-    demand.system_calls = support::system_calls(spec.container()).map_err(invalid_task)?;
-    if user.uid == 0 && demand.system_calls == SystemCalls::All {
-        demand.system_calls = SystemCalls::AllButUserNamespaces;
-    }
-    Ok(demand)
+    let system_calls = match &request.seccomp {
+        _ if request.privileged => SystemCalls::All,
+        SeccompRequest::Default => SystemCalls::Default,
+        SeccompRequest::Unconfined if user.uid == 0 => SystemCalls::AllButUserNamespaces,
+        SeccompRequest::Unconfined => SystemCalls::All,
+        SeccompRequest::Profile(name) => SystemCalls::Profile(name.clone()),
+    };
+    Ok(Demand { system_calls, privileged: request.privileged, ..demand })
 }
 
 fn create_sandbox(
@@ -91,17 +129,51 @@ fn create_sandbox(
         executor: spec.executor_id.clone(),
         container: spec.container_id.clone(),
     };
-    let sandbox = shared
-        .sandboxes
-        .create(&ids, Some(owner))
-        .map_err(LaunchError::at(LaunchStage::Sandbox))?;
+    let sandbox = shared.sandboxes.create(&ids, Some(owner)).map_err(no_sandbox)?;
     mezzo_fault_points::hit!("agent.launch.sandboxed");
-    // Volumes come first: fetched archives may contain symbolic links that lead out of the sandbox.
-    volumes::link(&shared.config.work_dir, &sandbox.directory, &spec.resources, owner)
-        .map_err(LaunchError::at(LaunchStage::Sandbox))?;
     Ok(sandbox)
 }
 
-fn invalid_task(error: impl std::error::Error) -> LaunchError {
+/// Adds the container's view of the host, or its image, and its volumes to the plan.
+fn add_file_systems(
+    shared: &Shared,
+    spec: &ContainerSpec,
+    launch: &Launch,
+    sandbox: &Sandbox,
+    owner: Owner,
+    plan: &mut Plan,
+) -> Result<(), LaunchError> {
+    let Shared { config, provisioner, .. } = shared;
+    let (id, request, (image, images)) =
+        (&spec.container_id, &launch.request, launch.split_images());
+    let no_image = LaunchError::at(LaunchStage::Image);
+    if !launch.images.is_empty() {
+        provisioner.hold(id, &launch.images).map_err(&no_image)?;
+    }
+    let persistent =
+        volumes::claim(&config.work_dir, &spec.resources, owner).map_err(no_sandbox)?;
+    match (image, &mut plan.process.confinement) {
+        (Some(image), _) => {
+            sandbox.open_to_container().map_err(no_sandbox)?;
+            rootfs::add(provisioner, id, request, image, plan).map_err(no_image)?;
+        }
+        (None, confinement) => {
+            volumes::link(&sandbox.directory, &persistent, owner).map_err(no_sandbox)?;
+            if let Some(confinement) = confinement {
+                visibility::restrict(confinement, config, &spec.resources, &sandbox.path)?;
+            }
+        }
+    }
+    let (persistent, devices) = (&persistent, &plan.grant.devices);
+    let sources = Sources { shared, spec, request, images, persistent, devices, owner };
+    plan.process.mounts.extend(sources.mounts().map_err(invalid_task)?);
+    Ok(())
+}
+
+pub(super) fn invalid_task(error: impl std::error::Error) -> LaunchError {
     LaunchError::at(LaunchStage::Task)(error)
+}
+
+fn no_sandbox(error: impl std::error::Error) -> LaunchError {
+    LaunchError::at(LaunchStage::Sandbox)(error)
 }

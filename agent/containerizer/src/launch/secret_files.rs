@@ -1,10 +1,11 @@
 //! Volumes that are secrets: files in the container's memory, with links to them where the task wants them.
 
 use std::os::fd::AsFd;
+use std::path::Path;
 
 use mezzo_agent_container::ContainerSpec;
 use mezzo_agent_launcher::SECRETS;
-use mezzo_types::validate_container_path;
+use mezzo_types::{ContainerRequest, VolumeSource};
 use nix::errno::Errno;
 use nix::sys::stat::{Mode, mkdirat};
 
@@ -24,8 +25,6 @@ pub(super) enum SecretFileError {
         #[source]
         source: SecretError,
     },
-    #[error("the container path '{path}' of a secret {rule}")]
-    Path { path: String, rule: &'static str },
     #[error("the secret at '{path}' exceeds the total limit of {ALL_BYTES} bytes")]
     Many { path: String },
     #[error("could not link the secret at '{path}' in the sandbox")]
@@ -36,30 +35,30 @@ pub(super) enum SecretFileError {
     },
 }
 
-/// Creates the links and returns the contents of all secret files. Blocks briefly.
+/// Creates the links and returns the contents of all secret files. The container sees its sandbox at `visible_path`. Blocks
+/// briefly.
 pub(super) fn place(
     spec: &ContainerSpec,
+    request: &ContainerRequest,
     secrets: &Secrets,
     sandbox: &Sandbox,
+    visible_path: &Path,
     owner: Owner,
 ) -> Result<Vec<Vec<u8>>, SecretFileError> {
-    let volumes =
-        spec.container().map(|container| container.volumes.as_slice()).unwrap_or_default();
     let role = spec.role();
     let mut contents = Vec::new();
-    for volume in volumes {
-        let path = || volume.container_path.clone();
-        let source = volume.source.as_ref().and_then(|source| source.secret.as_ref());
-        let Some(secret) = source else { continue };
-        if let Err(rule) = validate_container_path(&volume.container_path) {
-            return Err(SecretFileError::Path { path: path(), rule });
-        }
+    for volume in &request.volumes {
+        let VolumeSource::Secret(secret) = &volume.source else { continue };
+        let path = || volume.target.clone();
         let content =
             secrets.resolve(secret, Recipient { framework: &spec.framework, role: &role });
         let content = content.map_err(|source| SecretFileError::Secret { path: path(), source })?;
-        let target = sandbox.path.join(SECRETS).join(contents.len().to_string());
-        put_link(sandbox.directory.as_fd(), &volume.container_path, &target, owner)
-            .map_err(|source| SecretFileError::Link { path: path(), source })?;
+        // A secret outside the sandbox is a mount instead.
+        if !volume.target.starts_with('/') {
+            let file = visible_path.join(SECRETS).join(contents.len().to_string());
+            put_link(sandbox.directory.as_fd(), &volume.target, &file, owner)
+                .map_err(|source| SecretFileError::Link { path: path(), source })?;
+        }
         contents.push(content);
         if contents.iter().map(Vec::len).sum::<usize>() > ALL_BYTES {
             return Err(SecretFileError::Many { path: path() });

@@ -1,12 +1,16 @@
-//! Second step of a launch: the cgroup, the isolators and the request to the launcher.
+//! Last step of a launch: the cgroup, the isolators and the request to the launcher.
 
+use std::hash::{BuildHasher, RandomState};
 use std::io;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Weak};
 
-use mezzo_agent_container::{ContainerSpec, LaunchStage};
+use mezzo_agent_container::{
+    ContainerSpec, HOST_ID_OF_ROOT, LaunchStage, MAPPED_IDS, OVERLAY_UPPER, namespace_owner,
+};
 use mezzo_agent_launcher::{LaunchFiles, LauncherClient, create_exit_file};
+use mezzo_agent_sys::create_user_namespace;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::oneshot;
 
@@ -56,7 +60,10 @@ async fn isolate(
         demand,
         cgroup: shared.cgroups.create(spec.container_id.as_str()).map_err(not_isolated)?,
         sandbox: Some(sandbox.path.clone()),
-        rootfs: HOST_ROOTFS.into(),
+        rootfs: match plan.process.rootfs {
+            Some(_) => shared.provisioner.directory_of(&spec.container_id).join(OVERLAY_UPPER),
+            None => HOST_ROOTFS.into(),
+        },
         namespaces: plan.process.namespaces(),
         process: None,
     });
@@ -88,6 +95,7 @@ fn request(
     pause: Option<UnixStream>,
 ) -> Result<oneshot::Receiver<i32>, LaunchError> {
     let cgroup_procs = container.cgroup.procs_files().map_err(not_isolated)?;
+    let user_namespace = plan.process.user_namespace.then(user_namespace).transpose()?;
     let path = shared.exit_path(&container.id);
     let exit_file = create_exit_file(&path).map_err(|error| LaunchError {
         stage: LaunchStage::Isolate,
@@ -101,6 +109,7 @@ fn request(
         cgroup_procs: cgroup_procs.iter().map(AsFd::as_fd).collect(),
         late_limit: plan.late_limit_file.as_ref().map(AsFd::as_fd),
         pause: pause.as_ref().map(AsFd::as_fd),
+        user_namespace: user_namespace.as_ref().map(AsFd::as_fd),
     };
     let (mailboxes, id) = (shared.mailboxes.clone(), container.id.clone());
     let (sender, receiver) = oneshot::channel();
@@ -116,6 +125,18 @@ fn request(
     });
     mezzo_fault_points::hit!("agent.launch.asked");
     Ok(receiver)
+}
+
+/// Each container has its own user namespace, so that its capabilities give it no power over other containers.
+fn user_namespace() -> Result<OwnedFd, LaunchError> {
+    // A random number needs no state across restarts. Two containers with the same owner merely share some limits.
+    let owner = namespace_owner(RandomState::new().hash_one(()) as u32);
+    create_user_namespace(owner, HOST_ID_OF_ROOT, MAPPED_IDS).map_err(|error| LaunchError {
+        stage: LaunchStage::Isolate,
+        message: format!(
+            "could not create a user namespace: {error}; check `sysctl user.max_user_namespaces`"
+        ),
+    })
 }
 
 /// Lets the isolators act inside the paused container, then lets it continue. Dropping `socket` earlier ends the process.

@@ -2,10 +2,13 @@
 
 use std::ffi::CString;
 
+use mezzo_agent_container::{ContainerSpec, HOST_ID_OF_ROOT, MAPPED_IDS, host_id};
+use mezzo_agent_images::{self as images, Image, ImageUser};
+use mezzo_types::ContainerRequest;
 use nix::errno::Errno;
 use nix::unistd::{Gid, Uid, getgrouplist};
 
-/// The user that a task runs as.
+/// The user that a task runs as. The ids are those of the host, also for a user of an image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
     pub name: String,
@@ -38,12 +41,50 @@ pub enum UserError {
         #[source]
         source: Errno,
     },
+    #[error(transparent)]
+    Image(#[from] images::UserError),
+    #[error("the user or group id {0} is too large; ids in an image must be below {MAPPED_IDS}")]
+    Unmapped(u32),
 }
 
 impl User {
     /// Looks up a task's user. Rejects the master's user, who could control the agent.
     pub fn of_task(name: &str, master_user: Option<u32>) -> Result<Self, UserError> {
         Self::find(name)?.for_task(master_user)
+    }
+
+    /// Looks up the task's user, else the image's user, else the framework's user, in the image's own files.
+    pub(super) fn in_image(
+        spec: &ContainerSpec,
+        request: &ContainerRequest,
+        image: &Image,
+    ) -> Result<Self, UserError> {
+        let of_command = spec.command().and_then(|command| command.user.as_ref());
+        let of_image = Some(&image.config().user).filter(|user| !user.is_empty());
+        let mut user = match request.overrides.user.as_ref().or(of_command).or(of_image) {
+            Some(name) => User::from(image.resolve_user(name)?),
+            None => match image.resolve_user(&spec.user) {
+                // A framework names a user of the agents, which few images know.
+                Err(images::UserError::Unknown { .. }) => {
+                    User { home: "/".to_owned(), ..User::find(&spec.user)? }
+                }
+                found => User::from(found?),
+            },
+        };
+        for group in &request.overrides.groups {
+            user.groups.push(image.resolve_user(&format!("0:{group}"))?.gid);
+        }
+        if request.has_user_namespace() {
+            for id in [&mut user.uid, &mut user.gid].into_iter().chain(&mut user.groups) {
+                *id = host_id(*id).ok_or(UserError::Unmapped(*id))?;
+            }
+        }
+        Ok(user)
+    }
+
+    /// Returns whether this is root of the host or root of a user namespace.
+    pub(super) fn is_root(&self) -> bool {
+        matches!(self.uid, 0 | HOST_ID_OF_ROOT)
     }
 
     fn for_task(self, master_user: Option<u32>) -> Result<Self, UserError> {
@@ -77,6 +118,12 @@ impl User {
             groups: groups.into_iter().map(Gid::as_raw).collect(),
             home: home.to_owned(),
         })
+    }
+}
+
+impl From<ImageUser> for User {
+    fn from(ImageUser { name, uid, gid, groups, home }: ImageUser) -> Self {
+        User { name: name.unwrap_or_else(|| uid.to_string()), uid, gid, groups, home }
     }
 }
 

@@ -19,6 +19,9 @@ pub(super) async fn destroy(shared: &Arc<Shared>, id: &ContainerId) {
         tracing::error!(container = %id, %error, "could not destroy a container");
     }
     shared.containers.remove(id);
+    if shared.provisioner.knows(id) {
+        shared.release_images(id.clone());
+    }
 }
 
 async fn remove(shared: Arc<Shared>, id: ContainerId) {

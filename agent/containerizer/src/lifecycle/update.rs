@@ -35,13 +35,19 @@ impl Update {
     /// Mounts new volumes and sets the new limits. Blocks for a moment, and waits if an isolator waits.
     pub(super) async fn apply(self, shared: Arc<Shared>, id: ContainerId) -> Result<(), BoxError> {
         let container = shared.containers.get(&id).ok_or("the container has no cgroup")?;
-        if self.has_volumes() {
+        if container.has_image() {
+            // The task controls all paths in its image, so nothing is mounted there after the launch.
+            if !container.demand.resources.contains(&self.resources.persistent_volumes()) {
+                return Err("an executor with an image cannot receive further persistent volumes; start a new executor".into());
+            }
+        } else if self.has_volumes() {
             let sandbox = container.sandbox.as_ref().ok_or("the container has no sandbox")?;
             link_volumes(&shared, sandbox, &self.resources)?;
             show_volumes(&shared, container.process, &self.resources)?;
         }
         let demand =
             Demand::new(self.resources, &BTreeMap::new())?.with_gpus(shared.gpus().of(&id))?;
+        let demand = Demand { privileged: container.demand.privileged, ..demand };
         let grant = shared.isolators.prepare(&demand)?.grant;
         let container = Container { demand, ..Arc::unwrap_or_clone(container) };
         shared.isolators.update(&container).await?;
@@ -64,7 +70,9 @@ fn link_volumes(shared: &Shared, sandbox: &Path, resources: &Resources) -> Resul
     let directory = File::from(open(sandbox, flags, Mode::empty()).map_err(|e| failed(&e))?);
     let facts = directory.metadata().map_err(|e| failed(&e))?;
     let owner = Owner { uid: facts.uid(), gid: facts.gid() };
-    volumes::link(&shared.config.work_dir, &directory, resources, owner).map_err(|e| chain(&e))
+    volumes::claim(&shared.config.work_dir, resources, owner)
+        .and_then(|claimed| volumes::link(&directory, &claimed, owner))
+        .map_err(|e| chain(&e))
 }
 
 /// Mounts the volumes of a new task in its executor's container, from which they were hidden at launch.

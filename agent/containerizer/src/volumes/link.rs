@@ -9,6 +9,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 
+use mezzo_proto::v1;
 use mezzo_types::{Resources, validate_container_path};
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, open, openat2, readlinkat};
@@ -39,29 +40,53 @@ pub(crate) enum LinkError {
     },
 }
 
-/// Links each persistent volume in `resources` at its container path in the sandbox. Blocks briefly.
-pub(crate) fn link(
-    work_dir: &Path,
-    sandbox: impl AsFd,
-    resources: &Resources,
-    owner: Owner,
-) -> Result<(), LinkError> {
-    for volume in resources.persistent_volumes().iter() {
-        let mount = volume.disk.as_ref().and_then(|disk| disk.volume.as_ref());
-        let Some(path) = mount.map(|mount| mount.container_path.as_str()) else { continue };
-        if let Err(rule) = validate_container_path(path) {
-            return Err(LinkError::Path { path: path.to_owned(), rule });
-        }
-        let target = place(work_dir, volume)?.path;
-        set_owner(&target, volume.shared, owner)
-            .map_err(|source| LinkError::Volume { path: target.clone(), source })?;
-        put_link(sandbox.as_fd(), path, &target, owner)
-            .map_err(|source| LinkError::Link { path: path.to_owned(), source })?;
-    }
-    Ok(())
+/// A persistent volume of a container.
+#[derive(Debug)]
+pub(crate) struct PersistentVolume {
+    /// Path relative to the sandbox.
+    pub(crate) container_path: String,
+    /// Path on the host.
+    pub(crate) path: PathBuf,
+    pub(crate) read_only: bool,
 }
 
-fn set_owner(volume: &Path, shared: bool, owner: Owner) -> io::Result<()> {
+/// Makes `owner` the owner of the persistent volumes in `resources`, and returns them. Blocks briefly.
+pub(crate) fn claim(
+    work_dir: &Path,
+    resources: &Resources,
+    owner: Owner,
+) -> Result<Vec<PersistentVolume>, LinkError> {
+    let mut claimed = Vec::new();
+    for volume in resources.persistent_volumes().iter() {
+        let Some(mount) = volume.disk.as_ref().and_then(|disk| disk.volume.as_ref()) else {
+            continue;
+        };
+        let container_path = mount.container_path.clone();
+        if let Err(rule) = validate_container_path(&container_path) {
+            return Err(LinkError::Path { path: container_path, rule });
+        }
+        let path = place(work_dir, volume)?.path;
+        set_owner(&path, volume.shared, owner)
+            .map_err(|source| LinkError::Volume { path: path.clone(), source })?;
+        let read_only = mount.mode == v1::volume::Mode::Ro as i32;
+        claimed.push(PersistentVolume { container_path, path, read_only });
+    }
+    Ok(claimed)
+}
+
+/// Links each volume at its container path in the sandbox. Blocks briefly.
+pub(crate) fn link(
+    sandbox: impl AsFd,
+    volumes: &[PersistentVolume],
+    owner: Owner,
+) -> Result<(), LinkError> {
+    volumes.iter().try_for_each(|PersistentVolume { container_path, path, .. }| {
+        put_link(sandbox.as_fd(), container_path, path, owner)
+            .map_err(|source| LinkError::Link { path: container_path.clone(), source })
+    })
+}
+
+pub(super) fn set_owner(volume: &Path, shared: bool, owner: Owner) -> io::Result<()> {
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     let directory = File::from(open(volume, flags, Mode::empty())?);
     // Keep the owner if the task runs as root, which has access anyway, or if another user already owns the shared volume.
@@ -149,7 +174,11 @@ mod tests {
         }
 
         fn link(&self, resources: &Resources, owner: Owner) -> Result<(), LinkError> {
-            link(self.work.path(), File::open(&self.sandbox).unwrap(), resources, owner)
+            link(
+                File::open(&self.sandbox).unwrap(),
+                &claim(self.work.path(), resources, owner)?,
+                owner,
+            )
         }
     }
 

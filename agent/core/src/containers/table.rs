@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_proto::v1;
+use mezzo_proto::v1::container_status::ResolvedImage;
 use mezzo_types::ContainerId;
 use mezzo_types::deliberate_bug::{Bug, is_on};
 
@@ -37,6 +38,7 @@ struct Container {
     owner: Owner,
     process: Option<Process>,
     destroying: bool,
+    image: Option<ResolvedImage>,
 }
 
 impl Containers {
@@ -57,9 +59,25 @@ impl Containers {
         Some(self.by_id.get(id)?.process?.pid)
     }
 
+    /// Returns the image of the container's root file system, once it has been pulled.
+    pub(crate) fn image(&self, id: &ContainerId) -> Option<&ResolvedImage> {
+        self.by_id.get(id)?.image.as_ref()
+    }
+
+    pub(super) fn set_image(&mut self, id: &ContainerId, image: Option<ResolvedImage>) {
+        if let Some(container) = self.by_id.get_mut(id) {
+            container.image = image;
+        }
+    }
+
     /// Adds a container, unless it is known already.
     pub(crate) fn add(&mut self, id: ContainerId, owner: Owner) {
-        self.by_id.entry(id).or_insert(Container { owner, process: None, destroying: false });
+        self.by_id.entry(id).or_insert(Container {
+            owner,
+            process: None,
+            destroying: false,
+            image: None,
+        });
     }
 
     /// Adds a checkpointed container. It belongs to a command task until an executor claims it.
@@ -67,8 +85,10 @@ impl Containers {
         let ContainerRecord { pid, start_time_ticks, .. } = record;
         let process = (pid != 0).then_some(Process { pid, start_time_ticks });
         let owner = Owner::Task((record.framework_id.into(), record.executor_id.into()));
-        self.by_id
-            .insert(record.container_id.into(), Container { owner, process, destroying: false });
+        self.by_id.insert(
+            record.container_id.into(),
+            Container { owner, process, destroying: false, image: record.image },
+        );
     }
 
     /// Assigns a container to a recovered executor, even if the container's record is lost. Returns `false` if another executor
@@ -138,6 +158,7 @@ impl Containers {
             pid,
             start_time_ticks,
             resources,
+            image: container.image.clone(),
             ..ContainerRecord::default()
         })
     }

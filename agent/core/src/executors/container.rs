@@ -12,6 +12,23 @@ use crate::effect::{Change, ViewChange};
 use crate::tasks::Failure;
 
 impl Core {
+    /// Stops the time that a new executor has to subscribe, until its images are pulled.
+    pub(crate) fn suspend_registration_timeout(&mut self, key: &ExecutorKey) {
+        self.executors.update(key, |executor| {
+            if executor.is_registering() {
+                executor.clear_deadline();
+            }
+        });
+    }
+
+    pub(crate) fn restart_registration_timeout(&mut self, now: Now, key: &ExecutorKey) {
+        self.executors.update(key, |executor| {
+            if executor.is_registering() {
+                executor.start_timeout(now, &self.config);
+            }
+        });
+    }
+
     pub(crate) fn executor_started(&mut self, key: &ExecutorKey, pid: i32) {
         let Some(container) = self.executors.get(key).map(Executor::container).cloned() else {
             return;

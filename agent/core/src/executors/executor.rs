@@ -215,6 +215,10 @@ impl Executor {
         self.due_ns = None;
     }
 
+    pub(super) fn is_registering(&self) -> bool {
+        self.phase == ExecutorPhase::Registering
+    }
+
     pub(super) fn due_ns(&self) -> Option<u64> {
         self.due_ns
     }

@@ -79,6 +79,7 @@ impl Core {
         let reported = status.container_status.get_or_insert_default();
         reported.container_id = reported.container_id.take().or(container.container_id);
         reported.executor_pid = reported.executor_pid.or(container.executor_pid);
+        reported.image = container.image;
         if reported.network_infos.is_empty() {
             reported.network_infos = container.network_infos;
         }

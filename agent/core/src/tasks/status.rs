@@ -60,7 +60,8 @@ impl Core {
             agent_id: self.identity.id().cloned(),
             executor_id: Some(v1::ExecutorId { value: executor_id }),
             timestamp: Some(now.unix_secs_f64()),
-            container_status: task.and_then(|task| task.container_status(&self.config.ip)),
+            container_status: task
+                .and_then(|task| task.container_status(&self.config.ip, &self.containers)),
             // A command task with a check always has a check status, even before the first result.
             check_status: task
                 .filter(|_| source == Source::Executor && executor.is_none())

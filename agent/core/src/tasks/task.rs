@@ -15,6 +15,7 @@ use self::kill::Kill;
 pub(crate) use self::kill::KillCause;
 use super::{ReceivedTask, TaskKey, TaskSpec};
 use crate::checks::Checks;
+use crate::containers::Containers;
 use crate::effect::{TaskForExecutor, TaskStage, TaskView};
 use crate::executors::ExecutorKey;
 
@@ -210,13 +211,18 @@ impl Task {
         self.latest = Some(Box::new(latest));
     }
 
-    pub(super) fn container_status(&self, ip: &str) -> Option<v1::ContainerStatus> {
+    pub(super) fn container_status(
+        &self,
+        ip: &str,
+        containers: &Containers,
+    ) -> Option<v1::ContainerStatus> {
         let address = IpAddress { ip_address: Some(ip.to_owned()), ..IpAddress::default() };
         let network = v1::NetworkInfo { ip_addresses: vec![address], ..v1::NetworkInfo::default() };
         Some(v1::ContainerStatus {
             container_id: Some(self.container()?.to_proto()),
             network_infos: vec![network],
             executor_pid: self.pid.and_then(|pid| u32::try_from(pid).ok()),
+            image: containers.image(self.container()?).cloned(),
             ..v1::ContainerStatus::default()
         })
     }

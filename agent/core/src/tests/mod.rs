@@ -5,6 +5,7 @@ mod disk_space;
 mod drains;
 mod endings;
 mod executors;
+mod images;
 mod kills;
 mod lifecycle;
 mod links;

@@ -214,6 +214,7 @@ impl<'a> Setup<'a> {
             cgroup_procs: self.cgroup_procs.iter().map(AsFd::as_fd).collect(),
             late_limit: self.late_limit.as_ref().map(AsFd::as_fd),
             pause: None,
+            user_namespace: None,
         };
         self.fixture.client().launch(self.spec, &files)
     }

@@ -152,6 +152,7 @@ fn refuses_invalid_requests_with_message() {
         cgroup_procs: Vec::new(),
         late_limit: None,
         pause: None,
+        user_namespace: None,
     };
     check(client.launch(spec(), &files).map(drop), RefusalCode::Invalid, "exit file");
     let exit_file = tempfile::tempfile().expect("file");

@@ -185,8 +185,7 @@ impl Master {
         let principal = self.frameworks.get(id).and_then(|known| known.principal());
         put_principal(&mut info, principal).map_err(Refusal::BadRequest)?;
         size::framework_info(&info).map_err(Refusal::TooLarge)?;
-        validation::framework_info(&info, self.frameworks.get(id), self.config.root_submissions)
-            .map_err(Refusal::BadRequest)?;
+        validation::framework_info(&info, self.frameworks.get(id)).map_err(Refusal::BadRequest)?;
         validation::roles_subset(
             "update_framework.suppressed_roles",
             &update.suppressed_roles,

@@ -85,7 +85,7 @@ impl Master {
     ) -> Result<ConstraintsOfRoles, String> {
         let info = &subscribe.framework_info;
         let known = info.id.as_ref().and_then(|id| self.frameworks.get(id.value.as_str()));
-        validation::framework_info(info, known, self.config.root_submissions)?;
+        validation::framework_info(info, known)?;
         validation::roles_subset(
             "subscribe.suppressed_roles",
             &subscribe.suppressed_roles,

@@ -55,6 +55,30 @@ fn rejects_subscription_to_unauthorized_role() {
 }
 
 #[test]
+fn privileged_container_needs_permission_for_root() {
+    let mut cluster = cluster();
+    let (_, agent) = cluster.agent("cpus:4;mem:1024");
+    let (stream, id) = framework(&mut cluster, "ann");
+    cluster.advance(Duration::from_secs(1));
+    let offer = cluster.take_offers(stream).remove(0);
+    let in_image = |id, privileged| {
+        let docker = v1::container_info::DockerInfo {
+            image: "app".into(),
+            privileged,
+            ..Default::default()
+        };
+        let kind = v1::container_info::Type::Docker as i32;
+        let container =
+            v1::ContainerInfo { r#type: kind, docker: Some(docker), ..Default::default() };
+        v1::TaskInfo { container: Some(container), ..task(id, &agent, "cpus:1;mem:64") }
+    };
+    cluster.launch(stream, &id, &[&offer], vec![in_image("t1", Some(true)), in_image("t2", None)]);
+    let refused = cluster.take_statuses(stream);
+    assert_eq!(refused.len(), 1, "{refused:?}");
+    assert!(refused[0].message().contains("may not run_tasks with users 'root'"));
+}
+
+#[test]
 fn rejects_task_with_unauthorized_user() {
     let mut cluster = cluster();
     let (_, agent) = cluster.agent("cpus:4;mem:1024");

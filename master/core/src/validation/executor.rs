@@ -169,7 +169,12 @@ fn executor_resources(
     let Some(command) = &executor.command else {
         return Err(format!("executor '{id}' has no 'command': name the program to run"));
     };
-    task::command(&format!("executor '{id}'"), command)?;
+    super::container::check(
+        &format!("executor '{id}'"),
+        command,
+        executor.container.as_ref(),
+        context,
+    )?;
     if let Some(named) = &executor.framework_id
         && named.value != of.framework.as_str()
     {
@@ -179,11 +184,6 @@ fn executor_resources(
             named.value, of.framework
         ));
     }
-    let (field, user) = match &command.user {
-        Some(user) => ("command.user", user.as_str()),
-        None => ("framework_info.user", context.framework_user),
-    };
-    super::framework::user(&format!("executor '{id}': {field}"), user, context.root_submissions)?;
     if let Some(environment) = &command.environment {
         super::environment::check(&format!("executor '{id}': command.environment"), environment)?;
     }
@@ -196,7 +196,6 @@ fn executor_resources(
         ));
     }
     if let Some(container) = &executor.container {
-        task::container(&format!("executor '{id}'"), container)?;
         let linux = container.linux_info.as_ref();
         if linux.and_then(|linux| linux.share_cgroups) == Some(true) {
             return Err(format!(

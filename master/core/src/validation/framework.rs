@@ -11,7 +11,6 @@ use crate::frameworks::{Framework, has_capability, roles_of};
 pub(crate) fn framework_info(
     info: &v1::FrameworkInfo,
     known: Option<&Framework>,
-    root_submissions: bool,
 ) -> Result<(), String> {
     // Check the size first, because other errors quote the invalid values.
     crate::size::framework_info(info)?;
@@ -28,7 +27,8 @@ pub(crate) fn framework_info(
     }
     roles(info, known)?;
     super::offer_preferences::offer_filters(info)?;
-    user("framework_info.user", &info.user, root_submissions)?;
+    // Root is checked for each task, because tasks with an image may always run as root.
+    user_name("framework_info.user", &info.user)?;
     if let Some(timeout) = info.failover_timeout
         && !(timeout.is_finite() && (0.0..=MAX_FAILOVER_TIMEOUT_SECS).contains(&timeout))
     {
@@ -105,17 +105,11 @@ fn roles(info: &v1::FrameworkInfo, known: Option<&Framework>) -> Result<(), Stri
 }
 
 /// Validates a user name. The agent checks whether the user exists.
-pub(crate) fn user(field: &str, user: &str, root_submissions: bool) -> Result<(), String> {
+pub(super) fn user_name(field: &str, user: &str) -> Result<(), String> {
     if user.contains(|c: char| c.is_control() || c == '/' || c == ':') {
         return Err(format!(
             "{field} is '{}': a user name may not contain '/', ':' or control characters",
             user.escape_debug()
-        ));
-    }
-    if !root_submissions && (user == "root" || user == "0") {
-        return Err(format!(
-            "{field} is '{user}': this cluster does not run tasks as root; choose another user (`mezzo run --user \
-             NAME`), or start the master with --root-submissions"
         ));
     }
     Ok(())
@@ -188,7 +182,7 @@ mod tests {
     }
 
     fn check(info: &FrameworkInfo, expected: Result<(), &str>) {
-        match (framework_info(info, None, false), expected) {
+        match (framework_info(info, None), expected) {
             (Ok(()), Ok(())) => {}
             (Err(error), Err(part)) => assert!(error.contains(part), "{error} lacks {part}"),
             (got, expected) => panic!("got {got:?}, expected {expected:?}"),
@@ -212,13 +206,6 @@ mod tests {
         #[expect(deprecated, reason = "the old field is what is tested")]
         let bad = FrameworkInfo { role: Some("a//b".into()), ..info() };
         check(&bad, Err("role 'a//b' is invalid"));
-    }
-
-    #[test]
-    fn root_user_requires_root_submissions() {
-        let root = FrameworkInfo { user: "root".into(), ..info() };
-        check(&root, Err("start the master with --root-submissions"));
-        assert_eq!(framework_info(&root, None, true), Ok(()));
     }
 
     #[test]

@@ -4,6 +4,7 @@
 
 mod call;
 mod check;
+mod container;
 mod environment;
 mod executor;
 mod framework;

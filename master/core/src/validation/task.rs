@@ -1,7 +1,7 @@
 //! Validation of tasks.
 
 use mezzo_proto::v1;
-use mezzo_types::{AgentId, Resources, Scalar, Value, is_secret_volume};
+use mezzo_types::{AgentId, Resources, Scalar, Value};
 
 /// Context for validating a task.
 #[derive(Clone, Copy)]
@@ -23,13 +23,8 @@ pub(crate) struct Context<'a> {
 pub(crate) fn task_info(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Resources, String> {
     let id = &task.task_id.value;
     identity(task, context)?;
-    runnable(task)?;
-    let command_user = task.command.as_ref().and_then(|c| c.user.as_deref());
-    let (field, user) = match command_user {
-        Some(user) => ("command.user", user),
-        None => ("framework_info.user", context.framework_user),
-    };
-    super::framework::user(&format!("task '{id}': {field}"), user, context.root_submissions)?;
+    let command = own_command(task)?;
+    super::container::check(&format!("task '{id}'"), command, task.container.as_ref(), context)?;
     if let Some(environment) = task.command.as_ref().and_then(|c| c.environment.as_ref()) {
         super::environment::check(&format!("task '{id}': command.environment"), environment)?;
     }
@@ -87,69 +82,16 @@ fn two_ways(id: &str) -> String {
     format!("task '{id}' has both 'command' and 'executor': exactly one must be set")
 }
 
-/// Checks that the task has a command, no executor, and only supported container settings.
-fn runnable(task: &v1::TaskInfo) -> Result<(), String> {
+/// Returns the command of a task that must not have an executor.
+fn own_command(task: &v1::TaskInfo) -> Result<&v1::CommandInfo, String> {
     let id = &task.task_id.value;
-    let command = match (&task.command, &task.executor) {
-        (Some(_), Some(_)) => return Err(two_ways(id)),
-        (None, _) => {
-            return Err(format!(
-                "task '{id}' has neither 'command' nor 'executor': exactly one must be set"
-            ));
-        }
-        (Some(command), None) => command,
-    };
-    self::command(&format!("task '{id}'"), command)?;
-    match &task.container {
-        Some(container) => self::container(&format!("task '{id}'"), container),
-        None => Ok(()),
+    match (&task.command, &task.executor) {
+        (Some(command), None) => Ok(command),
+        (Some(_), Some(_)) => Err(two_ways(id)),
+        (None, _) => Err(format!(
+            "task '{id}' has neither 'command' nor 'executor': exactly one must be set"
+        )),
     }
-}
-
-/// Validates a command. `who` names its task or executor in errors.
-pub(super) fn command(who: &str, command: &v1::CommandInfo) -> Result<(), String> {
-    if command.shell.unwrap_or(true) && command.value.is_none() {
-        return Err(format!(
-            "{who} has 'command.shell' true but no 'command.value': name the command to run"
-        ));
-    }
-    if command.value.is_none() {
-        return Err(format!(
-            "{who} has no 'command.value': without a shell, set it to the path of the program"
-        ));
-    }
-    if let Some(at) = command.uris.iter().position(|uri| uri.value.is_empty()) {
-        return Err(format!("{who} has command.uris[{at}].value '': name what to fetch"));
-    }
-    Ok(())
-}
-
-/// Rejects container settings that are not supported yet.
-pub(super) fn container(who: &str, container: &v1::ContainerInfo) -> Result<(), String> {
-    let what = if container.r#type == v1::container_info::Type::Docker as i32 {
-        "container.type DOCKER"
-    } else if container.mesos.as_ref().is_some_and(|m| m.image.is_some()) {
-        "container.mesos.image"
-    } else if let Some(volume) = container.volumes.iter().find(|volume| !is_secret_volume(volume)) {
-        let path = &volume.container_path;
-        return Err(format!(
-            "{who} has a container.volumes at '{path}' that is not a secret volume (source.type SECRET): other \
-             volumes are not supported by this version of Mezzo"
-        ));
-    } else if !container.network_infos.is_empty() {
-        "container.network_infos"
-    } else {
-        let mut secrets = container.volumes.iter().filter_map(|volume| {
-            Some((&volume.container_path, volume.source.as_ref()?.secret.as_ref()?))
-        });
-        return secrets.try_for_each(|(path, secret)| {
-            super::environment::check_secret(&format!("{who}: the volume '{path}'"), secret)
-        });
-    };
-    Err(format!(
-        "{who} sets '{what}', which this version of Mezzo does not support: run on the host's file system and \
-         network"
-    ))
 }
 
 fn unsupported(id: &str, field: &str, instead: &str) -> String {

@@ -22,6 +22,20 @@ fn destroys_executor_after_registration_timeout() {
 }
 
 #[test]
+fn registration_timeout_starts_after_the_pull() {
+    let mut world = World::registered();
+    let container = world.run_first("t");
+    world.pulling(&container, "1 MB");
+    world.pass(600.0);
+    world.pulled(&container);
+    world.started(&container);
+    world.pass(59.0);
+    assert!(!world.transcript().contains("destroy"));
+    world.pass(2.0);
+    assert!(world.transcript().contains("destroy"));
+}
+
+#[test]
 fn executor_exit_ends_its_tasks() {
     let (mut world, container) = World::with_executor();
     world.update("t", TaskState::TaskRunning, 1);

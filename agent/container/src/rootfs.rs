@@ -1,0 +1,77 @@
+//! File systems of a container: the root that its image provides, and its volumes. Paths are bytes, and need not be UTF-8.
+
+/// Path of the sandbox in a container with an image, as in Mesos.
+pub const SANDBOX_IN_IMAGE: &str = "/mnt/mesos/sandbox";
+
+/// Subdirectory of [`Overlay::directory`] that receives all changes.
+pub const OVERLAY_UPPER: &str = "upper";
+/// Subdirectory of [`Overlay::directory`] that overlayfs needs for itself.
+pub const OVERLAY_WORK: &str = "work";
+
+/// A root file system that replaces the host's; part of a [`ProcessSpec`](crate::ProcessSpec).
+///
+/// The container sees only the overlay, `/proc`, `/sys`, `/dev`, its sandbox at [`SANDBOX_IN_IMAGE`], and its [`Mount`]s.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Rootfs {
+    /// The image. Its layers must contain the directories `/proc`, `/sys`, `/dev` and [`SANDBOX_IN_IMAGE`].
+    #[prost(message, required, tag = "1")]
+    pub overlay: Overlay,
+    #[prost(bool, tag = "2")]
+    pub read_only: bool,
+    /// Absolute path in the container; created if it is missing.
+    #[prost(bytes = "vec", tag = "3")]
+    pub working_directory: Vec<u8>,
+    /// Gives the container all devices of the host and a writable `/sys`.
+    #[prost(bool, tag = "4")]
+    pub privileged: bool,
+}
+
+/// Read-only layers below a writable layer.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Overlay {
+    /// Absolute path of the directory in which layer N is the subdirectory `N`.
+    #[prost(bytes = "vec", tag = "1")]
+    pub store: Vec<u8>,
+    /// Numbers of the layers, from the bottom to the top.
+    #[prost(uint64, repeated, tag = "2")]
+    pub layers: Vec<u64>,
+    /// Absolute path of a directory with the empty subdirectories [`OVERLAY_UPPER`] and [`OVERLAY_WORK`].
+    #[prost(bytes = "vec", tag = "3")]
+    pub directory: Vec<u8>,
+}
+
+/// A file or directory to mount in a container. Setuid programs on it gain no privileges.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Mount {
+    /// Mount point; created if it is missing. A relative path is in the sandbox, and must not contain symbolic links. An
+    /// absolute path needs a [`Rootfs`].
+    #[prost(bytes = "vec", tag = "1")]
+    pub target: Vec<u8>,
+    #[prost(bool, tag = "2")]
+    pub read_only: bool,
+    #[prost(oneof = "MountSource", tags = "3, 4, 5, 6, 7")]
+    pub source: Option<MountSource>,
+}
+
+/// The content of a [`Mount`].
+///
+/// Paths must not contain symbolic links, so that a task cannot redirect a path after the agent has checked it. A relative
+/// path is in the sandbox.
+#[derive(Clone, PartialEq, prost::Oneof)]
+pub enum MountSource {
+    /// A path whose files keep their owners on the host. A missing directory in the sandbox is created.
+    #[prost(bytes, tag = "3")]
+    Path(Vec<u8>),
+    /// A path whose owners have the same ids in the container as on the host, if its file system supports that. Root in the
+    /// container can then use the files of the host's root.
+    #[prost(bytes, tag = "4")]
+    IdMappedPath(Vec<u8>),
+    /// The path of a device node. Devices cannot be opened through any other mount.
+    #[prost(bytes, tag = "5")]
+    Device(Vec<u8>),
+    /// A tmpfs of this many bytes; 0 for the kernel's default size.
+    #[prost(uint64, tag = "6")]
+    Tmpfs(u64),
+    #[prost(message, tag = "7")]
+    Overlay(Overlay),
+}

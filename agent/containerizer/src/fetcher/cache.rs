@@ -1,0 +1,38 @@
+//! The fetcher cache. As in Mesos, a cached file is never checked for changes: a new version needs a new URI.
+
+use std::fs::File;
+
+use mezzo_agent_images::{CacheError, Images};
+use mezzo_agent_sys::FileAccess;
+use sha2::{Digest, Sha256};
+
+use super::Context;
+use super::download::{self, WEB_MODE};
+use super::error::FetchFault;
+use super::source::Source;
+use crate::chain;
+
+/// Like [`download::download`], but downloads `uri` only if the cache does not have it.
+pub(super) fn download(
+    store: &Images,
+    uri: &str,
+    source: &Source,
+    file: &File,
+    user: Option<FileAccess<'_>>,
+    context: &Context<'_>,
+) -> Result<u32, FetchFault> {
+    // Tenants share no entries, so one tenant cannot keep an outdated file for another. The URI may contain a password.
+    let key = Sha256::digest(format!("{:?}", (user.map(|user| user.uid), context.principal, uri)));
+    let is_cancelled = || context.check_cancelled().is_err();
+    let fill = |entry: &File| download::download(source, entry, user, context).map(drop);
+    let cached =
+        store.cached_file(&format!("{key:x}"), &is_cancelled, fill).map_err(
+            |error| match error {
+                CacheError::Fill(fault) => fault,
+                CacheError::Cancelled => FetchFault::Cancelled,
+                other => FetchFault::Cache(chain(&other)),
+            },
+        )?;
+    download::copy_file(&mut cached.open().map_err(FetchFault::ReadSource)?, file, context)?;
+    Ok(WEB_MODE)
+}

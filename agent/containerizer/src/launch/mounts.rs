@@ -1,0 +1,138 @@
+//! Translates the volumes of a container into mounts for the launcher.
+
+use std::path::{Path, PathBuf};
+
+use mezzo_agent_accounting::{Access, Device, Devices, SAFE_DEVICES};
+use mezzo_agent_container::{ContainerSpec, Mount, MountSource, path_bytes};
+use mezzo_agent_images::Image;
+use mezzo_agent_launcher::SECRETS;
+use mezzo_types::{ContainerRequest, VolumeRequest, VolumeSource};
+
+use super::private_paths;
+use crate::host::device_node::{device_at, is_in_device_directory};
+use crate::isolators::BoxError;
+use crate::sandbox::Owner;
+use crate::shared::Shared;
+use crate::volumes::{self, PersistentVolume};
+
+/// A volume that cannot be mounted.
+#[derive(Debug, thiserror::Error)]
+#[error("could not provide the volume at '{target}'")]
+pub(super) struct MountError {
+    target: String,
+    #[source]
+    source: BoxError,
+}
+
+/// Everything that the volumes of one container can refer to.
+pub(super) struct Sources<'a> {
+    pub(super) shared: &'a Shared,
+    pub(super) spec: &'a ContainerSpec,
+    pub(super) request: &'a ContainerRequest,
+    /// The images of the volumes, in their order.
+    pub(super) images: &'a [Image],
+    pub(super) persistent: &'a [PersistentVolume],
+    pub(super) devices: &'a Devices,
+    /// The container's user.
+    pub(super) owner: Owner,
+}
+
+impl Sources<'_> {
+    /// Returns the mounts. A mount comes after all mounts that contain its mount point. Blocks briefly.
+    pub(super) fn mounts(&self) -> Result<Vec<Mount>, MountError> {
+        let mut mounts = Vec::new();
+        // Without an image, links in the sandbox lead to the persistent volumes.
+        for volume in self.persistent.iter().filter(|_| self.request.image.is_some()) {
+            let source = self.sandbox_path(&volume.container_path);
+            mounts.push(mount(&volume.container_path, volume.read_only, source)?);
+        }
+        let (mut images, mut secrets) = (self.images.iter().enumerate(), 0..);
+        for VolumeRequest { target, source, read_only } in &self.request.volumes {
+            let mut read_only = *read_only;
+            let source = match source {
+                VolumeSource::HostPath(path) => self.host_path(path, read_only),
+                VolumeSource::SandboxPath(path) => {
+                    read_only |= self.volume_at(path).is_some_and(|(volume, _)| volume.read_only);
+                    self.sandbox_path(path)
+                }
+                VolumeSource::Named(name) => self.named(name),
+                VolumeSource::Device(path) => self.device(path),
+                VolumeSource::Image(_) => self.image(images.next()),
+                VolumeSource::Tmpfs { bytes } => Ok(MountSource::Tmpfs(bytes.unwrap_or(0))),
+                VolumeSource::Secret(_) => {
+                    let file = format!("{SECRETS}/{}", secrets.next().unwrap_or(0));
+                    // In the sandbox, a link leads to the file.
+                    if !target.starts_with('/') {
+                        continue;
+                    }
+                    Ok(MountSource::Path(file.into()))
+                }
+            };
+            mounts.push(mount(target, read_only, source)?);
+        }
+        mounts.sort_by_key(|mount| mount.target.len());
+        Ok(mounts)
+    }
+
+    fn host_path(&self, path: &str, read_only: bool) -> Result<MountSource, BoxError> {
+        let config = &self.shared.config;
+        let private = if self.request.privileged { Vec::new() } else { private_paths(config) };
+        let allowed = config.allowed_host_paths.resolve(Path::new(path), read_only, &private)?;
+        let source = if allowed.maps_ids { MountSource::IdMappedPath } else { MountSource::Path };
+        Ok(source(path_bytes(allowed.path)))
+    }
+
+    /// Marathon mounts a persistent volume elsewhere by naming its path in the sandbox.
+    fn sandbox_path(&self, path: &str) -> Result<MountSource, BoxError> {
+        let path = match self.volume_at(path) {
+            // Only the volume's own path is resolved: the links in the volume belong to tasks.
+            Some((volume, rest)) => volume.path.canonicalize()?.join(rest).components().collect(),
+            None => PathBuf::from(path),
+        };
+        Ok(MountSource::Path(path_bytes(path)))
+    }
+
+    /// Returns the persistent volume that contains a path of the sandbox, and the path in that volume.
+    fn volume_at<'p>(&self, path: &'p str) -> Option<(&PersistentVolume, &'p Path)> {
+        self.persistent.iter().find_map(|volume| {
+            Some((volume, Path::new(path).strip_prefix(&volume.container_path).ok()?))
+        })
+    }
+
+    fn named(&self, name: &str) -> Result<MountSource, BoxError> {
+        let work_dir = &self.shared.config.work_dir;
+        let path = volumes::open_named(work_dir, &self.spec.role(), name, self.owner)?;
+        Ok(MountSource::Path(path_bytes(path)))
+    }
+
+    fn device(&self, path: &str) -> Result<MountSource, BoxError> {
+        // Links are resolved only once, because a task could change them after the check.
+        let node = Path::new(path).canonicalize().ok().filter(|node| is_in_device_directory(node));
+        let node = node.ok_or_else(|| format!("{path} is not a device in /dev"))?;
+        let wanted = device_at(&node, Access::default())?;
+        let is_wanted = |device: &Device| Device { access: wanted.access, ..*device } == wanted;
+        if let Devices::Only(allowed) = self.devices
+            && !SAFE_DEVICES.iter().chain(allowed).any(is_wanted)
+        {
+            return Err(format!("the device {path} is not in the agent's --allowed-devices").into());
+        }
+        Ok(MountSource::Device(path_bytes(node)))
+    }
+
+    fn image(&self, image: Option<(usize, &Image)>) -> Result<MountSource, BoxError> {
+        let (number, image) = image.ok_or("its image was not pulled")?;
+        let id = &self.spec.container_id;
+        Ok(MountSource::Overlay(
+            self.shared.provisioner.volume_overlay(id, number, image, self.owner)?,
+        ))
+    }
+}
+
+fn mount(
+    target: &str,
+    read_only: bool,
+    source: Result<MountSource, BoxError>,
+) -> Result<Mount, MountError> {
+    let source = source.map_err(|source| MountError { target: target.to_owned(), source })?;
+    Ok(Mount { target: target.into(), read_only, source: Some(source) })
+}

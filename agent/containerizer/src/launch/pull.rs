@@ -1,0 +1,120 @@
+//! Pulls the images of a container, and reports the progress.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use mezzo_agent_container::{ContainerEvent, ContainerSpec, LaunchStage};
+use mezzo_agent_images::{Image, Progress, PullRequest, Reference};
+use mezzo_proto::v1::container_status::ResolvedImage;
+use mezzo_types::{ContainerRequest, ImageRequest};
+use tokio::sync::watch;
+use tokio::task;
+use tokio::time::sleep;
+
+use super::LaunchError;
+use crate::chain;
+use crate::secrets::Recipient;
+use crate::shared::Shared;
+
+/// Time after which a pull is reported for the first time. An image in the store is available sooner.
+const FIRST_REPORT: Duration = Duration::from_millis(100);
+/// Pause after the first progress report. Each report is a status update, so the pause doubles up to [`PAUSE_MAX`].
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// Returns the images in the order of [`ContainerRequest::images`]. Dropping the future cancels the pulls.
+pub(super) async fn pull_images(
+    shared: &Shared,
+    spec: &Arc<ContainerSpec>,
+    request: &ContainerRequest,
+) -> Result<Vec<Image>, LaunchError> {
+    let images = try_join_all(request.images().map(|image| pull(shared, spec, image))).await?;
+    if let Some(first) = images.first() {
+        let image = request.image.as_ref().map(|_| ResolvedImage {
+            name: Some(first.reference().to_string()),
+            digest: Some(first.digest().to_owned()),
+        });
+        shared.emit(ContainerEvent::Pulled { container: spec.container_id.clone(), image }).await;
+    }
+    Ok(images)
+}
+
+async fn pull(
+    shared: &Shared,
+    spec: &Arc<ContainerSpec>,
+    image: &ImageRequest,
+) -> Result<Image, LaunchError> {
+    let reference: Reference = image.name.parse().map_err(LaunchError::at(LaunchStage::Image))?;
+    let (progress, updates) = watch::channel(Progress::default());
+    let request = PullRequest {
+        reference: reference.clone(),
+        always_pull: image.always_pull,
+        credentials: credentials(shared, spec, image).await?,
+        owner: spec.framework.principal.clone().unwrap_or_else(|| spec.framework_id.to_string()),
+        progress: Some(progress),
+    };
+    let mut pull = pin!(shared.provisioner.images().pull(request));
+    let pulled = tokio::select! {
+        biased;
+        pulled = &mut pull => pulled,
+        () = report(shared, spec, &reference, updates) => pull.await,
+    };
+    pulled.map_err(|error| LaunchError {
+        stage: LaunchStage::Image,
+        message: format!("could not pull image {reference}: {}", chain(&error)),
+    })
+}
+
+async fn credentials(
+    shared: &Shared,
+    spec: &Arc<ContainerSpec>,
+    image: &ImageRequest,
+) -> Result<Option<Vec<u8>>, LaunchError> {
+    let Some(secret) = image.credentials.clone() else { return Ok(None) };
+    // A resolver may be slow, like a download.
+    let slots = &shared.launch_limits.fetches;
+    let _turn = slots.acquire(&spec.framework_id, spec.framework.principal.as_deref()).await;
+    let (secrets, spec) = (shared.config.secrets.clone(), Arc::clone(spec));
+    let resolve = move || {
+        secrets.resolve(&secret, Recipient { framework: &spec.framework, role: &spec.role() })
+    };
+    task::spawn_blocking(resolve).await?.map(Some).map_err(LaunchError::at(LaunchStage::Image))
+}
+
+/// Emits an event when the pull has begun, and then whenever it has made progress, at growing intervals.
+async fn report(
+    shared: &Shared,
+    spec: &ContainerSpec,
+    reference: &Reference,
+    mut updates: watch::Receiver<Progress>,
+) {
+    let mut pause = PAUSE_MIN;
+    sleep(FIRST_REPORT).await;
+    updates.mark_changed();
+    while updates.changed().await.is_ok() {
+        let progress = describe_pull(reference, &updates.borrow_and_update());
+        shared
+            .emit(ContainerEvent::Pulling { container: spec.container_id.clone(), progress })
+            .await;
+        sleep(pause).await;
+        pause = (pause * 2).min(PAUSE_MAX);
+    }
+}
+
+/// Describes the progress of a pull in one sentence.
+pub fn describe_pull(reference: &Reference, progress: &Progress) -> String {
+    let Progress { downloaded_bytes, total_bytes, unpacked_layers, total_layers, .. } = progress;
+    let megabytes = |bytes: &u64| bytes.div_ceil(1 << 20);
+    let state = match &progress.retrying_because {
+        Some(cause) => format!("{cause}; trying again"),
+        None if *total_layers == 0 => "waiting for its manifest".to_owned(),
+        None => format!(
+            "{} of {} MB downloaded, {unpacked_layers} of {total_layers} layers unpacked",
+            megabytes(downloaded_bytes),
+            megabytes(total_bytes)
+        ),
+    };
+    format!("Pulling image {reference}: {state}")
+}

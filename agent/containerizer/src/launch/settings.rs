@@ -1,0 +1,255 @@
+//! Applies the namespaces, capabilities and resource limits that a container asks for, within the agent's policy.
+
+use mezzo_agent_container::{Confinement, Namespaces, ProcessSpec, ResourceLimit};
+use mezzo_agent_sys::hard_resource_limit;
+use mezzo_proto::v1::r_limit_info::r_limit::Type;
+use mezzo_types::{ContainerError, ContainerRequest, Rlimit, SeccompRequest};
+use nix::libc;
+
+const NEEDS_PRIVILEGED: &str = "it needs an agent that was started with --allow-privileged";
+
+/// Facts that decide what a container may ask for.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Policy {
+    /// `--allow-privileged`.
+    pub(super) allow_privileged: bool,
+    /// The command runs as root, of the host or of its user namespace.
+    pub(super) is_root: bool,
+}
+
+/// Changes the isolators' plan of a process as `request` asks.
+pub(super) fn apply(
+    request: &ContainerRequest,
+    policy: Policy,
+    process: &mut ProcessSpec,
+) -> Result<(), ContainerError> {
+    if matches!(request.seccomp, SeccompRequest::Profile(_))
+        && process.system_calls.is_empty()
+        && !request.privileged
+    {
+        return Err(needs_isolator("a seccomp profile", "seccomp"));
+    }
+    set_namespaces(request, policy, process)?;
+    set_capabilities(request, policy, process)?;
+    process.terminal = request.terminal;
+    let limits = request.rlimits.iter().map(|limit| resource_limit(*limit, policy));
+    process.rlimits = limits.collect::<Result<_, _>>()?;
+    Ok(())
+}
+
+/// Refuses a privileged container before its image is pulled.
+pub(super) fn check_privileged(
+    request: &ContainerRequest,
+    is_allowed: bool,
+) -> Result<(), ContainerError> {
+    match request.privileged && !is_allowed {
+        true => Err(ContainerError::new("a privileged container", NEEDS_PRIVILEGED)),
+        false => Ok(()),
+    }
+}
+
+fn set_namespaces(
+    request: &ContainerRequest,
+    policy: Policy,
+    process: &mut ProcessSpec,
+) -> Result<(), ContainerError> {
+    let mut namespaces =
+        if request.image.is_some() { Namespaces::ALL } else { process.namespaces() };
+    let may_share = process.confinement.is_none() || policy.allow_privileged;
+    if request.host_pid_namespace && !may_share {
+        return Err(ContainerError::new("sharing the host's PID namespace", NEEDS_PRIVILEGED));
+    }
+    // Shared memory would outlive the task.
+    if request.host_ipc_namespace && !may_share {
+        return Err(ContainerError::new("sharing the host's IPC namespace", NEEDS_PRIVILEGED));
+    }
+    namespaces.pid &= !request.host_pid_namespace;
+    namespaces.ipc &= !request.host_ipc_namespace;
+    if !request.volumes.is_empty() && !namespaces.mount {
+        return Err(needs_isolator("container.volumes", "namespaces/mount"));
+    }
+    if request.hostname.is_some() && !namespaces.uts {
+        return Err(needs_isolator("container.hostname", "namespaces/uts"));
+    }
+    if request.shm_bytes.is_some() && !(namespaces.ipc && namespaces.mount) {
+        return Err(needs_isolator("the size of /dev/shm", "namespaces"));
+    }
+    process.set_namespaces(namespaces);
+    process.user_namespace = request.has_user_namespace();
+    process.network_namespace = request.no_network;
+    process.hostname.clone_from(&request.hostname);
+    process.shm_bytes = request.shm_bytes.unwrap_or(0);
+    Ok(())
+}
+
+fn set_capabilities(
+    request: &ContainerRequest,
+    policy: Policy,
+    process: &mut ProcessSpec,
+) -> Result<(), ContainerError> {
+    let wanted = request.capabilities;
+    if request.image.is_some() {
+        process
+            .confinement
+            .get_or_insert(Confinement { capabilities: u64::MAX, ..Confinement::default() });
+    }
+    let Some(confinement) = &mut process.confinement else {
+        let is_default = wanted == Default::default();
+        return if is_default {
+            Ok(())
+        } else {
+            Err(needs_isolator("capabilities", "confinement"))
+        };
+    };
+    // Root gets its whole bounding set when it executes a program.
+    let set = wanted.effective.filter(|_| policy.is_root);
+    let set = set.unwrap_or_else(|| wanted.bounding_set(confinement.capabilities));
+    let ambient = wanted.effective.filter(|_| !policy.is_root).unwrap_or(0) & set;
+    // In a user namespace, capabilities give no power over the host.
+    if request.image.is_none() {
+        if set & !confinement.capabilities != 0 {
+            let rule = "each of them must be in the agent's --bounding-capabilities";
+            return Err(ContainerError::new("the capabilities of a task without an image", rule));
+        }
+        if ambient != 0 && !policy.allow_privileged {
+            let setting = "effective_capabilities of a task without an image";
+            return Err(ContainerError::new(setting, NEEDS_PRIVILEGED));
+        }
+    }
+    // The zygote serves one set of capabilities.
+    process.use_zygote &= set == confinement.capabilities;
+    confinement.capabilities = set;
+    confinement.no_new_privileges =
+        request.no_new_privileges || (confinement.no_new_privileges && !policy.is_root);
+    process.ambient_capabilities = ambient;
+    Ok(())
+}
+
+/// A task may not raise a hard limit, because some limits permit real-time priorities or kernel memory. Locked memory is
+/// the exception: the memory limit covers it.
+fn resource_limit(limit: Rlimit, policy: Policy) -> Result<ResourceLimit, ContainerError> {
+    let Rlimit { kind, soft, hard } = limit;
+    let invalid =
+        |rule| ContainerError::new(format!("the resource limit {}", kind.as_str_name()), rule);
+    let resource = kernel_number(kind).ok_or_else(|| invalid("it is unknown".to_owned()))?;
+    let highest = hard_resource_limit(resource).map_err(|error| invalid(error.to_string()))?;
+    if hard > highest && kind != Type::RlmtMemlock && !policy.allow_privileged {
+        return Err(invalid(format!(
+            "it is above the agent's hard limit of {highest}; {NEEDS_PRIVILEGED}"
+        )));
+    }
+    Ok(ResourceLimit { resource, soft, hard })
+}
+
+fn kernel_number(kind: Type) -> Option<u32> {
+    Some(match kind {
+        Type::Unknown => return None,
+        Type::RlmtAs => libc::RLIMIT_AS,
+        Type::RlmtCore => libc::RLIMIT_CORE,
+        Type::RlmtCpu => libc::RLIMIT_CPU,
+        Type::RlmtData => libc::RLIMIT_DATA,
+        Type::RlmtFsize => libc::RLIMIT_FSIZE,
+        Type::RlmtLocks => libc::RLIMIT_LOCKS,
+        Type::RlmtMemlock => libc::RLIMIT_MEMLOCK,
+        Type::RlmtMsgqueue => libc::RLIMIT_MSGQUEUE,
+        Type::RlmtNice => libc::RLIMIT_NICE,
+        Type::RlmtNofile => libc::RLIMIT_NOFILE,
+        Type::RlmtNproc => libc::RLIMIT_NPROC,
+        Type::RlmtRss => libc::RLIMIT_RSS,
+        Type::RlmtRtprio => libc::RLIMIT_RTPRIO,
+        Type::RlmtRttime => libc::RLIMIT_RTTIME,
+        Type::RlmtSigpending => libc::RLIMIT_SIGPENDING,
+        Type::RlmtStack => libc::RLIMIT_STACK,
+    })
+}
+
+fn needs_isolator(setting: &str, isolator: &str) -> ContainerError {
+    ContainerError::new(setting, format!("it needs `{isolator}` in the agent's --isolation"))
+}
+
+#[cfg(test)]
+mod tests {
+    use mezzo_types::{CapabilityRequest, ImageRequest};
+
+    use super::*;
+
+    const DEFAULT: u64 = 0b011;
+    const STRICT: Policy = Policy { allow_privileged: false, is_root: false };
+    const PERMISSIVE: Policy = Policy { allow_privileged: true, ..STRICT };
+
+    fn plan(request: &ContainerRequest, policy: Policy) -> Result<ProcessSpec, String> {
+        let confinement = Confinement {
+            capabilities: DEFAULT,
+            no_new_privileges: true,
+            ..Confinement::default()
+        };
+        let mut process = ProcessSpec {
+            confinement: Some(confinement),
+            use_zygote: true,
+            ..ProcessSpec::default()
+        };
+        process.set_namespaces(Namespaces::ALL);
+        apply(request, policy, &mut process).map_err(|error| error.to_string())?;
+        Ok(process)
+    }
+
+    fn with_capabilities(capabilities: CapabilityRequest) -> ContainerRequest {
+        ContainerRequest { capabilities, ..ContainerRequest::default() }
+    }
+
+    #[test]
+    fn access_to_the_host_needs_allow_privileged() {
+        let none = ContainerRequest::default;
+        let real_time = Rlimit { kind: Type::RlmtRtprio, soft: u64::MAX, hard: u64::MAX };
+        for request in [
+            ContainerRequest { host_pid_namespace: true, ..none() },
+            ContainerRequest { host_ipc_namespace: true, ..none() },
+            ContainerRequest { rlimits: vec![real_time], ..none() },
+            with_capabilities(CapabilityRequest { effective: Some(1), ..Default::default() }),
+        ] {
+            let refused = plan(&request, STRICT).unwrap_err();
+            assert!(refused.contains("--allow-privileged"), "{refused}");
+            assert_ne!(plan(&request, PERMISSIVE).unwrap(), plan(&none(), PERMISSIVE).unwrap());
+        }
+    }
+
+    #[test]
+    fn only_a_user_namespace_allows_more_capabilities() {
+        let mut request =
+            with_capabilities(CapabilityRequest { bounding: Some(0b100), ..Default::default() });
+        assert!(plan(&request, PERMISSIVE).unwrap_err().contains("--bounding-capabilities"));
+        request.image = Some(ImageRequest::default());
+        let process = plan(&request, STRICT).unwrap();
+        assert!(process.user_namespace && !process.use_zygote);
+        assert_eq!(process.capabilities(), 0b100);
+    }
+
+    #[test]
+    fn root_has_only_its_effective_capabilities() {
+        let wanted =
+            CapabilityRequest { bounding: Some(DEFAULT), effective: Some(1), ..Default::default() };
+        let process = plan(&with_capabilities(wanted), Policy { is_root: true, ..STRICT }).unwrap();
+        assert_eq!((process.capabilities(), process.ambient_capabilities), (1, 0));
+        assert!(!process.no_new_privileges());
+    }
+
+    #[test]
+    fn settings_are_refused_without_their_isolator() {
+        let none = ContainerRequest::default;
+        for (request, isolator) in [
+            (ContainerRequest { hostname: Some("h".into()), ..none() }, "`namespaces/uts`"),
+            (ContainerRequest { shm_bytes: Some(1), ..none() }, "`namespaces`"),
+            (
+                ContainerRequest { seccomp: SeccompRequest::Profile("p".into()), ..none() },
+                "`seccomp`",
+            ),
+            (
+                with_capabilities(CapabilityRequest { dropped: 1, ..Default::default() }),
+                "`confinement`",
+            ),
+        ] {
+            let refused = apply(&request, STRICT, &mut ProcessSpec::default()).unwrap_err();
+            assert!(refused.rule.contains(isolator), "{refused}");
+        }
+    }
+}

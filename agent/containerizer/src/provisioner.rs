@@ -1,0 +1,213 @@
+//! Keeps the images of containers: leases on their layers, and their writable layers.
+//!
+//! ```text
+//! WORK_DIR/images/                      the image store
+//! WORK_DIR/rootfs/CONTAINER/upper       changes to the container's root file system
+//! WORK_DIR/rootfs/CONTAINER/N/upper     changes to its Nth image volume
+//! ```
+
+use std::collections::BTreeSet;
+use std::fs::{self, DirBuilder, File, Permissions};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, chown};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use mezzo_agent_container::{OVERLAY_UPPER, OVERLAY_WORK, Overlay, SANDBOX_IN_IMAGE, path_bytes};
+use mezzo_agent_images::{Image, Images, StoreError};
+use mezzo_types::ContainerId;
+
+use crate::chain;
+use crate::sandbox::{Owner, remove_tree};
+
+/// Directory of the image store, in the work directory.
+pub const IMAGES: &str = "images";
+/// Directory of the writable layers, in the work directory.
+const WRITABLE_LAYERS: &str = "rootfs";
+
+/// The layer on top of every root file system. It provides the mount points, so they need not be created for each
+/// container, and it hides links that an image has in their place.
+const MOUNT_POINT_LAYER: u64 = 0;
+const MOUNT_POINT_DIRECTORIES: [&str; 5] = ["/proc", "/sys", "/dev", "/etc", SANDBOX_IN_IMAGE];
+/// Files that every container gets from its network.
+pub(crate) const NETWORK_FILES: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
+
+/// Failure to prepare the images of a container.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ProvisionError {
+    #[error("could not record that the container uses its images")]
+    Lease(#[from] StoreError),
+    #[error("could not create {path}")]
+    Create {
+        path: PathBuf,
+        #[source]
+        source: io::Error,
+    },
+}
+
+/// The writable layer of a container's root file system.
+#[derive(Debug)]
+pub(crate) struct WritableLayer {
+    pub(crate) path: PathBuf,
+    /// The layer belongs to the host's root, which is true only for privileged containers.
+    pub(crate) is_privileged: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Provisioner {
+    images: Images,
+    directory: PathBuf,
+    /// Containers that may have a lease or a directory. Other containers cost nothing here.
+    containers: Mutex<BTreeSet<ContainerId>>,
+    has_mount_points: AtomicBool,
+}
+
+impl Provisioner {
+    pub(crate) fn new(work_dir: &Path, images: Images) -> Self {
+        Provisioner {
+            images,
+            directory: work_dir.join(WRITABLE_LAYERS),
+            containers: Mutex::default(),
+            has_mount_points: AtomicBool::new(false),
+        }
+    }
+
+    pub(crate) fn images(&self) -> &Images {
+        &self.images
+    }
+
+    /// Protects `images` from garbage collection and creates the container's directory, until [`release`](Self::release).
+    pub(crate) fn hold(&self, id: &ContainerId, images: &[Image]) -> Result<(), ProvisionError> {
+        self.containers().insert(id.clone());
+        self.images.hold(id.as_str(), images)?;
+        let directory = self.directory_of(id);
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&directory)
+            .map_err(creating(&directory))
+    }
+
+    /// Returns the directory for files that exist as long as the container. Only root can enter it.
+    pub(crate) fn directory_of(&self, id: &ContainerId) -> PathBuf {
+        self.directory.join(id.as_str())
+    }
+
+    /// Creates the writable layer of a root file system. `owner` is root in the container.
+    pub(crate) fn root_overlay(
+        &self,
+        id: &ContainerId,
+        image: &Image,
+        owner: Owner,
+    ) -> Result<Overlay, ProvisionError> {
+        let layer = self.images.layers_dir().join(MOUNT_POINT_LAYER.to_string());
+        if !self.has_mount_points.load(Ordering::Acquire) {
+            create_mount_points(&layer).map_err(creating(&layer))?;
+            self.has_mount_points.store(true, Ordering::Release);
+        }
+        let mut overlay = self.overlay(&self.directory_of(id), image, owner)?;
+        overlay.layers.push(MOUNT_POINT_LAYER);
+        Ok(overlay)
+    }
+
+    /// Creates the writable layer of the image volume with this number.
+    pub(crate) fn volume_overlay(
+        &self,
+        id: &ContainerId,
+        number: usize,
+        image: &Image,
+        owner: Owner,
+    ) -> Result<Overlay, ProvisionError> {
+        let directory = self.directory_of(id).join(number.to_string());
+        fs::create_dir(&directory).map_err(creating(&directory))?;
+        self.overlay(&directory, image, owner)
+    }
+
+    fn overlay(
+        &self,
+        directory: &Path,
+        image: &Image,
+        owner: Owner,
+    ) -> Result<Overlay, ProvisionError> {
+        let upper = directory.join(OVERLAY_UPPER);
+        // The root of an overlay has the mode and the owner of its upper directory.
+        create_readable(&upper)
+            .and_then(|()| chown(&upper, Some(owner.uid), Some(owner.gid)))
+            .and_then(|()| fs::create_dir(directory.join(OVERLAY_WORK)))
+            .map_err(creating(&upper))?;
+        Ok(Overlay {
+            store: path_bytes(self.images.layers_dir()),
+            layers: image.layers().to_vec(),
+            directory: path_bytes(directory),
+        })
+    }
+
+    /// Returns the writable layer of a container's root file system, or `None` if it uses the host's file system.
+    pub(crate) fn writable_layer(&self, id: &ContainerId) -> Option<WritableLayer> {
+        let path = self.directory_of(id).join(OVERLAY_UPPER);
+        let is_privileged = fs::symlink_metadata(&path).ok()?.uid() == 0;
+        Some(WritableLayer { path, is_privileged })
+    }
+
+    /// Returns whether [`release`](Self::release) has anything to do.
+    pub(crate) fn knows(&self, id: &ContainerId) -> bool {
+        self.containers().contains(id)
+    }
+
+    /// Releases the images of a container that has no processes left, and removes its writable layers. Blocks until all
+    /// their files are removed.
+    pub(crate) fn release(&self, id: &ContainerId) {
+        self.containers().remove(id);
+        self.images.release(id.as_str());
+        if self.directory_of(id).exists()
+            && let Err(error) = remove_tree(&self.directory, id.as_str(), &AtomicBool::new(false))
+        {
+            tracing::warn!(
+                container = %id,
+                error = chain(&error),
+                "could not remove a writable layer; the next start of the agent tries again"
+            );
+        }
+    }
+
+    /// Keeps the leases of the `live` containers, and drops all other leases. Returns the other containers that still
+    /// have a directory; [`release`](Self::release) them.
+    pub(crate) fn recover(&self, live: &BTreeSet<String>) -> Result<Vec<ContainerId>, StoreError> {
+        let holders = self.images.recover(live)?.into_keys();
+        let entries = fs::read_dir(&self.directory).into_iter().flatten().flatten();
+        let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+        let (kept, stale): (Vec<String>, Vec<String>) = names.partition(|name| live.contains(name));
+        self.containers().extend(holders.chain(kept).map(ContainerId::from));
+        Ok(stale.into_iter().map(ContainerId::from).collect())
+    }
+
+    fn containers(&self) -> MutexGuard<'_, BTreeSet<ContainerId>> {
+        self.containers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Creates whatever is missing, so concurrent and interrupted calls do no harm.
+fn create_mount_points(layer: &Path) -> io::Result<()> {
+    let inside = |path: &Path| layer.join(path.strip_prefix("/").unwrap_or(path));
+    for directory in MOUNT_POINT_DIRECTORIES {
+        let ancestors = Vec::from_iter(Path::new(directory).ancestors());
+        ancestors.into_iter().rev().try_for_each(|path| create_readable(&inside(path)))?;
+    }
+    NETWORK_FILES.iter().try_for_each(|file| {
+        let file = File::options().create(true).append(true).open(inside(Path::new(file)))?;
+        file.set_permissions(Permissions::from_mode(0o644))
+    })
+}
+
+/// Creates a directory that all users can read, regardless of the agent's umask.
+fn create_readable(path: &Path) -> io::Result<()> {
+    match fs::create_dir(path) {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
+        _ => fs::set_permissions(path, Permissions::from_mode(0o755)),
+    }
+}
+
+pub(crate) fn creating(path: &Path) -> impl Fn(io::Error) -> ProvisionError {
+    move |source| ProvisionError::Create { path: path.to_owned(), source }
+}

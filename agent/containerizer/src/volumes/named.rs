@@ -1,0 +1,26 @@
+//! Named volumes, like those of Docker's `local` driver: directories that are created at their first use and never removed.
+
+use std::fs::DirBuilder;
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+use super::link::set_owner;
+use crate::sandbox::Owner;
+
+/// Returns the directory of a volume, without symbolic links, and creates it if necessary. Each role has its own names.
+/// The volume belongs to the user of its first task.
+pub(crate) fn open_named(
+    work_dir: &Path,
+    role: &str,
+    name: &str,
+    owner: Owner,
+) -> io::Result<PathBuf> {
+    // Role and name were validated, so they cannot escape the directory.
+    let of_role = work_dir.join("volumes/named").join(role.replace('/', " "));
+    DirBuilder::new().recursive(true).mode(0o700).create(&of_role)?;
+    let path = of_role.join(name);
+    DirBuilder::new().recursive(true).mode(0o755).create(&path)?;
+    set_owner(&path, true, owner)?;
+    path.canonicalize()
+}

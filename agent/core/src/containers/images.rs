@@ -1,0 +1,45 @@
+//! Containers that wait for their images.
+
+use mezzo_proto::v1;
+use mezzo_proto::v1::TaskState;
+use mezzo_proto::v1::container_status::ResolvedImage;
+use mezzo_proto::v1::task_status::Source;
+use mezzo_types::{ContainerId, Now};
+
+use super::Owner;
+use crate::core::Core;
+use crate::tasks::TaskKey;
+
+impl Core {
+    /// Shows the progress of a pull to the framework. An executor's time to subscribe does not run meanwhile.
+    pub(super) fn container_pulling(&mut self, now: Now, id: &ContainerId, progress: &str) {
+        match self.live_owner(id) {
+            Some(Owner::Task(key)) => self.report_progress(now, &key, progress),
+            Some(Owner::Executor(key)) => self.suspend_registration_timeout(&key),
+            None => {}
+        }
+    }
+
+    /// Remembers the image for the statuses of the container's tasks. It is checkpointed when the container starts.
+    pub(super) fn container_pulled(
+        &mut self,
+        now: Now,
+        id: &ContainerId,
+        image: Option<ResolvedImage>,
+    ) {
+        self.containers.set_image(id, image);
+        if let Some(Owner::Executor(key)) = self.live_owner(id) {
+            self.restart_registration_timeout(now, &key);
+        }
+    }
+
+    /// Skips the report while an earlier update is unacknowledged, so that reports cannot pile up.
+    fn report_progress(&mut self, now: Now, key: &TaskKey, progress: &str) {
+        let is_waiting = self.tasks.get(key).is_some_and(|task| !task.is_being_killed());
+        if is_waiting && self.updates.pending(key).next().is_none() {
+            let status = self.status(now, key, TaskState::TaskStarting, Source::Executor);
+            let status = v1::TaskStatus { message: Some(progress.to_owned()), ..status };
+            self.report(now, key, status, Vec::new());
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! Turns a child of the launcher from root into the user of a container.
+//!
+//! The first process of a container and its health checks go through the same steps, so that a check has no more
+//! privileges than its task.
+
+use std::os::fd::BorrowedFd;
+
+use mezzo_agent_container::{ResourceLimit, id_in_container};
+use mezzo_agent_sys::{
+    bound_capabilities, filter_system_calls, keep_capabilities_across_exec, set_resource_limit,
+};
+use nix::errno::Errno;
+use nix::sched::{CloneFlags, setns};
+use nix::sys::prctl::{set_dumpable, set_keepcaps, set_no_new_privs};
+use nix::unistd::{Gid, Uid, setgroups, setresgid, setresuid};
+
+use crate::child::errno_of;
+use crate::failure::{Failure, Step};
+
+/// Identity and restrictions of a process. The fields are those of [`ProcessSpec`](mezzo_agent_container::ProcessSpec).
+#[derive(Debug)]
+pub(crate) struct Credentials<'a> {
+    pub uid: u32,
+    pub gid: u32,
+    pub groups: &'a [u32],
+    /// A user namespace, or the pidfd of a process in that namespace.
+    pub user_namespace: Option<BorrowedFd<'a>>,
+    pub rlimits: &'a [ResourceLimit],
+    /// The bounding set.
+    pub capabilities: u64,
+    pub ambient_capabilities: u64,
+    pub system_calls: &'a [u8],
+    pub no_new_privileges: bool,
+}
+
+impl Credentials<'_> {
+    /// The order matters: each step gives up a privilege that the step before it needs.
+    pub fn apply(&self) -> Result<(), Failure> {
+        let at = |step| move |errno| Failure::new(step, errno);
+        let at_io = |step| move |error| Failure::new(step, errno_of(&error));
+        if self.user_namespace.is_some() || !self.rlimits.is_empty() {
+            // This process has a copy of the launcher's memory, which must be neither traced nor dumped.
+            set_dumpable(false).map_err(at(Step::Limits))?;
+        }
+        for ResourceLimit { resource, soft, hard } in self.rlimits {
+            set_resource_limit(*resource, *soft, *hard).map_err(at_io(Step::Limits))?;
+        }
+        if let Some(namespace) = self.user_namespace {
+            setns(namespace, CloneFlags::CLONE_NEWUSER).map_err(at(Step::UserNamespace))?;
+        }
+        // Entering a user namespace restores the whole bounding set.
+        bound_capabilities(self.capabilities).map_err(at_io(Step::Confinement))?;
+        if !self.system_calls.is_empty() {
+            filter_system_calls(self.system_calls).map_err(at_io(Step::SystemCalls))?;
+        }
+        if self.ambient_capabilities != 0 {
+            set_keepcaps(true).map_err(at(Step::Confinement))?;
+        }
+        self.change_ids()?;
+        if self.ambient_capabilities != 0 {
+            keep_capabilities_across_exec(self.ambient_capabilities)
+                .map_err(at_io(Step::Confinement))?;
+        }
+        if self.no_new_privileges {
+            set_no_new_privs().map_err(at(Step::Confinement))?;
+        }
+        Ok(())
+    }
+
+    fn change_ids(&self) -> Result<(), Failure> {
+        let at = |step| move |errno| Failure::new(step, errno);
+        let own = |host_id: u32| match self.user_namespace {
+            Some(_) => id_in_container(host_id).ok_or(Errno::EINVAL),
+            None => Ok(host_id),
+        };
+        let groups = self.groups.iter().map(|group| own(*group).map(Gid::from_raw));
+        let groups = groups.collect::<Result<Vec<_>, _>>();
+        groups.and_then(|groups| setgroups(&groups)).map_err(at(Step::Groups))?;
+        let gid = own(self.gid).map(Gid::from_raw);
+        gid.and_then(|gid| setresgid(gid, gid, gid)).map_err(at(Step::Gid))?;
+        let uid = own(self.uid).map(Uid::from_raw);
+        uid.and_then(|uid| setresuid(uid, uid, uid)).map_err(at(Step::Uid))
+    }
+}

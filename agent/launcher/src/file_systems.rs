@@ -1,0 +1,104 @@
+//! Sets up all file systems of a container, in its mount namespace.
+
+use std::fmt::Display;
+use std::io;
+use std::os::fd::AsFd;
+use std::path::Path;
+
+use mezzo_agent_container::{HOST_ID_OF_ROOT, ProcessSpec};
+use nix::errno::Errno;
+use nix::mount::{MsFlags, mount};
+use nix::unistd::write;
+
+use crate::child::errno_of;
+use crate::confinement::protect_proc;
+use crate::failure::{Failure, Step};
+use crate::launch::Plan;
+use crate::mounts::{OpenMount, Owners, path};
+use crate::overlay::Overlays;
+use crate::rootfs::NewRoot;
+
+/// Mounts the image, the volumes and the kernel's file systems, and hides what the container must not see.
+///
+/// The working directory must be the sandbox. Afterwards it is the working directory of the command.
+pub(crate) fn set_up(plan: &Plan) -> Result<(), Failure> {
+    let Plan { spec, files, confinement, .. } = plan;
+    let user_namespace = files.user_namespace.as_ref().map(AsFd::as_fd);
+    let root = if spec.user_namespace { HOST_ID_OF_ROOT } else { 0 };
+    let owners = Owners { user: (spec.uid, spec.gid), root };
+
+    let mut overlays = Overlays::new(user_namespace);
+    let mut volumes = Vec::new();
+    for mount in &spec.mounts {
+        let opened = OpenMount::new(mount, &mut overlays, user_namespace, owners);
+        volumes.push(opened.map_err(|error| volume_failure(plan, path(&mount.target), &error))?);
+    }
+    let attach_volumes = || {
+        volumes.iter().try_for_each(|volume| {
+            volume.attach(owners).map_err(|error| volume_failure(plan, volume.target(), &error))
+        })
+    };
+
+    let Some(rootfs) = &spec.rootfs else {
+        if spec.pid_namespace {
+            mount_proc()?;
+        }
+        mount_shared_memory(spec)?;
+        if let Some(confinement) = confinement {
+            confinement.apply().map_err(at(Step::Confinement))?;
+        }
+        return attach_volumes();
+    };
+    let new_root =
+        NewRoot::open(rootfs, &mut overlays, !spec.ipc_namespace).map_err(at(Step::Image))?;
+    new_root.enter(owners).map_err(at(Step::Rootfs))?;
+    mount_shared_memory(spec)?;
+    attach_volumes()?;
+    new_root
+        .enter_working_directory(owners)
+        .map_err(|errno| Failure::new(Step::Directory, errno))?;
+    mount_proc()?;
+    if !rootfs.privileged {
+        protect_proc().map_err(at(Step::Confinement))?;
+    }
+    new_root.finish().map_err(|errno| Failure::new(Step::Rootfs, errno))
+}
+
+fn mount_proc() -> Result<(), Failure> {
+    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
+    mount(Some("proc"), "/proc", Some("proc"), flags, None::<&str>)
+        .map_err(|errno| Failure::new(Step::Proc, errno))
+}
+
+/// Mounts a private `/dev/shm`. Files in the host's `/dev/shm` would keep using memory after the container ends.
+fn mount_shared_memory(spec: &ProcessSpec) -> Result<(), Failure> {
+    if !spec.ipc_namespace {
+        return Ok(());
+    }
+    let options = match spec.shm_bytes {
+        0 => "mode=1777".to_owned(),
+        bytes => format!("mode=1777,size={bytes}"),
+    };
+    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
+    match mount(Some("shm"), "/dev/shm", Some("tmpfs"), flags, Some(options.as_str())) {
+        // The machine has no such directory.
+        Err(Errno::ENOENT) => Ok(()),
+        mounted => mounted.map_err(|errno| Failure::new(Step::SharedMemory, errno)),
+    }
+}
+
+/// Names the volume on the command's stderr, because a [`Failure`] has no room for a path.
+fn volume_failure(plan: &Plan, target: &Path, error: &io::Error) -> Failure {
+    print_error(plan, format_args!("cannot mount the volume at {target:?}: {error}"));
+    Failure::new(Step::Volume, errno_of(error))
+}
+
+fn print_error(plan: &Plan, message: impl Display) {
+    let [_, _, stderr] = &plan.files.stdio;
+    // The failure is reported even if this explanation is lost.
+    let _ = write(stderr, format!("mezzo: {message}\n").as_bytes());
+}
+
+fn at(step: Step) -> impl Fn(io::Error) -> Failure {
+    move |error| Failure::new(step, errno_of(&error))
+}

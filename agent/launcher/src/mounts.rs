@@ -1,0 +1,208 @@
+//! Mounts the volumes of a container.
+//!
+//! Sources are opened while the host's files are visible, and attached after the container's view has been restricted. All
+//! of this runs as root with paths that a task or its image controls, so no lookup follows a magic link of procfs.
+
+use std::ffi::OsStr;
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+
+use mezzo_agent_container::{Mount, MountSource};
+use mezzo_agent_sys::{Forbidden, attach_mount_at, copy_mount, forbid_at, map_ids};
+use nix::errno::Errno;
+use nix::fcntl::{AT_FDCWD, AtFlags, OFlag, OpenHow, ResolveFlag, openat2};
+use nix::mount::{MsFlags, mount};
+use nix::sys::stat::{Mode, SFlag, fstat, mkdirat, mknodat, stat};
+use nix::unistd::{Gid, Uid, fchdir, fchownat, setfsgid, setfsuid, setgroups};
+
+use crate::overlay::Overlays;
+
+/// Maximum number of mounts of a container. Each source is an open file until it is attached.
+const MOUNTS_MAX: usize = 512;
+
+/// Owners of the mount points that have to be created.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Owners {
+    /// Host ids of the container's user, who owns the sandbox.
+    pub user: (u32, u32),
+    /// Host id of root in the container.
+    pub root: u32,
+}
+
+/// Validates the mounts of a request. The error is a message for the client.
+pub(crate) fn check(mounts: &[Mount], has_rootfs: bool) -> Result<(), String> {
+    if mounts.len() > MOUNTS_MAX {
+        return Err(format!("{} mounts, {MOUNTS_MAX} allowed", mounts.len()));
+    }
+    for Mount { target, source, .. } in mounts {
+        let target = path(target);
+        if source.is_none() {
+            return Err(format!("the mount at {target:?} has no source"));
+        }
+        if target.is_absolute() && !has_rootfs {
+            return Err(format!("the mount at {target:?} needs a root file system"));
+        }
+    }
+    Ok(())
+}
+
+/// A mount whose source is open.
+pub(crate) struct OpenMount<'a> {
+    mount: &'a Mount,
+    /// A detached copy of the source; `None` for a tmpfs.
+    source: Option<OwnedFd>,
+}
+
+impl<'a> OpenMount<'a> {
+    /// Opens the source. The working directory must be the sandbox.
+    pub fn new(
+        mount: &'a Mount,
+        overlays: &mut Overlays<'_>,
+        user_namespace: Option<BorrowedFd<'_>>,
+        owners: Owners,
+    ) -> io::Result<Self> {
+        let source = match &mount.source {
+            None | Some(MountSource::Tmpfs(_)) => return Ok(OpenMount { mount, source: None }),
+            Some(MountSource::Device(node)) => {
+                let node = copy_of(path(node))?;
+                return match kind(&node)? {
+                    SFlag::S_IFCHR | SFlag::S_IFBLK => Ok(OpenMount { mount, source: Some(node) }),
+                    _ => Err(Errno::ENODEV.into()),
+                };
+            }
+            Some(MountSource::Path(source)) if path(source).is_relative() => {
+                copy_mount(open_or_create(path(source), true, owners)?.as_fd())?
+            }
+            Some(MountSource::Path(source)) => copy_of(path(source))?,
+            Some(MountSource::IdMappedPath(source)) => {
+                let copy = copy_of(path(source))?;
+                match user_namespace.map(|namespace| map_ids(copy.as_fd(), namespace)) {
+                    // NFS and some other file systems cannot map ids.
+                    Some(Err(error)) if error.raw_os_error() != Some(Errno::EINVAL as i32) => {
+                        return Err(error);
+                    }
+                    _ => copy,
+                }
+            }
+            Some(MountSource::Overlay(overlay)) => copy_mount(overlays.mount(overlay)?.as_fd())?,
+        };
+        forbid_at(source.as_fd(), Forbidden::Privileges)?;
+        if mount.read_only {
+            forbid_at(source.as_fd(), Forbidden::Writing)?;
+        }
+        Ok(OpenMount { mount, source: Some(source) })
+    }
+
+    pub fn target(&self) -> &'a Path {
+        path(&self.mount.target)
+    }
+
+    /// Attaches the mount. The working directory must be the sandbox as the container sees it.
+    pub fn attach(&self, owners: Owners) -> io::Result<()> {
+        if let Some(source) = &self.source {
+            let is_directory = kind(source)? == SFlag::S_IFDIR;
+            let target = open_or_create(self.target(), is_directory, owners)?;
+            return attach_mount_at(source.as_fd(), target.as_fd());
+        }
+        let size = match self.mount.source {
+            Some(MountSource::Tmpfs(bytes @ 1..)) => format!(",size={bytes}"),
+            _ => String::new(),
+        };
+        let options = format!("mode=1777,uid={0},gid={0}{size}", owners.root);
+        mount_tmpfs_at(&open_or_create(self.target(), true, owners)?, &options)
+    }
+}
+
+/// Uses the working directory to name `target`, because the container may not have `/proc` yet.
+fn mount_tmpfs_at(target: &OwnedFd, options: &str) -> io::Result<()> {
+    let sandbox = open_without_links(Path::new("."))?;
+    fchdir(target)?;
+    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
+    mount(Some("tmpfs"), ".", Some("tmpfs"), flags, Some(options))?;
+    Ok(fchdir(sandbox)?)
+}
+
+/// Returns a detached copy of the mounts at and below `source`.
+pub(crate) fn copy_of(source: &Path) -> io::Result<OwnedFd> {
+    copy_mount(open_without_links(source)?.as_fd())
+}
+
+fn open_without_links(path: &Path) -> Result<OwnedFd, Errno> {
+    let mut resolve = ResolveFlag::RESOLVE_NO_SYMLINKS;
+    resolve.set(ResolveFlag::RESOLVE_BENEATH, path.is_relative());
+    open_path(path, resolve)
+}
+
+fn open_path(path: &Path, resolve: ResolveFlag) -> Result<OwnedFd, Errno> {
+    openat2(AT_FDCWD, path, OpenHow::new().flags(OFlag::O_PATH | OFlag::O_CLOEXEC).resolve(resolve))
+}
+
+/// Opens a path in the container, and creates it and its parents if necessary.
+///
+/// An absolute path may contain the image's symbolic links. They stay in the container, whose root is this process' root.
+pub(crate) fn open_or_create(
+    path: &Path,
+    is_directory: bool,
+    owners: Owners,
+) -> Result<OwnedFd, Errno> {
+    let open = |path: &Path| match path {
+        _ if path.is_absolute() => open_path(path, ResolveFlag::RESOLVE_NO_MAGICLINKS),
+        _ if path.as_os_str().is_empty() => open_without_links(Path::new(".")),
+        _ => open_without_links(path),
+    };
+    let mut missing = Vec::new();
+    let mut ancestors = path.ancestors();
+    let mut opened = loop {
+        let ancestor = ancestors.next().ok_or(Errno::ENOENT)?;
+        match open(ancestor) {
+            Err(Errno::ENOENT) => missing.push(ancestor),
+            opened => break opened?,
+        }
+    };
+    while let Some(next) = missing.pop() {
+        let name = next.file_name().ok_or(Errno::ENOENT)?;
+        let create = || match is_directory || !missing.is_empty() {
+            true => mkdirat(&opened, name, Mode::from_bits_truncate(0o755)),
+            false => mknodat(&opened, name, SFlag::S_IFREG, Mode::from_bits_truncate(0o644), 0),
+        };
+        let root = (owners.root, owners.root);
+        if path.is_relative() {
+            as_user(owners.user, create)?;
+        } else if fstat(&opened)?.st_dev == stat("/")?.st_dev {
+            // The image belongs to the container, so its permissions do not matter.
+            create()?;
+            let (uid, gid) = (Uid::from_raw(owners.root), Gid::from_raw(owners.root));
+            fchownat(&opened, name, Some(uid), Some(gid), AtFlags::AT_SYMLINK_NOFOLLOW)?;
+        } else {
+            as_user(root, create).or_else(|_| as_user(owners.user, create))?;
+        }
+        opened = open(next)?;
+    }
+    Ok(opened)
+}
+
+/// Runs `change` with the file permissions of a user, so that a mount point on a volume of the host is created only where
+/// the task itself could create it. The kernel suspends root's file capabilities meanwhile.
+fn as_user((uid, gid): (u32, u32), change: impl Fn() -> Result<(), Errno>) -> Result<(), Errno> {
+    setgroups(&[])?;
+    let previous = (setfsgid(Gid::from_raw(gid)), setfsuid(Uid::from_raw(uid)));
+    let changed = change();
+    setfsuid(previous.1);
+    setfsgid(previous.0);
+    changed
+}
+
+fn kind(file: &OwnedFd) -> Result<SFlag, Errno> {
+    Ok(SFlag::from_bits_truncate(fstat(file)?.st_mode) & SFlag::S_IFMT)
+}
+
+pub(crate) fn path(bytes: &[u8]) -> &Path {
+    Path::new(OsStr::from_bytes(bytes))
+}
+
+/// Returns a path that names an open file. It is valid while the host's `/proc` is visible.
+pub(crate) fn descriptor_path(file: &OwnedFd) -> String {
+    format!("/proc/self/fd/{}", file.as_raw_fd())
+}

@@ -1,0 +1,95 @@
+//! Mounts the layers of an image as an overlay, in the mount namespace of a container.
+//!
+//! The overlay is never unmounted explicitly: it ends with the namespace.
+
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::path::Path;
+
+use mezzo_agent_container::{OVERLAY_UPPER, OVERLAY_WORK, Overlay};
+use mezzo_agent_sys::{attach_mount_at, copy_mount, map_ids};
+use nix::errno::Errno;
+use nix::fcntl::{OFlag, open};
+use nix::mount::{MsFlags, mount};
+use nix::sys::stat::Mode;
+use nix::unistd::fchdir;
+
+use crate::mounts::{descriptor_path, path};
+
+/// Maximum length of the options of mount(2). The kernel silently cuts longer options to one page.
+const OPTIONS_BYTES_MAX: usize = 4095;
+
+/// Mounts the overlays of one container. They must all have the same store.
+pub(crate) struct Overlays<'a> {
+    user_namespace: Option<BorrowedFd<'a>>,
+    /// The store, once it has been opened.
+    store: Option<OwnedFd>,
+}
+
+impl<'a> Overlays<'a> {
+    /// With a user namespace, the files of the layers get the same owners in the container as they have in the image.
+    pub fn new(user_namespace: Option<BorrowedFd<'a>>) -> Self {
+        Overlays { user_namespace, store: None }
+    }
+
+    /// Mounts `overlay` over its own work directory, and returns its root. The host's `/proc` must be visible.
+    pub fn mount(&mut self, overlay: &Overlay) -> io::Result<OwnedFd> {
+        let directory = open_directory(path(&overlay.directory))?;
+        let options = options(&overlay.layers, &descriptor_path(&directory))?;
+        let target = path(&overlay.directory).join(OVERLAY_WORK);
+        let previous = open_directory(Path::new("."))?;
+        // Relative paths keep the options short, even for hundreds of layers.
+        fchdir(self.store(overlay)?)?;
+        mount(
+            Some("overlay"),
+            &target,
+            Some("overlay"),
+            MsFlags::MS_NODEV,
+            Some(options.as_str()),
+        )?;
+        fchdir(previous)?;
+        Ok(open_directory(&target)?)
+    }
+
+    fn store(&mut self, overlay: &Overlay) -> io::Result<&OwnedFd> {
+        let store = match (self.store.take(), self.user_namespace) {
+            (Some(store), _) => store,
+            (None, None) => open_directory(path(&overlay.store))?,
+            (None, Some(namespace)) => {
+                let store = open_directory(path(&overlay.store))?;
+                let mapped = copy_mount(store.as_fd())?;
+                map_ids(mapped.as_fd(), namespace)?;
+                // Before Linux 6.15, layers must be on an attached mount.
+                attach_mount_at(mapped.as_fd(), store.as_fd())?;
+                mapped
+            }
+        };
+        Ok(self.store.insert(store))
+    }
+}
+
+/// With `volatile`, the end of the container does not sync the host's disk. The writable layer is never mounted again.
+fn options(layers: &[u64], directory: &str) -> Result<String, Errno> {
+    let lower = Vec::from_iter(layers.iter().rev().map(u64::to_string)).join(":");
+    let options = format!(
+        "lowerdir={lower},upperdir={directory}/{OVERLAY_UPPER},workdir={directory}/{OVERLAY_WORK},volatile,index=off"
+    );
+    if options.len() > OPTIONS_BYTES_MAX { Err(Errno::E2BIG) } else { Ok(options) }
+}
+
+fn open_directory(path: &Path) -> Result<OwnedFd, Errno> {
+    open(path, OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC, Mode::empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lists_top_layer_first_and_never_truncates() {
+        let short = options(&[7, 8, 0], "/d").expect("fits");
+        assert!(short.starts_with("lowerdir=0:8:7,upperdir=/d/upper,"), "{short}");
+        options(&[999_999; 500], "/proc/self/fd/100").expect("the kernel's limit of layers fits");
+        assert_eq!(options(&[u64::MAX; 500], "/d"), Err(Errno::E2BIG));
+    }
+}

@@ -1,0 +1,142 @@
+//! Operator calls on the image store. All of them need the permission `prune_images`.
+
+use std::error::Error;
+use std::pin::pin;
+use std::time::Duration;
+
+use http::StatusCode;
+use mezzo_access::{Audited, Caller};
+use mezzo_agent_containerizer::{chain, describe_pull};
+use mezzo_agent_images::{ImageSummary, Images, Progress, PullRequest, Reference, RemoveError};
+use mezzo_authorization::Action;
+use mezzo_proto::v1;
+use mezzo_proto::v1::agent::{
+    ListImagesResponse, PruneImagesResponse, PullImageProgress, StoredImage,
+};
+use tokio::sync::{mpsc, watch};
+use tokio::task;
+
+use super::encoding::Refusal;
+
+/// Minimum time between two progress reports of a pull.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
+
+pub(super) async fn list(images: &Images, caller: &Caller) -> Result<ListImagesResponse, Refusal> {
+    caller.check(Action::PruneImages, None)?;
+    let summaries = blocking(images, |images| images.list().map_err(internal)).await?;
+    let stored = |ImageSummary { name, digest, size_bytes, last_used_unix_secs, in_use }| {
+        StoredImage { name, digest, size_bytes, last_used_unix_secs, in_use }
+    };
+    Ok(ListImagesResponse { images: summaries.into_iter().map(stored).collect() })
+}
+
+/// Starts a pull, which asks the registry even if the name is known. The last report has the digest. Dropping the receiver
+/// cancels the pull.
+pub(super) fn pull(
+    images: &Images,
+    caller: &Caller,
+    name: &str,
+) -> Result<mpsc::Receiver<Result<PullImageProgress, Refusal>>, Refusal> {
+    let audited = Audited::new(caller, format!("PULL_IMAGE {name}"));
+    let reference = match permitted(caller, name) {
+        Ok(reference) => reference,
+        Err(refusal) => return audit(audited, Err(refusal)),
+    };
+    let (progress, mut updates) = watch::channel(Progress::default());
+    let request = PullRequest {
+        reference: reference.clone(),
+        always_pull: true,
+        credentials: None,
+        owner: caller.name().unwrap_or_default().to_owned(),
+        progress: Some(progress),
+    };
+    let (images, (reports, receiver)) = (images.clone(), mpsc::channel(1));
+    tokio::spawn(async move {
+        let report = async {
+            while updates.changed().await.is_ok() {
+                let message = describe_pull(&reference, &updates.borrow_and_update());
+                // A slow caller misses reports.
+                let _ = reports.try_send(Ok(PullImageProgress { message, digest: String::new() }));
+                tokio::time::sleep(PROGRESS_INTERVAL).await;
+            }
+            std::future::pending().await
+        };
+        let pulled = tokio::select! {
+            pulled = pin!(images.pull(request)) => pulled,
+            () = reports.closed() => return,
+            () = report => return,
+        };
+        let last = pulled.map_err(|error| refusal(StatusCode::CONFLICT, &error)).map(|image| {
+            let message = format!("Pulled image {}", image.reference());
+            PullImageProgress { message, digest: image.digest().to_owned() }
+        });
+        // The caller may have left meanwhile.
+        let _ = reports.send(audit(audited, last)).await;
+    });
+    Ok(receiver)
+}
+
+pub(super) async fn remove(images: &Images, caller: &Caller, name: &str) -> Result<(), Refusal> {
+    let audited = Audited::new(caller, format!("REMOVE_IMAGE {name}"));
+    let reference = permitted(caller, name);
+    let remove = move |images: &Images| {
+        images.remove(&reference?).map_err(|error| match error {
+            RemoveError::NotFound { .. } => refusal(StatusCode::NOT_FOUND, &error),
+            RemoveError::InUse { .. } => refusal(StatusCode::CONFLICT, &error),
+            _ => internal(error),
+        })
+    };
+    audit(audited, blocking(images, remove).await)
+}
+
+/// Removes all unused images except those named in `excluded`.
+pub(super) async fn prune(
+    images: &Images,
+    caller: &Caller,
+    excluded: Vec<String>,
+) -> Result<PruneImagesResponse, Refusal> {
+    let audited = Audited::new(caller, "PRUNE_IMAGES".to_owned());
+    let permission = caller.check(Action::PruneImages, None);
+    let prune = move |images: &Images| {
+        permission?;
+        let excluded = excluded.iter().map(|name| parse(name)).collect::<Result<Vec<_>, _>>()?;
+        let pruned = images.prune(&excluded).map_err(internal)?;
+        Ok(PruneImagesResponse { images: pruned.images as u64, bytes: pruned.bytes })
+    };
+    audit(audited, blocking(images, prune).await)
+}
+
+/// Returns the names in the `excluded_images` of PRUNE_IMAGES.
+pub(super) fn names(images: &[v1::Image]) -> Vec<String> {
+    images.iter().filter_map(|image| Some(image.docker.as_ref()?.name.clone())).collect()
+}
+
+fn permitted(caller: &Caller, name: &str) -> Result<Reference, Refusal> {
+    caller.check(Action::PruneImages, None)?;
+    parse(name)
+}
+
+fn parse(name: &str) -> Result<Reference, Refusal> {
+    name.parse().map_err(|error| refusal(StatusCode::BAD_REQUEST, &error))
+}
+
+async fn blocking<T: Send + 'static>(
+    images: &Images,
+    work: impl FnOnce(&Images) -> Result<T, Refusal> + Send + 'static,
+) -> Result<T, Refusal> {
+    let images = images.clone();
+    task::spawn_blocking(move || work(&images)).await.map_err(internal)?
+}
+
+fn audit<T>(audited: Audited, outcome: Result<T, Refusal>) -> Result<T, Refusal> {
+    audited.ended(&outcome.as_ref().map_err(|refusal| refusal.message.trim_end()));
+    outcome
+}
+
+fn internal(error: impl Error) -> Refusal {
+    refusal(StatusCode::INTERNAL_SERVER_ERROR, &error)
+}
+
+fn refusal(code: StatusCode, error: &impl Error) -> Refusal {
+    Refusal { code, message: chain(error) }
+}

@@ -1,0 +1,118 @@
+//! Flags for container images and volumes.
+
+use std::path::{Path, PathBuf};
+
+use mezzo_agent_containerizer::IMAGES;
+use mezzo_agent_containerizer::volumes::AllowedHostPaths;
+use mezzo_agent_images::{ImagesConfig, Reference};
+
+use super::parse_fraction;
+
+/// The part of [`Flags`](super::Flags) that concerns images and volumes.
+#[derive(Clone, Debug, clap::Args)]
+pub struct ImageFlags {
+    /// Registry for images whose name has no registry: a URL, or the absolute path of a directory with archives from
+    /// `docker save` [default: Docker Hub]
+    #[arg(
+        long,
+        alias = "docker_registry",
+        env = "MEZZO_DOCKER_REGISTRY",
+        value_name = "URL|DIRECTORY"
+    )]
+    #[arg(help_heading = "Images and volumes")]
+    pub docker_registry: Option<String>,
+
+    /// Docker configuration file with credentials for registries. Every task can use the images that they give access to.
+    #[arg(long, alias = "docker_config", env = "MEZZO_DOCKER_CONFIG", value_name = "FILE", value_parser = file_path)]
+    #[arg(help_heading = "Images and volumes")]
+    pub docker_config: Option<PathBuf>,
+
+    /// Directory with mirrors and certificates of registries: a file REGISTRY/hosts.toml for each, as in containerd.
+    #[arg(
+        long,
+        env = "MEZZO_REGISTRY_HOSTS_DIR",
+        value_name = "DIRECTORY",
+        default_value = "/etc/mezzo/registries"
+    )]
+    #[arg(help_heading = "Images and volumes")]
+    pub registry_hosts_dir: PathBuf,
+
+    /// Comma-separated directories in which tasks may name images with oci:, oci-archive: or docker-archive:.
+    #[arg(long, env = "MEZZO_IMAGE_LOCAL_DIRS", value_name = "DIRECTORY,…", value_delimiter = ',')]
+    #[arg(help_heading = "Images and volumes")]
+    pub image_local_dirs: Vec<PathBuf>,
+
+    /// Fraction of the work directory's disk, from 0 to 1, to keep free by removing unused images and cached files.
+    #[arg(long, env = "MEZZO_IMAGE_DISK_HEADROOM", default_value_t = 0.1, value_parser = parse_fraction)]
+    #[arg(help_heading = "Images and volumes")]
+    pub image_disk_headroom: f64,
+
+    /// Comma-separated images that are never removed automatically.
+    #[arg(long, env = "MEZZO_EXCLUDED_IMAGES", value_name = "IMAGE,…", value_delimiter = ',', value_parser = image_name)]
+    #[arg(help_heading = "Images and volumes")]
+    pub excluded_images: Vec<String>,
+
+    /// Comma-separated paths of this machine that tasks may mount as volumes; PATH:ro allows only reading.
+    ///
+    /// With PATH:idmap, files keep their owners in an image. Root in the image then has the access of this machine's root to them.
+    #[arg(long, env = "MEZZO_ALLOWED_HOST_PATHS", value_name = "PATH[:ro][:idmap],…")]
+    #[arg(help_heading = "Images and volumes")]
+    pub allowed_host_paths: Option<AllowedHostPaths>,
+
+    /// Allow privileged containers, the host's PID and IPC namespaces, and raised resource limits.
+    ///
+    /// A privileged container can take over this machine.
+    #[arg(long, env = "MEZZO_ALLOW_PRIVILEGED", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(help_heading = "Isolation")]
+    pub allow_privileged: bool,
+}
+
+impl ImageFlags {
+    pub(crate) fn config(&self, work_dir: &Path) -> ImagesConfig {
+        let default = ImagesConfig::new(work_dir.join(IMAGES));
+        ImagesConfig {
+            default_registry: self
+                .docker_registry
+                .as_ref()
+                .unwrap_or(&default.default_registry)
+                .clone(),
+            docker_config: self.docker_config.clone(),
+            hosts_dir: Some(self.registry_hosts_dir.clone()),
+            local_dirs: self.image_local_dirs.clone(),
+            disk_headroom: self.image_disk_headroom,
+            excluded_images: self.excluded_images.clone(),
+            ..default
+        }
+    }
+
+    /// Returns the name and the value of each flag, for `/flags`.
+    pub(super) fn flag_values(&self) -> [(&'static str, Option<String>); 8] {
+        let text = |path: &PathBuf| path.display().to_string();
+        let list = |items: &[String]| (!items.is_empty()).then(|| items.join(","));
+        [
+            ("docker_registry", self.docker_registry.clone()),
+            ("docker_config", self.docker_config.as_ref().map(text)),
+            ("registry_hosts_dir", Some(text(&self.registry_hosts_dir))),
+            ("image_local_dirs", list(&Vec::from_iter(self.image_local_dirs.iter().map(text)))),
+            ("image_disk_headroom", Some(self.image_disk_headroom.to_string())),
+            ("excluded_images", list(&self.excluded_images)),
+            ("allowed_host_paths", self.allowed_host_paths.as_ref().map(ToString::to_string)),
+            ("allow_privileged", Some(self.allow_privileged.to_string())),
+        ]
+    }
+}
+
+/// Accepts `file://` before the path, as Mesos does, but not the content of the file.
+fn file_path(text: &str) -> Result<PathBuf, String> {
+    if text.trim_start().starts_with('{') {
+        return Err(
+            "other users could read these credentials; put them into a file and give its path"
+                .to_owned(),
+        );
+    }
+    Ok(text.strip_prefix("file://").unwrap_or(text).into())
+}
+
+fn image_name(text: &str) -> Result<String, String> {
+    text.parse::<Reference>().map(|_| text.to_owned()).map_err(|error| error.to_string())
+}

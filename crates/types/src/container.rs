@@ -1,0 +1,249 @@
+//! The container that a task or an executor asks for.
+//!
+//! A `ContainerInfo` can say the same thing in two ways: with Mesos' fields, or with parameters of `docker run`.
+//! [`ContainerRequest`] has one form for both. Masters parse it to refuse a task early, and agents parse it to launch the
+//! task. Unsupported settings are refused by name.
+
+mod capabilities;
+mod docker;
+mod rlimits;
+mod volumes;
+
+#[cfg(test)]
+mod tests;
+
+use mezzo_proto::v1;
+use mezzo_proto::v1::container_info::Type;
+use mezzo_proto::v1::linux_info::IpcMode;
+
+pub use capabilities::{CapabilityRequest, capability_bit};
+pub use rlimits::Rlimit;
+pub use volumes::{VolumeRequest, VolumeSource};
+
+/// Maximum length of a value in an error, in bytes.
+const QUOTED_BYTES_MAX: usize = 200;
+
+/// Maximum length of a host name, as in the kernel.
+const HOSTNAME_BYTES_MAX: usize = 64;
+
+/// A validated `ContainerInfo`. The default is a container on the agent's own file system and network.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ContainerRequest {
+    /// The root file system; `None` for the agent's own.
+    pub image: Option<ImageRequest>,
+    /// The command follows Docker's rules instead of Mesos' rules.
+    pub is_docker: bool,
+    /// Volumes, in the order of the request.
+    pub volumes: Vec<VolumeRequest>,
+    pub read_only_root: bool,
+    /// The command's standard streams are a terminal.
+    pub terminal: bool,
+    pub hostname: Option<String>,
+    /// The container has only a loopback interface.
+    pub no_network: bool,
+    pub host_pid_namespace: bool,
+    pub host_ipc_namespace: bool,
+    /// Size of `/dev/shm`. Without it, only the container's memory limit applies.
+    pub shm_bytes: Option<u64>,
+    /// Resource limits, at most one of each kind.
+    pub rlimits: Vec<Rlimit>,
+    pub capabilities: CapabilityRequest,
+    pub seccomp: SeccompRequest,
+    pub no_new_privileges: bool,
+    /// The container has all of root's privileges on the host.
+    pub privileged: bool,
+    /// Settings of the command from Docker parameters.
+    pub overrides: CommandOverrides,
+}
+
+/// An image to pull.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ImageRequest {
+    pub name: String,
+    /// Ask the registry for the current digest even if the agent has an image of this name.
+    pub always_pull: bool,
+    /// A Docker configuration file with credentials for the registry.
+    pub credentials: Option<v1::Secret>,
+}
+
+/// The seccomp profile that a container asks for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum SeccompRequest {
+    /// The agent's default profile.
+    #[default]
+    Default,
+    Unconfined,
+    Profile(String),
+}
+
+/// Settings that replace or extend those of the image.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CommandOverrides {
+    /// `USER` or `USER:GROUP`, as names or numbers.
+    pub user: Option<String>,
+    /// Additional groups, as names or numbers.
+    pub groups: Vec<String>,
+    /// An absolute path.
+    pub working_dir: Option<String>,
+    /// A program. The empty string removes the image's entrypoint.
+    pub entrypoint: Option<String>,
+    pub environment: Vec<(String, String)>,
+}
+
+/// An invalid or unsupported setting of a container.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{setting}: {rule}")]
+pub struct ContainerError {
+    /// The field or parameter, with its value if that helps.
+    pub setting: String,
+    pub rule: String,
+}
+
+impl ContainerError {
+    pub fn new(setting: impl Into<String>, rule: impl Into<String>) -> Self {
+        ContainerError { setting: setting.into(), rule: rule.into() }
+    }
+
+    /// Creates an error that quotes the beginning of `value`.
+    pub fn with_value(field: &str, value: &str, rule: impl Into<String>) -> Self {
+        let beginning = &value[..value.floor_char_boundary(QUOTED_BYTES_MAX)];
+        let ellipsis = if beginning.len() < value.len() { "…" } else { "" };
+        ContainerError::new(format!("{field} {beginning:?}{ellipsis}"), rule)
+    }
+}
+
+impl ContainerRequest {
+    /// Validates the `container` of a task or an executor.
+    ///
+    /// # Errors
+    /// Returns the first setting that is invalid or unsupported.
+    pub fn parse(info: Option<&v1::ContainerInfo>) -> Result<Self, ContainerError> {
+        let mut request = ContainerRequest::default();
+        let Some(info) = info else { return Ok(request) };
+        if !info.network_infos.is_empty() {
+            return Err(ContainerError::new("container.network_infos", NO_NETWORKS));
+        }
+        if info.tty_info.is_some() {
+            let rule =
+                "clients cannot attach to a task yet; remove it, or use the Docker parameter tty";
+            return Err(ContainerError::new("container.tty_info", rule));
+        }
+        request.hostname = info.hostname.clone().filter(|name| !name.is_empty());
+        for volume in &info.volumes {
+            request.add_volume(VolumeRequest::parse(volume)?)?;
+        }
+        for limit in info.rlimit_info.iter().flat_map(|all| &all.rlimits) {
+            request.add_rlimit(Rlimit::parse(limit)?)?;
+        }
+        if let Some(linux) = &info.linux_info {
+            request.read_linux_info(linux)?;
+        }
+        let image = info.mesos.as_ref().and_then(|mesos| mesos.image.as_ref());
+        // As in Mesos, the type decides which of `docker` and `mesos` counts.
+        match (info.r#type == Type::Docker as i32, &info.docker) {
+            (true, Some(docker)) => request.read_docker_info(docker)?,
+            (true, None) => {
+                let rule = "a container of type DOCKER needs it; set container.docker.image";
+                return Err(ContainerError::new("container.docker is missing", rule));
+            }
+            (false, Some(_)) if image.is_none() => {
+                let rule =
+                    "it needs container.type DOCKER; for type MESOS set container.mesos.image";
+                return Err(ContainerError::new("container.docker", rule));
+            }
+            (false, _) => request.image = image.map(ImageRequest::parse).transpose()?,
+        }
+        request.check_volume_paths()?;
+        let is_invalid = |name: &&String| {
+            name.len() > HOSTNAME_BYTES_MAX || name.contains(|c: char| !c.is_ascii_graphic())
+        };
+        if let Some(name) = request.hostname.as_ref().filter(is_invalid) {
+            let rule = format!(
+                "it must have at most {HOSTNAME_BYTES_MAX} ASCII characters, and no spaces"
+            );
+            return Err(ContainerError::with_value("the host name", name, rule));
+        }
+        if request.host_ipc_namespace && request.shm_bytes.is_some() {
+            let rule =
+                "a container that shares the host's IPC namespace has no /dev/shm of its own";
+            return Err(ContainerError::new("the size of /dev/shm", rule));
+        }
+        Ok(request)
+    }
+
+    /// Returns whether root in the container is an unprivileged user of the host.
+    pub fn has_user_namespace(&self) -> bool {
+        self.image.is_some() && !self.privileged
+    }
+
+    /// Returns whether the container can affect the host or other tenants as only root should, whichever user it names.
+    pub fn is_root_equivalent(&self) -> bool {
+        let has_capabilities = self.capabilities.effective.is_some_and(|set| set != 0);
+        self.privileged
+            || self.host_pid_namespace
+            || self.host_ipc_namespace
+            || (has_capabilities && !self.has_user_namespace())
+    }
+
+    /// Returns all images: first the root file system, then the volumes in their order.
+    pub fn images(&self) -> impl Iterator<Item = &ImageRequest> {
+        let volumes = self.volumes.iter().filter_map(|volume| match &volume.source {
+            VolumeSource::Image(image) => Some(image),
+            _ => None,
+        });
+        self.image.iter().chain(volumes)
+    }
+
+    fn read_linux_info(&mut self, linux: &v1::LinuxInfo) -> Result<(), ContainerError> {
+        self.capabilities = CapabilityRequest::parse(linux)?;
+        self.host_pid_namespace = linux.share_pid_namespace();
+        self.host_ipc_namespace = linux.ipc_mode() == IpcMode::ShareParent;
+        self.shm_bytes = linux.shm_size.filter(|mib| *mib > 0).map(|mib| u64::from(mib) << 20);
+        let Some(seccomp) = &linux.seccomp else { return Ok(()) };
+        self.seccomp = match (&seccomp.profile_name, seccomp.unconfined()) {
+            (None, false) => SeccompRequest::Default,
+            (None, true) => SeccompRequest::Unconfined,
+            (Some(name), false) => SeccompRequest::Profile(name.clone()),
+            (Some(_), true) => {
+                let rule = "give a profile_name, or set unconfined, but not both";
+                return Err(ContainerError::new("container.linux_info.seccomp", rule));
+            }
+        };
+        Ok(())
+    }
+}
+
+const NO_NETWORKS: &str = "this version of Mezzo has no container networks; use the network of the host, and \
+                           request ports as resources";
+
+/// Maximum length of an image name, which may contain the path of an archive.
+const IMAGE_NAME_BYTES_MAX: usize = 4096;
+
+impl ImageRequest {
+    fn parse(image: &v1::Image) -> Result<Self, ContainerError> {
+        let is_docker = image.r#type == v1::image::Type::Docker as i32;
+        let Some(docker) = image.docker.as_ref().filter(|_| is_docker) else {
+            let rule = "only Docker and OCI images are supported; set type DOCKER and docker.name";
+            return Err(ContainerError::new("the type of an image", rule));
+        };
+        #[expect(deprecated, reason = "it must not be ignored")]
+        if docker.credential.is_some() {
+            let rule = "it would be stored in plain text; pass a Docker configuration file in docker.config";
+            return Err(ContainerError::new("docker.credential of an image", rule));
+        }
+        ImageRequest::new(&docker.name, !image.cached(), docker.config.as_ref())
+    }
+
+    fn new(
+        name: &str,
+        always_pull: bool,
+        credentials: Option<&v1::Secret>,
+    ) -> Result<Self, ContainerError> {
+        if name.is_empty() || name.len() > IMAGE_NAME_BYTES_MAX || name.contains(char::is_control) {
+            let rule =
+                format!("it must have 1 to {IMAGE_NAME_BYTES_MAX} bytes and no control characters");
+            return Err(ContainerError::with_value("the image name", name, rule));
+        }
+        Ok(ImageRequest { name: name.to_owned(), always_pull, credentials: credentials.cloned() })
+    }
+}

@@ -1,0 +1,185 @@
+use mezzo_proto::v1::capability_info::Capability;
+use mezzo_proto::v1::container_info::docker_info::Network;
+use mezzo_proto::v1::container_info::{DockerInfo, MesosInfo};
+use mezzo_proto::v1::r_limit_info::r_limit;
+use proptest::prelude::*;
+
+use super::*;
+
+fn docker_info(parameters: &[(&str, &str)]) -> v1::ContainerInfo {
+    let parameter =
+        |&(key, value): &(&str, &str)| v1::Parameter { key: key.into(), value: value.into() };
+    let docker = DockerInfo {
+        image: "nginx".into(),
+        parameters: parameters.iter().map(parameter).collect(),
+        ..DockerInfo::default()
+    };
+    v1::ContainerInfo { r#type: Type::Docker as i32, docker: Some(docker), ..Default::default() }
+}
+
+fn mesos_info() -> v1::ContainerInfo {
+    v1::ContainerInfo { r#type: Type::Mesos as i32, ..Default::default() }
+}
+
+fn docker(parameters: &[(&str, &str)]) -> ContainerRequest {
+    ContainerRequest::parse(Some(&docker_info(parameters))).unwrap()
+}
+
+#[track_caller]
+fn assert_refused(info: &v1::ContainerInfo, fragment: &str) {
+    let message = ContainerRequest::parse(Some(info)).unwrap_err().to_string();
+    assert!(message.contains(fragment), "{message}");
+}
+
+fn volume(target: &str, host_path: &str) -> v1::Volume {
+    v1::Volume {
+        container_path: target.into(),
+        host_path: Some(host_path.into()),
+        ..v1::Volume::default()
+    }
+}
+
+#[test]
+fn docker_parameters_become_settings() {
+    let request = docker(&[
+        ("env", "A=b=c"),
+        ("user", "1:2"),
+        ("shm-size", "2g"),
+        ("ulimit", "memlock=-1"),
+        ("ulimit", "nofile=10:20"),
+        ("pid", "host"),
+        ("net", "none"),
+        ("read-only", ""),
+        ("tty", "false"),
+        ("label", "MESOS_TASK_ID=x"),
+        ("security-opt", "seccomp:unconfined"),
+        ("volume", "data:/data/:ro"),
+        ("tmpfs", "/tmp:rw,size=1m"),
+        ("device", "/dev/fuse:rwm"),
+    ]);
+    assert_eq!(request.overrides.environment, [("A".to_owned(), "b=c".to_owned())]);
+    assert_eq!(request.overrides.user.as_deref(), Some("1:2"));
+    assert_eq!(request.shm_bytes, Some(2 << 30));
+    let limits = [
+        Rlimit { kind: r_limit::Type::RlmtMemlock, soft: u64::MAX, hard: u64::MAX },
+        Rlimit { kind: r_limit::Type::RlmtNofile, soft: 10, hard: 20 },
+    ];
+    assert_eq!(request.rlimits, limits);
+    assert!(request.host_pid_namespace && request.no_network && request.read_only_root);
+    assert_eq!(request.seccomp, SeccompRequest::Unconfined);
+    let volume = |target, source, read_only| VolumeRequest::new(target, source, read_only).unwrap();
+    let volumes = [
+        volume("/data", VolumeSource::Named("data".into()), true),
+        volume("/tmp", VolumeSource::Tmpfs { bytes: Some(1 << 20) }, false),
+        volume("/dev/fuse", VolumeSource::Device("/dev/fuse".into()), false),
+    ];
+    assert_eq!(request.volumes, volumes);
+}
+
+#[test]
+fn errors_name_the_docker_parameter() {
+    for (key, value, fragment) in [
+        ("link", "db:hunter2", "parameter \"link\": it is not supported"),
+        ("net", "bridge", "\"net=bridge\": this version of Mezzo has no container networks"),
+        ("tty", "maybe", "use true or false"),
+        ("pid", "container:x", "use host or private"),
+        ("shm-size", "99999999999g", "positive size"),
+        ("shm-size", "0", "positive size"),
+        ("ulimit", "nofile=2:1", "must not exceed"),
+        ("ulimit", "files=1", "NAME=SOFT"),
+        ("hostname", "a\nb", "at most 64 ASCII characters"),
+        ("cap-add", "FLY", "such as NET_ADMIN"),
+        ("volume", "../x:/x", "the volume name \"../x\""),
+        ("volume", "/a/../etc:/x", "'..' component"),
+        ("volume", "/a:/proc/sys", "cannot be mounted in /proc"),
+        ("volume", "/a://.", "below the root"),
+        ("device", "/dev/../etc/shadow", "'..' component"),
+        ("tmpfs", "/x:noexec", "TARGET:size=SIZE"),
+    ] {
+        assert_refused(&docker_info(&[(key, value)]), fragment);
+    }
+}
+
+#[test]
+fn bridge_network_is_refused_with_an_alternative() {
+    let mut info = docker_info(&[]);
+    info.docker.as_mut().unwrap().set_network(Network::Bridge);
+    assert_refused(&info, "container.docker.network BRIDGE");
+    assert_refused(&info, "use the network of the host");
+}
+
+#[test]
+fn capabilities_follow_docker_and_mesos() {
+    let [chown, kill, admin] =
+        ["CHOWN", "KILL", "CAP_NET_ADMIN"].map(|n| capability_bit(n).unwrap());
+    let set = |parameters| docker(parameters).capabilities.bounding_set(chown | kill);
+    assert_eq!(set(&[("cap-add", "net_admin"), ("cap-drop", "KILL")]), chown | admin);
+    assert_eq!(set(&[("cap-add", "KILL"), ("cap-drop", "ALL")]), kill);
+    assert_eq!(set(&[("cap-add", "ALL"), ("cap-drop", "KILL")]), !kill);
+
+    let only = |one: Capability| Some(v1::CapabilityInfo { capabilities: vec![one as i32] });
+    let mut linux =
+        v1::LinuxInfo { effective_capabilities: only(Capability::Kill), ..Default::default() };
+    let info = |linux: &v1::LinuxInfo| v1::ContainerInfo {
+        linux_info: Some(linux.clone()),
+        ..mesos_info()
+    };
+    let request = ContainerRequest::parse(Some(&info(&linux))).unwrap();
+    assert_eq!(request.capabilities.bounding_set(u64::MAX), kill);
+    assert!(request.is_root_equivalent());
+    linux.bounding_capabilities = only(Capability::Chown);
+    assert_refused(&info(&linux), "must also be in bounding_capabilities");
+}
+
+#[test]
+fn privileged_container_has_no_user_namespace() {
+    assert!(docker(&[]).has_user_namespace() && !docker(&[]).is_root_equivalent());
+    let privileged = docker(&[("privileged", "true")]);
+    assert!(!privileged.has_user_namespace() && privileged.is_root_equivalent());
+}
+
+#[test]
+fn absolute_container_path_needs_an_image() {
+    let mut info = v1::ContainerInfo { volumes: vec![volume("/etc", "own")], ..mesos_info() };
+    assert_refused(&info, "needs an image");
+    let docker = v1::image::Docker { name: "nginx".into(), ..Default::default() };
+    let image = v1::Image {
+        r#type: v1::image::Type::Docker as i32,
+        docker: Some(docker),
+        cached: Some(false),
+        ..Default::default()
+    };
+    info.mesos = Some(MesosInfo { image: Some(image) });
+    let request = ContainerRequest::parse(Some(&info)).unwrap();
+    assert_eq!(request.volumes[0].source, VolumeSource::SandboxPath("own".into()));
+    assert!(request.image.is_some_and(|image| image.always_pull));
+}
+
+#[test]
+fn volumes_are_distinct_and_limited() {
+    let with = |volumes| v1::ContainerInfo { volumes, ..mesos_info() };
+    assert_refused(&with(vec![volume("a", "/x"), volume("./a/", "/y")]), "same container path");
+    let many = (0..129).map(|number| volume(&format!("v{number}"), "/x"));
+    assert_refused(&with(many.collect()), "at most 128 volumes");
+}
+
+proptest! {
+    #[test]
+    fn accepted_paths_never_lead_upwards(
+        key in "volume|tmpfs|device",
+        value in "(/dev)?[/.:aé,=]{0,12}(:ro|:rw)?",
+    ) {
+        let Ok(request) = ContainerRequest::parse(Some(&docker_info(&[(&key, &value)]))) else {
+            return Ok(());
+        };
+        let VolumeRequest { target, source, .. } = &request.volumes[0];
+        let source = match source {
+            VolumeSource::HostPath(path) | VolumeSource::Device(path) | VolumeSource::Named(path) => path,
+            _ => target,
+        };
+        for path in [target, source] {
+            let mut parts = path.strip_prefix('/').unwrap_or(path).split('/');
+            prop_assert!(parts.all(|part| !matches!(part, "" | "." | "..")), "{path}");
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! Volumes of a container.
+
+use mezzo_proto::v1;
+use mezzo_proto::v1::volume::source::{Type, sandbox_path};
+
+use super::{ContainerError, ContainerRequest, ImageRequest};
+use crate::validate_container_path;
+
+/// Maximum number of volumes of a container. Each volume is an open file while the container starts.
+const VOLUMES_MAX: usize = 128;
+/// Maximum number of volumes that are images. Each of them is pulled and mounted.
+const IMAGE_VOLUMES_MAX: usize = 16;
+/// Maximum length of a path, as in the kernel.
+const PATH_BYTES_MAX: usize = 4095;
+/// Maximum length of the name of a volume, which becomes a file name.
+const NAME_BYTES_MAX: usize = 255;
+
+/// A file or directory to mount in a container.
+#[derive(Clone, Debug, PartialEq)]
+pub struct VolumeRequest {
+    /// Path in the container, without `.`, `..` and repeated slashes. A relative path is in the sandbox.
+    pub target: String,
+    pub source: VolumeSource,
+    pub read_only: bool,
+}
+
+/// The content of a volume.
+#[derive(Clone, Debug, PartialEq)]
+pub enum VolumeSource {
+    /// An absolute path of the host.
+    HostPath(String),
+    /// A relative path in the sandbox, which may be that of a persistent volume. A missing directory is created.
+    SandboxPath(String),
+    /// A directory that the agent keeps under this name for the task's role, like a volume of Docker's `local` driver.
+    Named(String),
+    /// The absolute path of a device node of the host.
+    Device(String),
+    /// An image. Changes are private, and are lost when the container ends.
+    Image(ImageRequest),
+    /// An empty file system in memory. Without a size, only the container's memory limit applies.
+    Tmpfs { bytes: Option<u64> },
+    /// A file in memory.
+    Secret(v1::Secret),
+}
+
+impl VolumeRequest {
+    pub(super) fn new(
+        target: &str,
+        source: VolumeSource,
+        read_only: bool,
+    ) -> Result<Self, ContainerError> {
+        let target = normalized("the container path", target)?;
+        if target == "/proc" || target.starts_with("/proc/") {
+            let rule = "volumes cannot be mounted in /proc";
+            return Err(ContainerError::with_value("the container path", &target, rule));
+        }
+        Ok(VolumeRequest { target, source, read_only })
+    }
+
+    pub(super) fn parse(volume: &v1::Volume) -> Result<Self, ContainerError> {
+        let target = &volume.container_path;
+        let invalid = |rule: &str| ContainerError::with_value("the volume at", target, rule);
+        let source = match (&volume.host_path, &volume.image, &volume.source) {
+            (Some(path), None, None) => VolumeSource::path(path)?,
+            (None, Some(image), None) => VolumeSource::Image(ImageRequest::parse(image)?),
+            (None, None, Some(source)) => VolumeSource::parse(source, invalid)?,
+            // Mesos' Docker containerizer creates an anonymous volume.
+            (None, None, None) => {
+                VolumeSource::path(&format!(".volumes/{}", target.trim_start_matches('/')))?
+            }
+            _ => return Err(invalid("set only one of host_path, image and source")),
+        };
+        VolumeRequest::new(target, source, volume.mode == v1::volume::Mode::Ro as i32)
+    }
+}
+
+impl VolumeSource {
+    /// Returns a path of the host if `path` is absolute, and a path in the sandbox otherwise.
+    pub(super) fn path(path: &str) -> Result<Self, ContainerError> {
+        let path = normalized("the source path", path)?;
+        Ok(if path.starts_with('/') { Self::HostPath(path) } else { Self::SandboxPath(path) })
+    }
+
+    /// Accepts the names that Docker accepts.
+    pub(super) fn named(name: &str) -> Result<Self, ContainerError> {
+        let is_valid = name.len() <= NAME_BYTES_MAX
+            && name.starts_with(|first: char| first.is_ascii_alphanumeric())
+            && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c));
+        if !is_valid {
+            let rule = "use letters, digits, '_', '.' and '-', and begin with a letter or digit";
+            return Err(ContainerError::with_value("the volume name", name, rule));
+        }
+        Ok(VolumeSource::Named(name.to_owned()))
+    }
+
+    fn parse(
+        source: &v1::volume::Source,
+        invalid: impl Fn(&str) -> ContainerError,
+    ) -> Result<Self, ContainerError> {
+        let missing = |field| invalid(&format!("its source.type needs source.{field}"));
+        match source.r#type() {
+            Type::Secret => {
+                source.secret.clone().map(Self::Secret).ok_or_else(|| missing("secret"))
+            }
+            Type::HostPath => {
+                let host = source.host_path.as_ref().ok_or_else(|| missing("host_path"))?;
+                let propagation = host.mount_propagation.as_ref().map(|of| of.mode());
+                if propagation == Some(v1::mount_propagation::Mode::Bidirectional) {
+                    return Err(invalid(
+                        "mounts cannot propagate to the host; use HOST_TO_CONTAINER",
+                    ));
+                }
+                match Self::path(&host.path)? {
+                    Self::SandboxPath(_) => Err(invalid("source.host_path.path must be absolute")),
+                    path => Ok(path),
+                }
+            }
+            Type::SandboxPath => {
+                let own = source.sandbox_path.as_ref().ok_or_else(|| missing("sandbox_path"))?;
+                if own.r#type() == sandbox_path::Type::Parent {
+                    return Err(invalid("the container has no parent; use the type SELF"));
+                }
+                match Self::path(&own.path)? {
+                    Self::HostPath(_) => Err(invalid("source.sandbox_path.path must be relative")),
+                    path => Ok(path),
+                }
+            }
+            Type::DockerVolume => {
+                let docker =
+                    source.docker_volume.as_ref().ok_or_else(|| missing("docker_volume"))?;
+                let has_options =
+                    docker.driver_options.as_ref().is_some_and(|all| !all.parameter.is_empty());
+                if has_options || !is_local_driver(docker.driver()) {
+                    return Err(invalid("only the driver 'local' is supported, without options"));
+                }
+                Self::named(&docker.name)
+            }
+            Type::CsiVolume | Type::Unknown => {
+                Err(invalid("source.type must be HOST_PATH, SANDBOX_PATH, SECRET or DOCKER_VOLUME"))
+            }
+        }
+    }
+}
+
+pub(super) fn is_local_driver(name: &str) -> bool {
+    matches!(name, "" | "local")
+}
+
+impl ContainerRequest {
+    pub(super) fn add_volume(&mut self, volume: VolumeRequest) -> Result<(), ContainerError> {
+        let is_image = |volume: &VolumeRequest| matches!(volume.source, VolumeSource::Image(_));
+        let images = self.volumes.iter().chain([&volume]).filter(|volume| is_image(volume)).count();
+        let rule = if self.volumes.len() >= VOLUMES_MAX {
+            format!("a container may have at most {VOLUMES_MAX} volumes")
+        } else if images > IMAGE_VOLUMES_MAX {
+            format!("at most {IMAGE_VOLUMES_MAX} volumes may be images")
+        } else if self.volumes.iter().any(|other| other.target == volume.target) {
+            "another volume has the same container path".to_owned()
+        } else {
+            self.volumes.push(volume);
+            return Ok(());
+        };
+        Err(ContainerError::with_value("the volume at", &volume.target, rule))
+    }
+
+    /// Without an image, an absolute path would cover files of the host that privileged programs trust.
+    pub(super) fn check_volume_paths(&self) -> Result<(), ContainerError> {
+        let absolute = self.volumes.iter().find(|volume| volume.target.starts_with('/'));
+        match absolute.filter(|_| self.image.is_none()) {
+            None => Ok(()),
+            Some(volume) => {
+                let rule =
+                    "an absolute container path needs an image; name a path within the sandbox";
+                Err(ContainerError::with_value("the volume at", &volume.target, rule))
+            }
+        }
+    }
+}
+
+/// Removes `.` and needless slashes from a path. Refuses `..`, the root and the sandbox itself.
+pub(super) fn normalized(what: &str, path: &str) -> Result<String, ContainerError> {
+    let invalid = |rule: &str| ContainerError::with_value(what, path, format!("it {rule}"));
+    if path.len() > PATH_BYTES_MAX {
+        return Err(invalid(&format!("has more than {PATH_BYTES_MAX} bytes")));
+    }
+    let parts = Vec::from_iter(path.split('/').filter(|part| !matches!(*part, "" | ".")));
+    if parts.is_empty() {
+        return Err(invalid("must name a file or directory below the root or the sandbox"));
+    }
+    let relative = parts.join("/");
+    validate_container_path(&relative).map_err(invalid)?;
+    Ok(if path.starts_with('/') { format!("/{relative}") } else { relative })
+}

@@ -1,0 +1,78 @@
+//! Validation of a command together with its container, for tasks and executors.
+
+use mezzo_proto::v1;
+use mezzo_types::{ContainerRequest, VolumeSource};
+
+use super::environment::check_secret;
+use super::task::Context;
+
+/// Validates the command, the container and the user. `who` names the task or executor in errors.
+pub(super) fn check(
+    who: &str,
+    command: &v1::CommandInfo,
+    container: Option<&v1::ContainerInfo>,
+    context: &Context<'_>,
+) -> Result<(), String> {
+    let request = ContainerRequest::parse(container).map_err(|error| format!("{who}: {error}"))?;
+    check_command(who, command, request.image.is_some())?;
+    for volume in &request.volumes {
+        if let VolumeSource::Secret(secret) = &volume.source {
+            check_secret(&format!("{who}: the volume '{}'", volume.target), secret)?;
+        }
+    }
+    for secret in request.images().filter_map(|image| image.credentials.as_ref()) {
+        check_secret(&format!("{who}: the credentials of an image"), secret)?;
+    }
+    check_user(who, command, &request, context)
+}
+
+fn check_command(who: &str, command: &v1::CommandInfo, has_image: bool) -> Result<(), String> {
+    if command.shell() && command.value.is_none() {
+        return Err(format!(
+            "{who} has 'command.shell' true but no 'command.value': name the command to run"
+        ));
+    }
+    // An image can have a command of its own.
+    if command.value.is_none() && !has_image {
+        return Err(format!(
+            "{who} has no 'command.value': without a shell, set it to the path of the program"
+        ));
+    }
+    if let Some(at) = command.uris.iter().position(|uri| uri.value.is_empty()) {
+        return Err(format!("{who} has command.uris[{at}].value '': name what to fetch"));
+    }
+    Ok(())
+}
+
+/// Root in an image is an unprivileged user of the host, so it needs no `--root-submissions`.
+fn check_user(
+    who: &str,
+    command: &v1::CommandInfo,
+    request: &ContainerRequest,
+    context: &Context<'_>,
+) -> Result<(), String> {
+    let (field, user) = match &command.user {
+        Some(user) => ("command.user", user.as_str()),
+        None => ("framework_info.user", context.framework_user),
+    };
+    let field = format!("{who}: {field}");
+    // A user of an image may be followed by a group.
+    let parts = if request.image.is_some() { 2 } else { 1 };
+    user.splitn(parts, ':').try_for_each(|name| super::framework::user_name(&field, name))?;
+    if context.root_submissions {
+        return Ok(());
+    }
+    if request.is_root_equivalent() {
+        return Err(format!(
+            "{who} is privileged, shares a namespace of the host, or has effective capabilities without an image: \
+             this cluster does not run tasks as root; remove the setting, or start the master with --root-submissions"
+        ));
+    }
+    if request.image.is_none() && matches!(user, "root" | "0") {
+        return Err(format!(
+            "{field} is '{user}': this cluster does not run tasks as root; choose another user (`mezzo run --user \
+             NAME`), or start the master with --root-submissions"
+        ));
+    }
+    Ok(())
+}
