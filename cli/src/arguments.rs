@@ -12,6 +12,7 @@ use crate::daemon::{self, dev::DevFlags};
 use crate::explain::ExplainCommand;
 use crate::failure::Failure;
 use crate::files::{CpArguments, FsArguments};
+use crate::images::ImagesArguments;
 use crate::kill::KillArguments;
 use crate::list::{FrameworksArguments, PsArguments};
 use crate::log::LogCommand;
@@ -123,6 +124,8 @@ pub(crate) enum Command {
     Fs(FsArguments),
     /// Copy a file of a task's sandbox to this machine.
     Cp(CpArguments),
+    /// List, pull and remove the container images of agents.
+    Images(ImagesArguments),
     /// Show the resource usage of a running task.
     Stats(StatsArguments),
     /// Watch the resource usage of all running tasks.

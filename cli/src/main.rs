@@ -9,6 +9,7 @@
 //! | `masters` | listing and removing masters, leadership transfer |
 //! | `log` | inspection, backup and restore of the replicated log |
 //! | `logs`, `files`, `kill` | reading a task's output and files, killing a task |
+//! | `images` | listing, pulling and removing images |
 //! | `find` | lookup of tasks, agents and frameworks |
 //! | `usage` | `mezzo stats`, `mezzo top` |
 //! | `gone` | `mezzo mark-agent-gone` |
@@ -38,6 +39,7 @@ mod files;
 mod find;
 mod follow;
 mod gone;
+mod images;
 mod interrupt;
 mod kill;
 mod list;
@@ -138,6 +140,7 @@ async fn dispatch(arguments: Arguments) -> Result<u8, Failure> {
         Command::Logs(arguments) => logs::logs(&global, &arguments).await,
         Command::Fs(arguments) => files::fs(&global, &arguments).await,
         Command::Cp(arguments) => files::cp(&global, &arguments).await,
+        Command::Images(arguments) => images::images(&global, arguments).await,
         Command::Stats(arguments) => usage::stats(&global, &arguments).await,
         Command::Top(arguments) => usage::top(&global, &arguments).await,
         Command::Kill(arguments) => kill::kill(&global, arguments).await,

@@ -82,6 +82,7 @@ mod executor;
 mod framework;
 mod heartbeat;
 mod http_api;
+mod image;
 mod link;
 mod offer_capacity;
 pub mod operation;
@@ -104,6 +105,7 @@ pub use crate::executor::{
     task_status,
 };
 pub use crate::framework::Framework;
+pub use crate::image::{Image, Volume};
 pub use crate::offer_capacity::OfferCapacity;
 pub use crate::operator::{
     Agent, BackupReader, ClusterEvent, ClusterEvents, FileReader, FileRequest, Master,

@@ -11,24 +11,30 @@ use crate::v1;
 pub struct OfferCapacity {
     agent_id: v1::AgentId,
     left: Vec<v1::Resource>,
+    /// The remaining resources that do not count towards amounts.
+    special: Vec<v1::Resource>,
 }
 
 impl OfferCapacity {
-    /// Starts with all the offer's resources, except revocable and shared resources, persistent
-    /// volumes, disks with a source, and resources of resource providers.
+    /// Starts with all the offer's resources. Revocable and shared resources, persistent volumes, disks with a source, and
+    /// resources of resource providers go only to tasks that name them with [`Task::resource`].
     pub fn of(offer: &v1::Offer) -> Self {
-        OfferCapacity {
-            agent_id: offer.agent_id.clone(),
-            left: offer.resources.iter().filter(|resource| is_plain(resource)).cloned().collect(),
-        }
+        let (left, special) = offer.resources.iter().cloned().partition(is_plain);
+        OfferCapacity { agent_id: offer.agent_id.clone(), left, special }
     }
 
     /// Subtracts the task's demand and returns the task bound to the offer's agent. Uses reserved
     /// resources first. Returns `None` and changes nothing if the task does not fit.
     pub fn fit(&mut self, task: &Task) -> Option<v1::TaskInfo> {
         let demand = task.demand();
-        let mut left = self.left.clone();
+        let (mut left, mut special) = (self.left.clone(), self.special.clone());
         let mut taken = Vec::new();
+        for wanted in task.particular_resources() {
+            taken.push(take_particular(
+                if is_plain(wanted) { &mut left } else { &mut special },
+                wanted,
+            )?);
+        }
         for (name, amount) in [
             ("cpus", demand.cpus),
             ("mem", demand.mem_mb),
@@ -38,7 +44,7 @@ impl OfferCapacity {
             take_scalar(&mut left, name, thousandths(amount), &mut taken)?;
         }
         take_ports(&mut left, demand.ports, &mut taken)?;
-        self.left = left;
+        (self.left, self.special) = (left, special);
         Some(task.on(self.agent_id.clone(), taken))
     }
 
@@ -91,6 +97,25 @@ fn order(left: &[v1::Resource], name: &str) -> Vec<usize> {
         (0..left.len()).filter(|position| left[*position].name == name).collect();
     positions.sort_by_key(|position| !is_reserved(&left[*position]));
     positions
+}
+
+/// Takes `wanted` from the resource that differs from it only in amount and allocation.
+fn take_particular(left: &mut [v1::Resource], wanted: &v1::Resource) -> Option<v1::Resource> {
+    let is_same = |offered: &&mut v1::Resource| {
+        let like_offered = v1::Resource {
+            scalar: offered.scalar,
+            allocation_info: offered.allocation_info.clone(),
+            ..wanted.clone()
+        };
+        **offered == like_offered && amount_of(offered) >= amount_of(wanted).max(1)
+    };
+    let offered = left.iter_mut().find(is_same)?;
+    // Several tasks can use a shared resource.
+    if offered.shared.is_none() {
+        let rest = amount_of(offered) - amount_of(wanted);
+        offered.scalar = Some(v1::value::Scalar { value: rest as f64 / 1000.0 });
+    }
+    Some(v1::Resource { allocation_info: offered.allocation_info.clone(), ..wanted.clone() })
 }
 
 fn take_scalar(
@@ -226,6 +251,17 @@ mod tests {
             OfferCapacity::of(&offer(vec![scalar("cpus", 2.0), scalar("mem", 10.0)]));
         assert!(capacity.fit(&task(1.0, 11.0)).is_none());
         assert_eq!(capacity.scalar("cpus"), 2.0);
+    }
+
+    #[test]
+    fn a_named_volume_goes_to_one_task_only() {
+        let volume = |id| crate::resource::volume(reserved("disk", 8.0, "db"), id, "data");
+        let mut capacity =
+            OfferCapacity::of(&offer(vec![scalar("cpus", 4.0), scalar("mem", 64.0), volume("a")]));
+        assert_eq!(capacity.fit(&task(1.0, 1.0).resource(volume("b"))), None);
+        let placed = capacity.fit(&task(1.0, 1.0).resource(volume("a"))).expect("fits");
+        assert!(placed.resources.contains(&volume("a")));
+        assert_eq!(capacity.fit(&task(1.0, 1.0).resource(volume("a"))), None);
     }
 
     #[test]

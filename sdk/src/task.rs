@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::check::{Check, HealthCheck, ports_of};
+use crate::image::{Image, Volume};
 use crate::secret::Secret;
 use crate::v1;
 
@@ -33,8 +34,11 @@ pub struct Task {
     labels: Vec<v1::Label>,
     health_check: Option<HealthCheck>,
     check: Option<Check>,
-    /// Volumes for secret files.
+    image: Option<Image>,
+    /// Volumes, including those of secret files.
     volumes: Vec<v1::Volume>,
+    /// Particular resources that the task needs in addition to its demand.
+    resources: Vec<v1::Resource>,
 }
 
 impl Task {
@@ -53,7 +57,9 @@ impl Task {
             labels: Vec::new(),
             health_check: None,
             check: None,
+            image: None,
             volumes: Vec::new(),
+            resources: Vec::new(),
         }
     }
 
@@ -124,12 +130,37 @@ impl Task {
     }
 
     /// Runs a program without a shell. The first item is the program, looked up in `PATH` unless
-    /// it has a slash, and also the `argv[0]` that it sees.
+    /// it has a slash, and also the `argv[0]` that it sees. In an [`image`](Self::image) with an
+    /// entrypoint, all items are arguments of the entrypoint.
     pub fn argv<A: Into<String>>(mut self, argv: impl IntoIterator<Item = A>) -> Self {
         self.command.shell = Some(false);
         self.command.arguments = argv.into_iter().map(Into::into).collect();
         self.command.value = self.command.arguments.first().cloned();
         self
+    }
+
+    /// Runs the task in a container image. Without [`shell`](Self::shell) or [`argv`](Self::argv), the task runs the
+    /// image's own command.
+    pub fn image(mut self, image: Image) -> Self {
+        self.image = Some(image);
+        self
+    }
+
+    /// Mounts a volume.
+    pub fn volume(mut self, volume: Volume) -> Self {
+        self.volumes.push(volume.message());
+        self
+    }
+
+    /// Requests a particular scalar resource in addition to the amounts above: a [reserved](crate::resource::reserved)
+    /// resource or a [persistent volume](crate::resource::volume). The task fits only offers that contain it.
+    pub fn resource(mut self, resource: v1::Resource) -> Self {
+        self.resources.push(resource);
+        self
+    }
+
+    pub(crate) fn particular_resources(&self) -> &[v1::Resource] {
+        &self.resources
     }
 
     /// Adds an environment variable.
@@ -156,7 +187,7 @@ impl Task {
     }
 
     /// Provides a secret as an in-memory file that only the task can read. `path` is relative to
-    /// the sandbox.
+    /// the sandbox. In an image, it may be absolute.
     pub fn secret_file(mut self, path: impl Into<String>, secret: Secret) -> Self {
         self.volumes.push(v1::Volume {
             mode: v1::volume::Mode::Ro as i32,
@@ -222,12 +253,8 @@ impl Task {
             task_id: v1::TaskId { value: self.id.clone() },
             agent_id,
             resources,
-            command: Some(self.command.clone()),
-            container: (!self.volumes.is_empty()).then(|| v1::ContainerInfo {
-                r#type: v1::container_info::Type::Mesos as i32,
-                volumes: self.volumes.clone(),
-                ..Default::default()
-            }),
+            command: Some(self.command_message()),
+            container: self.container_message(),
             kill_policy: self.kill_grace.map(kill_policy),
             labels: (!self.labels.is_empty()).then(|| v1::Labels { labels: self.labels.clone() }),
             health_check: self.health_check.as_ref().map(|check| check.message(&ports)),
@@ -239,6 +266,29 @@ impl Task {
                 .collect(),
             ..Default::default()
         }
+    }
+
+    fn command_message(&self) -> v1::CommandInfo {
+        let mut command = self.command.clone();
+        // Docker's rules would pass both `value` and `arguments[0]` to the entrypoint.
+        if self.image.is_some() && command.shell != Some(true) {
+            (command.shell, command.value) = (Some(false), None);
+        }
+        command
+    }
+
+    fn container_message(&self) -> Option<v1::ContainerInfo> {
+        let kind = match &self.image {
+            Some(_) => v1::container_info::Type::Docker,
+            None if self.volumes.is_empty() => return None,
+            None => v1::container_info::Type::Mesos,
+        };
+        Some(v1::ContainerInfo {
+            r#type: kind as i32,
+            docker: self.image.as_ref().map(Image::message),
+            volumes: self.volumes.clone(),
+            ..Default::default()
+        })
     }
 }
 

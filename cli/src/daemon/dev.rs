@@ -265,6 +265,10 @@ fn agent_flags(
         option("--work-dir=", &directory.join("agent")),
         option("--runtime-dir=", &directory.join("run")),
         format!("--cgroups-root={}", cgroups_root(directory)).into(),
+        // This cluster runs tasks as root anyway.
+        "--allowed-host-paths=/:idmap".into(),
+        "--image-local-dirs=/".into(),
+        "--allow-privileged".into(),
     ];
     if let Some(resources) = &flags.resources {
         line.push(format!("--resources={resources}").into());

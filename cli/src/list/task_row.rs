@@ -5,6 +5,7 @@ use mezzo_sdk::{Ending, is_terminal, state_name};
 use serde::Serialize;
 
 use crate::find::last_status_time;
+use crate::images::short_digest;
 use crate::list::amount;
 use crate::output::Row;
 use crate::quantity;
@@ -26,6 +27,9 @@ pub(crate) struct TaskRow {
     agent: Option<String>,
     user: Option<String>,
     role: Option<String>,
+    /// Full name and digest of the task's image, once the agent has pulled it.
+    image: Option<String>,
+    image_digest: Option<String>,
     cpus: f64,
     mem_mb: f64,
     disk_mb: f64,
@@ -63,6 +67,9 @@ impl TaskRow {
             .iter()
             .filter_map(|resource| resource.allocation_info.as_ref())
             .find_map(|allocation| allocation.role.clone());
+        let mut containers =
+            task.statuses.iter().rev().filter_map(|of| of.container_status.as_ref());
+        let image = containers.find_map(|container| container.image.as_ref());
         TaskRow {
             task_id: task.task_id.value.clone(),
             name: task.name.clone(),
@@ -72,6 +79,8 @@ impl TaskRow {
             agent: hostname.map(str::to_owned),
             user: task.user.clone(),
             role,
+            image: image.and_then(|image| image.name.clone()),
+            image_digest: image.and_then(|image| image.digest.clone()),
             cpus: quantity::scalar(&task.resources, "cpus"),
             mem_mb: quantity::scalar(&task.resources, "mem"),
             disk_mb: quantity::scalar(&task.resources, "disk"),
@@ -144,7 +153,7 @@ impl TaskRow {
         parts.join(", ")
     }
 
-    /// Returns why the task waits, or how it ended.
+    /// Returns why the task waits, which image it runs, or how it ended.
     fn details(&self) -> String {
         let message = || shortened(self.message.as_deref().unwrap_or_default());
         let is_over = TaskState::from_str_name(self.state).is_some_and(is_terminal);
@@ -154,8 +163,15 @@ impl TaskRow {
             }
             (Some(code), _) => format!("exit {code}"),
             (None, Some(signal)) => format!("signal {signal}"),
-            (None, None) if is_over || self.state == "waiting" => message(),
-            (None, None) => String::new(),
+            (None, None) if is_over || matches!(self.state, "waiting" | "TASK_STARTING") => {
+                message()
+            }
+            (None, None) => match self.image.as_ref().zip(self.image_digest.as_ref()) {
+                Some((name, digest)) => {
+                    format!("{}@{}", name.split('@').next().unwrap_or(name), short_digest(digest))
+                }
+                None => String::new(),
+            },
         }
     }
 }

@@ -8,6 +8,7 @@ use mezzo_sdk::{Secret, Task};
 
 use crate::failure::Failure;
 use crate::quantity::{parse_amount, parse_duration};
+use crate::run::container::ContainerArguments;
 use crate::run::health::HealthArguments;
 
 /// Maximum length of a task name derived from the command. Task ids are limited to 255 bytes.
@@ -52,11 +53,11 @@ pub(crate) struct RunArguments {
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub(crate) gpus: u32,
 
-    /// Name and id of the task [default: derived from the command]
+    /// Name and id of the task [default: derived from the image or the command]
     #[arg(long, value_parser = parse_name)]
     pub(crate) name: Option<String>,
 
-    /// User to run the task as [default: the current user]
+    /// User to run the task as [default: the current user; with --image, the image's user or root]
     #[arg(long)]
     pub(crate) user: Option<String>,
 
@@ -103,16 +104,23 @@ pub(crate) struct RunArguments {
     pub(crate) detach: bool,
 
     /// Command and its arguments. For shell syntax, use `-- sh -c '…'`.
-    #[arg(last = true, required = true, value_name = "COMMAND")]
+    #[arg(last = true, required_unless_present = "image", value_name = "COMMAND")]
     pub(crate) command: Vec<String>,
 
-    // Keep this last: clap applies its help heading to all later fields.
+    // Keep these last: clap applies their help headings to all later fields.
+    #[command(flatten)]
+    pub(crate) container: ContainerArguments,
+
     #[command(flatten)]
     pub(crate) health: HealthArguments,
 }
 
 impl RunArguments {
+    /// Returns the framework's user. In an image it applies only if neither `--user` nor the image names a user.
     pub(crate) fn user(&self) -> Result<String, Failure> {
+        if self.container.image.is_some() {
+            return Ok("root".to_owned());
+        }
         if let Some(user) = &self.user {
             return Ok(user.clone());
         }
@@ -126,11 +134,14 @@ impl RunArguments {
         }
     }
 
-    /// Returns the value of `--name`, or else the file name of the command.
+    /// Returns `--name`, else the image's name, else the command's file name.
     pub(crate) fn name(&self) -> String {
         match &self.name {
             Some(name) => name.clone(),
-            None => name_of_command(self.command.first().map_or("", String::as_str)),
+            None => {
+                let program = self.command.first().map(String::as_str);
+                name_of_command(self.container.short_name().or(program).unwrap_or_default())
+            }
         }
     }
 
@@ -158,6 +169,10 @@ impl RunArguments {
             .ports(usize::from(self.ports).max(self.health.ports_needed()))
             .gpus(self.gpus)
             .argv(self.command.iter().map(String::as_str));
+        task = self.container.apply(task);
+        if let Some(user) = self.user.as_ref().filter(|_| self.container.image.is_some()) {
+            task = task.user(user);
+        }
         if self.cpus.is_none() {
             task = task.cpu_limit(f64::INFINITY);
         }

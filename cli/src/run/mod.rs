@@ -11,6 +11,7 @@
 
 mod arguments;
 mod batch;
+mod container;
 mod ending;
 mod health;
 mod output;

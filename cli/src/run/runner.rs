@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mezzo_sdk::v1::{Offer, TaskStatus};
+use mezzo_sdk::v1::{Offer, TaskState, TaskStatus};
 use mezzo_sdk::{CallError, Calls, Demand, Ended, Event, Events, Framework};
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -241,6 +241,13 @@ impl<'r> Runner<'r> {
     }
 
     async fn take(&mut self, status: &TaskStatus) {
+        // The agent reports the progress of a pull. One task's reports are enough.
+        if status.state() == TaskState::TaskStarting
+            && status.task_id.value == self.batch.task(0).id()
+            && let Some(progress) = &status.message
+        {
+            note(progress);
+        }
         match self.batch.update(status) {
             Transition::None => {}
             Transition::Running(at) => self.show_output(at),

@@ -1,6 +1,6 @@
 //! `mezzo stats TASK` and `mezzo top`: resource usage of running tasks, as measured by their agents.
 
-mod amount;
+pub(crate) mod amount;
 mod denial;
 mod figures;
 mod kernel;

@@ -5,6 +5,7 @@ executor is an :class:`Executor` with an :class:`ExecutorDriver`. Messages are i
 """
 
 from mezzo import v1
+from mezzo.containers import container, image_volume, named_volume, path_volume
 from mezzo.environment import Environment
 from mezzo.errors import (
     AddressError,
@@ -22,7 +23,14 @@ from mezzo.errors import (
 from mezzo.executor import Executor, ExecutorDriver
 from mezzo.identity import Identity
 from mezzo.scheduler import Scheduler, SchedulerDriver
-from mezzo.tasks import TERMINAL_STATES, is_terminal, scalar, state_name
+from mezzo.tasks import (
+    TERMINAL_STATES,
+    is_terminal,
+    persistent_volume,
+    reserved,
+    scalar,
+    state_name,
+)
 
 __all__ = [
     "AddressError",
@@ -43,7 +51,13 @@ __all__ = [
     "SubscriptionRefused",
     "TERMINAL_STATES",
     "Unreachable",
+    "container",
+    "image_volume",
     "is_terminal",
+    "named_volume",
+    "path_volume",
+    "persistent_volume",
+    "reserved",
     "scalar",
     "state_name",
     "v1",

@@ -1,5 +1,7 @@
 """Small helpers for messages about tasks."""
 
+from __future__ import annotations
+
 from mezzo import v1
 
 #: States that a task never leaves.
@@ -32,3 +34,32 @@ def scalar(name: str, amount: float) -> v1.Resource:
     return v1.Resource(
         name=name, type=v1.Value.SCALAR, scalar=v1.Value.Scalar(value=amount)
     )
+
+
+def reserved(
+    resource: v1.Resource, role: str, principal: str | None = None
+) -> v1.Resource:
+    """Returns a copy of a resource that is dynamically reserved for `role`."""
+    copy = v1.Resource()
+    copy.CopyFrom(resource)
+    copy.reservations.add(
+        type=v1.Resource.ReservationInfo.DYNAMIC, role=role, principal=principal
+    )
+    return copy
+
+
+def persistent_volume(
+    disk: v1.Resource, volume_id: str, container_path: str
+) -> v1.Resource:
+    """Returns reserved disk as a persistent volume, for CREATE and for a task.
+
+    The task finds the volume at `container_path`, relative to its sandbox.
+    """
+    copy = v1.Resource()
+    copy.CopyFrom(disk)
+    copy.disk.persistence.id = volume_id
+    if disk.reservations and disk.reservations[-1].HasField("principal"):
+        copy.disk.persistence.principal = disk.reservations[-1].principal
+    copy.disk.volume.container_path = container_path
+    copy.disk.volume.mode = v1.Volume.RW
+    return copy

@@ -1,6 +1,7 @@
 //! The agent's operator API.
 
 mod containers;
+mod images;
 mod queries;
 
 use crate::detection::{Detector, no_address};
@@ -27,7 +28,7 @@ pub struct Agent {
 
 #[derive(Debug, Clone)]
 enum Backend {
-    Grpc(OperatorClient<AuthChannel>),
+    Grpc(AuthChannel),
     Http(Client),
 }
 
@@ -86,12 +87,7 @@ impl Agent {
 
     async fn connect_to(transport: Transport, target: &Target) -> Result<Self, ConnectError> {
         let backend = match Encoding::of(transport) {
-            None => {
-                let channel = target.connect().await?;
-                let client =
-                    OperatorClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
-                Backend::Grpc(client)
-            }
+            None => Backend::Grpc(target.connect().await?),
             Some(encoding) => {
                 let peer = Peer { target: target.clone(), encoding };
                 Backend::Http(Client::connect(peer, OPERATOR_PATH).await?)
@@ -116,8 +112,8 @@ impl Agent {
             .unwrap_or(call::Type::Unknown)
             .as_str_name();
         match &self.backend {
-            Backend::Grpc(client) => {
-                let answer = client.clone().invoke(call).await;
+            Backend::Grpc(_) => {
+                let answer = self.grpc(name)?.invoke(call).await;
                 answer.map(tonic::Response::into_inner).map_err(|status| self.failed(name, status))
             }
             Backend::Http(client) => client.call(name, &call).await.map(Option::unwrap_or_default),
@@ -180,8 +176,12 @@ impl Agent {
     }
 
     fn grpc(&self, call: &'static str) -> Result<OperatorClient<AuthChannel>, OperatorError> {
+        Ok(OperatorClient::new(self.channel(call)?).max_decoding_message_size(MAX_MESSAGE_BYTES))
+    }
+
+    fn channel(&self, call: &'static str) -> Result<AuthChannel, OperatorError> {
         match &self.backend {
-            Backend::Grpc(client) => Ok(client.clone()),
+            Backend::Grpc(channel) => Ok(channel.clone()),
             Backend::Http(_) => Err(OperatorError::NeedsGrpc { call, transport: self.transport }),
         }
     }

@@ -1,0 +1,201 @@
+//! `mezzo images`: lists, pulls and removes the images of agents.
+
+use futures::{StreamExt, stream};
+use mezzo_sdk::v1::agent::StoredImage;
+use mezzo_sdk::v1::master::response::get_agents;
+use mezzo_sdk::{Agent, OperatorError};
+use serde::Serialize;
+
+use crate::arguments::Global;
+use crate::failure::{Failure, note, warn};
+use crate::output::{self, Row};
+use crate::usage::amount::bytes;
+use crate::{find, quantity};
+
+/// Number of agents that are asked at the same time. It also limits the load on a registry.
+const AGENTS_AT_ONCE: usize = 16;
+
+/// Length of `sha256:` and twelve digits, which is how Docker abbreviates digests.
+const SHORT_DIGEST: usize = 19;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct ImagesArguments {
+    /// Use only this agent, given by its host or its id [default: all connected agents]
+    #[arg(long, global = true)]
+    agent: Option<String>,
+
+    #[command(subcommand)]
+    command: Option<ImagesCommand>,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum ImagesCommand {
+    /// List the images that agents have (the default).
+    #[command(alias = "list")]
+    Ls,
+    /// Download the current version of an image, so that tasks start without waiting for it.
+    Pull { image: String },
+    /// Remove an image that no task uses.
+    #[command(alias = "remove")]
+    Rm { image: String },
+    /// Remove all images and cached files that no task uses.
+    Prune {
+        /// Image to keep; may be repeated.
+        #[arg(long, value_name = "IMAGE")]
+        except: Vec<String>,
+    },
+}
+
+pub(crate) async fn images(global: &Global, arguments: ImagesArguments) -> Result<(), Failure> {
+    let agents = Agents { global, only: arguments.agent.as_deref() };
+    match arguments.command.unwrap_or(ImagesCommand::Ls) {
+        ImagesCommand::Ls => list(&agents).await,
+        ImagesCommand::Pull { image } => {
+            let pull = async |agent: Agent, host: &str| {
+                let digest =
+                    agent.pull_image(&image, |state| note(&format!("{host}: {state}"))).await?;
+                note(&format!("{host}: pulled {image} with digest {digest}"));
+                Ok(())
+            };
+            agents.each(pull).await?.check()
+        }
+        ImagesCommand::Rm { image } => remove(&agents, &image).await,
+        ImagesCommand::Prune { except } => {
+            let prune = async |agent: Agent, host: &str| {
+                let pruned = agent.remove_unused_images(except.clone()).await?;
+                let noun = if pruned.images == 1 { "image" } else { "images" };
+                note(&format!(
+                    "{host}: removed {} {noun}, freed {}",
+                    pruned.images,
+                    bytes(pruned.bytes)
+                ));
+                Ok(())
+            };
+            agents.each(prune).await?.check()
+        }
+    }
+}
+
+async fn list(agents: &Agents<'_>) -> Result<(), Failure> {
+    let rows = async |agent: Agent, host: &str| {
+        Ok(Vec::from_iter(
+            agent.images().await?.into_iter().map(|image| ImageRow::new(image, host)),
+        ))
+    };
+    let mut answers = agents.each(rows).await?;
+    let mut rows = Vec::from_iter(answers.results.drain(..).flatten());
+    rows.sort_by(|a, b| (&a.name, &a.agent).cmp(&(&b.name, &b.agent)));
+    output::print(agents.global.output, &rows)?;
+    answers.check()
+}
+
+async fn remove(agents: &Agents<'_>, image: &str) -> Result<(), Failure> {
+    let remove = async |agent: Agent, host: &str| match agent.remove_image(image).await {
+        Err(error) if error.is_not_found() => Ok(false),
+        removed => removed.inspect(|()| note(&format!("{host}: removed {image}"))).map(|()| true),
+    };
+    let answers = agents.each(remove).await?;
+    answers.check()?;
+    match answers.results.contains(&true) {
+        true => Ok(()),
+        false => Err(Failure::new(format!("no agent has the image {image:?}"))
+            .hint("`mezzo images` lists them")),
+    }
+}
+
+/// The agents that a command applies to.
+struct Agents<'a> {
+    global: &'a Global,
+    only: Option<&'a str>,
+}
+
+struct Answers<T> {
+    results: Vec<T>,
+    /// Number of agents that failed. Their errors have been printed.
+    failed: usize,
+}
+
+impl Agents<'_> {
+    /// Calls `ask` with each agent and its host name. One agent's failure does not stop the other agents.
+    async fn each<T>(
+        &self,
+        ask: impl AsyncFn(Agent, &str) -> Result<T, OperatorError>,
+    ) -> Result<Answers<T>, Failure> {
+        let master = self.global.connect().await?;
+        let mut agents = master.agents().await?.agents;
+        if let Some(only) = self.only {
+            let id = find::agent_id(&master, only).await?;
+            agents.retain(|agent| agent.agent_info.id.as_ref() == Some(&id));
+        }
+        if agents.is_empty() {
+            return Err(Failure::new("no such agent is connected to the master")
+                .hint("`mezzo agents` lists them"));
+        }
+        let one = async |agent: &get_agents::Agent| {
+            let host = &agent.agent_info.hostname;
+            let answer = async { ask(master.agent(agent).await?, host).await }.await;
+            answer.inspect_err(|error| warn(&format!("{host}: {}", Failure::of(error)))).ok()
+        };
+        let answers: Vec<Option<T>> = stream::iter(&agents)
+            .map(|agent| one(agent))
+            .buffer_unordered(AGENTS_AT_ONCE)
+            .collect()
+            .await;
+        let results = Vec::from_iter(answers.into_iter().flatten());
+        Ok(Answers { failed: agents.len() - results.len(), results })
+    }
+}
+
+impl<T> Answers<T> {
+    fn check(&self) -> Result<(), Failure> {
+        match self.failed {
+            0 => Ok(()),
+            1 => Err(Failure::new("the command failed on 1 agent")),
+            failed => Err(Failure::new(format!("the command failed on {failed} agents"))),
+        }
+    }
+}
+
+/// The JSON form of an image on one agent.
+#[derive(Debug, Serialize)]
+struct ImageRow {
+    name: String,
+    digest: String,
+    agent: String,
+    size_bytes: u64,
+    /// Seconds since 1970.
+    last_used: u64,
+    in_use: bool,
+}
+
+impl ImageRow {
+    fn new(image: StoredImage, host: &str) -> Self {
+        let StoredImage { name, digest, size_bytes, last_used_unix_secs, in_use } = image;
+        ImageRow {
+            name,
+            digest,
+            agent: host.to_owned(),
+            size_bytes,
+            last_used: last_used_unix_secs,
+            in_use,
+        }
+    }
+}
+
+impl Row for ImageRow {
+    const HEADINGS: &'static [&'static str] = &["IMAGE", "DIGEST", "AGENT", "SIZE", "LAST USED"];
+
+    fn cells(&self) -> Vec<String> {
+        let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        let last_used = match self.in_use {
+            true => "in use".to_owned(),
+            false => format!("{} ago", quantity::age(now.saturating_sub(self.last_used) as f64)),
+        };
+        let digest = short_digest(&self.digest).to_owned();
+        vec![self.name.clone(), digest, self.agent.clone(), bytes(self.size_bytes), last_used]
+    }
+}
+
+pub(crate) fn short_digest(digest: &str) -> &str {
+    digest.get(..SHORT_DIGEST).unwrap_or(digest)
+}

@@ -1,0 +1,109 @@
+//! The image and the volumes of `mezzo run`.
+
+use mezzo_sdk::{Image, Secret, Task, Volume};
+
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Image and volumes")]
+pub(crate) struct ContainerArguments {
+    /// Container image to run in, such as debian:12. As with `docker run`, the command follows the image's entrypoint, and
+    /// may be left out.
+    #[arg(long)]
+    pub(crate) image: Option<String>,
+
+    /// Ask the registry for the current version even if the agent has an image of this name.
+    #[arg(long, requires = "image")]
+    always_pull: bool,
+
+    /// Secret from the agent's --secrets that is a Docker configuration file with credentials for the registry.
+    #[arg(long, value_name = "SECRET", requires = "image")]
+    pull_secret: Option<String>,
+
+    /// Program to run instead of the image's entrypoint.
+    #[arg(long, value_name = "PROGRAM", requires = "image")]
+    entrypoint: Option<String>,
+
+    /// Make the image's files read-only. The sandbox and the volumes stay writable.
+    #[arg(long, requires = "image")]
+    read_only: bool,
+
+    /// Long option of `docker run`, such as shm-size=1g, tmpfs=/tmp or network=none; may be repeated.
+    #[arg(long, value_name = "NAME=VALUE", requires = "image", value_parser = parse_option)]
+    docker_option: Vec<(String, String)>,
+
+    /// Mount a volume; may be repeated.
+    ///
+    /// SOURCE is an absolute path on the agent, ./PATH in the sandbox, image://IMAGE, or the name of a volume that the
+    /// agent keeps. A relative TARGET is in the sandbox; an absolute TARGET needs --image.
+    #[arg(short, long, value_name = "SOURCE:TARGET[:ro]", value_parser = parse_volume)]
+    volume: Vec<Volume>,
+}
+
+impl ContainerArguments {
+    /// Adds the image and the volumes to a task.
+    pub(crate) fn apply(&self, task: Task) -> Task {
+        let task = self.volume.iter().cloned().fold(task, Task::volume);
+        let Some(name) = &self.image else { return task };
+        let mut image = Image::named(name);
+        if self.always_pull {
+            image = image.always_pull();
+        }
+        if let Some(secret) = &self.pull_secret {
+            image = image.credentials(Secret::named(secret));
+        }
+        if let Some(program) = &self.entrypoint {
+            image = image.option("entrypoint", program);
+        }
+        if self.read_only {
+            image = image.read_only();
+        }
+        task.image(
+            self.docker_option.iter().fold(image, |image, (name, value)| image.option(name, value)),
+        )
+    }
+
+    /// Returns the last part of the image's name, without tag and digest.
+    pub(crate) fn short_name(&self) -> Option<&str> {
+        self.image.as_deref()?.rsplit('/').next()?.split([':', '@']).next()
+    }
+}
+
+fn parse_option(text: &str) -> Result<(String, String), String> {
+    match text.trim_start_matches('-').split_once('=').unwrap_or((text, "")) {
+        ("", _) => Err("the name before the = is missing".to_owned()),
+        (name, value) => Ok((name.to_owned(), value.to_owned())),
+    }
+}
+
+fn parse_volume(text: &str) -> Result<Volume, String> {
+    let paths = text.strip_suffix(":ro").or_else(|| text.strip_suffix(":rw")).unwrap_or(text);
+    // The name of an image contains colons.
+    let (source, target) = paths
+        .rsplit_once(':')
+        .filter(|(source, target)| !source.is_empty() && !target.is_empty())
+        .ok_or("use SOURCE:TARGET, for example /srv/data:/data")?;
+    let volume = match source.strip_prefix("image://") {
+        Some(image) => Volume::image(image, target),
+        None if source.starts_with(['/', '.']) => Volume::path(source, target),
+        None => Volume::named(source, target),
+    };
+    Ok(if text.ends_with(":ro") { volume.read_only() } else { volume })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_source_decides_the_kind_of_volume() {
+        assert_eq!(parse_volume("/a:/b:ro"), Ok(Volume::path("/a", "/b").read_only()));
+        assert_eq!(parse_volume("./a:b:rw"), Ok(Volume::path("./a", "b")));
+        assert_eq!(parse_volume("data:/b"), Ok(Volume::named("data", "/b")));
+        assert_eq!(
+            parse_volume("image://host:5000/a:1:/b"),
+            Ok(Volume::image("host:5000/a:1", "/b"))
+        );
+        for text in ["/a", "/a:ro", ":/b", "/a:"] {
+            parse_volume(text).expect_err(text);
+        }
+    }
+}

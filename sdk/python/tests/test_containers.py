@@ -1,0 +1,33 @@
+"""Messages for images, volumes and reserved resources."""
+
+import unittest
+
+import mezzo
+from mezzo import v1
+
+
+class ContainerTest(unittest.TestCase):
+    def test_image_makes_a_complete_docker_container(self):
+        volumes = [
+            mezzo.path_volume("/srv", "/a", read_only=True),
+            mezzo.named_volume("data", "/b"),
+            mezzo.image_volume("tools:1", "/c"),
+        ]
+        info = mezzo.container("nginx", volumes=volumes, options=[("shm-size", "1g")])
+        self.assertEqual(info.FindInitializationErrors(), [])
+        self.assertEqual(info.type, v1.ContainerInfo.DOCKER)
+        self.assertEqual(info.docker.parameters[0].key, "shm-size")
+        self.assertFalse(info.docker.HasField("config"))
+        modes = [volume.mode for volume in info.volumes]
+        self.assertEqual(modes, [v1.Volume.RO, v1.Volume.RW, v1.Volume.RW])
+
+    def test_options_are_not_dropped_without_an_image(self):
+        with self.assertRaises(ValueError):
+            mezzo.container(options=[("read-only", "true")])
+
+    def test_volume_keeps_the_principal_of_its_reservation(self):
+        disk = mezzo.scalar("disk", 64)
+        volume = mezzo.persistent_volume(mezzo.reserved(disk, "db", "me"), "v1", "data")
+        self.assertEqual(volume.FindInitializationErrors(), [])
+        self.assertEqual(volume.disk.persistence.principal, "me")
+        self.assertEqual(len(disk.reservations), 0)

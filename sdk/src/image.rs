@@ -1,0 +1,110 @@
+//! Container images and volumes of a [`Task`](crate::Task).
+
+use crate::secret::Secret;
+use crate::v1;
+use crate::v1::container_info::{DockerInfo, docker_info};
+
+/// The image that a task runs in, with the options of `docker run`.
+///
+/// ```
+/// use mezzo_sdk::{Image, Task, Volume};
+///
+/// let image = Image::named("nginx:1.27").read_only().option("tmpfs", "/tmp");
+/// let task = Task::command("web.0", "web").image(image).volume(Volume::named("pages", "/srv"));
+/// ```
+#[derive(Debug, Clone, PartialEq)]
+pub struct Image(DockerInfo);
+
+impl Image {
+    /// Names an image in a registry, such as `nginx:1.27`, or on the agent, such as `oci:/srv/images/app:v1`.
+    pub fn named(name: impl Into<String>) -> Self {
+        Image(DockerInfo { image: name.into(), ..DockerInfo::default() })
+    }
+
+    /// Asks the registry for the current version even if the agent has an image of this name.
+    pub fn always_pull(mut self) -> Self {
+        self.0.force_pull_image = Some(true);
+        self
+    }
+
+    /// Sets the credentials for the registry. The secret is a Docker configuration file.
+    pub fn credentials(mut self, config: Secret) -> Self {
+        self.0.config = Some(config.message());
+        self
+    }
+
+    /// Makes the image's files read-only. The sandbox and the volumes stay writable.
+    pub fn read_only(self) -> Self {
+        self.option("read-only", "true")
+    }
+
+    /// Gives the task only a loopback interface instead of the agent's network.
+    pub fn without_network(mut self) -> Self {
+        self.0.set_network(docker_info::Network::None);
+        self
+    }
+
+    /// Adds a long option of `docker run`, without its dashes, such as `("shm-size", "1g")`. The master refuses a task with
+    /// an unsupported option.
+    pub fn option(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.0.parameters.push(v1::Parameter { key: name.into(), value: value.into() });
+        self
+    }
+
+    pub(crate) fn message(&self) -> DockerInfo {
+        self.0.clone()
+    }
+}
+
+/// A file or directory to mount in a task. It is writable unless [`read_only`](Self::read_only) is called.
+///
+/// A relative `target` is in the task's sandbox. An absolute `target` needs an [`Image`].
+#[derive(Debug, Clone, PartialEq)]
+pub struct Volume(v1::Volume);
+
+impl Volume {
+    /// Mounts a path of the agent, which must be in its `--allowed-host-paths`. A relative `source` is in the sandbox
+    /// instead, and may be a fetched file or a persistent volume.
+    pub fn path(source: impl Into<String>, target: impl Into<String>) -> Self {
+        Volume(v1::Volume { host_path: Some(source.into()), ..writable(target) })
+    }
+
+    /// Mounts a directory that the agent keeps under `name` for the task's role. It is created at its first use.
+    pub fn named(name: impl Into<String>, target: impl Into<String>) -> Self {
+        let volume = v1::volume::source::DockerVolume { name: name.into(), ..Default::default() };
+        let source = v1::volume::Source {
+            r#type: Some(v1::volume::source::Type::DockerVolume as i32),
+            docker_volume: Some(volume),
+            ..Default::default()
+        };
+        Volume(v1::Volume { source: Some(source), ..writable(target) })
+    }
+
+    /// Mounts the files of an image. Changes are private to the task.
+    pub fn image(name: impl Into<String>, target: impl Into<String>) -> Self {
+        let image = v1::Image {
+            r#type: v1::image::Type::Docker as i32,
+            docker: Some(v1::image::Docker { name: name.into(), ..Default::default() }),
+            ..Default::default()
+        };
+        Volume(v1::Volume { image: Some(image), ..writable(target) })
+    }
+
+    /// Forbids writing.
+    pub fn read_only(mut self) -> Self {
+        self.0.mode = v1::volume::Mode::Ro as i32;
+        self
+    }
+
+    pub(crate) fn message(self) -> v1::Volume {
+        self.0
+    }
+}
+
+fn writable(target: impl Into<String>) -> v1::Volume {
+    v1::Volume {
+        mode: v1::volume::Mode::Rw as i32,
+        container_path: target.into(),
+        ..Default::default()
+    }
+}

@@ -1,0 +1,71 @@
+//! The agent's image store. These calls are Mezzo extensions that require gRPC, and the permission `prune_images`.
+
+use mezzo_access::AuthChannel;
+
+use super::Agent;
+use crate::error::OperatorError;
+use crate::v1::agent::images_client::ImagesClient;
+use crate::v1::agent::{
+    ImageRequest, ListImagesRequest, PruneImagesRequest, PruneImagesResponse, StoredImage,
+};
+
+impl Agent {
+    /// Returns the images that the agent has.
+    ///
+    /// # Errors
+    /// [`OperatorError`].
+    pub async fn images(&self) -> Result<Vec<StoredImage>, OperatorError> {
+        let answer = self.image_store("ListImages")?.list(ListImagesRequest {}).await;
+        Ok(answer.map_err(|status| self.failed("ListImages", status))?.into_inner().images)
+    }
+
+    /// Pulls the current version of an image and returns its digest. `progress` gets a sentence about twice a second while
+    /// the pull advances. Dropping the future cancels the pull.
+    ///
+    /// # Errors
+    /// [`OperatorError`] with the reason why the agent could not pull the image.
+    pub async fn pull_image(
+        &self,
+        name: &str,
+        mut progress: impl FnMut(&str),
+    ) -> Result<String, OperatorError> {
+        let failed = |status| self.failed("PullImage", status);
+        let request = ImageRequest { name: name.to_owned() };
+        let mut reports =
+            self.image_store("PullImage")?.pull(request).await.map_err(failed)?.into_inner();
+        while let Some(report) = reports.message().await.map_err(failed)? {
+            if !report.digest.is_empty() {
+                return Ok(report.digest);
+            }
+            progress(&report.message);
+        }
+        self.part("PullImage", "digest", None)
+    }
+
+    /// Removes an image that no container uses.
+    ///
+    /// # Errors
+    /// [`OperatorError`]; `is_not_found` if the agent does not have the image.
+    pub async fn remove_image(&self, name: &str) -> Result<(), OperatorError> {
+        let answer =
+            self.image_store("RemoveImage")?.remove(ImageRequest { name: name.to_owned() }).await;
+        answer.map(drop).map_err(|status| self.failed("RemoveImage", status))
+    }
+
+    /// Removes all images and cached files that no container uses, except the images named in `excluded`. With Mesos, use
+    /// [`prune_images`](Self::prune_images).
+    ///
+    /// # Errors
+    /// [`OperatorError`].
+    pub async fn remove_unused_images(
+        &self,
+        excluded: Vec<String>,
+    ) -> Result<PruneImagesResponse, OperatorError> {
+        let answer = self.image_store("PruneImages")?.prune(PruneImagesRequest { excluded }).await;
+        answer.map(tonic::Response::into_inner).map_err(|status| self.failed("PruneImages", status))
+    }
+
+    fn image_store(&self, call: &'static str) -> Result<ImagesClient<AuthChannel>, OperatorError> {
+        Ok(ImagesClient::new(self.channel(call)?))
+    }
+}
