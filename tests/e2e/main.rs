@@ -19,6 +19,7 @@ mod gpus;
 mod guards;
 mod health;
 mod http;
+mod images;
 mod impostors;
 mod log_tools;
 mod masters;

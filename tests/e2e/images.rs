@@ -1,0 +1,81 @@
+//! Tasks in container images, with a real registry. The master does not allow root unless a test says so.
+
+mod confinement;
+mod pulls;
+mod runtime;
+mod volumes;
+
+use std::path::PathBuf;
+use std::process::Output;
+
+use mezzo_tests::{Cluster, Options, Registry};
+
+struct Fixture {
+    cluster: Cluster,
+    registry: Registry,
+    /// Full name of a plain busybox image.
+    busybox: String,
+}
+
+impl Fixture {
+    fn start(agent_flags: &[&str]) -> Fixture {
+        Fixture::start_with(Options { root_submissions: false, ..Options::default() }, agent_flags)
+    }
+
+    fn start_with(options: Options, agent_flags: &[&str]) -> Fixture {
+        let registry = Registry::start().expect("a registry");
+        let busybox = registry.push_busybox("busybox", "", &["--config.cmd=sh"]).expect("an image");
+        let agent_flags = agent_flags.iter().map(|flag| (*flag).to_owned()).collect();
+        let cluster = Cluster::start(Options { agent_flags, ..options }).expect("a cluster");
+        Fixture { cluster, registry, busybox }
+    }
+
+    /// Runs `mezzo` and returns its stdout. The command must succeed.
+    #[track_caller]
+    fn mezzo(&self, arguments: &[&str]) -> String {
+        succeeded(&self.cluster.mezzo(arguments).expect("mezzo runs"))
+    }
+
+    fn try_shell(&self, flags: &[&str], script: &str) -> Output {
+        let arguments =
+            [&["run", "--image", &self.busybox], flags, &["--", "sh", "-ec", script]].concat();
+        self.cluster.mezzo(&arguments).expect("mezzo runs")
+    }
+
+    /// Runs a script in busybox and returns its stdout. The script must succeed.
+    #[track_caller]
+    fn shell(&self, flags: &[&str], script: &str) -> String {
+        succeeded(&self.try_shell(flags, script))
+    }
+
+    #[track_caller]
+    fn assert_refused(&self, flags: &[&str], fragment: &str) {
+        assert_failed(&self.try_shell(flags, "true"), fragment);
+    }
+
+    /// Returns the directories of the containers that have writable layers.
+    fn writable_layers(cluster: &Cluster) -> Vec<PathBuf> {
+        let entries =
+            std::fs::read_dir(cluster.agent_work_dir().join("rootfs")).into_iter().flatten();
+        entries.flatten().map(|entry| entry.path()).collect()
+    }
+
+    fn wait_until_released(&mut self) {
+        let released =
+            |cluster: &Cluster| Fixture::writable_layers(cluster).is_empty().then_some(());
+        self.cluster.wait("the writable layers to be removed", released).expect("removed");
+    }
+}
+
+#[track_caller]
+fn succeeded(output: &Output) -> String {
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{stdout}{}", String::from_utf8_lossy(&output.stderr));
+    stdout.trim_end().to_owned()
+}
+
+#[track_caller]
+fn assert_failed(output: &Output, fragment: &str) {
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && stderr.contains(fragment), "{}: {stderr}", output.status);
+}

@@ -1,0 +1,198 @@
+//! Volumes of tasks with and without an image.
+
+use std::fs;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+
+use mezzo_sdk::resource::{reserved, scalar, volume};
+use mezzo_sdk::v1::TaskState;
+use mezzo_sdk::{
+    Event, Framework, Image, OfferCapacity, Scheduler, Secret, Volume, is_terminal, operation,
+};
+use nix::sys::stat::{Mode, SFlag, makedev, mknod};
+
+use super::{Fixture, assert_failed};
+use crate::framework::{Probe, task};
+
+#[test]
+fn host_paths_must_be_allowed_by_the_agent() {
+    let host = tempfile::tempdir().expect("a directory");
+    let at = |name: &str| host.path().join(name).display().to_string();
+    for name in ["data", "config", "private"] {
+        fs::create_dir(at(name)).expect("created");
+    }
+    fs::write(at("config/file"), "setting").expect("written");
+    symlink("../private", at("data/link")).expect("linked");
+    let fixture = Fixture::start(&[&format!(
+        "--allowed-host-paths={}:idmap,{}:ro",
+        at("data"),
+        at("config")
+    )]);
+
+    let (data, config) =
+        (format!("{}:/srv/data", at("data")), format!("{}:/etc/app.conf:ro", at("config/file")));
+    let script = "touch /srv/data/new; ! echo 2>/dev/null >/etc/app.conf && cat /etc/app.conf";
+    assert_eq!(fixture.shell(&["-v", &data, "-v", &config], script), "setting");
+    assert_eq!(fs::metadata(at("data/new")).expect("created").uid(), 0);
+
+    assert_eq!(
+        fixture.shell(&["-v", &data, "-v", "modules:/srv/data/a/b"], "stat -c %u /srv/data/a"),
+        "0"
+    );
+    // Without `idmap`, root in the image is just another user.
+    fs::set_permissions(at("config/file"), fs::Permissions::from_mode(0o600)).expect("changed");
+    fixture.shell(&["-v", &config], "! cat /etc/app.conf");
+    fs::set_permissions(at("config/file"), fs::Permissions::from_mode(0o644)).expect("changed");
+    // A mount point must not be a way to create files in root's directories.
+    let planted = [
+        "run",
+        "--user=nobody",
+        "-v",
+        &format!("{}:d", at("data")),
+        "-v",
+        "./stdout:d/planted",
+        "--",
+        "true",
+    ];
+    assert_failed(&fixture.cluster.mezzo(&planted).expect("runs"), "Permission denied");
+
+    fixture.assert_refused(&["-v", &format!("{}:/x", at("config"))], "only for reading");
+    for path in [at("private"), at("data/link"), "/etc".to_owned()] {
+        fixture.assert_refused(&["-v", &format!("{path}:/x:ro")], "--allowed-host-paths");
+    }
+    fixture.assert_refused(&["--docker-option=device=/dev/loop-control"], "--allowed-devices");
+    fixture.assert_refused(
+        &["-v", &format!("{}:/bin/busybox/x", at("data"))],
+        "volume at \"/bin/busybox/x\"",
+    );
+
+    let without_image = [
+        "run",
+        "--user=nobody",
+        "-v",
+        &format!("{}:in/here:ro", at("config")),
+        "--",
+        "cat",
+        "in/here/file",
+    ];
+    assert_eq!(fixture.mezzo(&without_image), "setting");
+}
+
+#[test]
+fn named_volumes_outlive_tasks_and_image_volumes_do_not() {
+    let mut fixture = Fixture::start(&["--allowed-devices=/dev/loop-control"]);
+    fixture.shell(&["-v", "cache:/cache"], "echo kept >/cache/file; echo lost >/file");
+    assert_eq!(fixture.shell(&["-v", "cache:/c:ro"], "test ! -e /file; cat /c/file"), "kept");
+    assert_eq!(fixture.shell(&["-v", "cache:/c", "--role=other"], "ls /c"), "");
+    fixture.shell(
+        &["--docker-option=device=/dev/null:/null"],
+        "test -c /dev/loop-control; echo >/null",
+    );
+
+    let tools = fixture.registry.push_busybox("tools", "echo tool >tool", &[]).expect("an image");
+    let [writable, read_only] = ["/a", "/b:ro"].map(|target| format!("image://{tools}:{target}"));
+    let script = "cat /a/tool; echo changed >/a/tool; ! touch /b/new 2>/dev/null && cat /b/tool";
+    for _ in 0..2 {
+        assert_eq!(fixture.shell(&["-v", &writable, "-v", &read_only], script), "tool\ntool");
+    }
+    let in_sandbox = format!("image://{tools}:tools");
+    assert_eq!(
+        fixture.mezzo(&["run", "--user=nobody", "-v", &in_sandbox, "--", "cat", "tools/tool"]),
+        "tool"
+    );
+    fixture.wait_until_released();
+}
+
+#[test]
+fn fetched_links_cannot_redirect_volumes() {
+    let fixture = Fixture::start(&[]);
+    let files = fixture.cluster.directory().join("files");
+    fs::create_dir_all(files.join("victim")).expect("created");
+    symlink(files.join("victim"), files.join("link")).expect("linked");
+    fs::write(files.join("app.conf"), "fetched").expect("written");
+    let packed = std::process::Command::new("tar")
+        .current_dir(&files)
+        .args(["cf", "a.tar", "link", "app.conf"])
+        .status();
+    assert!(packed.expect("tar runs").success());
+    let uri = format!("--uri={}/a.tar", files.display());
+
+    assert_eq!(
+        fixture.shell(&[&uri, "-v", "./app.conf:/etc/app.conf"], "cat /etc/app.conf"),
+        "fetched"
+    );
+    for volume in ["./link:x", "./link/new:x", "./x:link/new"] {
+        let output =
+            fixture.cluster.mezzo(&["run", "--user=nobody", &uri, "-v", volume, "--", "true"]);
+        assert_failed(&output.expect("runs"), "cannot mount a volume");
+    }
+    assert_eq!(fs::read_dir(files.join("victim")).expect("exists").count(), 0);
+}
+
+#[tokio::test]
+async fn secrets_are_files_anywhere_in_an_image() {
+    let fixture = Fixture::start(&[]);
+    let mut probe = Probe::connect(&fixture.cluster).await;
+    let knowing = task("knows")
+        .image(Image::named(&fixture.busybox))
+        .user("app")
+        .secret_file("creds/a", Secret::value("one"))
+        .secret_file("/run/secrets/b", Secret::value("two"))
+        .shell(r#"[ "$(cat creds/a /run/secrets/b) $(stat -f -c %T /run/secrets/b)" = "onetwo ramfs" ]"#);
+    let status = probe.run(knowing).await;
+    assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
+}
+
+#[tokio::test]
+async fn persistent_volume_keeps_data_between_tasks_in_an_image() {
+    let fixture = Fixture::start(&[]);
+    let framework = Framework::new("db", "root").roles(["db".to_owned()]);
+    let (calls, mut events) =
+        Scheduler::connect(fixture.cluster.address(), framework).await.expect("subscribes");
+    let disk = reserved(scalar("disk", 64.0), "db", None);
+    let data = volume(disk.clone(), "data-1", "data");
+    let with_volume = |id, script| {
+        let task = task(id).image(Image::named(&fixture.busybox)).user("app").shell(script);
+        task.resource(data.clone()).volume(Volume::path("data", "/var/lib/db"))
+    };
+    let mut tasks = vec![
+        with_volume("reads", "grep row /var/lib/db/table"),
+        with_volume("writes", "echo row >data/table"),
+    ];
+    let mut creation =
+        Some(vec![operation::reserve(vec![disk]), operation::create(vec![data.clone()])]);
+    let mut finished = 0;
+    while finished < 2 {
+        match events.next().await.expect("the subscription lives") {
+            Event::Offers(offers) => {
+                for offer in offers {
+                    let fitting = tasks.last().and_then(|task| OfferCapacity::of(&offer).fit(task));
+                    let launch = fitting
+                        .inspect(|_| drop(tasks.pop()))
+                        .map(|task| vec![operation::launch(vec![task])]);
+                    let operations = creation.take().or(launch).unwrap_or_default();
+                    let soon = Some(std::time::Duration::from_millis(100));
+                    calls.accept(vec![offer.id], operations, soon).await.expect("accepted");
+                }
+            }
+            Event::Update(status) if is_terminal(status.state()) => {
+                assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
+                finished += 1;
+            }
+            _ => {}
+        }
+    }
+}
+
+/// A task can control links below `/dev/shm`, and in the directories that the agent has open (`/dev/fd/N`).
+#[test]
+fn device_parameter_mounts_only_devices() {
+    let fixture = Fixture::start(&[]);
+    let shared = tempfile::tempdir_in("/dev/shm").expect("a directory");
+    symlink("/etc", shared.path().join("link")).expect("linked");
+    let node = shared.path().join("null");
+    mknod(&node, SFlag::S_IFCHR, Mode::S_IRWXU, makedev(1, 3)).expect("created");
+    for source in [shared.path().join("link"), node, "/dev/fd/0/x".into(), "/dev/pts".into()] {
+        let option = format!("--docker-option=device={}:/loot", source.display());
+        fixture.assert_refused(&[&option], "is not a device in /dev");
+    }
+}

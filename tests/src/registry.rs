@@ -1,0 +1,139 @@
+//! A real image registry on loopback, with images that are built from Debian's busybox.
+
+use std::fs::{self, File};
+use std::net::{TcpListener, TcpStream};
+use std::path::PathBuf;
+use std::process::{Child, Command};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use tempfile::TempDir;
+
+use crate::patience::{output, patience};
+
+const BUILD_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/busybox_image.sh");
+
+/// The user `me` with the password `secret`, as bcrypt with the lowest cost.
+const PASSWORDS: &str = "me:$2y$04$L3yibjv.tGOdh/8AJtl80O5OqHmq1qlglP1NmKDEcg4hB5a.oZyO6";
+
+/// A running `docker-registry`. Dropping it ends the process and removes its files.
+pub struct Registry {
+    directory: TempDir,
+    process: Child,
+    address: String,
+}
+
+impl Registry {
+    /// Starts a registry that needs no credentials.
+    pub fn start() -> Result<Self> {
+        Self::start_with(false)
+    }
+
+    /// Starts a registry that accepts only the credentials of [`docker_config`](Self::docker_config).
+    pub fn start_private() -> Result<Self> {
+        Self::start_with(true)
+    }
+
+    fn start_with(is_private: bool) -> Result<Self> {
+        let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
+        let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
+        let root = directory.path().display();
+        let mut config = format!(
+            "version: 0.1\nstorage: {{filesystem: {{rootdirectory: {root}/data}}}}\nhttp: {{addr: '{address}'}}\n"
+        );
+        if is_private {
+            fs::write(directory.path().join("passwords"), PASSWORDS)?;
+            config += &format!("auth: {{htpasswd: {{realm: test, path: {root}/passwords}}}}\n");
+        }
+        fs::write(directory.path().join("config.yml"), config)?;
+        let log = File::create(directory.path().join("log"))?;
+        let mut serve = Command::new("docker-registry");
+        serve
+            .arg("serve")
+            .arg(directory.path().join("config.yml"))
+            .stdout(log.try_clone()?)
+            .stderr(log);
+        let process = serve.spawn().context("cannot start docker-registry")?;
+        let registry = Registry { directory, process, address };
+        let end = Instant::now() + patience(60);
+        while TcpStream::connect(&registry.address).is_err() {
+            ensure!(Instant::now() < end, "the registry does not listen: {}", registry.log());
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        Ok(registry)
+    }
+
+    /// Builds and pushes the image `name`, and returns its full name. `script` runs in the image's root directory.
+    /// `config` are options of `umoci config`.
+    pub fn push_busybox(&self, name: &str, script: &str, config: &[&str]) -> Result<String> {
+        run(Command::new(BUILD_SCRIPT).arg(self.local(name)).arg(script).args(config))?;
+        self.push(name)
+    }
+
+    /// Returns `LAYOUT:TAG` of the local copy of the image `name`, for `umoci` and for `oci:` names.
+    pub fn local(&self, name: &str) -> String {
+        format!("{}:{name}", self.layout().display())
+    }
+
+    /// Returns the directory of the OCI layout with the local copies of all images.
+    pub fn layout(&self) -> PathBuf {
+        self.directory.path().join("layout")
+    }
+
+    /// Pushes the [local copy](Self::local) of an image, and returns its full name.
+    pub fn push(&self, name: &str) -> Result<String> {
+        let full_name = format!("{}/{name}:latest", self.address);
+        let mut copy = Command::new("skopeo");
+        copy.args([
+            "--insecure-policy",
+            "copy",
+            "--quiet",
+            "--dest-tls-verify=false",
+            "--dest-creds=me:secret",
+        ]);
+        run(copy.arg(format!("oci:{}", self.local(name))).arg(format!("docker://{full_name}")))?;
+        Ok(full_name)
+    }
+
+    /// Returns a Docker configuration file with valid credentials.
+    pub fn docker_config(&self) -> String {
+        format!(r#"{{"auths": {{"{}": {{"auth": "bWU6c2VjcmV0"}}}}}}"#, self.address)
+    }
+
+    /// Returns the number of manifests and of blobs that were requested with GET.
+    pub fn downloads(&self) -> (usize, usize) {
+        let log = self.log();
+        let count = |kind| {
+            log.lines().filter(|line| line.contains("\"GET /v2/") && line.contains(kind)).count()
+        };
+        (count("/manifests/"), count("/blobs/"))
+    }
+
+    /// Sends a signal to the registry. After SIGSTOP it accepts connections and does not answer.
+    pub fn signal(&self, signal: Signal) -> Result<()> {
+        Ok(kill(Pid::from_raw(self.process.id().try_into()?), signal)?)
+    }
+
+    fn log(&self) -> String {
+        fs::read_to_string(self.directory.path().join("log")).unwrap_or_default()
+    }
+}
+
+impl Drop for Registry {
+    fn drop(&mut self) {
+        // The process may have ended already.
+        let _ = self.process.kill().and_then(|()| self.process.wait());
+    }
+}
+
+fn run(command: &mut Command) -> Result<()> {
+    let ended = output(command)?;
+    ensure!(
+        ended.status.success(),
+        "{command:?} failed: {}",
+        String::from_utf8_lossy(&ended.stderr)
+    );
+    Ok(())
+}
