@@ -10,6 +10,7 @@
 //! - `launch`: the latency and cost of tasks.
 //! - `ebpf`: the overhead of eBPF accounting.
 //! - `failover`: the downtime after the leader fails.
+//! - `images`: starts in an image, and pulls.
 //! - `log`: commits of the replicated log.
 //! - `rivals`: the same workload on Mezzo, Mesos and Nomad.
 //! - `floor`: baselines for `launch`.
@@ -25,6 +26,7 @@ mod counters;
 mod ebpf;
 mod failover;
 mod floor;
+mod images;
 mod launch;
 mod log;
 mod result;
@@ -43,7 +45,7 @@ use self::rivals::mesos;
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
 /// All benchmarks. The argument `api` selects every name that starts with `api/`.
-const BENCHES: [(&str, Bench); 12] = [
+const BENCHES: [(&str, Bench); 13] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
     ("api/watchers", api::watchers),
@@ -53,6 +55,7 @@ const BENCHES: [(&str, Bench); 12] = [
     ("api/guarded", api::guarded),
     ("ebpf", ebpf::run),
     ("failover", failover::run),
+    ("images", images::run),
     ("launch", launch::run),
     ("log", log::run),
     ("rivals", rivals::run),

@@ -72,11 +72,16 @@ impl Driver {
 
     /// Runs `count` tasks to completion, as concurrently as offers allow. Returns the total time.
     pub async fn run_batch(&mut self, argv: &[&str], count: usize) -> Result<Duration> {
-        let mut waiting = VecDeque::from_iter((0..count).map(|_| self.task(argv)));
+        let tasks = VecDeque::from_iter((0..count).map(|_| self.task(argv)));
+        self.run_tasks(tasks).await
+    }
+
+    /// Like [`run_batch`](Self::run_batch), for the given tasks.
+    pub async fn run_tasks(&mut self, mut waiting: VecDeque<Task>) -> Result<Duration> {
         let first = self.offer().await?;
         self.offers.push_front(first);
         let begin = Instant::now();
-        let mut unfinished = count;
+        let mut unfinished = waiting.len();
         while unfinished > 0 {
             self.place(&mut waiting)?;
             let Some(status) = self.next().await? else { continue };

@@ -22,7 +22,7 @@ use anyhow::{Context, Result};
 use mezzo_tests::{Cluster, Options};
 
 use crate::result::Measurement;
-use driver::Driver;
+pub use driver::Driver;
 
 /// Sample sizes of the benchmarks.
 pub struct Sizes {
@@ -34,7 +34,7 @@ pub struct Sizes {
     pub batches: usize,
     /// Tasks in a batch.
     pub batch: usize,
-    /// Number of crun containers after each batch.
+    /// Number of containers that a rival runtime runs for one comparison.
     pub crun: usize,
     /// Starts of each daemon.
     pub starts: usize,

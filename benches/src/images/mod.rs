@@ -1,0 +1,168 @@
+//! `images`: the start of tasks in an image, and pulls, compared with tasks without an image and with Podman.
+//!
+//! - `podman`: Podman with its own storage.
+//! - `layers`: a large image of real files.
+
+mod layers;
+mod podman;
+
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+use mezzo_sdk::{Agent, Image, is_terminal};
+use mezzo_tests::{Cluster, Options, Registry};
+
+use self::podman::Podman;
+use crate::conditions::Conditions;
+use crate::launch::{Driver, Sizes};
+use crate::result::{Baseline, Goal, Measurement, median};
+
+/// Measures starts and pulls with a registry on loopback.
+///
+/// # Errors
+/// The registry or the cluster cannot be started, or a task or a pull fails.
+pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+    let resources = "cpus:4000;mem:4000000;disk:4000000".to_owned();
+    let cluster = Cluster::start(Options { resources, ..Options::default() })?;
+    let (registry, podman) = (Registry::start()?, Podman::new()?);
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
+    let measured = runtime.context("cannot start the runtime")?.block_on(async {
+        let image = registry.push_busybox("busybox", "", &[])?;
+        let mut driver = Driver::connect(cluster.address()).await?;
+        report(crowd(&mut driver, &registry, &image, sizes).await?);
+        starts(&mut driver, &podman, &image, sizes).await?.into_iter().for_each(&mut *report);
+        driver.teardown().await?;
+        report(
+            pulls(&Agent::connect(cluster.agent_address()).await?, &registry, &podman, sizes)
+                .await?,
+        );
+        anyhow::Ok(())
+    });
+    measured.with_context(|| format!("logs: {}\nbench `images` failed", cluster.logs()))
+}
+
+/// Launches many tasks at once in an image that the agent does not have, and counts the pulls.
+async fn crowd(
+    driver: &mut Driver,
+    registry: &Registry,
+    image: &str,
+    sizes: &Sizes,
+) -> Result<Measurement> {
+    let (conditions, (manifests, blobs)) = (Conditions::now()?, registry.downloads());
+    let tasks =
+        Vec::from_iter((0..sizes.crowd).map(|_| driver.task(&["true"]).image(Image::named(image))));
+    let seconds = driver.run_tasks(tasks.into()).await?.as_secs_f64();
+    let (manifests, blobs) = (registry.downloads().0 - manifests, registry.downloads().1 - blobs);
+    Ok(Measurement {
+        name: "images/pulls-of-crowd",
+        value: manifests as f64,
+        unit: "pulls",
+        goal: Some(Goal::AtMost(1.0)),
+        baseline: None,
+        conditions,
+        note: format!(
+            "{} tasks of one image with {blobs} downloaded blobs, all finished after {seconds:.1} s",
+            sizes.crowd
+        ),
+    })
+}
+
+/// Alternates between a task without an image and a task in a cached image, and then between Mezzo and Podman.
+async fn starts(
+    driver: &mut Driver,
+    podman: &Podman,
+    image: &str,
+    sizes: &Sizes,
+) -> Result<[Measurement; 2]> {
+    let conditions = Conditions::now()?;
+    // Both tasks run the same static program.
+    let mut run = async |image: Option<&str>| {
+        let task = driver.task(&["/bin/busybox", "true"]);
+        let task = image.into_iter().fold(task, |task, name| task.image(Image::named(name)));
+        let begin = Instant::now();
+        let (_, started) = driver.start(&task).await?;
+        driver.update(task.id(), is_terminal).await?;
+        let ended = begin.elapsed();
+        // Otherwise the removal of this container would slow down the next start.
+        tokio::time::sleep(CLEANUP_PAUSE).await;
+        anyhow::Ok([started, ended].map(|time| time.as_secs_f64() * 1e3))
+    };
+    let (mut plain, mut in_image) = (Vec::new(), Vec::new());
+    for _ in 0..sizes.rounds {
+        plain.push(run(None).await?[0]);
+        in_image.push(run(Some(image)).await?[0]);
+    }
+    podman.pull(image)?;
+    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    for _ in 0..sizes.crun {
+        ours.push(run(Some(image)).await?[1]);
+        theirs.push(podman.run(image)?.as_secs_f64() * 1e3);
+    }
+    let (plain, in_image) = (median(&plain), median(&in_image));
+    Ok([
+        Measurement {
+            name: "images/start-overhead",
+            value: in_image - plain,
+            unit: "ms",
+            goal: Some(Goal::AtMost(1.0)),
+            baseline: None,
+            conditions: conditions.clone(),
+            note: format!(
+                "from ACCEPT to TASK_RUNNING, medians of {} alternating tasks: {in_image:.2} ms in a cached image, {plain:.2} ms without",
+                sizes.rounds
+            ),
+        },
+        Measurement {
+            name: "images/run-podman",
+            value: median(&ours),
+            unit: "ms",
+            goal: None,
+            baseline: Some(Baseline::paired(&ours, &theirs)),
+            conditions,
+            note: format!(
+                "from ACCEPT to TASK_FINISHED of `true` in a cached image, median of {}; baseline: `podman run --rm --network host` with runc",
+                sizes.crun
+            ),
+        },
+    ])
+}
+
+const CLEANUP_PAUSE: std::time::Duration = std::time::Duration::from_millis(20);
+
+/// Pulls a large image into an empty store, in turns with Podman.
+async fn pulls(
+    agent: &Agent,
+    registry: &Registry,
+    podman: &Podman,
+    sizes: &Sizes,
+) -> Result<Measurement> {
+    let (megabytes, rounds) = if sizes.quick { (40, 1) } else { (300, 5) };
+    let image = layers::push(registry, megabytes, LAYERS)?;
+    let conditions = Conditions::now()?;
+    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    for _ in 0..rounds {
+        agent.remove_unused_images(Vec::new()).await?;
+        podman.remove_images()?;
+        ensure!(agent.images().await?.is_empty(), "the agent still has images");
+        // Otherwise a pull would wait for earlier writes.
+        nix::unistd::sync();
+        let begin = Instant::now();
+        agent.pull_image(&image, |_| {}).await?;
+        ours.push(begin.elapsed().as_secs_f64());
+        theirs.push(podman.pull(&image)?.as_secs_f64());
+    }
+    let baseline = Baseline::paired(&ours, &theirs);
+    Ok(Measurement {
+        name: "images/pull-podman",
+        value: median(&ours),
+        unit: "s",
+        goal: Some(Goal::AtMost(baseline.value)),
+        baseline: Some(baseline),
+        conditions,
+        note: format!(
+            "pull, unpack and sync {megabytes} MB of files from /usr in {LAYERS} gzip layers, median of {rounds}; baseline: `podman pull`"
+        ),
+    })
+}
+
+const LAYERS: u64 = 20;
