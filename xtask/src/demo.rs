@@ -4,11 +4,12 @@
 //! Ctrl-C.
 //!
 //! - `cluster`: starts and removes the master and the agent.
-//! - `acts`: the scenarios.
+//! - `acts`, `image`: the scenarios.
 //! - `processes`: reads `/proc` to check Mezzo's reports.
 
 mod acts;
 mod cluster;
+mod image;
 mod processes;
 
 use std::time::Instant;
@@ -16,7 +17,7 @@ use std::time::Instant;
 use anyhow::{Result, bail};
 
 use self::cluster::Cluster;
-use crate::{cargo, host};
+use crate::{cargo, host, registry};
 
 /// The result of one scenario, shown as one line of the demo's table.
 struct Act {
@@ -31,7 +32,8 @@ pub fn run() -> Result<()> {
     if !nix::unistd::geteuid().is_root() {
         bail!("the demo must run as root, because it creates cgroups and namespaces");
     }
-    host::prepare_to_build()?;
+    host::prepare_to_demonstrate()?;
+    registry::program()?;
     let arguments = ["build", "--package", "mezzo", "--package", "mezzo-agent-launcher"];
     cargo::run(cargo::command(arguments))?;
 
@@ -52,10 +54,11 @@ fn play(cluster: &mut Cluster) -> Result<()> {
     cluster.wait_for_agent()?;
 
     type Play = fn(&mut Cluster) -> Result<String>;
-    let program: [(&'static str, Play); 4] = [
+    let program: [(&'static str, Play); 5] = [
         ("a CPU burner is limited to its share", acts::burner),
         ("a memory hog is killed and reported", acts::hog),
         ("a task survives kill -9 of the agent", acts::survivor),
+        ("an image is pulled and runs", image::run),
         ("a batch of 200 short tasks", acts::batch),
     ];
     let mut acts = Vec::new();

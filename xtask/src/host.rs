@@ -143,7 +143,28 @@ const TO_PACKAGE: &[Need] = &[
     Need { package: "binutils", reason: "strips the binaries", present: || on_path("strip") },
 ];
 
+const TO_BUILD_IMAGES: &[Need] = &[
+    Need {
+        package: "busybox-static",
+        reason: "is the content of sample images",
+        present: || Path::new("/bin/busybox").exists(),
+    },
+    Need { package: "umoci", reason: "builds images", present: || on_path("umoci") },
+    Need { package: "skopeo", reason: "copies images", present: || on_path("skopeo") },
+];
+
 const TO_BENCH: &[Need] = &[
+    Need {
+        package: "docker-registry",
+        reason: "serves images",
+        present: || on_path("docker-registry"),
+    },
+    Need {
+        package: "podman",
+        reason: "is the baseline of the image benchmarks",
+        present: || on_path("podman"),
+    },
+    Need { package: "runc", reason: "runs Podman's containers", present: || on_path("runc") },
     Need {
         package: "crun",
         reason: "is the baseline of the launch benchmarks",
@@ -258,7 +279,17 @@ pub fn prepare_to_package() -> Result<()> {
 /// As [`prepare_to_build`].
 pub fn prepare_to_bench() -> Result<()> {
     prepare_to_build()?;
+    prepare(TO_BUILD_IMAGES)?;
     prepare(TO_BENCH)
+}
+
+/// Installs what building and the demo need.
+///
+/// # Errors
+/// As [`prepare_to_build`].
+pub fn prepare_to_demonstrate() -> Result<()> {
+    prepare_to_build()?;
+    prepare(TO_BUILD_IMAGES)
 }
 
 /// Installs the programs that the test of `docs/get-started.md` needs.
@@ -266,6 +297,7 @@ pub fn prepare_to_bench() -> Result<()> {
 /// # Errors
 /// As [`prepare_to_build`].
 pub fn prepare_tutorial() -> Result<()> {
+    prepare(TO_BUILD_IMAGES)?;
     prepare(TUTORIAL)
 }
 

@@ -32,6 +32,7 @@ mod kills;
 mod law;
 mod outages;
 mod prebuilt;
+mod registry;
 mod sim;
 mod steps;
 mod test;

@@ -289,6 +289,11 @@ impl Cluster {
     }
 
     fn start(&mut self, name: &'static str, arguments: &[&str]) -> Result<()> {
+        self.spawn(name, self.mezzo(arguments.iter().copied()))
+    }
+
+    /// Starts a daemon that ends with the cluster.
+    pub fn spawn(&mut self, name: &'static str, mut command: Command) -> Result<()> {
         let log = self.log(name);
         let log = File::options()
             .create(true)
@@ -296,10 +301,8 @@ impl Cluster {
             .open(log)
             .context("cannot open the log file")?;
         let again = log.try_clone().context("cannot open the log file")?;
-        let mut command = self.mezzo(arguments.iter().copied());
         command.stdout(log).stderr(again);
-        let child =
-            command.spawn().with_context(|| format!("cannot start {}", self.mezzo.display()))?;
+        let child = command.spawn().with_context(|| format!("cannot start {command:?}"))?;
         self.daemons.push((name, child));
         Ok(())
     }
@@ -368,7 +371,7 @@ fn remove_cgroup(group: &Path) -> Result<()> {
     }
 }
 
-fn free_port() -> Result<u16> {
+pub fn free_port() -> Result<u16> {
     let listener = TcpListener::bind(("127.0.0.1", 0)).context("cannot find a free port")?;
     Ok(listener.local_addr().context("cannot find a free port")?.port())
 }

@@ -6,6 +6,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::read_source;
 use super::tutorial::{Cluster, Step, command, in_network_namespace};
+use crate::registry;
 
 /// Pages and headings of the sections whose commands run against `mezzo dev`.
 const ON_DEV_CLUSTER: [(&str, &str); 3] = [
@@ -15,6 +16,9 @@ const ON_DEV_CLUSTER: [(&str, &str); 3] = [
 ];
 /// Page and heading of the section that starts three masters and an agent.
 const THREE_MASTERS: (&str, &str) = ("docs/high-availability.md", "### Try it on one machine");
+
+/// Page and heading of the section whose commands pull `busybox` from Docker Hub.
+const IMAGES: (&str, &str) = ("docs/images.md", "# Container images");
 
 /// Commands that select or start a cluster. The runner provides the cluster instead.
 const SKIPPED: [&str; 2] = ["export ", "mezzo dev"];
@@ -30,17 +34,39 @@ const STOP_ON_SIGTERM: &str =
 pub fn run(binaries: &Path) -> Result<()> {
     for (page, heading) in ON_DEV_CLUSTER {
         let text = read_source(page)?;
-        in_network_namespace(binaries, || on_dev_cluster(binaries, &commands(&text, heading)?))
-            .with_context(|| format!("{page} does not work"))?;
+        in_network_namespace(binaries, || {
+            on_dev_cluster(binaries, &commands(&text, heading)?, &[])
+        })
+        .with_context(|| format!("{page} does not work"))?;
     }
+    let (page, heading) = IMAGES;
+    let text = read_source(page)?;
+    // This may need the network.
+    registry::program()?;
+    in_network_namespace(binaries, || with_mirror(binaries, &commands(&text, heading)?))
+        .with_context(|| format!("{page} does not work"))?;
     let (page, heading) = THREE_MASTERS;
     let text = read_source(page)?;
     in_network_namespace(binaries, || three_masters(binaries, &commands(&text, heading)?))
         .with_context(|| format!("{page} does not work"))
 }
 
-fn on_dev_cluster(binaries: &Path, commands: &[String]) -> Result<()> {
-    let _cluster = Cluster::dev(binaries, &Step { command: "mezzo dev", expected: "ready …" })?;
+/// Runs the commands on a cluster that has a registry on loopback as its mirror of Docker Hub.
+fn with_mirror(binaries: &Path, commands: &[String]) -> Result<()> {
+    const ADDRESS: &str = "127.0.0.1:5000";
+    let directory = tempfile::tempdir()?;
+    let serve = registry::command(directory.path(), ADDRESS)?;
+    let _registry = Cluster::start(|_| serve)?;
+    registry::push_busybox(directory.path(), &format!("{ADDRESS}/library/busybox:latest"))?;
+    let hub = directory.path().join("docker.io");
+    std::fs::create_dir(&hub)?;
+    std::fs::write(hub.join("hosts.toml"), format!("[host.\"http://{ADDRESS}\"]\n"))?;
+    on_dev_cluster(binaries, commands, &[("MEZZO_REGISTRY_HOSTS_DIR", directory.path())])
+}
+
+fn on_dev_cluster(binaries: &Path, commands: &[String], variables: &[(&str, &Path)]) -> Result<()> {
+    let _cluster =
+        Cluster::dev(binaries, &Step { command: "mezzo dev", expected: "ready …" }, variables)?;
     let is_run = |command: &&String| !SKIPPED.iter().any(|prefix| command.starts_with(prefix));
     let mut commands = commands.iter().filter(is_run);
     commands.try_for_each(|command| Step { command, expected: "" }.run(binaries, ""))

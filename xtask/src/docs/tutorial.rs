@@ -58,7 +58,7 @@ pub(super) fn in_network_namespace<T: Send>(
 fn run_steps(binaries: &Path, steps: &[Step<'_>]) -> Result<Scrapes> {
     let (start, steps) = steps.split_first().context("the page has no commands")?;
     ensure!(start.command == "mezzo dev", "the first command must be `mezzo dev`");
-    let _cluster = Cluster::dev(binaries, start)?;
+    let _cluster = Cluster::dev(binaries, start, &[])?;
 
     let scrape = |port: u16| {
         let accept = "Accept: application/openmetrics-text";
@@ -173,11 +173,15 @@ impl Cluster {
         Ok(Cluster { process: process.context("cannot start the cluster")?, directory })
     }
 
-    /// Starts `mezzo dev`, and waits for the output that `start` expects.
-    pub(super) fn dev(binaries: &Path, start: &Step<'_>) -> Result<Cluster> {
+    /// Starts `mezzo dev` with these environment variables, and waits for the output that `start` expects.
+    pub(super) fn dev(
+        binaries: &Path,
+        start: &Step<'_>,
+        variables: &[(&str, &Path)],
+    ) -> Result<Cluster> {
         let cluster = Cluster::start(|directory| {
             let mut dev = command(binaries, "mezzo");
-            dev.args(["dev", "--data-dir"]).arg(directory);
+            dev.args(["dev", "--data-dir"]).arg(directory).envs(variables.iter().copied());
             dev
         })?;
         let stdout = cluster.directory.path().join("stdout");

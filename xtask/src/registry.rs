@@ -1,0 +1,71 @@
+//! An image registry on loopback with a busybox image, for the demo and for the samples of the documentation.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result};
+
+use crate::{cargo, host};
+
+const PACKAGE: &str = "docker-registry";
+
+/// Returns the registry's program. If it is not installed, its package is only unpacked, because installing it would
+/// start a service.
+///
+/// # Errors
+/// When the package cannot be downloaded.
+pub fn program() -> Result<PathBuf> {
+    let directory = cargo::binaries()?.join(PACKAGE);
+    let program = host::find(PACKAGE).unwrap_or_else(|| directory.join("usr/bin").join(PACKAGE));
+    if !program.exists() {
+        std::fs::create_dir_all(&directory)
+            .with_context(|| format!("cannot create {}", directory.display()))?;
+        // apt's sandbox user cannot write below `target`.
+        let script = format!(
+            "apt-get --quiet -o APT::Sandbox::User=root download {PACKAGE} && dpkg-deb --extract {PACKAGE}_*.deb ."
+        );
+        let mut unpack = Command::new("sh");
+        unpack.current_dir(&directory).args(["-c", &script]);
+        cargo::run(unpack)?;
+    }
+    Ok(program)
+}
+
+/// Returns the command for a registry that listens on `address` and keeps its files in `directory`.
+///
+/// # Errors
+/// When the program is missing, or its configuration cannot be written.
+pub fn command(directory: &Path, address: &str) -> Result<Command> {
+    let config = directory.join("registry.yml");
+    let storage = format!("{{filesystem: {{rootdirectory: {}/registry}}}}", directory.display());
+    let log = "{level: error, accesslog: {disabled: true}}";
+    std::fs::write(
+        &config,
+        format!("version: 0.1\nlog: {log}\nstorage: {storage}\nhttp: {{addr: '{address}'}}\n"),
+    )
+    .with_context(|| format!("cannot write {}", config.display()))?;
+    let mut serve = Command::new(program()?);
+    serve.arg("serve").arg(config);
+    Ok(serve)
+}
+
+/// Builds an image from Debian's busybox in `directory`, and pushes it as `image`. Waits for a registry that is starting.
+///
+/// # Errors
+/// When the image cannot be built or pushed.
+pub fn push_busybox(directory: &Path, image: &str) -> Result<()> {
+    let layout = format!("{}/layout:busybox", directory.display());
+    let mut build = Command::new(cargo::root().join("tests/src/busybox_image.sh"));
+    build.args([&layout, "echo hello >greeting", "--config.cmd=sh"]);
+    cargo::read(build)?;
+    let mut copy = Command::new("skopeo");
+    copy.args([
+        "--insecure-policy",
+        "copy",
+        "--quiet",
+        "--retry-times=5",
+        "--dest-tls-verify=false",
+    ]);
+    copy.args([format!("oci:{layout}"), format!("docker://{image}")]);
+    cargo::read(copy).map(drop)
+}
