@@ -50,8 +50,12 @@ pub(super) fn update(status: &v1::TaskStatus, executor: &ExecutorId) -> Result<(
             "Received Call from executor {executor} with invalid source, expecting 'SOURCE_EXECUTOR'"
         ));
     }
-    if status.state() == TaskState::TaskStaging {
-        return Err(format!("Received TASK_STAGING from executor {executor} which is not allowed"));
+    // Mesos refuses only TASK_STAGING. The other two states would hide a running task's resources from operators.
+    let state = status.state();
+    if matches!(state, TaskState::TaskStaging | TaskState::TaskUnreachable | TaskState::TaskUnknown)
+    {
+        let state = state.as_str_name();
+        return Err(format!("Received {state} from executor {executor} which is not allowed"));
     }
     Ok(())
 }

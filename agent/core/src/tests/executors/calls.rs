@@ -81,6 +81,19 @@ fn validation_names_missing_field() {
     }
 }
 
+/// The attack: an executor reports a state in which the operator API does not count the task's resources.
+#[test]
+fn refuses_states_that_hide_a_running_task() {
+    for state in [TaskState::TaskUnreachable, TaskState::TaskUnknown] {
+        let error = validate_call(&update_call(status("t", state, 1))).unwrap_err();
+        assert!(error.contains(state.as_str_name()), "{error}");
+        let (mut world, _) = World::with_executor();
+        let replayed = subscribe_call(&["t"], vec![status("t", state, 1)]);
+        world.executor_call(Some(ExecutorStreamId(2)), replayed);
+        assert!(!world.has_status("t"));
+    }
+}
+
 #[test]
 fn forwards_messages_while_receiver_is_connected() {
     let (mut world, _) = World::with_executor();
