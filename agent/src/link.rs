@@ -26,9 +26,9 @@ use crate::event_loop::waiting_memory::{Waiting, WaitingMemory};
 use crate::link::dial::dial;
 use crate::link::local_masters::LocalMasters;
 
-/// Maximum number of queued messages to the master; overflow closes the link. After a reconnect every task sends an
-/// update at once, so this also bounds the number of tasks per machine.
-const OUTGOING_MAX: usize = 16_384;
+/// Maximum number of queued messages to the master; overflow closes the link. After a reconnect every task and every
+/// operation sends an update at once, so the limit must exceed their number. Otherwise each new link would overflow again.
+const OUTGOING_MAX: usize = 65_536;
 /// Maximum bytes of queued executor messages per framework. Further messages are dropped, as in Mesos.
 const FRAMEWORK_MESSAGE_BYTES_MAX: usize = 32 << 20;
 /// Maximum bytes of queued executor messages for all frameworks together.

@@ -1,6 +1,7 @@
 //! Status updates of tasks. The agent checkpoints an update, then sends it until the framework acknowledges it.
 
 mod backlog;
+mod nesting;
 
 use bytes::Bytes;
 use mezzo_proto::internal::v1::{Acknowledge, StatusUpdate, agent_to_master};
@@ -11,6 +12,7 @@ use mezzo_status_updates::Acknowledged;
 use mezzo_types::{Now, Position, Uuid16, is_terminal};
 
 pub(crate) use self::backlog::{UpdateRecords, Updates};
+pub(crate) use self::nesting::limit_nesting;
 use crate::core::Core;
 use crate::effect::Change;
 use crate::tasks::TaskKey;

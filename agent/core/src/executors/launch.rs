@@ -111,7 +111,9 @@ impl Core {
         let tasks: Vec<_> = tasks.into_iter().map(|task| launch.task(task)).collect();
         let bytes = tasks.iter().map(|(_, task)| task.bytes()).sum();
         let batch = Batch { tasks: ids.clone(), group: launch.group };
-        match target.and_then(|target| self.check_task_memory(&key.0, bytes).map(|()| target)) {
+        let count = ids.len() + usize::from(launch.launch_executor);
+        let capacity = self.check_capacity(&key.0, &launch.framework, count, bytes);
+        match target.and_then(|target| capacity.map(|()| target)) {
             Ok(Target::New { user }) => self.start_executor(now, &key, launch, user, batch, tasks),
             Ok(Target::Running { container }) => {
                 self.executors.update(&key, |executor| executor.enqueue(batch));

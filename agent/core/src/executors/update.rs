@@ -12,6 +12,7 @@ use mezzo_types::{FrameworkId, Now, TaskId, Uuid16, essential_status, is_termina
 use super::{ExecutorKey, ExecutorRefusal};
 use crate::core::Core;
 use crate::tasks::{KillCause, Task, TaskKey};
+use crate::updates::limit_nesting;
 
 impl Core {
     /// Accepts an update. Duplicates and updates of ended, unknown or abandoned tasks are acknowledged without being forwarded.
@@ -23,8 +24,9 @@ impl Core {
         &mut self,
         now: Now,
         key: &ExecutorKey,
-        status: v1::TaskStatus,
+        mut status: v1::TaskStatus,
     ) -> Result<(), ExecutorRefusal> {
+        limit_nesting(&mut status);
         let task_key: TaskKey = (key.0.clone(), TaskId::from(&status.task_id));
         let Some(uuid) = status.uuid.as_deref().and_then(Uuid16::from_slice) else {
             self.statistics.updates_invalid += 1;

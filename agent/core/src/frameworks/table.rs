@@ -20,11 +20,16 @@ use crate::tasks::Tasks;
 const ALL_BYTES_MAX: usize = 192 << 20;
 /// Memory limit for the tasks and executors of a single framework.
 const FRAMEWORK_BYTES_MAX: usize = 96 << 20;
+/// Maximum number of tasks and executors, including ended tasks with unacknowledged updates. A registration lists each of them,
+/// and each task then resends an update.
+const MEMBERS_MAX: usize = 16_000;
 
 #[derive(Debug)]
 pub(crate) struct Frameworks {
     by_id: BTreeMap<FrameworkId, Framework>,
     memory: MemoryBudget<FrameworkId>,
+    /// Number of tasks and executors of all frameworks.
+    members: usize,
 }
 
 #[derive(Debug)]
@@ -42,6 +47,7 @@ impl Frameworks {
         Frameworks {
             by_id: BTreeMap::new(),
             memory: MemoryBudget::new(ALL_BYTES_MAX, FRAMEWORK_BYTES_MAX),
+            members: 0,
         }
     }
 
@@ -100,6 +106,7 @@ impl Frameworks {
     pub(crate) fn add_member(&mut self, id: &FrameworkId, bytes: usize) {
         let Some(framework) = self.by_id.get_mut(id) else { return };
         framework.members += 1;
+        self.members += 1;
         self.memory.take(id, bytes);
     }
 
@@ -113,6 +120,7 @@ impl Frameworks {
     pub(crate) fn remove_member(&mut self, id: &FrameworkId, bytes: usize) {
         let Some(framework) = self.by_id.get_mut(id) else { return };
         framework.members -= 1;
+        self.members -= 1;
         self.memory.give_back(id, bytes);
     }
 
@@ -126,6 +134,24 @@ impl Frameworks {
              task again when other tasks have ended or have reached their executors",
             self.memory.of(id) >> 20,
             bytes.div_ceil(1024)
+        ))
+    }
+
+    /// Checks that a framework may add `count` tasks and executors. A principal may have only as many as remain free, so that
+    /// other principals can still launch tasks.
+    pub(crate) fn check_count(&self, info: &v1::FrameworkInfo, count: usize) -> Result<(), String> {
+        let free = MEMBERS_MAX.saturating_sub(self.members);
+        if self.members + count <= free {
+            return Ok(());
+        }
+        let of_principal = self.by_id.values().filter(|of| of.info.principal == info.principal);
+        let own: usize = of_principal.map(|framework| framework.members).sum();
+        if own + count <= free {
+            return Ok(());
+        }
+        Err(format!(
+            "the framework's principal has {own} tasks and executors on the agent, and another {count} would exceed its share: \
+             launch the task again when other tasks have ended and their updates are acknowledged"
         ))
     }
 

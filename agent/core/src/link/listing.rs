@@ -1,74 +1,81 @@
-//! Lists of tasks and executors for the master.
+//! Lists of tasks, executors, operations and frameworks for the master.
 //!
-//! The master accepts messages of up to 64 MiB. The descriptions of all tasks can exceed that, and the agent must still be able
-//! to register. A list therefore has full descriptions only up to a limit.
+//! An agent whose registration the master cannot accept stays out of the cluster, and frameworks choose most of the content of a
+//! registration. The agent therefore applies the master's limits itself. If the full lists exceed a limit, every entry starts with
+//! minimal detail and gets more detail while the limits allow it. The smallest entries go first, so a framework with large
+//! entries loses only its own detail.
 
-use mezzo_proto::internal::v1::{AgentExecutor, AgentTask};
-use mezzo_proto::v1;
-use mezzo_types::essential_status;
-use prost::Message;
+mod entry;
+mod size;
 
-use crate::executors::Executors;
-use crate::tasks::{Task, TaskKey, Tasks};
+use mezzo_proto::internal::v1::Register;
 
-/// Maximum size of the full descriptions in a list.
-const DESCRIBED_BYTES_MAX: usize = 16 << 20;
+use self::entry::Detail;
+pub(super) use self::entry::Entry;
+use self::size::Size;
 
-pub(super) fn tasks(tasks: &Tasks, include: fn(&Task) -> bool) -> Vec<AgentTask> {
-    let full = |(key, task): &(&TaskKey, &Task)| AgentTask {
-        framework_id: key.0.to_string(),
-        task_info: task.spec().encoded_without_data(),
-        latest: task.latest().cloned(),
-    };
-    let short = |(key, task): &(&TaskKey, &Task)| {
-        // The master needs the resources if it does not know the task.
-        let resources = task.info().resources.clone();
-        let info = v1::TaskInfo { resources, ..task.spec().identification() };
-        AgentTask {
-            framework_id: key.0.to_string(),
-            task_info: info.encode_to_vec().into(),
-            latest: task.latest().map(essential_status),
-        }
-    };
-    bounded_list(tasks.iter().filter(|(_, task)| include(task)), full, short)
+/// Maximum size of the lists at [`Detail::Brief`]. The limit on the number of tasks keeps minimal entries below this size.
+const BRIEF_BYTES_MAX: usize = 32 << 20;
+/// Maximum size that full descriptions add. Both limits together leave 16 of the master's 64 MiB for the agent's resources.
+const FULL_BYTES_MAX: usize = 16 << 20;
+
+/// Returns a registration that contains only the lists of the entries.
+pub(super) fn lists(entries: &[Entry<'_>]) -> Register {
+    let (full, size) = measured(entries, Detail::Full, FULL_BYTES_MAX);
+    if size.is_some_and(|size| size.dominant_share(FULL_BYTES_MAX) <= 1.0) {
+        return full;
+    }
+    drop(full);
+    let mut selection = Selection::minimal(entries);
+    selection.raise(Detail::Brief, BRIEF_BYTES_MAX);
+    selection.raise(Detail::Full, selection.total.bytes + FULL_BYTES_MAX);
+    let mut register = Register::default();
+    for (entry, (detail, _)) in entries.iter().zip(selection.chosen) {
+        entry.add_to(&mut register, detail);
+    }
+    register
 }
 
-pub(super) fn executors(executors: &Executors) -> Vec<AgentExecutor> {
-    let entry = |info: v1::ExecutorInfo| AgentExecutor {
-        framework_id: info.framework_id.clone().unwrap_or_default().value,
-        executor_info: Some(info),
-    };
-    let full = |info: &&v1::ExecutorInfo| entry(v1::ExecutorInfo { data: None, ..(*info).clone() });
-    let short = |info: &&v1::ExecutorInfo| {
-        let user = info.command.as_ref().and_then(|command| command.user.clone());
-        entry(v1::ExecutorInfo {
-            r#type: info.r#type,
-            executor_id: info.executor_id.clone(),
-            framework_id: info.framework_id.clone(),
-            command: Some(v1::CommandInfo { user, ..v1::CommandInfo::default() }),
-            resources: info.resources.clone(),
-            ..v1::ExecutorInfo::default()
-        })
-    };
-    bounded_list(executors.iter().map(|(_, executor)| executor.info()), full, short)
+/// Returns the lists and their size. The size is `None` if the lists exceed `bytes_max` or the master would reject them.
+fn measured(entries: &[Entry<'_>], detail: Detail, bytes_max: usize) -> (Register, Option<Size>) {
+    let mut register = Register::default();
+    let ranges = entries.iter().map(|entry| entry.add_to(&mut register, detail)).sum();
+    let size = Size::of(&register, ranges, bytes_max);
+    (register, size)
 }
 
-/// Uses the full description of each item that still fits, and the short description of the rest.
-fn bounded_list<T, M: Message>(
-    items: impl Iterator<Item = T>,
-    full: impl Fn(&T) -> M,
-    short: impl Fn(&T) -> M,
-) -> Vec<M> {
-    let mut free_bytes = DESCRIBED_BYTES_MAX;
-    let description = |item: T| {
-        let described = full(&item);
-        match free_bytes.checked_sub(described.encoded_len()) {
-            Some(rest) => {
-                free_bytes = rest;
-                described
+/// The detail at which each entry is listed.
+struct Selection<'a> {
+    entries: &'a [Entry<'a>],
+    chosen: Vec<(Detail, Size)>,
+    total: Size,
+}
+
+impl<'a> Selection<'a> {
+    fn minimal(entries: &'a [Entry<'a>]) -> Self {
+        let size = |entry| size_of_entry(entry, Detail::Minimal).unwrap_or_default();
+        let chosen: Vec<_> = entries.iter().map(|entry| (Detail::Minimal, size(entry))).collect();
+        let total = chosen.iter().fold(Size::default(), |total, (_, size)| total.plus(*size));
+        Selection { entries, chosen, total }
+    }
+
+    /// Raises as many entries as possible to `detail`, the smallest first.
+    fn raise(&mut self, detail: Detail, bytes_max: usize) {
+        let candidate = |(at, entry)| Some((at, size_of_entry(entry, detail)?));
+        let mut candidates: Vec<_> =
+            self.entries.iter().enumerate().filter_map(candidate).collect();
+        let share = |size: &Size| size.dominant_share(bytes_max);
+        candidates.sort_by(|(_, a), (_, b)| share(a).total_cmp(&share(b)));
+        for (at, size) in candidates {
+            let total = self.total.minus(self.chosen[at].1).plus(size);
+            if share(&total) <= 1.0 {
+                self.total = total;
+                self.chosen[at] = (detail, size);
             }
-            None => short(&item),
         }
-    };
-    items.map(description).collect()
+    }
+}
+
+fn size_of_entry(entry: &Entry<'_>, detail: Detail) -> Option<Size> {
+    measured(std::slice::from_ref(entry), detail, FULL_BYTES_MAX).1
 }

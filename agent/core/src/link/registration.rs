@@ -3,10 +3,9 @@
 use mezzo_proto::internal::v1::{Refused, Register, Registered, TaskList, agent_to_master};
 use mezzo_types::{Now, TaskDigest};
 
-use super::listing;
+use super::listing::{self, Entry};
 use crate::core::Core;
 use crate::input::LinkId;
-use crate::tasks::Task;
 
 impl Core {
     /// Registers over a new link, unless the agent's resources are about to change.
@@ -32,22 +31,30 @@ impl Core {
 
     /// Sends `Register` with the digest, or else with the lists of tasks and frameworks.
     fn send_register(&mut self, id: LinkId, digest: Option<TaskDigest>) {
-        let mut register = Register {
+        let all_operations = self.operations.list();
+        let tasks = self.tasks.iter().map(|(key, task)| Entry::Task(key, task));
+        let frameworks = self.frameworks.infos().map(Entry::Framework);
+        let mut entries: Vec<_> = match digest {
+            Some(_) => Vec::new(),
+            None => tasks.chain(frameworks).collect(),
+        };
+        entries.extend(self.executors.iter().map(|(_, executor)| Entry::Executor(executor.info())));
+        entries.extend(all_operations.iter().map(Entry::Operation));
+        let Register { tasks, ending_tasks, frameworks, executors, operations, .. } =
+            listing::lists(&entries);
+        let register = Register {
             version: self.config.version.clone(),
             ip: self.config.ip.clone(),
-            executors: listing::executors(&self.executors),
             total_resources: self.operations.total_if_changed(),
-            operations: self.operations.list(),
-            ending_tasks: listing::tasks(&self.tasks, Task::is_abandoned),
+            tasks,
+            ending_tasks,
+            frameworks,
+            executors,
+            operations,
+            task_digest: digest.map(|digest| digest.as_bytes().to_vec().into()).unwrap_or_default(),
             reports_ended_frameworks: true,
             ..self.identity.registration()
         };
-        if let Some(digest) = digest {
-            register.task_digest = digest.as_bytes().to_vec().into();
-        } else {
-            register.tasks = listing::tasks(&self.tasks, |task| !task.is_abandoned());
-            register.frameworks = self.frameworks.infos().cloned().collect();
-        }
         self.output.send(id, agent_to_master::Message::Register(Box::new(register)));
     }
 
@@ -55,7 +62,9 @@ impl Core {
     /// it confirms the registration.
     pub(super) fn list_tasks(&mut self, id: LinkId) {
         if self.link.registered_id().is_some() {
-            let tasks = listing::tasks(&self.tasks, |task| !task.is_abandoned());
+            let tasks = self.tasks.iter().filter(|(_, task)| !task.is_abandoned());
+            let entries: Vec<_> = tasks.map(|(key, task)| Entry::Task(key, task)).collect();
+            let tasks = listing::lists(&entries).tasks;
             self.output.send(id, agent_to_master::Message::TaskList(TaskList { tasks }));
         } else if self.link.has_sent_register() {
             self.send_register(id, None);

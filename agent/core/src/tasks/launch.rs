@@ -65,7 +65,8 @@ impl Core {
         received.drop_data();
         let mut task = Task::new(received, None);
         let workload = Workload::Task(task.deliver().info);
-        let (user, resources) = match (validated, self.check_task_memory(&key.0, task.bytes())) {
+        let capacity = self.check_capacity(&key.0, &framework, 1, task.bytes());
+        let (user, resources) = match (validated, capacity) {
             (Ok(valid), Ok(())) => valid,
             (Err(failure), _) | (_, Err(failure)) => {
                 return self.reject_task(now, &key, task, framework, &failure, changes);
@@ -126,15 +127,18 @@ impl Core {
         }
     }
 
-    /// Checks that new tasks of this size, and their updates, fit into the framework's share of the memory.
-    pub(crate) fn check_task_memory(
+    /// Checks that `count` new tasks and executors with a total size of `bytes`, and their updates, fit into the framework's share.
+    pub(crate) fn check_capacity(
         &self,
         framework: &FrameworkId,
+        info: &v1::FrameworkInfo,
+        count: usize,
         bytes: usize,
     ) -> Result<(), Failure> {
         self.updates
             .check_capacity(framework)
             .and_then(|()| self.frameworks.check_memory(framework, bytes))
+            .and_then(|()| self.frameworks.check_count(info, count))
             .map_err(|message| Failure::dropped(Reason::ContainerLaunchFailed, message))
     }
 
@@ -149,9 +153,10 @@ impl Core {
         mut changes: Vec<Change>,
     ) {
         task.shrink(|bytes| self.frameworks.check_memory(&key.0, bytes).is_ok());
+        let may_stay = self.frameworks.check_count(&framework, 1).is_ok();
         self.insert_task(key.clone(), task, framework);
         let status = self.failure_status(now, key, failure);
-        if self.updates.check_capacity(&key.0).is_ok() {
+        if may_stay && self.updates.check_capacity(&key.0).is_ok() {
             return self.report(now, key, status, changes);
         }
         // A framework that never acknowledges could pile up rejections without limit. If this update is lost, the master ends the

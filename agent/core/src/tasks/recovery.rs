@@ -25,17 +25,19 @@ use crate::containers::{Owner, Process};
 use crate::core::Core;
 use crate::effect::Change;
 use crate::identity::Startup;
-use crate::updates::UpdateRecords;
+use crate::updates::{UpdateRecords, limit_nesting};
 
 impl Core {
     pub(crate) fn recover_task(
         &mut self,
         now: Now,
-        record: TaskRecord,
+        mut record: TaskRecord,
         updates: &mut UpdateRecords,
         startup: Startup,
         observed: &BTreeMap<ContainerId, Observed>,
     ) {
+        // Earlier releases stored statuses of any depth.
+        record.updates.iter_mut().chain(&mut record.latest).for_each(limit_nesting);
         let task = Task::from_record(now, &record, &self.containers);
         let framework = record.framework_info.unwrap_or_default();
         let (Some(framework_id), Some(task)) = (&framework.id, task) else {

@@ -7,6 +7,7 @@ mod endings;
 mod kills;
 mod launches;
 mod memory;
+mod registration;
 mod restarts;
 
 use mezzo_agent_container::{ContainerEvent, Ending, LaunchStage, Limitation, Observed};

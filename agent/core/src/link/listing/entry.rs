@@ -1,0 +1,144 @@
+//! [`Entry`]: an element of a registration's lists, at three levels of detail.
+
+use mezzo_proto::internal::v1::{AgentExecutor, AgentOperation, AgentTask, Register};
+use mezzo_proto::v1;
+use mezzo_types::essential_status;
+use prost::Message;
+
+use crate::descriptions::merged_resources;
+use crate::tasks::{Task, TaskKey};
+
+/// Maximum size of the resources in a minimal entry. Ordinary CPUs, memory and disk fit.
+const MINIMAL_RESOURCES_BYTES_MAX: usize = 256;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Detail {
+    /// Ids, state and small scalar resources: about 1 KiB at most. Frameworks are omitted.
+    Minimal,
+    /// Ids, state, users and all resources. The master needs the resources of executors and of tasks that it does not know.
+    Brief,
+    /// Everything except the data of tasks and executors.
+    Full,
+}
+
+pub(in crate::link) enum Entry<'a> {
+    Task(&'a TaskKey, &'a Task),
+    Executor(&'a v1::ExecutorInfo),
+    Operation(&'a AgentOperation),
+    Framework(&'a v1::FrameworkInfo),
+}
+
+impl Entry<'_> {
+    /// Appends the entry to its list. Returns the number of ranges in the entry's resources.
+    pub(super) fn add_to(&self, register: &mut Register, detail: Detail) -> usize {
+        match *self {
+            Entry::Task(key, task) => {
+                let (listed, ranges) = listed_task(key, task, detail);
+                let list = match task.is_abandoned() {
+                    true => &mut register.ending_tasks,
+                    false => &mut register.tasks,
+                };
+                list.push(listed);
+                ranges
+            }
+            Entry::Executor(info) => {
+                let framework_id = info.framework_id.clone().unwrap_or_default().value;
+                let info = listed_executor(info, detail);
+                let ranges = range_count(&info.resources);
+                register.executors.push(AgentExecutor { framework_id, executor_info: Some(info) });
+                ranges
+            }
+            Entry::Operation(operation) => {
+                register.operations.push(listed_operation(operation, detail));
+                0
+            }
+            Entry::Framework(info) => {
+                // A shortened FrameworkInfo would be worse than none, because a master that has lost its registry stores it.
+                register.frameworks.extend((detail != Detail::Minimal).then(|| info.clone()));
+                0
+            }
+        }
+    }
+}
+
+/// Returns the entry of a task and the number of its ranges.
+fn listed_task(key: &TaskKey, task: &Task, detail: Detail) -> (AgentTask, usize) {
+    let framework_id = key.0.to_string();
+    let (mut info, latest) = match detail {
+        Detail::Full => {
+            let task_info = task.spec().encoded_without_data();
+            let listed = AgentTask { framework_id, task_info, latest: task.latest().cloned() };
+            return (listed, range_count(&task.info().resources));
+        }
+        Detail::Brief => (task.spec().identification(), task.latest().map(essential_status)),
+        Detail::Minimal => {
+            let executor = task.info().executor.as_ref().map(|executor| v1::ExecutorInfo {
+                executor_id: executor.executor_id.clone(),
+                ..v1::ExecutorInfo::default()
+            });
+            let state = |latest: &v1::TaskStatus| v1::TaskStatus {
+                state: latest.state() as i32,
+                ..v1::TaskStatus::default()
+            };
+            let info = v1::TaskInfo { task_id: (&key.1).into(), executor, ..Default::default() };
+            (info, task.latest().map(state))
+        }
+    };
+    info.resources = listed_resources(&task.info().resources, detail);
+    let task_info = info.encode_to_vec().into();
+    (AgentTask { framework_id, task_info, latest }, range_count(&info.resources))
+}
+
+fn listed_executor(info: &v1::ExecutorInfo, detail: Detail) -> v1::ExecutorInfo {
+    if detail == Detail::Full {
+        return v1::ExecutorInfo { data: None, ..info.clone() };
+    }
+    let command = info.command.as_ref().filter(|_| detail == Detail::Brief);
+    let user = command.and_then(|command| command.user.clone());
+    v1::ExecutorInfo {
+        r#type: info.r#type,
+        executor_id: info.executor_id.clone(),
+        framework_id: info.framework_id.clone(),
+        command: Some(v1::CommandInfo { user, ..v1::CommandInfo::default() }),
+        resources: listed_resources(&info.resources, detail),
+        ..v1::ExecutorInfo::default()
+    }
+}
+
+/// Returns the entry of an operation. The master has the request, and gets the whole status with the next update.
+fn listed_operation(operation: &AgentOperation, detail: Detail) -> AgentOperation {
+    if detail == Detail::Full {
+        return operation.clone();
+    }
+    let state = |latest: &v1::OperationStatus| v1::OperationStatus {
+        state: latest.state() as i32,
+        uuid: latest.uuid.clone(),
+        ..v1::OperationStatus::default()
+    };
+    AgentOperation {
+        operation_uuid: operation.operation_uuid.clone(),
+        framework_id: operation.framework_id.clone(),
+        info: None,
+        latest: operation.latest.as_ref().map(state),
+    }
+}
+
+/// Returns the resources of a shortened entry. Merging also removes empty resources, whose names can have any length.
+fn listed_resources(resources: &[v1::Resource], detail: Detail) -> Vec<v1::Resource> {
+    let mut resources = merged_resources(resources);
+    if detail == Detail::Minimal {
+        let mut free_bytes = MINIMAL_RESOURCES_BYTES_MAX;
+        resources.retain(|resource| {
+            let bytes = resource.encoded_len();
+            let fits = resource.scalar.is_some() && bytes <= free_bytes;
+            free_bytes -= if fits { bytes } else { 0 };
+            fits
+        });
+    }
+    resources
+}
+
+fn range_count(resources: &[v1::Resource]) -> usize {
+    let ranges = resources.iter().filter_map(|resource| resource.ranges.as_ref());
+    ranges.map(|ranges| ranges.range.len()).sum()
+}

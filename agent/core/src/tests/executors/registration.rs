@@ -1,0 +1,219 @@
+//! Frameworks and executors that try to make the agent's registration unacceptable to the master.
+
+use mezzo_proto::decode_checked;
+use mezzo_proto::internal::v1::{AgentTask, AgentToMaster, MasterToAgent, Register};
+
+use super::*;
+use crate::LinkId;
+
+/// The master's limit on a message.
+const MESSAGE_BYTES_MAX: usize = 64 << 20;
+
+impl World {
+    /// Launches a task without the invariant checks, whose time grows with the number of tasks.
+    pub(super) fn run_unchecked(
+        &mut self,
+        info: &v1::TaskInfo,
+        owner: v1::FrameworkInfo,
+        first: bool,
+    ) {
+        self.sequence += 1;
+        let run = master_to_agent::Message::RunTask(Box::new(RunTask {
+            position: Some(LaunchPosition { term: TERM, sequence: self.sequence }),
+            framework_info: Some(owner),
+            task_info: info.encode_to_vec().into(),
+            launch_executor: first,
+            role: String::new(),
+        }));
+        let message = Box::new(MasterToAgent { message: Some(run) });
+        self.core.handle(self.now, Input::Master { link: LINK, message });
+        self.effects = std::iter::from_fn(|| self.core.poll_effect()).collect();
+    }
+
+    /// Reconnects, decodes every message as the master does, and returns the registration.
+    fn accepted_registration(&mut self) -> Register {
+        self.effects.clear();
+        self.register(LinkId(2), TERM);
+        let mut registration = None;
+        for effect in &self.effects {
+            let Effect::Send { message, .. } = effect else { continue };
+            let bytes = message.encode_to_vec();
+            assert!(bytes.len() < MESSAGE_BYTES_MAX, "{} bytes", bytes.len());
+            let decoded = decode_checked::<AgentToMaster>(&bytes).unwrap();
+            if let Some(agent_to_master::Message::Register(register)) = decoded.message {
+                registration = Some(*register);
+            }
+        }
+        registration.expect("the agent registers")
+    }
+}
+
+fn info(task: &AgentTask) -> v1::TaskInfo {
+    v1::TaskInfo::decode(task.task_info.clone()).unwrap()
+}
+
+fn owner(id: &str) -> v1::FrameworkInfo {
+    v1::FrameworkInfo { id: Some(v1::FrameworkId { value: id.into() }), ..framework(&[]) }
+}
+
+/// Launches an ordinary task whose framework id sorts last, and returns its description.
+fn launch_victim(world: &mut World) -> v1::TaskInfo {
+    let victim = v1::TaskInfo { resources: vec![scalar("cpus", 1.0)], ..task("victim") };
+    world.run_unchecked(&victim, owner("z"), false);
+    victim
+}
+
+fn assert_fully_listed(register: &Register, victim: &v1::TaskInfo) {
+    assert_eq!(register.tasks.last().map(info).as_ref(), Some(victim));
+    assert_eq!(register.frameworks.last(), Some(&owner("z")));
+}
+
+fn container_status(parents: usize) -> Option<v1::ContainerStatus> {
+    let child = |parent: Option<v1::ContainerId>| {
+        Some(v1::ContainerId { value: "x".into(), parent: parent.map(Box::new) })
+    };
+    let container_id = (0..=parents).fold(None, |parent, _| child(parent));
+    Some(v1::ContainerStatus { container_id, ..v1::ContainerStatus::default() })
+}
+
+fn parents(status: &v1::TaskStatus) -> usize {
+    let id = status.container_status.as_ref().and_then(|of| of.container_id.as_ref());
+    std::iter::successors(id, |id| id.parent.as_deref()).count() - 1
+}
+
+/// The attack: the deepest container id that an executor's call can carry. A registration nests it one level deeper.
+#[test]
+fn cuts_deeply_nested_container_id() {
+    let (mut world, _) = World::with_executor();
+    let call = update_call(v1::TaskStatus {
+        container_status: container_status(59),
+        ..status("t", TaskState::TaskFinished, 1)
+    });
+    world.executor_call(None, decode_checked(&call.encode_to_vec()).unwrap());
+    let register = world.accepted_registration();
+    assert_eq!(register.tasks[0].latest.as_ref().map(parents), Some(8));
+}
+
+#[test]
+fn cuts_deeply_nested_container_id_from_earlier_release() {
+    let (mut world, _) = World::with_executor();
+    world.update("t", TaskState::TaskFinished, 1);
+    for record in world.records.tasks.values_mut() {
+        for status in record.updates.iter_mut().chain(&mut record.latest) {
+            status.container_status = container_status(59);
+        }
+    }
+    world.restart(config(), &[]);
+    let register = world.accepted_registration();
+    assert_eq!(register.tasks[0].latest.as_ref().map(parents), Some(8));
+    let update = world.effects.iter().find_map(super::super::update).unwrap();
+    assert_eq!(update.status.as_ref().map(parents), Some(8));
+}
+
+/// Launches 300 tasks of two frameworks, which add up to 75 MB with a `padding` of 250 KB.
+fn launch_padded(world: &mut World, padding: &v1::Resource) {
+    for id in 0..300 {
+        let resources = vec![scalar("cpus", 0.5), padding.clone()];
+        let padded = v1::TaskInfo { resources, ..task(&id.to_string()) };
+        world.run_unchecked(&padded, owner(["a", "b"][id % 2]), false);
+    }
+}
+
+/// The attack: an empty resource with a long name in each task.
+#[test]
+fn registers_despite_empty_resources_with_long_names() {
+    let mut world = World::registered();
+    launch_padded(&mut world, &scalar(&"x".repeat(250_000), 0.0));
+    let victim = launch_victim(&mut world);
+    let register = world.accepted_registration();
+    assert_eq!(register.tasks.len(), 301);
+    assert!(register.tasks.iter().all(|task| info(task).resources[0].name == "cpus"));
+    assert_fully_listed(&register, &victim);
+}
+
+/// The attack: each task uses a part of a large resource, such as a reservation with long labels.
+#[test]
+fn registers_despite_large_resources() {
+    let mut world = World::registered();
+    launch_padded(&mut world, &scalar(&"x".repeat(250_000), 1.0));
+    let victim = launch_victim(&mut world);
+    let register = world.accepted_registration();
+    assert_eq!(register.tasks.len(), 301);
+    assert!(register.tasks.iter().all(|task| info(task).resources[0].name == "cpus"));
+    assert_fully_listed(&register, &victim);
+}
+
+/// The attack: statuses that are small on the wire and large when decoded.
+#[test]
+fn registers_despite_statuses_that_grow_when_decoded() {
+    let mut world = World::registered();
+    world.launched("t");
+    world.exited(&world.container_of("t"), 0);
+    let record = world.records.tasks.pop_first().unwrap().1;
+    let network_infos = vec![v1::NetworkInfo::default(); 60_000 / size_of::<v1::NetworkInfo>()];
+    let container_status = Some(v1::ContainerStatus { network_infos, ..Default::default() });
+    for id in (0..4600).map(|id: usize| id.to_string()) {
+        let mut record = record.clone();
+        record.task_info = task(&id).encode_to_vec().into();
+        record.updates.iter_mut().for_each(|last| last.container_status = container_status.clone());
+        world.records.tasks.insert(("f".to_owned(), id), record);
+    }
+    world.restart(config(), &[]);
+    assert_eq!(world.accepted_registration().tasks.len(), 4600);
+}
+
+/// The attack: many frameworks, each with a large description and many roles. The master accepts 1000 unknown frameworks with
+/// 20,000 roles, and a removed framework is unknown.
+#[test]
+fn registers_despite_many_large_frameworks() {
+    for (name_bytes, roles) in [(63_000, 0), (1, 0), (1, 100)] {
+        let mut world = World::registered();
+        for id in 0..1100 {
+            let (name, roles) = ("n".repeat(name_bytes), vec!["r".to_owned(); roles]);
+            let large = v1::FrameworkInfo { name, roles, ..owner(&format!("a{id}")) };
+            world.run_unchecked(&task("t"), large, false);
+        }
+        let victim = launch_victim(&mut world);
+        let register = world.accepted_registration();
+        assert_eq!(register.tasks.len(), 1101);
+        assert!(register.frameworks.len() <= 1000);
+        assert!(register.frameworks.iter().map(|info| info.roles.len()).sum::<usize>() <= 20_000);
+        assert_eq!(register.tasks.last().map(info), Some(victim));
+    }
+}
+
+/// The attack: an executor names the same ports more often than the master accepts in a registration.
+#[test]
+fn registers_despite_repeated_port_ranges() {
+    let range = |at: u64| v1::value::Range { begin: 31_000 + 2 * at, end: 31_000 + 2 * at };
+    let ports = v1::Resource {
+        name: "ports".into(),
+        r#type: v1::value::Type::Ranges as i32,
+        ranges: Some(v1::value::Ranges { range: (0..100).map(range).collect() }),
+        ..v1::Resource::default()
+    };
+    let mut world = World::registered();
+    let executor = v1::ExecutorInfo { resources: vec![ports.clone(); 51], ..executor("e") };
+    world.run_with(&v1::TaskInfo { executor: Some(executor), ..member("t") }, true, owner("f"));
+    let register = world.accepted_registration();
+    assert_eq!(register.executors[0].executor_info.as_ref().unwrap().resources, [ports]);
+}
+
+/// The attack: so many tasks that their ids alone fill the registration, or their updates the queue to the master.
+#[test]
+fn limits_number_of_tasks_per_principal() {
+    let of = |principal: &str, id: &str| v1::FrameworkInfo {
+        principal: Some(principal.into()),
+        ..owner(id)
+    };
+    let mut world = World::registered();
+    for id in 0..8100 {
+        world.run_unchecked(&task(&id.to_string()), of("greedy", ["a", "b"][id % 2]), false);
+    }
+    let refusal = world.effects.iter().find_map(super::super::update).unwrap().status.unwrap();
+    assert_eq!(refusal.state(), TaskState::TaskLost);
+    assert!(refusal.message().contains("8000 tasks and executors"), "{}", refusal.message());
+    world.run_unchecked(&task("t"), of("other", "z"), false);
+    assert!(world.transcript().contains("launch t as nobody"));
+    assert_eq!(world.accepted_registration().tasks.len(), 8001);
+}

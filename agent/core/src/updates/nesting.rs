@@ -1,0 +1,18 @@
+//! Limits the nesting of statuses that executors send.
+
+use mezzo_proto::v1;
+
+/// Maximum number of parents of a container id. A status travels inside deeper messages than the executor's call, and their
+/// receivers limit the depth too. Mesos nests containers one or two levels deep.
+const PARENTS_MAX: usize = 8;
+
+/// Removes the parents of the container id beyond [`PARENTS_MAX`]. No other part of a status can nest without limit.
+pub(crate) fn limit_nesting(status: &mut v1::TaskStatus) {
+    let mut id = status.container_status.as_mut().and_then(|of| of.container_id.as_mut());
+    for _ in 0..PARENTS_MAX {
+        id = id.and_then(|id| id.parent.as_deref_mut());
+    }
+    if let Some(id) = id {
+        id.parent = None;
+    }
+}
