@@ -11,7 +11,7 @@ use mezzo_agent_container::{
 };
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_proto::v1::task_status::Reason;
-use mezzo_types::{ContainerId, ExecutorId, Now, Resources};
+use mezzo_types::{ContainerId, ExecutorId, Now, Resource, Resources};
 
 pub(crate) use self::orphans::Orphans;
 pub(crate) use self::table::{Containers, Owner, Process};
@@ -64,7 +64,10 @@ impl Core {
                 .get(key)
                 .map(|task| task.spec().resources_for_record())
                 .unwrap_or_default(),
-            Owner::Executor(key) => self.executor_resources(key).to_proto(),
+            // Record a shared volume once, however many tasks use it.
+            Owner::Executor(key) => {
+                self.executor_resources(key).iter().map(Resource::to_proto).collect()
+            }
         };
         let record = self.containers.record(id, &self.config.boot_id, resources)?;
         Some(Change::PutContainer(Box::new(record)))

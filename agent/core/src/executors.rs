@@ -65,10 +65,7 @@ impl Core {
 
     /// Returns the resources of an executor and its tasks.
     pub(crate) fn executor_resources(&self, key: &ExecutorKey) -> Resources {
-        self.executors
-            .get(key)
-            .map(|executor| executor.resources(key, &self.tasks))
-            .unwrap_or_default()
+        self.executors.get(key).map(|executor| executor.resources().clone()).unwrap_or_default()
     }
 
     /// Checkpoints an executor together with `changes`.
@@ -85,7 +82,7 @@ impl Core {
 
     fn publish_executor(&mut self, key: &ExecutorKey) {
         if let Some(executor) = self.executors.get(key) {
-            let view = executor.view(key, &self.tasks, &self.containers);
+            let view = executor.view(key, &self.containers);
             self.output.view(ViewChange::Executor(Box::new(view)));
         }
     }

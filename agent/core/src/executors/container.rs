@@ -8,7 +8,7 @@ use mezzo_types::{Now, TaskId};
 use super::executor::ExitCause;
 use super::{Executor, ExecutorKey};
 use crate::core::Core;
-use crate::effect::{Change, ViewChange};
+use crate::effect::{Change, Effect, ViewChange};
 use crate::tasks::Failure;
 
 impl Core {
@@ -39,13 +39,26 @@ impl Core {
         self.publish_executor(key);
     }
 
-    /// Resizes the container to the current resources of the executor and its tasks.
+    /// Resizes the container to the current resources of the executor and its tasks, now or after the resize in progress.
     pub(super) fn resize_executor(&mut self, key: &ExecutorKey) {
-        let executor = self.executors.get(key).filter(|executor| !executor.is_terminating());
-        let Some(container) = executor.map(Executor::container).cloned() else { return };
-        self.persist_container(&container);
-        self.executors.update(key, |executor| executor.resize(key, &self.tasks, &mut self.output));
+        if self.executors.get(key).is_none_or(Executor::is_terminating) {
+            return;
+        }
+        self.executors.update(key, Executor::request_resize);
+        self.run_pending_resize(key);
         self.publish_executor(key);
+    }
+
+    /// Checkpoints the container's resources and resizes it. The record can be large, so it is written once per resize.
+    fn run_pending_resize(&mut self, key: &ExecutorKey) {
+        let Some(grant) = self.executors.update(key, Executor::begin_resize).flatten() else {
+            return;
+        };
+        let Some(executor) = self.executors.get(key) else { return };
+        let (container, resources) = (executor.container().clone(), executor.resources().clone());
+        self.persist_container(&container);
+        let of = key.clone();
+        self.output.when_durable(|after| Effect::Update { container, of, resources, grant, after });
     }
 
     pub(crate) fn executor_resized(
@@ -60,9 +73,7 @@ impl Core {
         }
         self.executors.update(key, |executor| executor.confirm_resize(grant));
         self.deliver_tasks(key);
-        self.executors.update(key, |executor| {
-            executor.run_pending_resize(key, &self.tasks, &mut self.output)
-        });
+        self.run_pending_resize(key);
     }
 
     /// Removes an ended task from its executor, and shrinks the container.

@@ -2,17 +2,18 @@
 
 mod tasks;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use mezzo_agent_container::{Ending, Limitation};
 use mezzo_proto::storage::v1::{ExecutorRecord, executor_record};
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::{memory_of, v1};
-use mezzo_types::{ContainerId, Now, TaskId};
+use mezzo_types::{ContainerId, Now, Resources, TaskId};
 
 use super::ExecutorKey;
 use super::queue::{Batch, Queue};
+use crate::allocation::allocate;
 use crate::config::Config;
 use crate::containers::Containers;
 use crate::descriptions::Descriptions;
@@ -47,8 +48,10 @@ pub(crate) struct Executor {
     stream: Option<ExecutorStreamId>,
     /// Monotonic deadline for subscribing or for exiting.
     due_ns: Option<u64>,
-    /// The live tasks, including the queued tasks.
-    tasks: BTreeSet<TaskId>,
+    /// The live tasks with their resources, including the queued tasks.
+    tasks: BTreeMap<TaskId, Resources>,
+    /// Sum of the resources of the executor and its tasks. Adding them up for each launch would take quadratic time.
+    resources: Resources,
     queue: Queue,
     /// The executor has been sent a task.
     used: bool,
@@ -59,7 +62,11 @@ pub(crate) struct Executor {
 
 impl Executor {
     fn new(info: Arc<v1::ExecutorInfo>, role: String, container: ContainerId) -> Self {
+        let mut own = info.resources.clone();
+        allocate(&mut own, &role);
         Executor {
+            // The resources were validated at the launch.
+            resources: Resources::from_proto(&own).unwrap_or_default(),
             info_bytes: memory_of(&*info),
             info,
             role,
@@ -67,7 +74,7 @@ impl Executor {
             phase: ExecutorPhase::Registering,
             stream: None,
             due_ns: None,
-            tasks: BTreeSet::new(),
+            tasks: BTreeMap::new(),
             queue: Queue::default(),
             used: false,
             failure: None,
@@ -75,18 +82,14 @@ impl Executor {
         }
     }
 
-    /// Creates an executor whose container is launched with the resources of its `first` tasks.
+    /// Creates an executor whose container is launched with the resources of its `first` tasks. [`Self::adopt`] adds them.
     pub(super) fn with_tasks(
         info: Arc<v1::ExecutorInfo>,
         role: String,
         container: ContainerId,
         first: Batch,
     ) -> Self {
-        Executor {
-            tasks: first.tasks.iter().cloned().collect(),
-            queue: Queue::with_first(first),
-            ..Self::new(info, role, container)
-        }
+        Executor { queue: Queue::with_first(first), ..Self::new(info, role, container) }
     }
 
     /// Restores an executor without its tasks. Returns `None` if the record has no description.
@@ -126,12 +129,7 @@ impl Executor {
         }
     }
 
-    pub(super) fn view(
-        &self,
-        key: &ExecutorKey,
-        tasks: &Tasks,
-        containers: &Containers,
-    ) -> ExecutorView {
+    pub(super) fn view(&self, key: &ExecutorKey, containers: &Containers) -> ExecutorView {
         ExecutorView {
             framework_id: key.0.clone(),
             executor_id: key.1.clone(),
@@ -140,7 +138,7 @@ impl Executor {
             container: self.container.clone(),
             pid: containers.pid(&self.container),
             phase: self.phase,
-            resources: self.resources(key, tasks),
+            resources: self.resources.clone(),
         }
     }
 

@@ -138,6 +138,10 @@ impl Core {
         let mut changes = vec![self.identity.last_launch_record()];
         for (key, mut task) in tasks {
             task.place_in(container.clone(), self.containers.pid(container));
+            if let Some(executor) = task.executor_key(&key) {
+                let resources = &task.info().resources;
+                self.executors.update(&executor, |of| of.adopt(key.1.clone(), resources));
+            }
             self.insert_task(key.clone(), task, framework.clone());
             self.record_task(&key, &mut changes);
         }

@@ -63,7 +63,8 @@ impl Core {
                 &Failure::failed(Reason::ExecutorTerminated, message),
             );
         };
-        self.executors.update(key, |executor| executor.adopt(task.1.clone()));
+        let resources = self.tasks.get(task).map_or(&[][..], |task| &task.info().resources);
+        self.executors.update(key, |executor| executor.adopt(task.1.clone(), resources));
         let pid = self.containers.pid(&container);
         self.update_task(task, |task| task.place_in(container, pid));
     }

@@ -5,21 +5,18 @@ use std::collections::BTreeMap;
 use mezzo_proto::v1;
 use mezzo_types::{Resources, TaskId};
 
-use crate::allocation::allocate;
-use crate::effect::Effect;
 use crate::executors::queue::Batch;
 use crate::executors::{Executor, ExecutorKey};
 use crate::identity::launch_order;
-use crate::output::Output;
 use crate::tasks::{Assignment, Task, TaskKey, Tasks};
 
 impl Executor {
     pub(crate) fn has_task(&self, id: &TaskId) -> bool {
-        self.tasks.contains(id)
+        self.tasks.contains_key(id)
     }
 
     pub(crate) fn task_keys(&self, key: &ExecutorKey) -> impl Iterator<Item = TaskKey> {
-        self.tasks.iter().map(|id| (key.0.clone(), id.clone()))
+        self.tasks.keys().map(|id| (key.0.clone(), id.clone()))
     }
 
     /// Returns the tasks of every queued batch that contains a matching task.
@@ -33,28 +30,21 @@ impl Executor {
     }
 
     /// Returns the resources of the executor and its tasks.
-    pub(crate) fn resources(&self, key: &ExecutorKey, tasks: &Tasks) -> Resources {
-        // The resources were validated at the launch.
-        let parse =
-            |resources: &[v1::Resource]| Resources::from_proto(resources).unwrap_or_default();
-        let mut own = self.info.resources.clone();
-        allocate(&mut own, &self.role);
-        let mut total = parse(&own);
-        for task in self.task_keys(key).filter_map(|key| tasks.get(&key)) {
-            total += &parse(&task.info().resources);
-        }
-        total
+    pub(crate) fn resources(&self) -> &Resources {
+        &self.resources
     }
 
-    /// Adds tasks that wait for the next resize.
+    /// Queues tasks behind the next resize. [`Self::adopt`] adds them.
     pub(crate) fn enqueue(&mut self, batch: Batch) {
-        self.tasks.extend(batch.tasks.iter().cloned());
         self.queue.push(batch);
     }
 
-    /// Adds a recovered task. [`Self::rebuild_queue`] follows when all tasks are recovered.
-    pub(crate) fn adopt(&mut self, id: TaskId) {
-        self.tasks.insert(id);
+    /// Adds a new or recovered task. After a recovery, [`Self::rebuild_queue`] follows when all tasks are recovered.
+    pub(crate) fn adopt(&mut self, id: TaskId, resources: &[v1::Resource]) {
+        // The resources were validated at the launch.
+        let resources = Resources::from_proto(resources).unwrap_or_default();
+        self.resources += &resources;
+        self.tasks.insert(id, resources);
     }
 
     /// Queues the undelivered tasks in the order of their launches.
@@ -75,7 +65,9 @@ impl Executor {
     /// Removes a task. Returns whether the executor had the task.
     pub(crate) fn release(&mut self, id: &TaskId) -> bool {
         self.queue.remove(id);
-        self.tasks.remove(id)
+        let Some(resources) = self.tasks.remove(id) else { return false };
+        self.resources = self.resources.without(&resources);
+        true
     }
 
     /// Removes the next batch if the executor is ready and its container has the batch's resources.
@@ -88,30 +80,16 @@ impl Executor {
         Some(batch)
     }
 
-    /// Resizes the container to the current resources, now or after the resize in progress.
-    pub(crate) fn resize(&mut self, key: &ExecutorKey, tasks: &Tasks, output: &mut Output) {
+    pub(crate) fn request_resize(&mut self) {
         self.queue.request_resize();
-        self.run_pending_resize(key, tasks, output);
+    }
+
+    /// Returns the number of the resize to run now, unless a resize is in progress or none was requested.
+    pub(crate) fn begin_resize(&mut self) -> Option<u64> {
+        self.queue.begin_resize()
     }
 
     pub(crate) fn confirm_resize(&mut self, grant: u64) {
         self.queue.confirm_resize(grant);
-    }
-
-    pub(crate) fn run_pending_resize(
-        &mut self,
-        key: &ExecutorKey,
-        tasks: &Tasks,
-        output: &mut Output,
-    ) {
-        let Some(grant) = self.queue.begin_resize() else { return };
-        let (container, resources) = (self.container.clone(), self.resources(key, tasks));
-        output.when_durable(|after| Effect::Update {
-            container,
-            of: key.clone(),
-            resources,
-            grant,
-            after,
-        });
     }
 }

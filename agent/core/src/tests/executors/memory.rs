@@ -148,3 +148,20 @@ fn acknowledged_status_is_shortened() {
     assert!(recorded(&world) < 4096);
     assert_eq!(world.latest("t").state(), TaskState::TaskRunning);
 }
+
+/// The attack: thousands of small tasks for one executor. Each launch used to add up and checkpoint the resources of all.
+#[test]
+fn cost_of_launch_does_not_grow_with_executors_tasks() {
+    let mut world = World::registered();
+    let large = v1::TaskInfo { resources: vec![scalar(&"x".repeat(100_000), 1.0)], ..member("t") };
+    world.run_with(&large, true, framework(&[]));
+    let container = world.container_of("t");
+    world.run_next("resizing");
+    for id in 0..5000 {
+        world.run_unchecked(&member(&id.to_string()), framework(&[]), false);
+        assert!(written(&world) < 4096, "{} bytes", written(&world));
+    }
+    world.kill("0", None);
+    world.confirm(&container, 1);
+    assert!(world.transcript().contains("cpus:5000.1"));
+}
