@@ -103,9 +103,9 @@ impl fmt::Display for Shortage {
                 "the file system of {dir} has {free} MiB left, and {headroom} MiB are reserved for running work"
             )?;
         }
-        f.write_str(
-            ": nothing new is accepted; free some space there and try again, no restart is needed",
-        )
+        let restart =
+            if self.quota { "the daemon then restarts itself" } else { "no restart is needed" };
+        write!(f, ": nothing new is accepted; free some space there and try again, {restart}")
     }
 }
 

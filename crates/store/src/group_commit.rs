@@ -274,16 +274,19 @@ impl GroupCommit {
             return;
         }
         state.full_since = Some(Instant::now());
-        let what = match out_of_space {
+        let message = match out_of_space {
             OutOfSpace::Space => {
                 self.space_monitor.release_reserve();
-                "no space left on the file system of the store"
+                "no space left on the file system of the store: writes are waiting in memory; free some space, no \
+                 restart is needed"
             }
             // Do not delete the reserve file now: its space is needed to reopen the store.
-            OutOfSpace::Quota => "the quota of the store is used up",
+            OutOfSpace::Quota => {
+                "the quota of the store is used up: writes cannot be confirmed; free some space, and the daemon \
+                 restarts itself to reopen the store"
+            }
         };
-        tracing::error!(store = %self.dir.display(),
-            "{what}: writes are waiting in memory; free some space, no restart is needed");
+        tracing::error!(store = %self.dir.display(), "{message}");
     }
 
     /// Records the first failure. Every later write is rejected with that failure.
