@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use crate::Caller;
+use crate::{Caller, may_log_refusal};
 
 /// Maximum logged length of a request, reason or principal. Callers control these texts.
 const CHARACTERS_MAX: usize = 1000;
@@ -36,7 +36,7 @@ impl Audited {
         Self { principal, order, is_noted: false }
     }
 
-    /// Logs the outcome.
+    /// Logs the outcome. Refusals are subject to [`may_log_refusal`].
     pub fn ended<T, E: Display>(mut self, outcome: &Result<T, E>) {
         self.is_noted = true;
         let Self { principal, order, .. } = &self;
@@ -46,7 +46,9 @@ impl Audited {
                 // Log the reason as a string, which the logger quotes, so that callers cannot inject log lines.
                 let reason = reason.to_string();
                 let reason = truncated(&reason).to_owned();
-                tracing::warn!(target: "mezzo::audit", principal, order, reason, "refused");
+                if may_log_refusal(Some(principal), principal.len() + order.len() + reason.len()) {
+                    tracing::warn!(target: "mezzo::audit", principal, order, reason, "refused");
+                }
             }
         }
     }

@@ -167,11 +167,14 @@ impl Authenticator {
         match (realm, &principal) {
             (Realm::Closed(_) | Realm::Peers, None) => Err(Refusal::Unknown(realm)),
             (Realm::Peers, caller) if *caller != self.own => {
-                tracing::warn!(
-                    ?caller,
-                    path,
-                    "rejected a caller that is not a peer of this server"
-                );
+                let path = truncated(path);
+                if crate::may_log_refusal(caller.as_ref().map(|caller| &*caller.0), path.len()) {
+                    tracing::warn!(
+                        ?caller,
+                        path,
+                        "rejected a caller that is not a peer of this server"
+                    );
+                }
                 Err(Refusal::NoPeer)
             }
             _ => Ok(principal),
@@ -190,7 +193,9 @@ async fn confirm(
     if confirmed == Err(AuthFailure::Wrong) {
         // Truncate both values: unauthenticated callers choose them, and must not be able to fill the disk with logs.
         let (principal, path) = (truncated(&shown.principal), truncated(path));
-        tracing::warn!(principal, path, "authentication failed");
+        if crate::may_log_refusal(None, principal.len() + path.len()) {
+            tracing::warn!(principal, path, "authentication failed");
+        }
     }
     confirmed.map(|()| Principal(shown.principal.into()))
 }

@@ -24,6 +24,7 @@
 //! | `flag` | flags whose value is a JSON document |
 //! | `acls` | the current ACLs |
 //! | `audit` | the audit log |
+//! | `refusal_limit` | the limit on log lines about refused requests |
 //! | `local_server` | protection against programs that have taken a server's port |
 //! | `socket_owner` | the local user at the other end of a connection |
 
@@ -54,6 +55,8 @@ mod executor_tokens;
 mod flag;
 mod identity;
 mod local_server;
+#[cfg(feature = "server")]
+mod refusal_limit;
 mod secret_file;
 mod socket_owner;
 mod tls;
@@ -91,6 +94,8 @@ pub use identity::{
     Identity, IdentityError, IdentityFlags, MASTER_NAME, ServerKind, connect_to_peer,
 };
 pub use local_server::is_untrusted_peer;
+#[cfg(feature = "server")]
+pub use refusal_limit::may_log_refusal;
 pub use secret_file::SecretFileError;
 pub use socket_owner::{Owner, SocketAddresses, TrustedUsers};
 pub use tls::TlsError;

@@ -85,7 +85,10 @@ async fn pass(trusted: TrustedUsers, request: Request, next: Next) -> Response {
     match checked {
         Ok(()) => next.run(request).await,
         Err(reason) => {
-            tracing::warn!(target: "mezzo::audit", path = request.uri().path(), reason, "refused");
+            let path = request.uri().path();
+            if mezzo_access::may_log_refusal(None, path.len() + reason.len()) {
+                tracing::warn!(target: "mezzo::audit", path, reason, "refused");
+            }
             match is_grpc(request.headers()) {
                 true => Status::permission_denied(reason).into_http(),
                 false => (StatusCode::FORBIDDEN, format!("{reason}\n")).into_response(),

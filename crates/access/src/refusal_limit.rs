@@ -1,0 +1,101 @@
+//! Limits the log lines about refused requests. A refusal costs its caller almost nothing, and the log often shares a disk with
+//! the store.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+const WINDOW: Duration = Duration::from_secs(60);
+/// Maximum text per principal and window: about a thousand ordinary lines.
+const BYTES_MAX: usize = 256 << 10;
+/// Approximate size of the timestamp, the target and the field names of a line.
+const LINE_BYTES: usize = 128;
+/// Maximum number of principals with their own limit. Without authentication a caller can claim any number of principals.
+const PRINCIPALS_MAX: usize = 32;
+/// The name under which unauthenticated callers, and principals beyond [`PRINCIPALS_MAX`], share a limit.
+const SHARED: &str = "-";
+
+static LIMIT: Mutex<RefusalLimit> = Mutex::new(RefusalLimit::new());
+
+/// Returns whether a refusal with `bytes` of text may be logged. Logs when a principal reaches the limit, and the number of
+/// suppressed lines with the first refusal of a later window.
+pub fn may_log_refusal(principal: Option<&str>, bytes: usize) -> bool {
+    let mut limit = LIMIT.lock().unwrap_or_else(PoisonError::into_inner);
+    let ended = limit.advance(Instant::now());
+    let suppressed = limit.charge(principal.unwrap_or(SHARED), bytes);
+    drop(limit);
+    for (principal, Usage { suppressed, .. }) in ended {
+        if suppressed > 0 {
+            tracing::warn!(target: "mezzo::audit", principal, suppressed, "refusals were not logged");
+        }
+    }
+    if suppressed == 1 {
+        let principal = principal.unwrap_or(SHARED);
+        tracing::warn!(target: "mezzo::audit", principal, "too many refusals; omitting them for up to a minute");
+    }
+    suppressed == 0
+}
+
+#[derive(Debug, Default)]
+struct Usage {
+    bytes: usize,
+    suppressed: u64,
+}
+
+#[derive(Debug)]
+struct RefusalLimit {
+    window_start: Option<Instant>,
+    by_principal: BTreeMap<String, Usage>,
+}
+
+impl RefusalLimit {
+    const fn new() -> Self {
+        RefusalLimit { window_start: None, by_principal: BTreeMap::new() }
+    }
+
+    /// Starts a new window if the current window has ended. Returns the usage of the ended window.
+    fn advance(&mut self, now: Instant) -> BTreeMap<String, Usage> {
+        if self.window_start.is_some_and(|start| now.saturating_duration_since(start) < WINDOW) {
+            return BTreeMap::new();
+        }
+        self.window_start = Some(now);
+        std::mem::take(&mut self.by_principal)
+    }
+
+    /// Counts a line. Returns the number of the principal's suppressed lines, which is zero if this line may be logged.
+    fn charge(&mut self, principal: &str, bytes: usize) -> u64 {
+        let has_own_limit =
+            self.by_principal.len() < PRINCIPALS_MAX || self.by_principal.contains_key(principal);
+        let name = if has_own_limit { principal } else { SHARED };
+        let usage = self.by_principal.entry(name.to_owned()).or_default();
+        usage.bytes = usage.bytes.saturating_add(LINE_BYTES + bytes);
+        usage.suppressed += u64::from(usage.bytes > BYTES_MAX);
+        usage.suppressed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The attack: ACCEPTs with ten thousand invalid tasks each.
+    #[test]
+    fn limits_refusals_per_principal_and_window() {
+        let (mut limit, start) = (RefusalLimit::new(), Instant::now());
+        limit.advance(start);
+        let logged = (0..10_000).filter(|_| limit.charge("greedy", 128) == 0).count();
+        assert_eq!(logged, 1024);
+        assert_eq!(limit.charge("other", 128), 0);
+        assert!(limit.advance(start + WINDOW / 2).is_empty());
+        assert_eq!(limit.advance(start + WINDOW)["greedy"].suppressed, 10_000 - 1024);
+        assert_eq!(limit.charge("greedy", 128), 0);
+    }
+
+    /// The attack: an unauthenticated framework claims a new principal for each request.
+    #[test]
+    fn further_principals_share_one_limit() {
+        let mut limit = RefusalLimit::new();
+        let logged = (0..10_000).filter(|id| limit.charge(&id.to_string(), 128) == 0).count();
+        assert_eq!(logged, PRINCIPALS_MAX + 1024);
+    }
+}
