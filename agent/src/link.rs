@@ -240,6 +240,12 @@ fn is_refusal(status: &tonic::Status) -> bool {
     matches!(status.code(), tonic::Code::PermissionDenied | tonic::Code::Unauthenticated)
 }
 
+/// Returns whether the master or this agent rejected a message as malformed, too large or too slow.
+fn is_unreadable(status: &tonic::Status) -> bool {
+    use tonic::Code::{DeadlineExceeded, InvalidArgument, OutOfRange, ResourceExhausted};
+    matches!(status.code(), InvalidArgument | OutOfRange | ResourceExhausted | DeadlineExceeded)
+}
+
 /// Deduplicates log messages about connection failures, which would otherwise repeat every two seconds.
 struct Reports {
     masters: String,
@@ -410,7 +416,12 @@ async fn forward(
                 }
                 Ok(None) => break,
                 Err(status) => {
-                    tracing::debug!(reason = status.message(), "the stream to the master broke");
+                    let reason = status.message();
+                    if !is_unreadable(&status) {
+                        tracing::debug!(reason, "the stream to the master broke");
+                    } else if mezzo_access::may_log_refusal(None, reason.len()) {
+                        tracing::error!(reason, "the link to the master closed because of an unreadable message; reconnecting");
+                    }
                     leader = leader_of(&status).map(str::to_owned);
                     break;
                 }

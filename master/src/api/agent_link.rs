@@ -3,11 +3,12 @@
 use std::pin::Pin;
 
 use futures::stream::Stream;
-use mezzo_access::{Audited, Caller};
+use mezzo_access::{Audited, Caller, may_log_refusal};
 use mezzo_authorization::Action;
 use mezzo_proto::internal::v1::agent_link_server::AgentLink;
 use mezzo_proto::internal::v1::{AgentToMaster, MasterToAgent, master_to_agent};
-use tonic::{Request, Response, Status, Streaming};
+use tokio::sync::oneshot;
+use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::Context;
 use super::scheduler_grpc::unavailable;
@@ -43,11 +44,13 @@ impl AgentLink for Api {
             Status::permission_denied(denied.to_string())
         })?;
         let link = self.handle.link(caller.name()).await.map_err(unavailable)?;
-        tokio::spawn(read(request.into_inner(), link.sender));
-        let outgoing =
-            Outgoing { messages: link.messages, keys: self.agent_keys.clone(), key: None };
+        let principal = caller.name().map(str::to_owned);
+        let (reject, rejection) = oneshot::channel();
+        tokio::spawn(read(request.into_inner(), link.sender, principal.clone(), reject));
+        let keys = self.agent_keys.clone();
+        let outgoing = Outgoing { messages: link.messages, rejection, principal, keys, key: None };
         let messages = futures::stream::unfold(outgoing, |mut outgoing| async move {
-            Some((Ok(outgoing.next().await?), outgoing))
+            Some((outgoing.next().await?, outgoing))
         });
         Ok(Response::new(Box::pin(messages)))
     }
@@ -56,26 +59,68 @@ impl AgentLink for Api {
 /// Stream of the messages that the leader loop sends to one agent.
 struct Outgoing {
     messages: queue::Receiver<MasterToAgent>,
+    /// The reason why a message of the agent was unreadable. It ends the stream, so that the agent can log it.
+    rejection: oneshot::Receiver<Status>,
+    principal: Option<String>,
     keys: AgentKeys,
     /// Guard of the agent's token key, which is removed when this stream is dropped.
     key: Option<SharedKey>,
 }
 
 impl Outgoing {
-    async fn next(&mut self) -> Option<MasterToAgent> {
-        let mut message = *self.messages.recv().await?;
-        if let Some(master_to_agent::Message::Registered(registered)) = &mut message.message {
-            self.key = self.keys.share(registered);
+    async fn next(&mut self) -> Option<Result<MasterToAgent, Status>> {
+        let Some(mut message) = self.messages.recv().await else {
+            return self.rejection.try_recv().ok().map(Err);
+        };
+        match &mut message.message {
+            Some(master_to_agent::Message::Registered(registered)) => {
+                self.key = self.keys.share(registered);
+            }
+            Some(master_to_agent::Message::Refused(refused)) => {
+                log_refusal(self.principal.as_deref(), &refused.message, "refused an agent");
+            }
+            _ => {}
         }
-        Some(message)
+        Some(Ok(*message))
     }
 }
 
 /// Forwards an agent's messages until its stream ends. Dropping the sender then notifies the leader loop.
-async fn read(mut messages: Streaming<AgentToMaster>, sender: LinkSender) {
-    while let Ok(Some(message)) = messages.message().await {
-        if sender.send(message).await.is_err() {
-            return;
+async fn read(
+    mut messages: Streaming<AgentToMaster>,
+    sender: LinkSender,
+    principal: Option<String>,
+    reject: oneshot::Sender<Status>,
+) {
+    loop {
+        match messages.message().await {
+            Ok(Some(message)) => {
+                if sender.send(message).await.is_err() {
+                    return;
+                }
+            }
+            Err(status) if is_unreadable(&status) => {
+                let event = "could not read a message of an agent; closing its link";
+                log_refusal(principal.as_deref(), status.message(), event);
+                // The receiver is gone if the agent has disconnected.
+                let _ = reject.send(status);
+                return;
+            }
+            Ok(None) | Err(_) => return,
         }
+    }
+}
+
+/// Returns whether a message was malformed, too large or too slow. Other errors mean that the connection broke.
+fn is_unreadable(status: &Status) -> bool {
+    matches!(
+        status.code(),
+        Code::InvalidArgument | Code::OutOfRange | Code::ResourceExhausted | Code::DeadlineExceeded
+    )
+}
+
+fn log_refusal(principal: Option<&str>, reason: &str, event: &str) {
+    if may_log_refusal(principal, reason.len()) {
+        tracing::warn!(principal, reason, "{event}");
     }
 }

@@ -5,7 +5,7 @@ use mezzo_proto::grpc::CheckedCodec;
 use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::connect_response::Message as Outgoing;
 use mezzo_proto::v1::scheduler::{Call, ConnectResponse, call, event};
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests::{Cluster, Daemon, Options};
 use prost::Message;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -144,6 +144,21 @@ async fn result(
             return result;
         }
     }
+}
+
+#[tokio::test]
+async fn master_logs_and_returns_reason_for_unreadable_agent_message() {
+    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut grpc = Grpc::new(channel(cluster.address()).await);
+    grpc.ready().await.expect("ready");
+    let path = "/mezzo.internal.v1.AgentLink/Connect".parse().expect("a path");
+    // A status update whose status lacks its required fields.
+    let raw = tokio_stream::once(Raw { seq: 0, call: field(2, b"") });
+    let codec = CheckedCodec::<Raw, ConnectResponse>::default();
+    let answer = grpc.streaming(Request::new(raw), path, codec).await.expect("a stream");
+    let status = answer.into_inner().message().await.expect_err("rejected");
+    assert!(status.message().contains("Missing required fields"), "{status}");
+    assert_eq!(cluster.logged(Daemon::Master, "could not read a message of an agent"), 1);
 }
 
 /// Also covers the internal agent service and oversized messages.
