@@ -9,9 +9,12 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::master::Call;
 use mezzo_proto::v1::master::call::{self, Type};
 
-use super::legacy_operator::{call_of, malformed};
+use super::legacy_operator::{call_of, with_array};
 use super::operator;
 use super::scheduler_http::refuse;
+
+/// Maximum length of `slaveId`. Real ids are far shorter, and escaping an id for JSON can make it six times as long.
+const AGENT_ID_BYTES_MAX: usize = 1024;
 
 /// Converts a request to `/reserve` or a similar endpoint to an operator call. The form has `slaveId` and a
 /// JSON array in `resources` or `volumes`.
@@ -39,12 +42,14 @@ pub(super) fn operation(path: &str, body: &Bytes) -> Result<Call, Response> {
 #[expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
 fn about<M: JsonMessage>(list: &str, body: &Bytes) -> Result<M, Response> {
     let agent = needed(body, "slaveId")?;
+    if agent.len() > AGENT_ID_BYTES_MAX {
+        let message =
+            format!("slaveId has {} bytes: it may have at most {AGENT_ID_BYTES_MAX}", agent.len());
+        return Err(refuse(StatusCode::BAD_REQUEST, message));
+    }
     let text = needed(body, list)?;
-    // Parse the array first, so that its text cannot inject other fields.
-    let elements: Vec<serde_json::Value> =
-        serde_json::from_str(&text).map_err(|error| malformed(list, &error))?;
-    let text = serde_json::json!({ "agent_id": { "value": agent }, list: elements }).to_string();
-    json::from_slice(text.as_bytes()).map_err(|error| malformed(list, &error))
+    let members = format!("\"agent_id\":{},", json::to_string(&v1::AgentId { value: agent }));
+    with_array(&members, list, list, text.as_bytes())
 }
 
 /// Converts `/logging/toggle?level=1&duration=15mins` to a call. Returns `None` if the request only reads the

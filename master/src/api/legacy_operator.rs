@@ -15,6 +15,7 @@ use mezzo_proto::v1::maintenance::Schedule;
 use mezzo_proto::v1::master::Call;
 use mezzo_proto::v1::master::call::{self, Type};
 use mezzo_proto::v1::quota::QuotaRequest;
+use serde::de::IgnoredAny;
 
 use super::endpoints::json_or_script;
 use super::operator::{CallError, invoke};
@@ -170,11 +171,21 @@ fn object<M: JsonMessage>(what: &str, body: &Bytes) -> Result<M, Response> {
 
 /// Parses a JSON array as the only field of a message.
 fn array<M: JsonMessage>(field: &str, what: &str, body: &Bytes) -> Result<M, Response> {
-    // Parse the array first, so that its text cannot inject other fields.
-    let elements: Vec<serde_json::Value> =
-        serde_json::from_slice(body).map_err(|error| malformed(what, &error))?;
-    let text = serde_json::json!({ field: elements }).to_string();
-    json::from_slice(text.as_bytes()).map_err(|error| malformed(what, &error))
+    with_array("", field, what, body)
+}
+
+/// Parses a message that has a JSON array in `field`. `members` is the JSON of the other fields, each followed by a comma.
+pub(super) fn with_array<M: JsonMessage>(
+    members: &str,
+    field: &str,
+    what: &str,
+    array: &[u8],
+) -> Result<M, Response> {
+    // Check the syntax first, so that the text cannot inject other fields. Keep no elements: only `json::from_slice` limits
+    // its memory.
+    serde_json::from_slice::<Vec<IgnoredAny>>(array).map_err(|error| malformed(what, &error))?;
+    let text = [format!("{{{members}\"{field}\":").as_bytes(), array, b"}"].concat();
+    json::from_slice(&text).map_err(|error| malformed(what, &error))
 }
 
 pub(super) fn malformed(what: &str, error: &dyn std::error::Error) -> Response {
@@ -213,5 +224,15 @@ mod tests {
         for bad in ["", "{}", "[1]", r#"[],"x":[]"#] {
             assert_eq!(read(bad), Err(StatusCode::BAD_REQUEST), "{bad}");
         }
+    }
+
+    /// The attack: an array of tiny elements, which took 160 times its length as a `serde_json::Value`.
+    #[tokio::test]
+    async fn rejects_array_above_memory_limit() {
+        let body = Bytes::from(format!("[{}0]", "[[[[[[[[0]]]]]]]],".repeat(1_000_000)));
+        let refused = array::<call::UpdateWeights>("weight_infos", "weights", &body);
+        let message = axum::body::to_bytes(refused.unwrap_err().into_body(), 4096).await.unwrap();
+        let limit = mezzo_proto::MAX_DECODED_BYTES.to_string();
+        assert!(String::from_utf8_lossy(&message).contains(&limit), "{message:?}");
     }
 }

@@ -409,6 +409,17 @@ mod writing {
     }
 }
 
+/// The attack: millions of objects and lists with one element each.
+#[test]
+fn large_tree_has_no_spare_capacity() {
+    use super::tree::{Json, parse};
+    let text = format!(r#"[{}{{"a":[0]}}]"#, r#"{"a":[0]},"#.repeat(20_000));
+    let Json::Array(objects) = parse(text.as_bytes()).unwrap() else { panic!("a list") };
+    let Some(Json::Object(members)) = objects.last() else { panic!("an object") };
+    let Json::Array(values) = &members[0].1 else { panic!("a list") };
+    assert_eq!((members.capacity(), values.capacity()), (1, 1));
+}
+
 #[test]
 fn rejects_message_above_memory_limit() {
     let limit = crate::MAX_DECODED_BYTES;

@@ -53,6 +53,10 @@ impl Json<'_> {
     }
 }
 
+/// Size of a tree above which its lists give up their spare capacity. A list with one element has room for four, and the budget
+/// counts only the elements. Small trees skip the reallocation.
+const UNTRIMMED_BYTES_MAX: usize = 1 << 20;
+
 /// Builds a tree within a memory budget.
 #[derive(Clone, Copy)]
 struct Tree<'c> {
@@ -65,6 +69,13 @@ impl Tree<'_> {
         let left = self.left.get().checked_sub(size);
         self.left.set(left.unwrap_or(0));
         left.map(|_| ()).ok_or_else(|| E::custom("too large"))
+    }
+
+    fn trimmed<T>(self, mut list: Vec<T>) -> Vec<T> {
+        if MAX_DECODED_BYTES - self.left.get() > UNTRIMMED_BYTES_MAX {
+            list.shrink_to_fit();
+        }
+        list
     }
 }
 
@@ -117,7 +128,7 @@ impl<'de> Visitor<'de> for Tree<'_> {
             self.take(size_of::<Json<'_>>())?;
             values.push(value);
         }
-        Ok(Json::Array(values))
+        Ok(Json::Array(self.trimmed(values)))
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<Json<'de>, A::Error> {
@@ -126,7 +137,7 @@ impl<'de> Visitor<'de> for Tree<'_> {
             self.take(size_of::<(Cow<'_, str>, Json<'_>)>())?;
             members.push((name, access.next_value_seed(self)?));
         }
-        Ok(Json::Object(members))
+        Ok(Json::Object(self.trimmed(members)))
     }
 }
 

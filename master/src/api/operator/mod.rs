@@ -118,7 +118,7 @@ pub(crate) async fn invoke(
     call: Call,
     caller: &Caller,
 ) -> Result<Option<OperatorResponse>, CallError> {
-    let order = is_command(call.r#type()).then(|| Audited::new(caller, json::to_string(&call)));
+    let order = is_command(call.r#type()).then(|| Audited::new(caller, for_audit(&call)));
     let outcome = match permissions::check(caller, &call) {
         Ok(()) => carry_out(context, call, caller).await,
         Err(denied) => Err(CallError { code: 403, message: denied.to_string() }),
@@ -127,6 +127,15 @@ pub(crate) async fn invoke(
         order.ended(&outcome);
     }
     outcome
+}
+
+/// Describes a call for the audit log. The JSON of a large call can be six times its size, and the log keeps only its start.
+fn for_audit(call: &Call) -> String {
+    const CONVERTED_BYTES_MAX: usize = 1 << 20;
+    match prost::Message::encoded_len(call) {
+        0..=CONVERTED_BYTES_MAX => json::to_string(call),
+        bytes => format!("{} of {bytes} bytes", call.r#type().as_str_name()),
+    }
 }
 
 /// Returns whether the call changes state.
