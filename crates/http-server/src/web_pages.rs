@@ -96,8 +96,11 @@ impl PageRules {
                 origin.to_str().is_ok_and(|origin| is_same_origin(origin, name))
             }),
             // Browsers omit `Origin` too when they load an image, so refuse a browser's GET request if it has side
-            // effects.
-            (None, None) => !(changes_by_get(request) && is_browser(headers)),
+            // effects, or if the page chose an address that makes the browser omit `Sec-Fetch-Site`.
+            (None, None) => {
+                let is_disguised = || named().any(|name| is_loopback_alias(name.host()));
+                !(is_browser(headers) && (changes_by_get(request) || is_disguised()))
+            }
         };
         let is_get = request.method() == Method::GET;
         // Allow a user to follow a link: the browser shows the response to the user, and the page with the link
@@ -131,6 +134,13 @@ fn changes_by_get<B>(request: &Request<B>) -> bool {
     let uri = request.uri();
     uri.path().trim_end_matches('/').ends_with("/logging/toggle")
         && query_value(uri.query(), "level").is_some()
+}
+
+/// Returns whether `host` reaches the browser's own machine although browsers do not treat it as loopback.
+fn is_loopback_alias(host: &str) -> bool {
+    let Ok(address) = host.trim_matches(['[', ']']).parse::<IpAddr>() else { return false };
+    let canonical = address.to_canonical();
+    canonical.is_unspecified() || (canonical.is_loopback() && canonical != address)
 }
 
 /// Returns whether `User-Agent` names a browser. A page cannot change that header for images and forms.
@@ -276,6 +286,17 @@ mod tests {
             decide("POST /quota\nOrigin: http://a", false, true),
             Err(PageRefusal::OtherSite)
         );
+    }
+
+    /// The attack: a page learns from `onload` whether a path exists.
+    #[test]
+    fn refuses_browser_requests_to_aliases_of_loopback() {
+        for host in ["0.0.0.0", "[::]", "[::ffff:7f00:1]", "[::ffff:0:0]"] {
+            let request = format!("GET /files/browse?path=p\nHost: {host}:5051\nUser-Agent: ");
+            let browser = decide(&format!("{request}Mozilla/5.0"), false, false);
+            assert_eq!(browser, Err(PageRefusal::OtherSite), "{host}");
+            assert_eq!(decide(&format!("{request}curl/8.0"), false, false), Ok(()), "{host}");
+        }
     }
 
     #[test]
