@@ -51,7 +51,17 @@ pub(crate) enum EnvironmentError {
          with {longest} bytes"
     )]
     LongEnvironment { bytes: usize, limit: usize, name: String, longest: usize },
+    #[error(
+        "the secret in environment variable '{name}' exceeds the total limit of {SECRET_BYTES_MAX} bytes; use fewer or \
+         smaller secrets"
+    )]
+    LongSecrets { name: String },
 }
+
+/// Maximum total size of the secrets in an environment, as for secret files. A short reference can stand for a long secret.
+const SECRET_BYTES_MAX: usize = 512 << 10;
+/// Size that each secret adds to that total, which limits the number of lookups.
+const SECRET_OVERHEAD_BYTES: usize = 256;
 
 /// Longest `NAME=value` that the kernel takes (`MAX_ARG_STRLEN`, less the zero byte at its end).
 const VARIABLE_BYTES_MAX: usize = (128 << 10) - 1;
@@ -117,9 +127,17 @@ pub(super) fn environment(
         set(name, value.into());
     }
     let own = spec.command().and_then(|command| command.environment.as_ref());
+    let mut secret_bytes = 0;
     for variable in own.map(|own| own.variables.as_slice()).unwrap_or_default() {
         let value = match (variable.r#type(), &variable.secret) {
-            (Type::Secret, Some(secret)) => resolve(&variable.name, secret, spec, &config.secrets)?,
+            (Type::Secret, Some(secret)) => {
+                let value = resolve(&variable.name, secret, spec, &config.secrets)?;
+                secret_bytes += SECRET_OVERHEAD_BYTES + value.len();
+                if secret_bytes > SECRET_BYTES_MAX {
+                    return Err(EnvironmentError::LongSecrets { name: variable.name.clone() });
+                }
+                value
+            }
             _ => value_of(variable)?.into(),
         };
         set(&variable.name, value);
@@ -294,6 +312,22 @@ mod tests {
         let got = of(Vec::new(), &[(1, 60000)]).expect("environment");
         assert!(got.contains_key("PORT511") && !got.contains_key("PORT512"));
         assert!(!of(Vec::new(), &[]).expect("environment").contains_key("PORT"));
+    }
+
+    /// The attack: thousands of variables that name the same secret.
+    #[test]
+    fn stops_resolving_secrets_at_total_limit() {
+        let secret = v1::Secret {
+            r#type: Some(v1::secret::Type::Value as i32),
+            value: Some(v1::secret::Value { data: vec![b'x'; 10_000].into() }),
+            reference: None,
+        };
+        let repeated = (0..1000).map(|number| v1::environment::Variable {
+            secret: Some(secret.clone()),
+            ..variable(&format!("S{number}"), Some(Type::Secret), None)
+        });
+        let error = of(repeated.collect(), &[]).expect_err("too large").to_string();
+        assert!(error.contains("'S51' exceeds the total limit"), "{error}");
     }
 
     #[test]
