@@ -96,12 +96,6 @@ const TO_TEST: &[Need] = &[
         present: || on_path("mkfs.btrfs"),
     },
     Need {
-        package: "umoci",
-        reason: "unpacks images for comparison",
-        present: || on_path("umoci"),
-    },
-    Need { package: "skopeo", reason: "pushes and converts images", present: || on_path("skopeo") },
-    Need {
         package: "docker-registry",
         reason: "serves the images that tests pull",
         present: || on_path("docker-registry"),
@@ -110,11 +104,6 @@ const TO_TEST: &[Need] = &[
         package: "apache2-utils",
         reason: "writes the password file of the registry",
         present: || on_path("htpasswd"),
-    },
-    Need {
-        package: "busybox-static",
-        reason: "is the content of test images",
-        present: || succeeds("dpkg-query", &["--listfiles", "busybox-static"]),
     },
     Need {
         package: "zookeeper",
@@ -146,8 +135,8 @@ const TO_PACKAGE: &[Need] = &[
 const TO_BUILD_IMAGES: &[Need] = &[
     Need {
         package: "busybox-static",
-        reason: "is the content of sample images",
-        present: || Path::new("/bin/busybox").exists(),
+        reason: "is the content of sample and test images",
+        present: || succeeds("dpkg-query", &["--listfiles", "busybox-static"]),
     },
     Need { package: "umoci", reason: "builds images", present: || on_path("umoci") },
     Need { package: "skopeo", reason: "copies images", present: || on_path("skopeo") },
@@ -261,6 +250,7 @@ pub fn prepare_to_build() -> Result<()> {
 pub fn prepare_to_test() -> Result<()> {
     prepare_to_build()?;
     prepare(TO_PACKAGE)?;
+    prepare(TO_BUILD_IMAGES)?;
     prepare(TO_TEST)
 }
 
