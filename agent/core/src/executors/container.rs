@@ -14,19 +14,11 @@ use crate::tasks::Failure;
 impl Core {
     /// Stops the time that a new executor has to subscribe, until its images are pulled.
     pub(crate) fn suspend_registration_timeout(&mut self, key: &ExecutorKey) {
-        self.executors.update(key, |executor| {
-            if executor.is_registering() {
-                executor.clear_deadline();
-            }
-        });
+        self.executors.update(key, Executor::start_pulling);
     }
 
     pub(crate) fn restart_registration_timeout(&mut self, now: Now, key: &ExecutorKey) {
-        self.executors.update(key, |executor| {
-            if executor.is_registering() {
-                executor.start_timeout(now, &self.config);
-            }
-        });
+        self.executors.update(key, |executor| executor.finish_pulling(now, &self.config));
     }
 
     pub(crate) fn executor_started(&mut self, key: &ExecutorKey, pid: i32) {

@@ -48,6 +48,8 @@ pub(crate) struct Executor {
     stream: Option<ExecutorStreamId>,
     /// Monotonic deadline for subscribing or for exiting.
     due_ns: Option<u64>,
+    /// The container waits for its images, so the time to subscribe does not run.
+    pulling: bool,
     /// The live tasks with their resources, including the queued tasks.
     tasks: BTreeMap<TaskId, Resources>,
     /// Sum of the resources of the executor and its tasks. Adding them up for each launch would take quadratic time.
@@ -74,6 +76,7 @@ impl Executor {
             phase: ExecutorPhase::Registering,
             stream: None,
             due_ns: None,
+            pulling: false,
             tasks: BTreeMap::new(),
             queue: Queue::default(),
             used: false,
@@ -213,8 +216,20 @@ impl Executor {
         self.due_ns = None;
     }
 
-    pub(super) fn is_registering(&self) -> bool {
-        self.phase == ExecutorPhase::Registering
+    /// Stops the time that a new executor has to subscribe.
+    pub(super) fn start_pulling(&mut self) {
+        if self.phase == ExecutorPhase::Registering {
+            self.pulling = true;
+            self.due_ns = None;
+        }
+    }
+
+    /// Gives a new executor its full time to subscribe.
+    pub(super) fn finish_pulling(&mut self, now: Now, config: &Config) {
+        self.pulling = false;
+        if self.phase == ExecutorPhase::Registering {
+            self.start_timeout(now, config);
+        }
     }
 
     pub(super) fn due_ns(&self) -> Option<u64> {
@@ -301,7 +316,7 @@ impl Executor {
                 return Err(Violation::Queue(key.clone(), task));
             }
         }
-        if self.must_subscribe() && self.due_ns.is_none() {
+        if self.must_subscribe() && !self.pulling && self.due_ns.is_none() {
             return Err(Violation::NoExecutorTimer(key.clone()));
         }
         Ok(())
