@@ -76,10 +76,18 @@ impl Descriptors {
         self.messages.insert(name, message.clone());
     }
 
-    /// Names of the fields that Mezzo added to Mesos' messages.
-    pub fn own_fields(&self) -> impl Iterator<Item = &str> {
-        let fields = self.messages.values().flat_map(|message| &message.field);
-        fields.filter(|field| field.number() > MESOS_FIELDS_MAX).map(FieldDescriptorProto::name)
+    /// Returns a field that Mezzo added to Mesos' messages, if `json`, a message of type `name`, contains one at any depth.
+    pub fn own_field_in(&self, name: &str, json: &serde_json::Value) -> Option<String> {
+        if let Some(items) = json.as_array() {
+            return items.iter().find_map(|item| self.own_field_in(name, item));
+        }
+        self.messages.get(name)?.field.iter().find_map(|field| {
+            let value = json.get(field.name())?;
+            if field.number() > MESOS_FIELDS_MAX {
+                return Some(format!("{name}.{}", field.name()));
+            }
+            self.own_field_in(field.type_name(), value)
+        })
     }
 
     /// Generates an encoded message of type `name`, such as `.mezzo.v1.TaskInfo`. Also returns the

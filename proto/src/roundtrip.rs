@@ -35,10 +35,8 @@ fn check<T: Required + JsonMessage + PartialEq + std::fmt::Debug>(
     let again: T = json::from_slice(&text).expect("own text");
     assert_eq!(text, json::to_vec(&again), "{name}");
     // Strict clients refuse JSON with a field that they do not know.
-    let text = String::from_utf8_lossy(&text);
-    for own in all.own_fields() {
-        assert!(!text.contains(&format!("\"{own}\":")), "{own} is in {name}: {text}");
-    }
+    let tree = serde_json::from_slice(&text).expect("own text");
+    assert_eq!(all.own_field_in(name, &tree), None, "{tree}");
 }
 
 /// Omits one required field and checks that the error names it.
@@ -80,6 +78,14 @@ macro_rules! for_each_api {
 }
 
 static DESCRIPTORS: std::sync::LazyLock<Descriptors> = std::sync::LazyLock::new(Descriptors::new);
+
+#[test]
+fn own_fields_are_recognized_by_their_message() {
+    let find = |json| DESCRIPTORS.own_field_in(".mezzo.v1.Task", &json);
+    let added = serde_json::json!({ "statuses": [{ "container_status": { "image": {} } }] });
+    assert_eq!(find(added).as_deref(), Some(".mezzo.v1.ContainerStatus.image"));
+    assert_eq!(find(serde_json::json!({ "container": { "mesos": { "image": {} } } })), None);
+}
 
 fn tape() -> impl Strategy<Value = Vec<u8>> {
     // Generate the byte 1 often, because that byte makes the generator set an optional field.
