@@ -319,7 +319,8 @@ mod tests {
             json,
             concat!(
                 r#"{"task_id":"web.1","name":"web","state":"TASK_FAILED","framework_id":"f","#,
-                r#""agent_id":"a","agent":null,"user":null,"role":"ads","cpus":0.1,"mem_mb":32.0,"#,
+                r#""agent_id":"a","agent":null,"user":null,"role":"ads","#,
+                r#""image":null,"image_digest":null,"cpus":0.1,"mem_mb":32.0,"#,
                 r#""disk_mb":0.0,"ports":"","healthy":null,"check":null,"since":30.0,"started":10.0,"exit_code":null,"#,
                 r#""signal":9,"reason":"REASON_CONTAINER_LIMITATION_MEMORY","#,
                 r#""message":"out of memory"}"#

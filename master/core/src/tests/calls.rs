@@ -162,11 +162,11 @@ fn a_kill_that_names_another_agent_is_dropped() {
 fn a_bad_subscription_ends_with_an_error_event() {
     let mut cluster = Cluster::new();
     let mut info = framework_info(true);
-    info.user = "root".to_owned();
+    info.failover_timeout = Some(-1.0);
     let stream = cluster.subscribe(info);
     let events = cluster.take_events(stream);
     assert_eq!(events[0].r#type, Some(event::Type::Error as i32));
-    assert!(events[0].error.as_ref().is_some_and(|e| e.message.contains("'root'")));
+    assert!(events[0].error.as_ref().is_some_and(|e| e.message.contains("failover_timeout")));
     assert_eq!(cluster.closed_streams, [stream]);
     assert!(cluster.log.is_empty(), "nothing was persisted");
 }
