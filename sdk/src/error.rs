@@ -59,7 +59,9 @@ pub enum ConnectError {
 
     /// No credential was sent, because another program on this machine may have taken the server's
     /// port.
-    #[error("sent no credential to the {server} at {address}, which may be another program")]
+    #[error(
+        "did not send the credential to {address}, because the program there may not be the real {server}"
+    )]
     Untrusted {
         /// The kind of server.
         server: ServerKind,

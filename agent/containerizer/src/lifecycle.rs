@@ -50,7 +50,7 @@ pub(crate) struct ContainerTask {
     launcher: Weak<LauncherClient>,
     /// Resolves when the running command breaches a limit.
     breach: BoxFuture<'static, Limitation>,
-    /// Reports the exit if the container's launcher has died.
+    /// Detects the exit of the container's process if its launcher has died and cannot report it.
     exit: ExitWatch,
     /// A container reports at most one limitation.
     limitation_reported: bool,

@@ -99,7 +99,7 @@ struct Document {
 }
 
 impl Manifest {
-    /// Parses a manifest or an index. The content decides the kind, so that a digest has only one meaning.
+    /// Parses a manifest or an index. The JSON fields decide which it is, so the same bytes are never read as both.
     pub(crate) fn parse(bytes: &[u8]) -> Result<Manifest, ManifestError> {
         match parse_json("manifest", bytes)? {
             Document { schema_version: 1, .. } => Err(ManifestError::Schema1),

@@ -117,8 +117,9 @@ pub struct EnterCall {
     /// [`Features`] that the launcher must support.
     #[prost(uint64, tag = "11")]
     pub features: u64,
-    /// The container whose [`CommandContext`](crate::context::CommandContext) applies. It replaces user, groups,
-    /// capabilities and filter of this message and is the base of the environment. If empty, no context applies.
+    /// If not empty, the command gets the user, groups, capabilities and seccomp filter from the
+    /// [`CommandContext`](crate::context::CommandContext) of this container instead of from this message. `environment`
+    /// is added to the variables of that context.
     #[prost(string, tag = "12")]
     pub container: String,
     #[prost(bool, tag = "13")]

@@ -21,7 +21,7 @@ const RETRY: Duration = Duration::from_millis(100);
 pub enum ResolveError {
     #[error("{}", .0.message())]
     Refused(Box<Status>),
-    #[error("the resolver at {} does not answer", .0.display())]
+    #[error("the secret resolver at {} does not answer", .0.display())]
     Silent(PathBuf),
 }
 

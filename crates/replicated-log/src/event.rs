@@ -104,9 +104,9 @@ pub enum DropReason {
     /// The leader cannot be removed, because raft requires it to be a member.
     #[error("the node is the leader; hand over leadership first")]
     Leads,
-    #[error("the group has no other voter")]
+    #[error("the only voting member cannot be removed")]
     LastVoter,
-    #[error("the group has the maximum number of members")]
+    #[error("the group already has the maximum of {} members", crate::config::MAX_MEMBERS)]
     TooManyMembers,
     /// Leadership can be transferred only to an active voter.
     #[error("the node is not a voter, or is not responding")]

@@ -68,8 +68,8 @@ impl LocalIdentity {
             // hash and is accepted, because it has no data that could come from another group.
             _ => match (founding.map(FoundingTag), self.founding) {
                 (Some(theirs), Some(ours)) if theirs != ours => Err(format!(
-                    "node {from} and node {own} were configured with different founders: check the \
-                     node addresses on both; if a node has another cluster's data, start it with its \
+                    "node {from} and node {own} were started with different lists of initial members: use the \
+                     same list on both; if a node has another cluster's data, start it with its \
                      own data or an empty directory"
                 )),
                 _ => Ok(()),
@@ -143,13 +143,13 @@ mod tests {
     #[test]
     fn rejects_different_founders_until_group_is_known() {
         for group in [None, Some(7)] {
-            assert!(refusal(&hello(&[], &[1; 32]), group, Some(2)).contains("different founders"));
+            assert!(refusal(&hello(&[], &[1; 32]), group, Some(2)).contains("different lists"));
             assert_eq!(refusal(&hello(&[], &[2; 32]), group, Some(2)), "");
             // A joining node has no founders.
             assert_eq!(refusal(&hello(&[], &[]), group, Some(2)), "");
             assert_eq!(refusal(&hello(&[], &[1; 32]), group, None), "");
         }
-        assert!(refusal(&hello(&[7; 16], &[1; 32]), None, Some(2)).contains("different founders"));
+        assert!(refusal(&hello(&[7; 16], &[1; 32]), None, Some(2)).contains("different lists"));
         // Once both nodes have the same group id, the founders' hashes may differ, for example after an address
         // change.
         assert_eq!(refusal(&hello(&[7; 16], &[1; 32]), Some(7), Some(2)), "");

@@ -101,7 +101,7 @@ impl Master {
                 offer.is_some_and(|offer| touches(steps, &offer.resources.unallocated()))
             };
             let Some(next) = offers.iter().position(helps) else {
-                return Err(format!("{error}; the rest is in use"));
+                return Err(format!("{error}; any other such resources of the agent are in use"));
             };
             let offer = offers.swap_remove(next);
             self.rescind_offer(now, &offer);
