@@ -136,11 +136,8 @@ impl Agents<'_> {
             let answer = async { ask(master.agent(agent).await?, host).await }.await;
             answer.inspect_err(|error| warn(&format!("{host}: {}", Failure::of(error)))).ok()
         };
-        let answers: Vec<Option<T>> = stream::iter(&agents)
-            .map(|agent| one(agent))
-            .buffer_unordered(AGENTS_AT_ONCE)
-            .collect()
-            .await;
+        let answers: Vec<Option<T>> =
+            stream::iter(&agents).map(one).buffer_unordered(AGENTS_AT_ONCE).collect().await;
         let results = Vec::from_iter(answers.into_iter().flatten());
         Ok(Answers { failed: agents.len() - results.len(), results })
     }
