@@ -119,11 +119,9 @@ fn launch_padded(world: &mut World, padding: &v1::Resource) {
     }
 }
 
-/// The attack: an empty resource with a long name in each task.
-#[test]
-fn registers_despite_empty_resources_with_long_names() {
+fn assert_registers_despite_long_resource_name(amount: f64) {
     let mut world = World::registered();
-    launch_padded(&mut world, &scalar(&"x".repeat(250_000), 0.0));
+    launch_padded(&mut world, &scalar(&"x".repeat(250_000), amount));
     let victim = launch_victim(&mut world);
     let register = world.accepted_registration();
     assert_eq!(register.tasks.len(), 301);
@@ -131,16 +129,16 @@ fn registers_despite_empty_resources_with_long_names() {
     assert_fully_listed(&register, &victim);
 }
 
+/// The attack: an empty resource with a long name in each task.
+#[test]
+fn registers_despite_empty_resources_with_long_names() {
+    assert_registers_despite_long_resource_name(0.0);
+}
+
 /// The attack: each task uses a part of a large resource, such as a reservation with long labels.
 #[test]
 fn registers_despite_large_resources() {
-    let mut world = World::registered();
-    launch_padded(&mut world, &scalar(&"x".repeat(250_000), 1.0));
-    let victim = launch_victim(&mut world);
-    let register = world.accepted_registration();
-    assert_eq!(register.tasks.len(), 301);
-    assert!(register.tasks.iter().all(|task| info(task).resources[0].name == "cpus"));
-    assert_fully_listed(&register, &victim);
+    assert_registers_despite_long_resource_name(1.0);
 }
 
 /// The attack: statuses that are small on the wire and large when decoded.
