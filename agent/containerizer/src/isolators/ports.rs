@@ -4,7 +4,7 @@ use mezzo_agent_accounting::{PortPolicy, PortRule};
 
 use super::{BoxError, Demand, Isolator, Plan};
 
-/// Has eBPF check the ports that a container binds (`docs/ebpf.md`).
+/// Checks the ports that a container binds, with eBPF (`docs/ebpf.md`).
 #[derive(Debug)]
 pub struct PortsIsolator {
     policy: PortPolicy,
