@@ -22,7 +22,7 @@ impl Conditions {
     pub fn now() -> Result<Conditions> {
         let stat =
             std::fs::read_to_string("/proc/self/stat").context("cannot read /proc/self/stat")?;
-        let load = std::fs::read_to_string("/proc/loadavg").context("cannot read the load")?;
+        let load = std::fs::read_to_string("/proc/loadavg").context("cannot read /proc/loadavg")?;
         let load = load.split(' ').next().and_then(|load| load.parse().ok());
         Ok(Conditions { class: class(&stat), load: load.context("cannot parse /proc/loadavg")? })
     }
@@ -51,8 +51,10 @@ mod tests {
         assert_eq!(class(&stat), "FIFO");
         assert_eq!(class("7 (a) S"), "policy unknown");
         assert_eq!(
-            Conditions::now().expect("conditions").class,
-            class(&std::fs::read_to_string("/proc/self/stat").expect("stat"))
+            Conditions::now().expect("the conditions should be readable").class,
+            class(
+                &std::fs::read_to_string("/proc/self/stat").expect("the file should be readable")
+            )
         );
     }
 }

@@ -12,9 +12,11 @@ use nix::unistd::{SysconfVar, sysconf};
 /// # Errors
 /// The process does not exist.
 pub fn cpu_seconds(pid: i32, children: bool) -> Result<f64> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).context("a process is gone")?;
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat"))
+        .context("cannot read /proc/PID/stat; the process may have exited")?;
     let ticks = ticks(&stat, children).context("cannot parse /proc/PID/stat")?;
-    let per_second = sysconf(SysconfVar::CLK_TCK)?.context("no clock ticks")?;
+    let per_second =
+        sysconf(SysconfVar::CLK_TCK)?.context("sysconf returned no value for CLK_TCK")?;
     Ok(ticks as f64 / per_second as f64)
 }
 
@@ -60,7 +62,8 @@ fn sum_over_threads(pid: i32, file: &str, number: impl Fn(&str) -> Option<u64>) 
 /// # Errors
 /// When there is no such process.
 pub fn threads(pid: i32) -> Result<Vec<i32>> {
-    let entries = fs::read_dir(format!("/proc/{pid}/task")).context("a process is gone")?;
+    let entries = fs::read_dir(format!("/proc/{pid}/task"))
+        .context("cannot read /proc/PID/task; the process may have exited")?;
     Ok(entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect())
 }
 
@@ -70,10 +73,10 @@ pub fn threads(pid: i32) -> Result<Vec<i32>> {
 /// The process does not exist.
 pub fn memory_kib(pid: i32) -> Result<f64> {
     let text = fs::read_to_string(format!("/proc/{pid}/smaps_rollup"));
-    let text = text.context("a process is gone")?;
+    let text = text.context("cannot read /proc/PID/smaps_rollup; the process may have exited")?;
     let line = text.lines().find_map(|line| line.strip_prefix("Pss:"));
     let number = line.and_then(|line| line.trim().strip_suffix(" kB")?.parse().ok());
-    number.context("no PSS in smaps_rollup")
+    number.context("/proc/PID/smaps_rollup has no PSS value")
 }
 
 /// Returns the resident memory of a process, in KiB. For a large process it is quicker to read than the PSS.
@@ -81,10 +84,11 @@ pub fn memory_kib(pid: i32) -> Result<f64> {
 /// # Errors
 /// When there is no such process.
 pub fn resident_kib(pid: i32) -> Result<f64> {
-    let text = fs::read_to_string(format!("/proc/{pid}/status")).context("a process is gone")?;
+    let text = fs::read_to_string(format!("/proc/{pid}/status"))
+        .context("cannot read /proc/PID/status; the process may have exited")?;
     let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let number = line.and_then(|line| line.trim().strip_suffix(" kB")?.parse().ok());
-    number.context("no VmRSS in status")
+    number.context("/proc/PID/status has no VmRSS value")
 }
 
 /// Returns the bytes sent over loopback by the whole machine, an upper bound for any one program.
@@ -141,18 +145,18 @@ mod tests {
 
     #[test]
     fn a_process_can_be_measured() {
-        let own = i32::try_from(std::process::id()).expect("pid");
-        let begin = cpu_nanoseconds(own).expect("time");
+        let own = i32::try_from(std::process::id()).expect("the pid should fit in i32");
+        let begin = cpu_nanoseconds(own).expect("CPU time should be readable");
         let mut work = 0u64;
-        while cpu_nanoseconds(own).expect("time") == begin {
+        while cpu_nanoseconds(own).expect("CPU time should be readable") == begin {
             work = std::hint::black_box(work + 1);
         }
-        assert!(memory_kib(own).expect("memory") > 100.0);
-        assert!(resident_kib(own).expect("memory") > 100.0);
-        assert!(context_switches(own).expect("switches") > 0);
-        assert!(threads(own).expect("threads").contains(&own));
-        loopback_bytes().expect("loopback");
-        cpu_seconds(own, true).expect("seconds");
-        process("no-such-program", "x").expect_err("there is none");
+        assert!(memory_kib(own).expect("memory usage should be readable") > 100.0);
+        assert!(resident_kib(own).expect("memory usage should be readable") > 100.0);
+        assert!(context_switches(own).expect("context switches should be readable") > 0);
+        assert!(threads(own).expect("the threads should be listed").contains(&own));
+        loopback_bytes().expect("loopback traffic should be readable");
+        cpu_seconds(own, true).expect("CPU time should be readable");
+        process("no-such-program", "x").expect_err("no process should match");
     }
 }

@@ -57,7 +57,7 @@ impl Simulators {
             .context("cannot start the simulated agents")?;
         let output = process.stdout.take();
         let mut simulators = Simulators { process, joined: Duration::ZERO };
-        let output = output.context("the agents have no output")?;
+        let output = output.context("the stdout of the simulated agents is not piped")?;
         let (line, lines) = mpsc::channel();
         std::thread::spawn(move || {
             let mut text = String::new();
@@ -69,7 +69,7 @@ impl Simulators {
         simulators.joined = begin.elapsed();
         match said {
             Ok(Ok(text)) if text.starts_with("ready ") => Ok(simulators),
-            Ok(_) => bail!("the simulated agents ended"),
+            Ok(_) => bail!("the simulated agents exited before all had registered"),
             Err(_) => bail!("not all agents registered within {} s", TIMEOUT.as_secs()),
         }
     }

@@ -36,7 +36,7 @@ impl Tracefs {
     /// When tracefs cannot be mounted: it takes root and a kernel with tracepoints.
     pub fn mount() -> Result<Tracefs> {
         let directory = tempfile::Builder::new().prefix("mezzo-tracefs-").tempdir();
-        let directory = directory.context("cannot make a directory for tracefs")?;
+        let directory = directory.context("cannot create a directory for tracefs")?;
         let none = None::<&str>;
         mount(Some("tracefs"), directory.path(), Some("tracefs"), MsFlags::empty(), none)
             .context("cannot mount tracefs")?;
@@ -52,7 +52,7 @@ impl Tracefs {
         let instances = self.directory.path().join("instances");
         let free = (0..).map(|number| instances.join(format!("{name}-{number}")));
         let instance = free.into_iter().find(|path| !path.exists()).unwrap_or_default();
-        fs::create_dir(&instance).context("cannot make a tracing instance")?;
+        fs::create_dir(&instance).context("cannot create a tracing instance")?;
         let counter = Counter { instance, _tracefs: self };
         if children {
             write(&counter.instance.join("options/event-fork"), "1")?;
@@ -64,7 +64,7 @@ impl Tracefs {
         write(&counter.instance.join("set_event_pid"), &threads.join(" "))?;
         for event in events {
             let enable = counter.instance.join("events").join(event).join("enable");
-            write(&enable, "1").with_context(|| format!("cannot count {event}"))?;
+            write(&enable, "1").with_context(|| format!("cannot enable the tracepoint {event}"))?;
         }
         Ok(counter)
     }
@@ -93,7 +93,7 @@ impl Counter<'_> {
         let mut sum = 0;
         for processor in processors {
             let text = fs::read_to_string(processor.path().join("stats"));
-            sum += recorded(&text.context("cannot read statistics")?);
+            sum += recorded(&text.context("cannot read the statistics of the trace buffer")?);
         }
         Ok(sum)
     }
@@ -135,13 +135,17 @@ mod tests {
 
     #[test]
     fn syncs_of_this_process_are_counted() {
-        let own = i32::try_from(std::process::id()).expect("pid");
-        let tracefs = Tracefs::mount().expect("tracefs: run as root");
-        let counter = tracefs.count(SYNCS, &[own], false).expect("a counter");
-        let file = tempfile::NamedTempFile::new().expect("a file");
+        let own = i32::try_from(std::process::id()).expect("the pid should fit in i32");
+        let tracefs = Tracefs::mount().expect("tracefs should mount; run as root");
+        let counter =
+            tracefs.count(SYNCS, &[own], false).expect("the tracepoint counter should start");
+        let file = tempfile::NamedTempFile::new().expect("a temporary file should be created");
         for _ in 0..3 {
-            File::open(file.path()).expect("open").sync_data().expect("sync");
+            File::open(file.path())
+                .expect("the file should open")
+                .sync_data()
+                .expect("the file should sync");
         }
-        assert_eq!(counter.events().expect("events"), 3);
+        assert_eq!(counter.events().expect("the event count should be readable"), 3);
     }
 }

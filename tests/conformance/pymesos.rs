@@ -16,8 +16,10 @@ fn script(name: &str) -> PathBuf {
 }
 
 fn run(name: &str, arguments: &[&str]) {
-    let python = python("pymesos-0.3.15", &script("install.sh")).expect("pymesos");
-    let output = Command::new(python).arg(script(name)).args(arguments).output().expect("python");
+    let python =
+        python("pymesos-0.3.15", &script("install.sh")).expect("pymesos should be installed");
+    let output =
+        Command::new(python).arg(script(name)).args(arguments).output().expect("Python should run");
     let (out, err) =
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{out}{err}");
@@ -27,7 +29,8 @@ fn run(name: &str, arguments: &[&str]) {
 #[test]
 fn scheduler_runs_command_tasks() {
     let resources = "cpus:4;mem:1024;disk:1024;ports:[31000-31009]".to_owned();
-    let cluster = Cluster::start(Options { resources, ..Options::default() }).expect("a cluster");
+    let cluster = Cluster::start(Options { resources, ..Options::default() })
+        .expect("the cluster should start");
     let tap = Wiretap::before(cluster.address());
     run("scheduler.py", &[tap.address()]);
     transcript::check("scheduler", &tap.said());
@@ -36,7 +39,8 @@ fn scheduler_runs_command_tasks() {
 #[test]
 fn executor_runs_tasks_and_exchanges_messages() {
     let resources = "cpus:4;mem:1024;disk:1024;ports:[31000-31009]".to_owned();
-    let cluster = Cluster::start(Options { resources, ..Options::default() }).expect("a cluster");
+    let cluster = Cluster::start(Options { resources, ..Options::default() })
+        .expect("the cluster should start");
     let (master, agent) =
         (Wiretap::before(cluster.address()), Wiretap::before(cluster.agent_address()));
     run("executors.py", &[master.address(), agent.address()]);
@@ -47,7 +51,8 @@ fn executor_runs_tasks_and_exchanges_messages() {
 #[test]
 fn operator_calls_succeed() {
     let resources = "cpus:4;mem:1024;disk:1024;ports:[31000-31009]".to_owned();
-    let cluster = Cluster::start(Options { resources, ..Options::default() }).expect("a cluster");
+    let cluster = Cluster::start(Options { resources, ..Options::default() })
+        .expect("the cluster should start");
     let (master, agent) =
         (Wiretap::before(cluster.address()), Wiretap::before(cluster.agent_address()));
     run("operators.py", &[master.address(), agent.address()]);

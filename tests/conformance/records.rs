@@ -27,7 +27,7 @@ macro_rules! records {
         fn rewrite(name: &str, bytes: &[u8]) -> Option<Vec<u8>> {
             match name {
                 $(stringify!($name) => {
-                    Some($name::decode(bytes).expect("readable").encode_to_vec())
+                    Some($name::decode(bytes).expect("the record should decode").encode_to_vec())
                 })*
                 _ => None,
             }
@@ -52,7 +52,7 @@ struct Case {
 fn file_of(message: &MessageDescriptor) -> PathBuf {
     let file = message.parent_file().name().to_owned();
     let name = PathBuf::from(file).with_extension("txt");
-    let name = name.file_name().expect("a file");
+    let name = name.file_name().expect("the path should have a file name");
     [env!("CARGO_MANIFEST_DIR").as_ref(), "conformance/records".as_ref(), name].iter().collect()
 }
 
@@ -62,10 +62,15 @@ fn cases(pool: &DescriptorPool) -> Vec<Case> {
     for text in files.iter().filter_map(|file| std::fs::read_to_string(file).ok()) {
         for block in text.split("\n\n").map(str::trim).filter(|block| !block.is_empty()) {
             let [name, text, hex] = block.lines().collect::<Vec<_>>()[..] else {
-                panic!("a case has three lines: {block}")
+                panic!("a test case must have three lines: {block}")
             };
             let message = pool.get_message_by_name(&format!("{PACKAGE}.{name}"));
-            let message = message.unwrap_or_else(|| panic!("{name} was on disks, and is gone"));
+            let message = message.unwrap_or_else(|| {
+                panic!(
+                    "the message {name} was stored \
+             by an earlier release, but is no longer in the schema"
+                )
+            });
             cases.push(Case { message, text: text.to_owned(), bytes: unhex(hex) });
         }
     }
@@ -169,17 +174,19 @@ fn whole(message: &MessageDescriptor) -> DynamicMessage {
 
 #[test]
 fn stored_records_keep_meaning_and_encoding() {
-    let pool = DescriptorPool::decode(mezzo_proto::FILE_DESCRIPTOR_SET).expect("descriptors");
+    let pool = DescriptorPool::decode(mezzo_proto::FILE_DESCRIPTOR_SET)
+        .expect("the descriptors should decode");
     let mut shown: BTreeMap<String, BTreeSet<(String, i32)>> = BTreeMap::new();
     for Case { message, text, bytes } in cases(&pool) {
         let name = message.name();
         let meant = DynamicMessage::parse_text_format(message.clone(), &text);
         let meant = meant.unwrap_or_else(|error| panic!("{name}: {error}: {text}"));
-        let found = DynamicMessage::decode(message.clone(), bytes.as_slice()).expect("readable");
-        assert_eq!(found, meant, "{name} means something else today");
+        let found = DynamicMessage::decode(message.clone(), bytes.as_slice())
+            .expect("the record should decode");
+        assert_eq!(found, meant, "the stored bytes of {name} now decode to a different message");
         let written = rewrite(name, &bytes);
         let written = written.unwrap_or_else(|| panic!("add {name} to the list of records"));
-        assert_eq!(to_hex(&written), to_hex(&bytes), "{name} is written in another way: {text}");
+        assert_eq!(to_hex(&written), to_hex(&bytes), "{name} is now encoded differently: {text}");
         shown.entry(name.to_owned()).or_default().extend(parts_shown(&meant));
     }
     let mut missing = Vec::new();
@@ -189,7 +196,11 @@ fn stored_records_keep_meaning_and_encoding() {
         while !left.is_empty() {
             let sample = sample(&message, &left);
             let news = parts_shown(&sample);
-            assert!(!left.is_disjoint(&news), "{}: no case for {left:?}", message.name());
+            assert!(
+                !left.is_disjoint(&news),
+                "{}: cannot generate a test case that covers {left:?}",
+                message.name()
+            );
             left.retain(|part| !news.contains(part));
             missing.push(sample);
         }
@@ -201,7 +212,8 @@ fn stored_records_keep_meaning_and_encoding() {
         missing.iter().map(|m| format!("{} {{ {m} }}", m.descriptor().name())).collect();
     assert!(
         missing.is_empty(),
-        "no case shows this; `MEZZO_RECORD=1 cargo test -p mezzo-tests --test conformance records` adds them:\n{}",
+        "the stored records lack test cases; add these with `MEZZO_RECORD=1 cargo test -p \
+         mezzo-tests --test conformance records`:\n{}",
         missing.join("\n")
     );
 }
@@ -214,6 +226,7 @@ fn add(sample: &DynamicMessage) {
         text.push('\n');
     }
     let bytes = to_hex(&sample.encode_to_vec());
-    writeln!(text, "{}\n{}\n{bytes}", message.name(), sample.to_text_format()).expect("a string");
-    std::fs::write(&file, text).expect("written");
+    writeln!(text, "{}\n{}\n{bytes}", message.name(), sample.to_text_format())
+        .expect("writing to a string should succeed");
+    std::fs::write(&file, text).expect("the write should succeed");
 }

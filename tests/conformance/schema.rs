@@ -22,7 +22,8 @@ struct Tables {
 
 impl Tables {
     fn of_mezzo() -> Self {
-        let set = FileDescriptorSet::decode(mezzo_proto::FILE_DESCRIPTOR_SET).expect("descriptors");
+        let set = FileDescriptorSet::decode(mezzo_proto::FILE_DESCRIPTOR_SET)
+            .expect("the descriptors should decode");
         let mut tables = Self::default();
         for file in set.file.iter().filter(|file| file.package().starts_with("mezzo.v1")) {
             let scope = theirs(file.package());
@@ -107,12 +108,19 @@ fn without<'a>(these: &'a [String], those: &[String]) -> Vec<&'a str> {
 #[test]
 fn has_all_mesos_fields_and_enum_values() {
     let (mesos, mezzo) = (Tables::of_mesos(), Tables::of_mezzo());
-    assert!(mesos.fields.len() > 1200 && mesos.values.len() > 400, "the tables are not whole");
+    assert!(
+        mesos.fields.len() > 1200 && mesos.values.len() > 400,
+        "the tables of Mesos' fields and enum values are incomplete"
+    );
     let missing: Vec<&str> = without(&mesos.fields, &mezzo.fields)
         .into_iter()
         .chain(without(&mesos.values, &mezzo.values))
         .collect();
-    assert!(missing.is_empty(), "missing or different:\n{}", missing.join("\n"));
+    assert!(
+        missing.is_empty(),
+        "these entries of Mesos' schema are missing or different in Mezzo:\n{}",
+        missing.join("\n")
+    );
 }
 
 #[test]
@@ -128,13 +136,19 @@ fn additions_are_listed_and_use_reserved_numbers() {
     added.retain(|line| line.split('\t').next().is_some_and(|owner| known.contains(owner)));
     for line in &added {
         let number = line.split('\t').nth(1).and_then(|number| number.parse::<i32>().ok());
-        assert!(number.is_some_and(|n| n >= FIRST_OWN_NUMBER), "it is Mesos' number: {line}");
+        assert!(
+            number.is_some_and(|n| n >= FIRST_OWN_NUMBER),
+            "an addition uses a number in Mesos' range: {line}"
+        );
     }
     let listed: BTreeSet<&str> = ADDITIONS.lines().skip(1).collect();
     let found: BTreeSet<&str> = added.into_iter().collect();
     let unlisted: Vec<&&str> = found.difference(&listed).collect();
     let gone: Vec<&&str> = listed.difference(&found).collect();
-    assert!(unlisted.is_empty() && gone.is_empty(), "not listed: {unlisted:#?}, gone: {gone:#?}");
+    assert!(
+        unlisted.is_empty() && gone.is_empty(),
+        "missing from additions.tsv: {unlisted:#?}; listed there but not in the schema: {gone:#?}"
+    );
 }
 
 /// JSON fields are written in declaration order, so that order must match Mesos.

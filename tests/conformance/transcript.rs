@@ -21,7 +21,7 @@ pub fn check(name: &str, said: &[Said]) {
             .collect();
     let found = transcript(said);
     if std::env::var_os("MEZZO_RECORD").is_some() {
-        std::fs::write(&path, &found).expect("the transcript can be written");
+        std::fs::write(&path, &found).expect("the transcript should be written");
         return;
     }
     let expected = std::fs::read_to_string(&path).unwrap_or_default();
@@ -29,7 +29,8 @@ pub fn check(name: &str, said: &[Said]) {
         let at = found.lines().zip(expected.lines()).position(|(a, b)| a != b);
         let at = at.unwrap_or_else(|| found.lines().count().min(expected.lines().count()));
         panic!(
-            "{} differs from line {} on\nexpected: {}\n     got: {}\nall of it:\n{found}",
+            "the transcript {} differs at line {}\nexpected: {}\n got: {}\nfull \
+             transcript:\n{found}",
             path.display(),
             at + 1,
             expected.lines().nth(at).unwrap_or("the end"),

@@ -25,7 +25,7 @@ fn cases(file: &str) -> Vec<Case> {
     blocks
         .map(|block| {
             let [name, second, third] = block.lines().collect::<Vec<_>>()[..] else {
-                panic!("{file}: a case has three lines: {block}")
+                panic!("{file}: a test case must have three lines: {block}")
             };
             Case {
                 name: format!("{file}, {name}"),
@@ -37,9 +37,11 @@ fn cases(file: &str) -> Vec<Case> {
 }
 
 pub(crate) fn unhex(text: &str) -> Vec<u8> {
-    let digits: Vec<u8> =
-        text.chars().map(|c| c.to_digit(16).expect("a hexadecimal digit") as u8).collect();
-    assert!(digits.len().is_multiple_of(2), "half a byte in {text}");
+    let digits: Vec<u8> = text
+        .chars()
+        .map(|c| c.to_digit(16).expect("the digit should be hexadecimal") as u8)
+        .collect();
+    assert!(digits.len().is_multiple_of(2), "odd number of hexadecimal digits in {text}");
     digits.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect()
 }
 
@@ -67,7 +69,7 @@ macro_rules! api {
             fn kinds() -> Vec<&'static str> {
                 let kinds = (1..).map_while(|number| <$kind>::try_from(number).ok());
                 let kinds: Vec<&str> = kinds.map(|kind| kind.as_str_name()).collect();
-                assert!(kinds.len() >= $last, "{} has more types", $name);
+                assert!(kinds.len() >= $last, "the types of {} were not all enumerated", $name);
                 kinds
             }
         }
@@ -108,14 +110,29 @@ fn check<M: Api>() {
         let decoded: M = decode_checked(&bytes).unwrap_or_else(|error| panic!("{name}: {error}"));
         let read: M =
             json::from_slice(text.as_bytes()).unwrap_or_else(|error| panic!("{name}: {error}"));
-        assert_eq!(read, decoded, "{name}: text and bytes differ");
-        assert_eq!(&json::to_string(&decoded), text, "{name}: written differently");
-        assert_eq!(to_hex(&read.encode_to_vec()), *hex, "{name}: encoded differently");
+        assert_eq!(
+            read, decoded,
+            "{name}: the JSON and the protobuf bytes decode to different messages"
+        );
+        assert_eq!(
+            &json::to_string(&decoded),
+            text,
+            "{name}: the JSON encoding differs from Mesos"
+        );
+        assert_eq!(
+            to_hex(&read.encode_to_vec()),
+            *hex,
+            "{name}: the protobuf encoding differs from Mesos"
+        );
         kinds.extend(decoded.kind());
     }
     let untested: Vec<&str> =
         M::kinds().into_iter().filter(|kind| !kinds.contains(*kind)).collect();
-    assert!(!cases.is_empty() && untested.is_empty(), "{} has no case for {untested:?}", M::NAME);
+    assert!(
+        !cases.is_empty() && untested.is_empty(),
+        "{} has no test vector for {untested:?}",
+        M::NAME
+    );
 }
 
 pub(crate) fn to_hex(bytes: &[u8]) -> String {
@@ -129,7 +146,11 @@ fn check_defaults<M: Api>() -> usize {
         let decoded: M =
             decode_checked(&unhex(hex)).unwrap_or_else(|error| panic!("{name}: {error}"));
         assert_eq!(&json::to_string(&decoded), text, "{name}");
-        assert_eq!(to_hex(&decoded.encode_to_vec()), *hex, "{name}: encoded differently");
+        assert_eq!(
+            to_hex(&decoded.encode_to_vec()),
+            *hex,
+            "{name}: the protobuf encoding differs from Mesos"
+        );
     }
     cases.len()
 }
@@ -153,7 +174,9 @@ fn check_broken<M: Api>() -> usize {
     for Case { name, second: hex, third: sentence } in &cases {
         let error = decode_checked::<M>(&unhex(hex)).expect_err(name);
         let DecodeError::Missing { fields } = &error else { panic!("{name}: {error}") };
-        let expected = sentence.strip_prefix("Missing required fields: ").expect("the sentence");
+        let expected = sentence
+            .strip_prefix("Missing required fields: ")
+            .expect("the error should list the missing fields");
         let found: BTreeSet<&str> = fields.iter().map(String::as_str).collect();
         assert_eq!(found, expected.split(", ").collect::<BTreeSet<&str>>(), "{name}");
         assert!(error.to_string().starts_with("Missing required fields: "), "{error}");

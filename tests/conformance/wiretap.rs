@@ -26,8 +26,8 @@ pub struct Wiretap {
 impl Wiretap {
     /// Starts a proxy that listens on a free port and relays to `daemon`.
     pub fn before(daemon: &str) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let address = listener.local_addr().expect("bound").to_string();
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
+        let address = listener.local_addr().expect("the socket should have an address").to_string();
         let record = Record::default();
         let (of_all, daemon) = (Arc::clone(&record), daemon.to_owned());
         // This thread accepts connections until the process exits.
@@ -58,7 +58,7 @@ fn lock(record: &Record) -> std::sync::MutexGuard<'_, Vec<Said>> {
 /// Relays each direction in its own thread. Both threads share the connection's pending calls, oldest first.
 fn relay(client: &TcpStream, upstream: &TcpStream, record: &Record) {
     let calls: Arc<Mutex<Vec<usize>>> = Arc::default();
-    let clone = |stream: &TcpStream| stream.try_clone().expect("a descriptor");
+    let clone = |stream: &TcpStream| stream.try_clone().expect("the socket should be duplicated");
     for (mut from, mut to, of_client) in
         [(clone(client), clone(upstream), true), (clone(upstream), clone(client), false)]
     {
@@ -126,14 +126,15 @@ fn hear_answers(heard: &mut Vec<u8>, chunked: &mut bool, record: &Record, calls:
             // Each chunk is one record of the stream, and an empty chunk ends the stream.
             let Some(line) = heard.windows(2).position(|two| two == b"\r\n") else { return };
             let size = usize::from_str_radix(&String::from_utf8_lossy(&heard[..line]), 16);
-            let size = size.expect("the size of a chunk");
+            let size = size.expect("the chunk size should be valid");
             let end = line + 2 + size + 2;
             if heard.len() < end {
                 return;
             }
             let chunk = &heard[line + 2..end - 2];
             if let Some(begin) = chunk.iter().position(|byte| *byte == b'\n') {
-                let event = serde_json::from_slice(&chunk[begin + 1..]).expect("an event in JSON");
+                let event =
+                    serde_json::from_slice(&chunk[begin + 1..]).expect("the JSON should parse");
                 lock(record).push(Said::Event(event));
             }
             *chunked = size > 0;

@@ -27,7 +27,8 @@ pub(crate) struct Keys {
 
 impl Keys {
     pub(crate) fn new() -> Self {
-        let keys = Self { directory: TempDir::new().expect("a directory") };
+        let keys =
+            Self { directory: TempDir::new().expect("a temporary directory should be created") };
         // The operator's secret is hashed, as documented.
         let hash = keys.hash("open sesame");
         let known = serde_json::json!({ "credentials": [
@@ -48,18 +49,21 @@ impl Keys {
 
     fn hash(&self, secret: &str) -> String {
         let path = self.write("secret", &format!("{secret}\n"));
-        let mut mezzo = Command::new(mezzo_tests::binary("mezzo").expect("built"));
-        let secret = std::fs::File::open(path).expect("there");
-        let output = mezzo.arg("hash-secret").stdin(secret).output().expect("runs");
-        let hash = String::from_utf8(output.stdout).expect("text");
+        let mut mezzo =
+            Command::new(mezzo_tests::binary("mezzo").expect("the binary should be built"));
+        let secret = std::fs::File::open(path).expect("the file should open");
+        let output =
+            mezzo.arg("hash-secret").stdin(secret).output().expect("the command should run");
+        let hash = String::from_utf8(output.stdout).expect("the text should be UTF-8");
         assert!(hash.starts_with("$argon2id$"), "{hash}");
         hash.trim().to_owned()
     }
 
     pub(crate) fn write(&self, name: &str, text: &str) -> PathBuf {
         let path = self.path(name);
-        std::fs::write(&path, text).expect("written");
-        std::fs::set_permissions(&path, PermissionsExt::from_mode(0o600)).expect("closed");
+        std::fs::write(&path, text).expect("the write should succeed");
+        std::fs::set_permissions(&path, PermissionsExt::from_mode(0o600))
+            .expect("chmod should succeed");
         path
     }
 
@@ -79,7 +83,7 @@ impl Keys {
         ];
         let agent_flags = vec![self.flag("credential", "agent")];
         let options = Options { master_flags, agent_flags, ..Options::default() };
-        Cluster::start(options).expect("the agent proves who it is")
+        Cluster::start(options).expect("the agent should authenticate")
     }
 }
 
@@ -107,26 +111,30 @@ fn master_requires_authentication() {
     }
     assert_eq!(ask("POST", "/api/v1/scheduler", &[], b"{}"), realm("mesos-master-scheduler"));
     assert_eq!(ask("GET", "/weights", &[], b""), realm("mesos-master-readwrite"));
-    assert_eq!(ask("GET", "/state", &[], b""), done, "as the flag says");
+    assert_eq!(
+        ask("GET", "/state", &[], b""),
+        done,
+        "read-only endpoints should not require authentication here"
+    );
     assert_eq!(ask("GET", "/health", &[], b""), done);
 
-    let refused = cluster.mezzo(&["run", "--", "true"]).expect("runs");
+    let refused = cluster.mezzo(&["run", "--", "true"]).expect("mezzo should run");
     assert!(
         !refused.status.success() && said(&refused).contains("--credential FILE"),
         "{}",
         said(&refused)
     );
     let ops = keys.flag("credential", "ops");
-    let greeted = cluster.mezzo(&["run", &ops, "--", "echo", "hello"]).expect("runs");
+    let greeted = cluster.mezzo(&["run", &ops, "--", "echo", "hello"]).expect("mezzo should run");
     assert_eq!(
         (greeted.status.code(), said(&greeted).contains("hello")),
         (Some(0), true),
         "{}",
         said(&greeted)
     );
-    let listed = cluster.mezzo(&["ps", "--all", &ops]).expect("runs");
+    let listed = cluster.mezzo(&["ps", "--all", &ops]).expect("mezzo should run");
     assert!(listed.status.success(), "{}", said(&listed));
-    assert_eq!(cluster.mezzo(&["ps"]).expect("runs").status.code(), Some(1));
+    assert_eq!(cluster.mezzo(&["ps"]).expect("mezzo should run").status.code(), Some(1));
 }
 
 /// The attack: a principal that has learned the `Mesos-Stream-Id` of another principal removes that principal's framework.
@@ -141,8 +149,10 @@ fn rejects_stream_id_of_another_principal() {
     let info = serde_json::json!({"user": "nobody", "name": "victim", "principal": "ops"});
     let subscribe = serde_json::json!({"type": "SUBSCRIBE", "subscribe": {"framework_info": info}});
     let mut stream = post(&[OPS], subscribe);
-    let stream_id = stream.header("mesos-stream-id").expect("a stream id").to_owned();
-    let subscribed: serde_json::Value = serde_json::from_slice(&stream.record()).expect("JSON");
+    let stream_id =
+        stream.header("mesos-stream-id").expect("the response should have a stream id").to_owned();
+    let subscribed: serde_json::Value =
+        serde_json::from_slice(&stream.record()).expect("the JSON should parse");
     let call = |caller: (&str, &str), kind: &str| {
         let framework = &subscribed["subscribed"]["framework_id"];
         let call = serde_json::json!({"type": kind, "framework_id": framework});
@@ -152,7 +162,7 @@ fn rejects_stream_id_of_another_principal() {
     let (code, message) = call(BOB, "TEARDOWN");
     assert_eq!(code, 400, "{message}");
     assert!(message.contains("another principal opened the subscription"), "{message}");
-    assert_eq!(call(OPS, "SUPPRESS"), (202, String::new()), "the framework still exists");
+    assert_eq!(call(OPS, "SUPPRESS"), (202, String::new()), "the framework should still exist");
 }
 
 #[test]
@@ -161,10 +171,11 @@ fn pymesos_authenticates() {
     let cluster = keys.cluster();
     let script =
         |name: &str| Path::new(env!("CARGO_MANIFEST_DIR")).join("conformance/pymesos").join(name);
-    let python = python("pymesos-0.3.15", &script("install.sh")).expect("pymesos");
+    let python =
+        python("pymesos-0.3.15", &script("install.sh")).expect("pymesos should be installed");
     let mut scheduler = Command::new(python);
     scheduler.arg(script("scheduler.py")).args([cluster.address(), "bob", "hunter2"]);
-    let output = output(&mut scheduler).expect("python");
+    let output = output(&mut scheduler).expect("Python should run");
     assert!(said(&output).contains("all went as it should"), "{}", said(&output));
 }
 
@@ -180,7 +191,7 @@ fn agent_authenticates_operators_and_executors() {
     let agent_flags =
         vec![keys.flag("credential", "agent"), keys.flag("http-credentials", "known")];
     let options = Options { master_flags, agent_flags, ..Options::default() };
-    let cluster = Cluster::start(options).expect("a cluster");
+    let cluster = Cluster::start(options).expect("the cluster should start");
     let ask = |method, path, headers: &[_], body: &str| {
         let headers = [&[JSON], headers].concat();
         let answer = request_to(cluster.agent_address(), method, path, &headers, body.as_bytes());
@@ -206,7 +217,7 @@ fn agent_authenticates_operators_and_executors() {
     crate::sdk_examples::sleepers(&cluster, "http");
 
     let greet = ["run", &keys.flag("credential", "ops"), "--", "echo", "hello"];
-    let greeted = cluster.mezzo(&greet).expect("runs");
+    let greeted = cluster.mezzo(&greet).expect("mezzo should run");
     assert!(said(&greeted).contains("hello"), "{}", said(&greeted));
 }
 
@@ -221,7 +232,10 @@ fn documented_acls_allow_and_deny_as_described() {
     let known = principals.map(|name| serde_json::json!({ "principal": name, "secret": "s" }));
     keys.write("known", &serde_json::json!({ "credentials": known }).to_string());
     for shown in &known {
-        keys.write(shown["principal"].as_str().expect("a name"), &shown.to_string());
+        keys.write(
+            shown["principal"].as_str().expect("the principal should be a string"),
+            &shown.to_string(),
+        );
     }
     let master_flags = vec![
         keys.flag("credentials", "known"),
@@ -230,13 +244,13 @@ fn documented_acls_allow_and_deny_as_described() {
     ];
     let agent_flags = vec![keys.flag("credential", "agent-1")];
     let options = Options { master_flags, agent_flags, ..Options::default() };
-    let mut cluster = Cluster::prepare(options).expect("a place for a cluster");
-    cluster.start_master().expect("a master");
-    cluster.start_agent_alone().expect("an agent");
+    let mut cluster = Cluster::prepare(options).expect("the cluster should be set up");
+    cluster.start_master().expect("the master should start");
+    cluster.start_agent_alone().expect("the agent should start");
     let run = |cluster: &Cluster, who: &str, flags: &[&str]| {
         let who = keys.flag("credential", who);
         let command = [&["run", &who, "--timeout=1m"], flags, &["--", "echo", "hello"]].concat();
-        let output = cluster.mezzo(&command).expect("runs");
+        let output = cluster.mezzo(&command).expect("mezzo should run");
         (output.status.success(), said(&output))
     };
     let (is_done, heard) = run(&cluster, "ops", &["--user=nobody", "--role=db"]);
@@ -253,54 +267,54 @@ fn documented_acls_allow_and_deny_as_described() {
         assert!(!is_done && heard.contains(reason), "{who} {flags:?}: {heard}");
     }
 
-    cluster.kill_agent().expect("ends");
+    cluster.kill_agent().expect("the agent should be killed");
     cluster.set_agent_flags(&[&keys.flag("credential", "guest")]);
-    cluster.start_agent_alone().expect("it serves, and looks for its master");
+    cluster.start_agent_alone().expect("the agent should start");
     let refused = |cluster: &Cluster| {
         (cluster.logged(mezzo_tests::Daemon::Agent, "'guest' may not register_agents") > 0)
             .then_some(())
     };
-    cluster.wait("the refusal", refused).expect("said in its log");
+    cluster.wait("the refusal to appear in the log", refused).expect("the wait should succeed");
 }
 
 #[test]
 fn rejects_agent_with_unknown_credential() {
     let keys = Keys::new();
     let mut cluster = keys.cluster();
-    cluster.kill_agent().expect("ends");
+    cluster.kill_agent().expect("the agent should be killed");
     cluster.set_agent_flags(&[&keys.flag("credential", "wrong")]);
-    cluster.start_agent_alone().expect("it serves, and looks for its master");
+    cluster.start_agent_alone().expect("the agent should start");
     let refused = |cluster: &Cluster| {
         (cluster.logged(mezzo_tests::Daemon::Agent, "credentials are missing or wrong") > 0)
             .then_some(())
     };
-    cluster.wait("the refusal", refused).expect("said in its log");
+    cluster.wait("the refusal to appear in the log", refused).expect("the wait should succeed");
 }
 
 #[test]
 fn masters_authenticate_each_other() {
     let keys = Keys::new();
-    let mut masters = Masters::prepare(3).expect("three masters");
+    let mut masters = Masters::prepare(3).expect("the masters should be set up");
     let complaint = masters.complaint(
         0,
         &[],
         &["--initial-cluster=a:1,b:1", &keys.flag("credentials", "known")],
     );
-    let complaint = complaint.expect("does not start");
+    let complaint = complaint.expect("the master should refuse to start");
     assert!(complaint.contains("must authenticate to each other"), "{complaint}");
 
     let credentials = keys.flag("credentials", "known");
     let credential = keys.flag("credential", "master");
     let flags = [credentials.as_str(), &credential, "--authenticate-http-readonly=false"];
     masters.set_flags(&flags);
-    masters.start_founders().expect("they elect one");
+    masters.start_founders().expect("the masters should elect a leader");
     let ops = keys.flag("credential", "ops");
-    let set = masters.mezzo(&["weights", "set", "eng=2.5", &ops]).expect("runs");
+    let set = masters.mezzo(&["weights", "set", "eng=2.5", &ops]).expect("mezzo should run");
     assert!(set.status.success(), "{}", said(&set));
-    let leader = masters.leader().expect("a leader");
-    masters.end(leader, Signal::SIGKILL).expect("kills");
-    masters.leader().expect("the next one");
-    let weights = masters.mezzo(&["weights", "list", &ops]).expect("runs");
+    let leader = masters.leader().expect("a master should be leader");
+    masters.end(leader, Signal::SIGKILL).expect("the master should exit");
+    masters.leader().expect("a new leader should be elected");
+    let weights = masters.mezzo(&["weights", "list", &ops]).expect("mezzo should run");
     assert!(said(&weights).contains("2.5"), "{}", said(&weights));
 
     // A valid credential of another principal does not allow replication calls.
@@ -325,11 +339,11 @@ fn accepts_jwt_instead_of_secret() {
     // The agent has a token, too.
     let agent_flags = [&flags[..], &[format!("--token={token}")]].concat();
     let options = Options { master_flags, agent_flags, ..Options::default() };
-    let cluster = Cluster::start(options).expect("the agent's token is good");
-    let refused = cluster.mezzo(&["run", "--", "true"]).expect("runs");
+    let cluster = Cluster::start(options).expect("the agent's token should be accepted");
+    let refused = cluster.mezzo(&["run", "--", "true"]).expect("mezzo should run");
     assert!(!refused.status.success(), "{}", said(&refused));
     let greeted = cluster.mezzo(&["run", &format!("--token={token}"), "--", "echo", "hello"]);
-    let greeted = greeted.expect("runs");
+    let greeted = greeted.expect("mezzo should run");
     assert!(said(&greeted).contains("hello"), "{}", said(&greeted));
 }
 
@@ -348,16 +362,21 @@ pub(crate) struct Certificates {
 
 impl Certificates {
     pub(crate) fn new() -> Self {
-        let certificates = Self { directory: TempDir::new().expect("a directory") };
+        let certificates =
+            Self { directory: TempDir::new().expect("a temporary directory should be created") };
         let dir = certificates.path("");
         for arguments in [
             &["master", "--host=127.0.0.1,localhost"][..],
             &["agent", "--host=127.0.0.1"],
             &["ops"],
         ] {
-            let mut mezzo = Command::new(mezzo_tests::binary("mezzo").expect("built"));
-            let output =
-                mezzo.args(["certs", "--dir", &dir]).args(arguments).output().expect("runs");
+            let mut mezzo =
+                Command::new(mezzo_tests::binary("mezzo").expect("the binary should be built"));
+            let output = mezzo
+                .args(["certs", "--dir", &dir])
+                .args(arguments)
+                .output()
+                .expect("the command should run");
             assert!(output.status.success(), "{}", said(&output));
         }
         certificates
@@ -382,27 +401,29 @@ fn tls_encrypts_traffic_of_masters_agents_and_clients() {
     let certificates = Certificates::new();
     let as_ops = certificates.of("ops");
     let as_ops = as_ops.each_ref().map(String::as_str);
-    let mut masters = Masters::prepare(3).expect("three masters");
+    let mut masters = Masters::prepare(3).expect("the masters should be set up");
     let flags = certificates.of("master");
     let [ca, certificate, key] = flags.each_ref().map(String::as_str);
     masters.set_flags(&[ca, certificate, key, "--root-submissions"]);
     for index in 0..3 {
-        masters.start_founder(index).expect("starts");
+        masters.start_founder(index).expect("the master should start");
     }
-    let set = masters.mezzo(&[&["weights", "set", "eng=2.5"], &as_ops[..]].concat()).expect("runs");
+    let set = masters
+        .mezzo(&[&["weights", "set", "eng=2.5"], &as_ops[..]].concat())
+        .expect("mezzo should run");
     assert!(set.status.success(), "{}{}", said(&set), masters.logs());
     for command in [&["weights", "list"][..], &["run", "--", "true"]] {
-        let plain = masters.mezzo(command).expect("runs");
+        let plain = masters.mezzo(command).expect("mezzo should run");
         assert!(!plain.status.success(), "{}", said(&plain));
         assert!(said(&plain).contains("requires TLS"), "{}", said(&plain));
     }
 
-    let mut cluster = Cluster::prepare(Options::default()).expect("a place for an agent");
+    let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     cluster.set_master(&masters.addresses());
     cluster.set_agent_flags(&certificates.of("agent").each_ref().map(String::as_str));
-    cluster.start_agent_alone().expect("an agent");
+    cluster.start_agent_alone().expect("the agent should start");
     let greet = [&["run"], &as_ops[..], &["--", "echo", "hello"]].concat();
-    let greeted = cluster.mezzo(&greet).expect("runs");
+    let greeted = cluster.mezzo(&greet).expect("mezzo should run");
     // The task's output comes from the agent, whose port is also encrypted.
     assert!(said(&greeted).contains("hello"), "{}{}", said(&greeted), cluster.logs());
     // Only executors on the agent's own machine may use plaintext.
@@ -429,26 +450,26 @@ fn enables_tls_without_downtime() {
         (of_master.each_ref().map(String::as_str), of_agent.each_ref().map(String::as_str));
     let as_ops = certificates.of("ops");
     let as_ops = as_ops.each_ref().map(String::as_str);
-    let mut masters = Masters::prepare(3).expect("three masters");
+    let mut masters = Masters::prepare(3).expect("the masters should be set up");
     masters.set_flags(&["--root-submissions"]);
-    masters.start_founders().expect("one leads");
-    let mut cluster = Cluster::prepare(Options::default()).expect("a place for an agent");
+    masters.start_founders().expect("the masters should elect a leader");
+    let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     cluster.set_master(&masters.addresses());
-    cluster.start_agent_alone().expect("an agent");
+    cluster.start_agent_alone().expect("the agent should start");
     let greeting = |cluster: &Cluster, who: &[&str]| {
         let greet = [&["run"], who, &["--", "echo", "hello"]].concat();
-        let greeted = cluster.mezzo(&greet).expect("runs");
+        let greeted = cluster.mezzo(&greet).expect("mezzo should run");
         assert!(greeted.status.success() && said(&greeted).contains("hello"), "{}", said(&greeted));
     };
     let lasting = ["run", "--detach", "--name=lasting", "--", "sleep", "1000"];
-    let lasting = cluster.mezzo(&lasting).expect("runs");
+    let lasting = cluster.mezzo(&lasting).expect("mezzo should run");
     assert!(lasting.status.success(), "{}", said(&lasting));
 
     let restart = |masters: &mut Masters, flags: &[&str], who: &[&str]| {
         masters.set_flags(&[flags, &["--root-submissions"]].concat());
         for index in 0..3 {
-            masters.end(index, Signal::SIGTERM).expect("ends");
-            masters.start_founder(index).expect("starts");
+            masters.end(index, Signal::SIGTERM).expect("the master should exit");
+            masters.start_founder(index).expect("the master should start");
             // Wait until this master has caught up before stopping the next.
             let is_back = |masters: &Masters| {
                 let listed = masters.mezzo(&[&["masters", "--output=json"], who].concat()).ok()?;
@@ -458,23 +479,25 @@ fn enables_tls_without_downtime() {
                 };
                 listed.as_array()?.iter().all(is_here).then_some(())
             };
-            masters.wait("the master to be back", is_back).expect("it follows");
+            masters
+                .wait("the restarted master to catch up", is_back)
+                .expect("the wait should succeed");
         }
     };
     restart(&mut masters, &[&of_master[..], &["--allow-plaintext"]].concat(), &[]);
     greeting(&cluster, &[]);
-    cluster.end_agent(Signal::SIGTERM).expect("ends");
+    cluster.end_agent(Signal::SIGTERM).expect("the agent should exit");
     cluster.set_agent_flags(&[&of_agent[..], &["--allow-plaintext"]].concat());
-    cluster.start_agent_alone().expect("an agent");
+    cluster.start_agent_alone().expect("the agent should start");
     greeting(&cluster, &[]);
     greeting(&cluster, &as_ops);
     restart(&mut masters, &of_master, &as_ops);
-    cluster.end_agent(Signal::SIGTERM).expect("ends");
+    cluster.end_agent(Signal::SIGTERM).expect("the agent should exit");
     cluster.set_agent_flags(&of_agent);
-    cluster.start_agent_alone().expect("an agent");
+    cluster.start_agent_alone().expect("the agent should start");
     greeting(&cluster, &as_ops);
-    assert!(!cluster.mezzo(&["ps"]).expect("runs").status.success());
-    let listed = cluster.mezzo(&[&["ps"], &as_ops[..]].concat()).expect("runs");
+    assert!(!cluster.mezzo(&["ps"]).expect("mezzo should run").status.success());
+    let listed = cluster.mezzo(&[&["ps"], &as_ops[..]].concat()).expect("mezzo should run");
     assert!(said(&listed).contains("lasting"), "{}", said(&listed));
 }
 
@@ -483,26 +506,26 @@ fn enables_tls_without_downtime() {
 #[test]
 fn rejects_master_with_agent_certificate() {
     let certificates = Certificates::new();
-    let mut impostor = Masters::prepare(1).expect("a master");
+    let mut impostor = Masters::prepare(1).expect("the master should be set up");
     impostor.set_flags(&certificates.of("agent").each_ref().map(String::as_str));
-    impostor.start(0, &[]).expect("starts");
+    impostor.start(0, &[]).expect("the process should start");
     let as_ops = certificates.of("ops");
     let as_ops = as_ops.each_ref().map(String::as_str);
-    let refused = impostor.mezzo(&[&["agents"], &as_ops[..]].concat()).expect("runs");
+    let refused = impostor.mezzo(&[&["agents"], &as_ops[..]].concat()).expect("mezzo should run");
     assert!(said(&refused).contains("not valid for name \"master.mezzo\""), "{}", said(&refused));
 
-    let mut cluster = Cluster::prepare(Options::default()).expect("a place for an agent");
+    let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     cluster.set_master(&impostor.addresses());
     cluster.set_agent_flags(&certificates.of("agent").each_ref().map(String::as_str));
-    cluster.start_agent_alone().expect("it looks for its master");
+    cluster.start_agent_alone().expect("the agent should start");
     let has_refused = |cluster: &Cluster| cluster.logs().contains("master.mezzo").then_some(());
-    cluster.wait("the agent to refuse the master", has_refused).expect("refused");
+    cluster.wait("the agent to refuse the master", has_refused).expect("the wait should succeed");
 }
 
 #[test]
 fn tls_works_with_curl_and_openssl() {
     let certificates = Certificates::new();
-    let mut masters = Masters::prepare(1).expect("a master");
+    let mut masters = Masters::prepare(1).expect("the master should be set up");
     // Clients without a certificate authenticate with a secret. Only `ops` may read flags and set weights.
     let keys = Keys::new();
     let acls = r#"--acls={"permissive": false,
@@ -512,7 +535,7 @@ fn tls_works_with_curl_and_openssl() {
     let flags = certificates.of("master");
     let [authority, certificate, key] = flags.each_ref().map(String::as_str);
     masters.set_flags(&[authority, certificate, key, &known, acls]);
-    masters.start(0, &[]).expect("starts");
+    masters.start(0, &[]).expect("the process should start");
     let (address, ca) = (masters.address(0), certificates.path("ca.pem"));
     let url = |path: &str| format!("https://{address}{path}");
     let quiet =
@@ -554,5 +577,5 @@ fn tls_works_with_curl_and_openssl() {
     }
     let (is_content, answer) =
         run("openssl", &["s_client", "-connect", address, "-CAfile", &ca, "-tls1_1"]);
-    assert!(!is_content, "older versions are refused: {answer}");
+    assert!(!is_content, "older TLS versions should be refused: {answer}");
 }

@@ -51,24 +51,29 @@ fn fitting(offer: &v1::Offer) -> usize {
 }
 
 fn peak_kib(pid: i32) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("the agent lives");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("a peak");
-    line.trim().trim_end_matches(" kB").parse().expect("a number")
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))
+        .expect("the agent should be running");
+    let line = status
+        .lines()
+        .find_map(|line| line.strip_prefix("VmHWM:"))
+        .expect("the agent's status should have its peak memory");
+    line.trim().trim_end_matches(" kB").parse().expect("the text should be a number")
 }
 
 /// The attack: large tasks for an executor that never subscribes.
 #[tokio::test]
 async fn agent_limits_memory_of_tasks_queued_for_executor() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let framework = Framework::new("greedy", "root");
-    let (calls, mut events) =
-        Scheduler::connect(cluster.address(), framework).await.expect("subscribes");
+    let (calls, mut events) = Scheduler::connect(cluster.address(), framework)
+        .await
+        .expect("the framework should subscribe");
     let mut launched = 0;
     let mut refused = BTreeSet::new();
     let attack = async {
         // The tasks that the agent keeps use 100 MB; the rest must be rejected.
         while launched < LAUNCHES || refused.len() < LAUNCHES - 40 {
-            match events.next().await.expect("the subscription lives") {
+            match events.next().await.expect("the subscription should stay open") {
                 Event::Offers(offers) if launched < LAUNCHES => {
                     for offer in offers {
                         let count = LAUNCHES_PER_CALL.min(fitting(&offer));
@@ -83,7 +88,7 @@ async fn agent_limits_memory_of_tasks_queued_for_executor() {
                         let is_last = launched == LAUNCHES;
                         let refuse = Duration::from_secs(if is_last { 3600 } else { 0 });
                         let accepted = calls.accept(vec![offer.id], vec![launch], Some(refuse));
-                        accepted.await.expect("accepts");
+                        accepted.await.expect("ACCEPT should succeed");
                     }
                 }
                 Event::Update(status) => {
@@ -95,7 +100,9 @@ async fn agent_limits_memory_of_tasks_queued_for_executor() {
             }
         }
     };
-    tokio::time::timeout(patience(120), attack).await.expect("most tasks are refused");
-    let peak = peak_kib(cluster.agent_pid().expect("an agent"));
+    tokio::time::timeout(patience(120), attack)
+        .await
+        .expect("most tasks should be refused in time");
+    let peak = peak_kib(cluster.agent_pid().expect("the agent should be running"));
     assert!(peak < PEAK_KIB_MAX, "{peak} KiB");
 }

@@ -38,8 +38,8 @@ struct Spy {
 impl Spy {
     async fn start(master: &str) -> Self {
         let spy = Spy::default();
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let port = listener.local_addr().expect("an address").port();
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port should be free");
+        let port = listener.local_addr().expect("the socket should have an address").port();
         let server =
             tonic::transport::Server::builder().add_service(OperatorServer::new(spy.clone()));
         tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
@@ -58,10 +58,19 @@ impl Spy {
         };
         tell(&outgoing, Told::Register(Box::new(register))).await;
         let channel = tonic::transport::Channel::from_shared(format!("http://{master}"));
-        let channel = channel.expect("an address").connect().await.expect("a master");
+        let channel = channel
+            .expect("the address should be valid")
+            .connect()
+            .await
+            .expect("the master should accept the connection");
         let mut request = Request::new(ReceiverStream::new(messages));
-        request.metadata_mut().insert("authorization", AGENT.parse().expect("a header"));
-        let answer = AgentLinkClient::new(channel).connect(request).await.expect("is let in");
+        request
+            .metadata_mut()
+            .insert("authorization", AGENT.parse().expect("the header should be valid"));
+        let answer = AgentLinkClient::new(channel)
+            .connect(request)
+            .await
+            .expect("the master should accept the agent's stream");
         let mut orders = answer.into_inner();
         tokio::spawn(async move {
             while let Ok(Some(order)) = orders.message().await {
@@ -79,8 +88,9 @@ impl Spy {
 
     fn see<T>(&self, request: &Request<T>) {
         let shown = request.metadata().get("authorization");
-        let shown = shown.map(|shown| shown.to_str().expect("text").to_owned());
-        self.seen.lock().expect("no panic").push(shown.unwrap_or_default());
+        let shown =
+            shown.map(|shown| shown.to_str().expect("the value should be valid text").to_owned());
+        self.seen.lock().expect("the mutex should not be poisoned").push(shown.unwrap_or_default());
     }
 }
 
@@ -90,8 +100,12 @@ async fn tell(outgoing: &mpsc::Sender<AgentToMaster>, message: Told) {
 }
 
 fn running(run: &RunTask) -> StatusUpdate {
-    let task = v1::TaskInfo::decode(run.task_info.clone()).expect("a task");
-    let framework = run.framework_info.clone().and_then(|info| info.id).expect("an id");
+    let task = v1::TaskInfo::decode(run.task_info.clone()).expect("the task should decode");
+    let framework = run
+        .framework_info
+        .clone()
+        .and_then(|info| info.id)
+        .expect("the framework should have an id");
     let status = v1::TaskStatus {
         task_id: task.task_id,
         agent_id: Some(task.agent_id),
@@ -148,7 +162,7 @@ fn cluster(keys: &Keys, more_of_agent: &[String]) -> Cluster {
         agent_flags: [&agent_flags[..], more_of_agent].concat(),
         ..Options::default()
     })
-    .expect("a cluster")
+    .expect("the cluster should start")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -159,14 +173,14 @@ async fn fake_agent_cannot_reuse_client_credentials() {
     let is_there = |cluster: &Cluster| {
         (cluster.master_metric("master/slaves_active").ok()? == 2.0).then_some(())
     };
-    cluster.wait("the fake agent to register", is_there).expect("it has a credential");
+    cluster.wait("the fake agent to register", is_there).expect("the wait should succeed");
 
     keys.write("token", TOKEN);
     for (flag, task) in [("credential", "by-secret"), ("token", "by-token")] {
         let own = keys.flag(flag, if flag == "token" { "token" } else { "ops" });
         // The task is too large for the real agent, so it goes to the fake agent.
         let run = ["run", &own, "--detach", "--cpus=2", "--name", task, "--", "true"];
-        let run = cluster.mezzo(&run).expect("runs");
+        let run = cluster.mezzo(&run).expect("mezzo should run");
         assert!(run.status.success(), "{}", said(&run));
         let file = format!("{task}:stdout");
         for command in [
@@ -176,8 +190,9 @@ async fn fake_agent_cannot_reuse_client_credentials() {
             &["stats", "--interval=1ms", task],
             &["top", "--count=1", "--interval=1ms"],
         ] {
-            cluster.mezzo(&[command, &[own.as_str()]].concat()).expect("runs");
-            let seen = std::mem::take(&mut *spy.seen.lock().expect("no panic"));
+            cluster.mezzo(&[command, &[own.as_str()]].concat()).expect("mezzo should run");
+            let seen =
+                std::mem::take(&mut *spy.seen.lock().expect("the mutex should not be poisoned"));
             assert!(!seen.is_empty(), "{command:?} did not call the agent");
             for shown in seen {
                 let shown = ("Authorization", shown.as_str());
@@ -209,26 +224,33 @@ fn agent_accepts_tokens_issued_by_master() {
         go.display()
     );
     let run = ["run", &ops, "--detach", "--name=talks", "--", "sh", "-c", &script];
-    let run = cluster.mezzo(&run).expect("runs");
+    let run = cluster.mezzo(&run).expect("mezzo should run");
     assert!(run.status.success(), "{}", said(&run));
 
-    let refused = cluster.mezzo(&["logs", &bob, "talks"]).expect("runs");
+    let refused = cluster.mezzo(&["logs", &bob, "talks"]).expect("mezzo should run");
     assert!(said(&refused).contains("Not authorized"), "{}", said(&refused));
 
-    let mut logs = std::process::Command::new(mezzo_tests::binary("mezzo").expect("built"))
-        .env("MEZZO_MASTER", cluster.address())
-        .args(["logs", &ops, "--follow", "talks"])
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("starts");
-    let mut lines = BufReader::new(logs.stdout.take().expect("piped")).lines();
-    let mut next = || lines.next().expect("a line").expect("text");
+    let mut logs = std::process::Command::new(
+        mezzo_tests::binary("mezzo").expect("the binary should be built"),
+    )
+    .env("MEZZO_MASTER", cluster.address())
+    .args(["logs", &ops, "--follow", "talks"])
+    .stdout(Stdio::piped())
+    .spawn()
+    .expect("the process should start");
+    let mut lines = BufReader::new(logs.stdout.take().expect("the output should be piped")).lines();
+    let mut next = || {
+        lines
+            .next()
+            .expect("the output should have another line")
+            .expect("the line should be readable")
+    };
     assert_eq!(next(), "one");
     // After a restart, the agent has a new key, so `mezzo` needs a new token.
-    cluster.kill_agent().expect("killed");
-    cluster.start_agent().expect("registers");
-    std::fs::write(go, "").expect("written");
+    cluster.kill_agent().expect("the agent should be killed");
+    cluster.start_agent().expect("the agent should register");
+    std::fs::write(go, "").expect("the write should succeed");
     assert_eq!(next(), "two");
-    logs.kill().expect("killed");
-    logs.wait().expect("ended");
+    logs.kill().expect("the process should be killed");
+    logs.wait().expect("the process should exit");
 }

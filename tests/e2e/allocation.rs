@@ -27,7 +27,9 @@ fn on_racks(regex: &str) -> OfferConstraints {
 
 async fn next_offers(events: &mut Events) -> Vec<v1::Offer> {
     loop {
-        if let Event::Offers(offers) = events.next().await.expect("the subscription lives") {
+        if let Event::Offers(offers) =
+            events.next().await.expect("the subscription should stay open")
+        {
             return offers;
         }
     }
@@ -36,9 +38,9 @@ async fn next_offers(events: &mut Events) -> Vec<v1::Offer> {
 /// Returns the first row of `mezzo explain`.
 fn explain(cluster: &Cluster, whom: &[&str]) -> Value {
     let arguments = [&["--output", "json", "explain"], whom].concat();
-    let output = cluster.mezzo(&arguments).expect("runs");
+    let output = cluster.mezzo(&arguments).expect("mezzo should run");
     assert!(output.status.success(), "{output:?}");
-    let rows: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    let rows: Value = serde_json::from_slice(&output.stdout).expect("the JSON should parse");
     rows[0].clone()
 }
 
@@ -48,26 +50,35 @@ async fn constraints_filter_offers_and_explain_gives_reason() {
     let agent_flags = flags(["--attributes=rack:r1", "--domain=eu/a"]);
     let master_flags = flags(["--log-level=info,mezzo::allocation=trace", "--domain=eu/b"]);
     let options = Options { master_flags, agent_flags, ..Options::default() };
-    let cluster = Cluster::start(options).expect("a cluster");
+    let cluster = Cluster::start(options).expect("the cluster should start");
     let picky = || Framework::new("picky", "root");
     let connected = Scheduler::connect(cluster.address(), picky()).await;
-    let (calls, mut events) = connected.expect("subscribes");
+    let (calls, mut events) = connected.expect("the framework should subscribe");
     let offers = next_offers(&mut events).await;
     let (framework, agent) = (&offers[0].framework_id.value, &offers[0].agent_id.value);
     let domain = offers[0].domain.clone();
-    assert_eq!(domain, Some(mezzo_types::parse_domain("eu/a").expect("a domain")));
+    assert_eq!(
+        domain,
+        Some(mezzo_types::parse_domain("eu/a").expect("the domain should be valid"))
+    );
     let row = explain(&cluster, &["agent", agent]);
     assert_eq!(
         (&row["framework"], &row["reason"]),
         (&framework.as_str().into(), &"nothing is free on this agent".into())
     );
-    assert_eq!(row["dominant_share"], 1.0, "an offer counts");
+    assert_eq!(row["dominant_share"], 1.0, "offered resources should count towards the share");
 
     let bad = calls.update_framework(picky(), vec![], Some(on_racks("r("))).await;
-    let bad = bad.expect_err("no expression").to_string();
+    let bad = bad.expect_err("an invalid regular expression should be refused").to_string();
     assert!(bad.contains("'r(', which cannot be used"), "{bad}");
-    calls.update_framework(picky(), vec![], Some(on_racks("r[2-9]"))).await.expect("taken");
-    calls.decline(vec![offers[0].id.clone()], Some(Duration::ZERO)).await.expect("declined");
+    calls
+        .update_framework(picky(), vec![], Some(on_racks("r[2-9]")))
+        .await
+        .expect("UPDATE_FRAMEWORK should succeed");
+    calls
+        .decline(vec![offers[0].id.clone()], Some(Duration::ZERO))
+        .await
+        .expect("DECLINE should succeed");
     let row = explain(&cluster, &["framework", framework]);
     assert_eq!(row["reason"], "excluded by the framework's offer constraints");
     let passed_over =
@@ -75,9 +86,12 @@ async fn constraints_filter_offers_and_explain_gives_reason() {
     assert!(cluster.logged(Daemon::Master, &passed_over) > 0, "{}", cluster.logs());
     assert_eq!((&row["agents"], &row["example_agent_id"]), (&1.into(), &agent.as_str().into()));
 
-    calls.update_framework(picky(), vec![], Some(on_racks("r[1-9]"))).await.expect("taken");
+    calls
+        .update_framework(picky(), vec![], Some(on_racks("r[1-9]")))
+        .await
+        .expect("UPDATE_FRAMEWORK should succeed");
     assert_eq!(next_offers(&mut events).await[0].agent_id.value, *agent);
-    let unknown = cluster.mezzo(&["explain", "role", "nobody"]).expect("runs");
+    let unknown = cluster.mezzo(&["explain", "role", "nobody"]).expect("mezzo should run");
     let complaint = String::from_utf8_lossy(&unknown.stderr).into_owned();
     assert!(complaint.contains("no framework is in the role 'nobody'"), "{complaint}");
 }

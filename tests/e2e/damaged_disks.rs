@@ -17,10 +17,10 @@ use crate::sandbox::sandboxes;
 /// silently, and its task keeps running.
 #[tokio::test]
 async fn task_survives_work_dir_faults() {
-    let mut cluster = Cluster::prepare(Options::default()).expect("a cluster");
-    let _disk = Disk::mount(&cluster.agent_work_dir(), SMALL).expect("a disk");
-    cluster.start_master().expect("starts");
-    cluster.start_agent().expect("starts");
+    let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
+    let _disk = Disk::mount(&cluster.agent_work_dir(), SMALL).expect("the test disk should mount");
+    cluster.start_master().expect("the master should start");
+    cluster.start_agent().expect("the agent should start");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(until_told(&cluster)));
     probe.until_running("runs").await;
@@ -36,25 +36,28 @@ async fn task_survives_work_dir_faults() {
 /// master returns.
 fn meets_another_cluster(cluster: &mut Cluster) {
     let (own, away) = (cluster.master_work_dir(), cluster.directory().join("away"));
-    cluster.kill_master().expect("killed");
-    fs::rename(&own, &away).expect("moves");
-    cluster.start_master().expect("another cluster's");
+    cluster.kill_master().expect("the master should be killed");
+    fs::rename(&own, &away).expect("the rename should succeed");
+    cluster.start_master().expect("the master of a new cluster should start");
     let refused = |cluster: &Cluster| {
         let text = cluster.logs();
         let told = text.contains("belongs to the cluster '")
             && text.contains("set --master to a master of the agent's cluster");
         told.then_some(())
     };
-    cluster.wait("the agent to be refused", refused).expect("is refused");
-    assert_eq!(cluster.master_metric("master/slaves_active").expect("answers"), 0.0);
-    cluster.kill_master().expect("killed");
-    fs::remove_dir_all(&own).expect("removes");
-    fs::rename(&away, &own).expect("moves back");
-    cluster.start_master().expect("its own");
+    cluster.wait("the agent to be refused", refused).expect("the wait should succeed");
+    assert_eq!(
+        cluster.master_metric("master/slaves_active").expect("the metric should exist"),
+        0.0
+    );
+    cluster.kill_master().expect("the master should be killed");
+    fs::remove_dir_all(&own).expect("the directory should be removed");
+    fs::rename(&away, &own).expect("the rename should succeed");
+    cluster.start_master().expect("the original master should start");
     let back = |cluster: &Cluster| {
         (cluster.master_metric("master/slaves_active").ok()? == 1.0).then_some(())
     };
-    cluster.wait("the agent to be back", back).expect("is back");
+    cluster.wait("the agent to re-register", back).expect("the wait should succeed");
 }
 
 /// Changes the newest write-ahead log of the agent's records.
@@ -64,26 +67,26 @@ fn damage(cluster: &Cluster, change: impl FnOnce(&mut Vec<u8>)) {
 
 /// Simulates a machine crash in the middle of writing a record.
 fn has_a_torn_log(cluster: &mut Cluster) {
-    cluster.kill_agent().expect("killed");
+    cluster.kill_agent().expect("the agent should be killed");
     // Append a record header with a truncated payload.
     damage(cluster, |bytes| bytes.extend_from_within(..20));
-    cluster.start_agent().expect("starts");
+    cluster.start_agent().expect("the agent should start");
     assert!(!cluster.logs().contains("damaged"), "{}", cluster.logs());
 }
 
 /// Makes the store immutable, because file modes do not restrict root.
 fn may_not_write(cluster: &mut Cluster) {
-    cluster.kill_agent().expect("killed");
+    cluster.kill_agent().expect("the agent should be killed");
     let store = cluster.agent_work_dir().join("meta");
     let protect = |flag: &str| {
         let status = Command::new("chattr").arg(flag).arg(&store).status();
-        assert!(status.expect("chattr is installed (e2fsprogs)").success());
+        assert!(status.expect("chattr should be installed (e2fsprogs)").success());
     };
     protect("+i");
-    cluster.start_agent_alone().expect_err("may not write");
+    cluster.start_agent_alone().expect_err("the agent should reject an unwritable store");
     assert!(cluster.logs().contains("is not writable by this user"), "{}", cluster.logs());
     protect("-i");
-    cluster.start_agent().expect("starts");
+    cluster.start_agent().expect("the agent should start");
 }
 
 /// Corrupts the middle of the log, before synced records, so the damage cannot be a torn tail.
@@ -94,40 +97,42 @@ async fn has_a_damaged_log(cluster: &mut Cluster, probe: &mut Probe) {
         rest.split([',', '}']).next()?.trim().parse::<f64>().ok()
     };
     for id in ["first", "second", "third"] {
-        let before = syncs(cluster).expect("a metric");
+        let before = syncs(cluster).expect("the sync metric should exist");
         let status = probe.run_on_new_offers(id, "true").await;
         assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
         let synced = |cluster: &Cluster| (syncs(cluster)? > before).then_some(());
-        cluster.wait("the records to be on the disk", synced).expect("syncs");
+        cluster.wait("the agent's records to be synced", synced).expect("the wait should succeed");
     }
-    cluster.kill_agent().expect("killed");
+    cluster.kill_agent().expect("the agent should be killed");
     damage(cluster, |bytes| {
         let early = bytes.len() / 4;
         bytes[early] ^= 0x55;
     });
-    cluster.start_agent_alone().expect_err("is damaged");
+    cluster.start_agent_alone().expect_err("the agent should reject a damaged store");
     let logs = cluster.logs();
     assert!(logs.contains("the write-ahead log of store"), "{logs}");
     assert!(logs.contains("`mezzo agent repair`"), "{logs}");
     let work_dir = cluster.agent_work_dir().display().to_string();
     for (yes, code, said) in [(None, 1, "nothing was changed"), (Some("--yes"), 0, "is kept as")] {
         let arguments = ["agent", "repair", "--work-dir", &work_dir].into_iter().chain(yes);
-        let output = cluster.mezzo(&Vec::from_iter(arguments)).expect("runs");
+        let output = cluster.mezzo(&Vec::from_iter(arguments)).expect("mezzo should run");
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         assert!(output.status.code() == Some(code) && text.contains(said), "{text}");
     }
-    cluster.start_agent().expect("starts");
+    cluster.start_agent().expect("the agent should start");
 }
 
 /// Neither daemon starts on, repairs or modifies a store with a newer format.
 #[test]
 fn rejects_and_preserves_store_with_newer_format() {
-    let cluster = Cluster::prepare(Options::default()).expect("a cluster");
+    let cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     for (daemon, store) in [("master", "store"), ("agent", "meta")] {
         let work_dir = cluster.directory().join(daemon);
         let newer = Layout::new(daemon, 99, ["later"]);
-        let open = || Store::open(work_dir.join(store), &newer).expect("opens");
-        open().write_and_sync(Batch::new().put("later", "key", "value")).expect("writes");
+        let open = || Store::open(work_dir.join(store), &newer).expect("the store should open");
+        open()
+            .write_and_sync(Batch::new().put("later", "key", "value"))
+            .expect("the store should be writable");
         let (work, run) = (text(&work_dir), text(&cluster.directory().join("run")));
         let mut start = vec![daemon, "--port=0", "--work-dir", &work];
         if daemon == "agent" {
@@ -135,12 +140,12 @@ fn rejects_and_preserves_store_with_newer_format() {
             start.extend(["--runtime-dir", &run].into_iter().chain(more));
         }
         for line in [&start[..], &[daemon, "repair", "--yes", "--work-dir", &work]] {
-            let output = cluster.mezzo(line).expect("runs");
+            let output = cluster.mezzo(line).expect("mezzo should run");
             let errors = String::from_utf8_lossy(&output.stderr).into_owned();
             assert_eq!(output.status.code(), Some(1), "{errors}");
             assert!(errors.contains("has format 99, written by a newer Mezzo"), "{errors}");
         }
-        let found = open().get("later", "key").expect("reads");
+        let found = open().get("later", "key").expect("the store should be readable");
         assert_eq!(found.as_deref(), Some(&b"value"[..]), "{daemon}");
     }
 }
@@ -153,10 +158,11 @@ fn text(path: &Path) -> String {
 /// running, and garbage collection frees the space.
 #[tokio::test]
 async fn full_sandbox_disk_fails_launches_until_gc() {
-    let mut cluster = Cluster::prepare(Options::default()).expect("a cluster");
-    let _disk = Disk::mount(&cluster.agent_work_dir().join("slaves"), 32).expect("a disk");
-    cluster.start_master().expect("starts");
-    cluster.start_agent().expect("a disk of its own is no earlier agent's");
+    let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
+    let _disk = Disk::mount(&cluster.agent_work_dir().join("slaves"), 32)
+        .expect("the test disk should mount");
+    cluster.start_master().expect("the master should start");
+    cluster.start_agent().expect("the agent should start with a separate sandbox disk");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(until_told(&cluster)));
     probe.until_running("runs").await;
@@ -170,19 +176,21 @@ async fn full_sandbox_disk_fails_launches_until_gc() {
     let message = refused.message();
     assert!(message.contains("could not create directory"), "{message}");
     assert!(message.contains("No space left on device"), "{message}");
-    assert_eq!(cluster.get(cluster.agent_address(), "/health").expect("is up"), "");
+    assert_eq!(cluster.get(cluster.agent_address(), "/health").expect("GET should succeed"), "");
 
     // Check the disk more often than the default of once a minute.
-    cluster.kill_agent().expect("killed");
+    cluster.kill_agent().expect("the agent should be killed");
     cluster.set_agent_flags(&["--disk-watch-interval", "100ms"]);
-    cluster.start_agent().expect("starts");
+    cluster.start_agent().expect("the agent should start");
     let clean = |cluster: &Cluster| sandboxes(cluster, "fills").is_empty().then_some(());
-    cluster.wait("the full sandbox to go", clean).expect("goes");
+    cluster.wait("the full sandbox to be removed", clean).expect("the wait should succeed");
     let removed = |cluster: &Cluster| {
         let removing = cluster.agent_work_dir().join("slaves/.removing").read_dir().ok()?;
         (removing.count() == 0).then_some(())
     };
-    cluster.wait("what was in it to go", removed).expect("goes");
+    cluster
+        .wait("the files of the full sandbox to be removed", removed)
+        .expect("the wait should succeed");
     let after = probe.run_on_new_offers("after", "true").await;
     assert_eq!(after.state(), TaskState::TaskFinished, "{after:?}");
     tell(&cluster);
@@ -193,18 +201,19 @@ async fn full_sandbox_disk_fails_launches_until_gc() {
 /// there is space. Tasks launched in the meantime still reach a terminal state.
 #[tokio::test]
 async fn agent_recovers_from_exhausted_quota() {
-    let mut cluster = Cluster::prepare(Options::default()).expect("a cluster");
-    let disk = Disk::with_quota(&cluster.agent_work_dir(), 256, 128).expect("a disk");
-    cluster.start_master().expect("starts");
+    let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
+    let disk =
+        Disk::with_quota(&cluster.agent_work_dir(), 256, 128).expect("the test disk should mount");
+    cluster.start_master().expect("the master should start");
     // Restart the agent so that it gets a fixed port, which it keeps when it restarts in place.
-    cluster.start_agent().expect("starts");
-    cluster.kill_agent().expect("killed");
-    cluster.start_agent().expect("starts");
+    cluster.start_agent().expect("the agent should start");
+    cluster.kill_agent().expect("the agent should be killed");
+    cluster.start_agent().expect("the agent should start");
     let pid = cluster.agent_pid();
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(until_told(&cluster)));
     probe.until_running("runs").await;
-    disk.fill().expect("fills");
+    disk.fill().expect("the disk should fill up");
     // Write more than the store's log has preallocated.
     let many = (0..80).map(|number| format!("large-{number}"));
     for id in many.clone() {
@@ -224,16 +233,16 @@ async fn agent_recovers_from_exhausted_quota() {
         () = probe.until("nothing", |_| false) => unreachable!(),
         looked = looking => looked,
     };
-    let (used_up, mut cluster) = looked.expect("looks");
-    used_up.expect("is used up");
+    let (used_up, mut cluster) = looked.expect("the polling thread should not panic");
+    used_up.expect("the quota should be exhausted");
     tell(&cluster);
-    disk.free().expect("frees");
+    disk.free().expect("the disk space should be freed");
     let back = |cluster: &Cluster| {
         let health = cluster.get(cluster.agent_address(), "/health").ok()?;
         let registered = cluster.get(cluster.agent_address(), "/metrics/snapshot").ok()?;
         (health.is_empty() && registered.contains("\"slave/registered\":1")).then_some(())
     };
-    cluster.wait("the agent to be back", back).expect("is back");
+    cluster.wait("the agent to re-register", back).expect("the wait should succeed");
     assert_eq!(cluster.agent_pid(), pid);
     assert!(cluster.logs().contains("was used up and has room again"), "{}", cluster.logs());
     ends_well(&mut probe, "runs").await;

@@ -10,7 +10,7 @@ use nix::unistd::Pid;
 
 /// Processes whose command line contains `mark`.
 fn processes(mark: &str) -> Vec<String> {
-    let entries = std::fs::read_dir("/proc").expect("proc").flatten();
+    let entries = std::fs::read_dir("/proc").expect("/proc should be readable").flatten();
     let lines = entries.filter_map(|entry| std::fs::read(entry.path().join("cmdline")).ok());
     let lines = lines.map(|line| String::from_utf8_lossy(&line).replace('\0', " "));
     lines.filter(|line| line.contains(mark)).collect()
@@ -18,20 +18,25 @@ fn processes(mark: &str) -> Vec<String> {
 
 #[test]
 fn dev_runs_task_and_cleans_up_on_interrupt() {
-    let directory = tempfile::Builder::new().prefix("mezzo-dev-").tempdir().expect("a directory");
+    let directory = tempfile::Builder::new()
+        .prefix("mezzo-dev-")
+        .tempdir()
+        .expect("a temporary directory should be created");
     let mark = directory.path().to_string_lossy().into_owned();
-    let mezzo = mezzo_tests::binary("mezzo").expect("built");
+    let mezzo = mezzo_tests::binary("mezzo").expect("the binary should be built");
     let mut dev = Command::new(&mezzo)
         .args(["dev", "--data-dir", &mark, "--port", "0", "--agent-port", "0"])
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .spawn()
-        .expect("starts");
-    let line = first_line(&mut dev).expect("a line");
-    let address = line.trim().strip_prefix("ready ").expect("ready").to_owned();
+        .expect("the process should start");
+    let line = first_line(&mut dev).expect("the process should print a line");
+    let address =
+        line.trim().strip_prefix("ready ").expect("the line should start with `ready`").to_owned();
     let run = |arguments: &[&str]| -> Output {
         let mut command = Command::new(&mezzo);
-        output(command.args(["--master", &address]).args(arguments)).expect("runs")
+        output(command.args(["--master", &address]).args(arguments))
+            .expect("the command should run")
     };
     let output = run(&["run", "--", "sh", "-c", "echo hello; exit 3"]);
     assert_eq!(output.status.code(), Some(3), "{output:?}");
@@ -40,36 +45,48 @@ fn dev_runs_task_and_cleans_up_on_interrupt() {
     let nap = format!("{}.25", 1_000_000 + std::process::id());
     let output = run(&["run", "--detach", "--", "sleep", &nap]);
     assert!(output.status.success(), "{output:?}");
-    assert!(!processes(&format!("sleep {nap}")).is_empty(), "the task runs on");
-    kill(Pid::from_raw(i32::try_from(dev.id()).expect("a pid")), Signal::SIGINT).expect("sent");
-    let status = end_of(&mut dev).expect("ends");
+    assert!(!processes(&format!("sleep {nap}")).is_empty(), "the task should still be running");
+    kill(
+        Pid::from_raw(i32::try_from(dev.id()).expect("the pid should fit in i32")),
+        Signal::SIGINT,
+    )
+    .expect("SIGINT should be sent");
+    let status = end_of(&mut dev).expect("the process should exit");
     assert!(status.success(), "{status}");
-    assert_eq!(processes(&format!("sleep {nap}")), [""; 0], "the task was ended");
-    assert_eq!(processes(&mark), [""; 0], "no launcher stays");
-    let mounts = std::fs::read_to_string("/proc/self/mounts").expect("mounts");
+    assert_eq!(processes(&format!("sleep {nap}")), [""; 0], "the task should have been killed");
+    assert_eq!(processes(&mark), [""; 0], "no launcher should remain");
+    let mounts = std::fs::read_to_string("/proc/self/mounts").expect("the file should be readable");
     assert!(!mounts.contains(&mark));
 }
 
 #[test]
 fn dev_recovers_tasks_after_forced_exit() {
-    let directory = tempfile::Builder::new().prefix("mezzo-dev-").tempdir().expect("a directory");
-    let mezzo = mezzo_tests::binary("mezzo").expect("built");
+    let directory = tempfile::Builder::new()
+        .prefix("mezzo-dev-")
+        .tempdir()
+        .expect("a temporary directory should be created");
+    let mezzo = mezzo_tests::binary("mezzo").expect("the binary should be built");
     let start = || {
         let mut dev = Command::new(&mezzo);
         dev.args(["dev", "--port=0", "--agent-port=0", "--data-dir"]).arg(directory.path());
         dev.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut dev = dev.spawn().expect("starts");
-        let line = first_line(&mut dev).expect("a line");
-        let address = line.trim().strip_prefix("ready ").expect("ready").to_owned();
+        let mut dev = dev.spawn().expect("the process should start");
+        let line = first_line(&mut dev).expect("the process should print a line");
+        let address = line
+            .trim()
+            .strip_prefix("ready ")
+            .expect("the line should start with `ready`")
+            .to_owned();
         (dev, address)
     };
     let interrupt = |dev: &Child| {
-        let pid = Pid::from_raw(i32::try_from(dev.id()).expect("a pid"));
-        kill(pid, Signal::SIGINT).expect("sent");
+        let pid = Pid::from_raw(i32::try_from(dev.id()).expect("the pid should fit in i32"));
+        kill(pid, Signal::SIGINT).expect("SIGINT should be sent");
     };
     let run = |address: &str, arguments: &[&str]| {
         let mut command = Command::new(&mezzo);
-        let output = output(command.args(["--master", address]).args(arguments)).expect("runs");
+        let output = output(command.args(["--master", address]).args(arguments))
+            .expect("the command should run");
         assert!(output.status.success(), "{arguments:?}: {output:?}");
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
@@ -78,30 +95,35 @@ fn dev_recovers_tasks_after_forced_exit() {
     let task = ["run", "--detach", "--name=stubborn", "--grace=1h", "--", "sh", "-c", stubborn];
     run(&address, &task);
     interrupt(&dev);
-    let told = BufReader::new(dev.stderr.take().expect("piped")).lines().map_while(Result::ok);
+    let told = BufReader::new(dev.stderr.take().expect("the output should be piped"))
+        .lines()
+        .map_while(Result::ok);
     let mut told = told.skip_while(|line| !line.contains("Ctrl-C again to exit now"));
-    assert!(told.next().is_some(), "the first interrupt is heard");
+    assert!(told.next().is_some(), "`mezzo dev` should react to the first Ctrl-C");
     interrupt(&dev);
-    assert!(end_of(&mut dev).expect("ends").success());
+    assert!(end_of(&mut dev).expect("the process should exit").success());
 
     let (mut dev, address) = start();
     // The agent registers after the cluster is ready.
     let deadline = Instant::now() + patience(60);
     while !run(&address, &["ps"]).contains("stubborn") {
-        assert!(Instant::now() < deadline, "the task is lost");
+        assert!(Instant::now() < deadline, "timed out waiting for the task");
     }
     // A closed stderr must not stop `mezzo dev`.
     drop(dev.stderr.take());
     run(&address, &["kill", "--grace=1ms", "stubborn"]);
     interrupt(&dev);
-    assert!(end_of(&mut dev).expect("ends").success());
+    assert!(end_of(&mut dev).expect("the process should exit").success());
 }
 
 /// The variables that `mezzo dev --tls` prints give access, and a client without the certificate is rejected.
 #[test]
 fn dev_with_tls_requires_client_certificate() {
-    let directory = tempfile::Builder::new().prefix("mezzo-dev-").tempdir().expect("a directory");
-    let mezzo = mezzo_tests::binary("mezzo").expect("built");
+    let directory = tempfile::Builder::new()
+        .prefix("mezzo-dev-")
+        .tempdir()
+        .expect("a temporary directory should be created");
+    let mezzo = mezzo_tests::binary("mezzo").expect("the binary should be built");
     let mut dev = Command::new(&mezzo)
         .args(["dev", "--tls", "--port", "0", "--agent-port", "0", "--data-dir"])
         .arg(directory.path())
@@ -109,8 +131,10 @@ fn dev_with_tls_requires_client_certificate() {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .expect("starts");
-    let told = BufReader::new(dev.stderr.take().expect("piped")).lines().map_while(Result::ok);
+        .expect("the process should start");
+    let told = BufReader::new(dev.stderr.take().expect("the output should be piped"))
+        .lines()
+        .map_while(Result::ok);
     let mut variables = Vec::new();
     for line in told {
         if let Some((name, value)) =
@@ -125,13 +149,17 @@ fn dev_with_tls_requires_client_certificate() {
     let run = |variables: &[(String, String)]| {
         let mut command = Command::new(&mezzo);
         command.args(["run", "--", "echo", "hello"]).envs(variables.iter().cloned());
-        output(&mut command).expect("runs")
+        output(&mut command).expect("the command should run")
     };
     let output = run(&variables);
     assert_eq!(output.stdout, b"hello\n", "{variables:?} {output:?}");
     let stranger = run(&variables[..2]);
     assert!(variables[..2].iter().map(|(name, _)| name).eq(["MEZZO_MASTER", "MEZZO_TLS_CA"]));
     assert!(!stranger.status.success(), "{stranger:?}");
-    kill(Pid::from_raw(i32::try_from(dev.id()).expect("a pid")), Signal::SIGINT).expect("sent");
-    assert!(end_of(&mut dev).expect("ends").success());
+    kill(
+        Pid::from_raw(i32::try_from(dev.id()).expect("the pid should fit in i32")),
+        Signal::SIGINT,
+    )
+    .expect("SIGINT should be sent");
+    assert!(end_of(&mut dev).expect("the process should exit").success());
 }

@@ -19,7 +19,7 @@ pub(crate) fn until_told(cluster: &Cluster) -> String {
 }
 
 pub(crate) fn tell(cluster: &Cluster) {
-    fs::write(cluster.directory().join("go"), "").expect("writes");
+    fs::write(cluster.directory().join("go"), "").expect("the write should succeed");
 }
 
 /// Waits for a task to end and checks that it has the exit code of [`until_told`].
@@ -30,11 +30,14 @@ pub(crate) async fn ends_well(probe: &mut Probe, id: &str) {
 
 /// Modifies the written part of the newest write-ahead log of a closed store.
 pub(crate) fn damage_log(store: &Path, change: impl FnOnce(&mut Vec<u8>)) {
-    let (newest, written) = written_logs(store).expect("reads").pop().expect("there is one");
-    let mut bytes = fs::read(&newest).expect("reads");
+    let (newest, written) = written_logs(store)
+        .expect("the write-ahead logs should be readable")
+        .pop()
+        .expect("the store should have a write-ahead log");
+    let mut bytes = fs::read(&newest).expect("the file should be readable");
     bytes.truncate(written as usize);
     change(&mut bytes);
-    fs::write(&newest, bytes).expect("writes");
+    fs::write(&newest, bytes).expect("the write should succeed");
 }
 
 /// Checks that a full disk rejects new launches with a clear message, that running tasks end normally, and that the
@@ -43,51 +46,51 @@ async fn full(cluster: Cluster, disk: &Disk, address: String) {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(until_told(&cluster)));
     probe.until_running("runs").await;
-    disk.fill().expect("fills");
+    disk.fill().expect("the disk should fill up");
     let refused = probe.run(task("refused").shell("true")).await;
     assert_eq!(refused.state(), TaskState::TaskDropped, "{refused:?}");
     assert!(refused.message().contains("nothing new is accepted"), "{refused:?}");
-    let health = cluster.get(&address, "/health").expect("is up");
+    let health = cluster.get(&address, "/health").expect("GET should succeed");
     assert!(health.contains("free some space there"), "{health}");
     tell(&cluster);
     ends_well(&mut probe, "runs").await;
-    disk.free().expect("frees");
+    disk.free().expect("the disk space should be freed");
     let after = probe.run(task("after").shell("true")).await;
     assert_eq!(after.state(), TaskState::TaskFinished, "{after:?}");
-    assert_eq!(cluster.get(&address, "/health").expect("is up"), "");
+    assert_eq!(cluster.get(&address, "/health").expect("GET should succeed"), "");
 }
 
 #[tokio::test]
 async fn full_agent_disk_rejects_launches_until_freed() {
-    let mut cluster = Cluster::prepare(Options::default()).expect("a cluster");
-    let disk = Disk::mount(&cluster.agent_work_dir(), SMALL).expect("a disk");
-    cluster.start_master().expect("starts");
-    cluster.start_agent().expect("starts");
+    let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
+    let disk = Disk::mount(&cluster.agent_work_dir(), SMALL).expect("the test disk should mount");
+    cluster.start_master().expect("the master should start");
+    cluster.start_agent().expect("the agent should start");
     let address = cluster.agent_address().to_owned();
     full(cluster, &disk, address).await;
 }
 
 #[tokio::test]
 async fn full_master_disk_rejects_launches_and_frameworks_until_freed() {
-    let mut cluster = Cluster::prepare(Options::default()).expect("a cluster");
-    let disk = Disk::mount(&cluster.master_work_dir(), SMALL).expect("a disk");
-    cluster.start_master().expect("starts");
-    cluster.start_agent().expect("starts");
-    disk.fill().expect("fills");
-    let output = cluster.mezzo(&["run", "--", "true"]).expect("runs");
+    let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
+    let disk = Disk::mount(&cluster.master_work_dir(), SMALL).expect("the test disk should mount");
+    cluster.start_master().expect("the master should start");
+    cluster.start_agent().expect("the agent should start");
+    disk.fill().expect("the disk should fill up");
+    let output = cluster.mezzo(&["run", "--", "true"]).expect("mezzo should run");
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(!output.status.success() && errors.contains("nothing new is accepted"), "{errors}");
-    disk.free().expect("frees");
+    disk.free().expect("the disk space should be freed");
     let address = cluster.address().to_owned();
     full(cluster, &disk, address).await;
 }
 
 /// Checks that a disk failure stops the agent with a clear message, and that its tasks survive and are recovered.
 async fn fails(break_it: fn(&Disk), repair: Option<fn(&Disk)>, sentence: &str) {
-    let mut cluster = Cluster::prepare(Options::default()).expect("a cluster");
-    let disk = Disk::mount(&cluster.agent_work_dir(), SMALL).expect("a disk");
-    cluster.start_master().expect("starts");
-    cluster.start_agent().expect("starts");
+    let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
+    let disk = Disk::mount(&cluster.agent_work_dir(), SMALL).expect("the test disk should mount");
+    cluster.start_master().expect("the master should start");
+    cluster.start_agent().expect("the agent should start");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(until_told(&cluster)));
     probe.until_running("runs").await;
@@ -98,100 +101,104 @@ async fn fails(break_it: fn(&Disk), repair: Option<fn(&Disk)>, sentence: &str) {
         () = probe.until("nothing", |_| false) => unreachable!(),
         status = tokio::task::spawn_blocking(move || (cluster.agent_ended(), cluster)) => status,
     };
-    let (status, mut cluster) = status.expect("waits");
-    assert_eq!(status.expect("the agent ends").code(), Some(1));
+    let (status, mut cluster) = status.expect("the waiting thread should not panic");
+    assert_eq!(status.expect("the agent should exit").code(), Some(1));
     assert!(cluster.logs().contains(sentence), "{}", cluster.logs());
     // Without its disk, the agent must not start with empty state, which would kill the tasks.
-    let error = cluster.start_agent().expect_err("must not start").to_string();
+    let error =
+        cluster.start_agent().expect_err("the agent should not start without its disk").to_string();
     assert!(error.contains("did not start"), "{error}");
     let Some(repair) = repair else {
         assert!(cluster.logs().contains("is mounted read-only; remount it"), "{}", cluster.logs());
-        assert!(!cluster.container_cgroups().is_empty(), "the task lives on");
+        assert!(!cluster.container_cgroups().is_empty(), "the task should still be running");
         return;
     };
     repair(&disk);
-    cluster.start_agent().expect("starts again");
+    cluster.start_agent().expect("the agent should restart");
     tell(&cluster);
     ends_well(&mut probe, "runs").await;
 }
 
 #[tokio::test]
 async fn unmounted_disk_stops_agent_but_not_tasks() {
-    let gone = |disk: &Disk| disk.vanish().expect("unmounts");
-    let back: fn(&Disk) = |disk| disk.remount().expect("mounts");
+    let gone = |disk: &Disk| disk.vanish().expect("the disk should unmount");
+    let back: fn(&Disk) = |disk| disk.remount().expect("the disk should mount again");
     fails(gone, Some(back), "was removed, replaced or unmounted under this process").await;
 }
 
 /// After an error, ext4 stays read-only for as long as it is in use, so the agent cannot recover its tasks.
 #[tokio::test]
 async fn read_only_disk_stops_agent_but_not_tasks() {
-    let abort = |disk: &Disk| disk.abort().expect("turns read-only");
+    let abort = |disk: &Disk| disk.abort().expect("the disk should become read-only");
     fails(abort, None, "became read-only").await;
 }
 
 /// Corrupts a byte in the first record of the store's MANIFEST. Damage at the end would look like an incomplete write.
 fn damage(store: &Path) {
-    let files = store.read_dir().expect("lists").map(|entry| entry.expect("lists").path());
+    let files = store
+        .read_dir()
+        .expect("the directory should be readable")
+        .map(|entry| entry.expect("the entry should be readable").path());
     let is_manifest = |path: &std::path::PathBuf| {
         path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("MANIFEST-"))
     };
-    let path = files.filter(is_manifest).max().expect("there is one");
-    let mut bytes = fs::read(&path).expect("reads");
+    let path = files.filter(is_manifest).max().expect("the store should have a MANIFEST");
+    let mut bytes = fs::read(&path).expect("the file should be readable");
     bytes[20] ^= 0x55;
-    fs::write(&path, bytes).expect("writes");
+    fs::write(&path, bytes).expect("the write should succeed");
 }
 
 #[tokio::test]
 async fn repaired_agent_keeps_tasks() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(until_told(&cluster)));
     probe.until_running("runs").await;
     let work_dir = cluster.agent_work_dir().display().to_string();
     let repair = |cluster: &Cluster, yes: &[&str]| {
         let arguments = [&["agent", "repair", "--work-dir", &work_dir], yes].concat();
-        let output = cluster.mezzo(&arguments).expect("runs");
+        let output = cluster.mezzo(&arguments).expect("mezzo should run");
         let text = [output.stdout, output.stderr].concat();
         (output.status.code(), String::from_utf8_lossy(&text).into_owned())
     };
     let (code, text) = repair(&cluster, &[]);
     assert!(code == Some(1) && text.contains("is in use by process"), "{text}");
-    cluster.kill_agent().expect("killed");
+    cluster.kill_agent().expect("the agent should be killed");
     damage(&cluster.agent_work_dir().join("meta"));
-    cluster.start_agent().expect_err("is damaged");
+    cluster.start_agent().expect_err("the agent should reject a damaged store");
     assert!(cluster.logs().contains("`mezzo agent repair`"), "{}", cluster.logs());
     let (code, text) = repair(&cluster, &[]);
     assert!(code == Some(1) && text.contains("nothing was changed"), "{text}");
     let (code, text) = repair(&cluster, &["--yes"]);
     assert!(code == Some(0) && text.contains("1 tasks, 1 containers"), "{text}");
-    cluster.start_agent().expect("starts again");
+    cluster.start_agent().expect("the agent should restart");
     tell(&cluster);
     ends_well(&mut probe, "runs").await;
 }
 
 #[tokio::test]
 async fn repaired_master_keeps_cluster() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(until_told(&cluster)));
     probe.until_running("runs").await;
-    cluster.kill_master().expect("killed");
+    cluster.kill_master().expect("the master should be killed");
     damage(&cluster.master_work_dir().join("store"));
-    cluster.start_master().expect_err("is damaged");
+    cluster.start_master().expect_err("the master should reject a damaged store");
     assert!(cluster.logs().contains("`mezzo master repair`"), "{}", cluster.logs());
     let work_dir = cluster.master_work_dir().display().to_string();
     let output = cluster.mezzo(&["master", "repair", "--yes", "--work-dir", &work_dir]);
-    let output = output.expect("runs");
+    let output = output.expect("the command should run");
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success() && text.contains("the damaged store is kept as"), "{text}");
-    cluster.start_master().expect("starts again");
+    cluster.start_master().expect("the master should restart");
     tell(&cluster);
     ends_well(&mut probe, "runs").await;
 }
 
 #[tokio::test]
 async fn rejects_work_dir_of_another_daemon() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let (master, agent) = (cluster.master_work_dir(), cluster.agent_work_dir());
     let start = |daemon: &str, work_dir: &Path| {
         let runtime = cluster.directory().join("other-run").display().to_string();
@@ -200,7 +207,7 @@ async fn rejects_work_dir_of_another_daemon() {
         if daemon == "agent" {
             line.extend(["--runtime-dir", &runtime, "--resources=cpus:1;mem:64;disk:64"]);
         }
-        let output = cluster.mezzo(&line).expect("runs");
+        let output = cluster.mezzo(&line).expect("mezzo should run");
         assert_eq!(output.status.code(), Some(1));
         String::from_utf8_lossy(&output.stderr).into_owned()
     };

@@ -39,11 +39,12 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Fixture {
-        let files = TempDir::new().expect("a directory");
+        let files = TempDir::new().expect("a temporary directory should be created");
         let write = |name: &str, text: String| {
             let path = files.path().join(name);
-            std::fs::write(&path, text).expect("written");
-            std::fs::set_permissions(&path, PermissionsExt::from_mode(0o600)).expect("closed");
+            std::fs::write(&path, text).expect("the write should succeed");
+            std::fs::set_permissions(&path, PermissionsExt::from_mode(0o600))
+                .expect("chmod should succeed");
             path.display().to_string()
         };
         let known = serde_json::json!({ "credentials": [
@@ -63,9 +64,9 @@ impl Fixture {
         let acls = format!("--acls={}", write("acls", acls.to_string()));
         let ops = serde_json::json!({ "principal": "ops", "secret": "o1" }).to_string();
         let ops = format!("--credential={}", write("ops", ops));
-        let mut masters = Masters::prepare(1).expect("a master");
+        let mut masters = Masters::prepare(1).expect("the master should be set up");
         masters.set_flags(&[&known, &acls, &ops, "--root-submissions"]);
-        masters.start(0, &[]).expect("starts");
+        masters.start(0, &[]).expect("the process should start");
 
         let resources = format!("cpus:4;mem:1024;cpus({MARK}):1");
         let options = Options {
@@ -73,13 +74,13 @@ impl Fixture {
             agent_flags: vec![ops.clone(), of_agent, signs, acls.clone()],
             ..Options::default()
         };
-        let mut cluster = Cluster::prepare(options).expect("a place for an agent");
+        let mut cluster = Cluster::prepare(options).expect("the cluster should be set up");
         cluster.set_master(&masters.addresses());
-        cluster.start_agent_alone().expect("an agent");
+        cluster.start_agent_alone().expect("the agent should start");
         for order in
             [&["weights", "set", "marker=2"][..], &["quota", "set", MARK, "--limit", "cpus:100"]]
         {
-            let done = masters.mezzo(&[order, &[ops.as_str()]].concat()).expect("runs");
+            let done = masters.mezzo(&[order, &[ops.as_str()]].concat()).expect("mezzo should run");
             assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
         }
         let post = |path: &str, call: &serde_json::Value| {
@@ -100,14 +101,15 @@ impl Fixture {
             serde_json::json!({ "type": "SUBSCRIBE", "subscribe": { "framework_info": info } });
         let away = || {
             let subscribed = post("/api/v1/scheduler", &subscribe).record();
-            let event: serde_json::Value = serde_json::from_slice(&subscribed).expect("JSON");
+            let event: serde_json::Value =
+                serde_json::from_slice(&subscribed).expect("the JSON should parse");
             let framework = event["subscribed"]["framework_id"]["value"].as_str();
-            framework.expect("an id").to_owned()
+            framework.expect("the framework should have an id").to_owned()
         };
         let frameworks = [away(), away()];
 
         let run = ["run", &ops, "--role", MARK, "--name", MARK, "--", "sleep", "1000"];
-        let runner = cluster.mezzo_in_background(&run).expect("runs");
+        let runner = cluster.mezzo_in_background(&run).expect("mezzo should start");
         let mut fixture = Fixture {
             masters,
             cluster,
@@ -127,7 +129,8 @@ impl Fixture {
             let text = |name: &str| task[name].as_str().unwrap_or_default().to_owned();
             Some((text("id"), text("slave_id")))
         };
-        let found = fixture.cluster.wait("the task", running).expect("runs");
+        let found =
+            fixture.cluster.wait("the task to run", running).expect("the wait should succeed");
         (fixture.task, fixture.agent) = found;
         fixture
     }
@@ -299,7 +302,7 @@ fn old_orders(
 ) -> Vec<(&'static str, &'static str, String)> {
     let part = |of: Type, name: &str| {
         let found = orders.iter().find(|(kind, _)| *kind == of);
-        found.expect("one of the calls").1[name].to_string()
+        found.expect("the call type should be listed").1[name].to_string()
     };
     // Authorization is checked first; the request then fails because the agent is unknown.
     let form = |of: Type, name: &str| format!("slaveId=nobody&{name}={}", part(of, name));
@@ -321,7 +324,7 @@ fn old_orders(
 /// Encodes a message as a gRPC frame.
 fn framed(message: &impl Message) -> Vec<u8> {
     let bytes = message.encode_to_vec();
-    let length = u32::try_from(bytes.len()).expect("short").to_be_bytes();
+    let length = u32::try_from(bytes.len()).expect("the length should fit in u32").to_be_bytes();
     [&[0], &length[..], &bytes].concat()
 }
 
@@ -369,7 +372,8 @@ fn table(fixture: &Fixture) -> Vec<String> {
         fixture.row(service, "POST", &format!("/{service}"), kind, message)
     };
     let grpc = |service: &str, message: &[u8]| by_grpc(service, Kind::Grpc, message);
-    let subscribe = mezzo_proto::json::from_slice(subscribe.as_bytes()).expect("a call");
+    let subscribe =
+        mezzo_proto::json::from_slice(subscribe.as_bytes()).expect("the call should be valid JSON");
     let connect = v1::scheduler::ConnectRequest { seq: 0, call: Some(subscribe) };
     let flags =
         v1::master::Call { r#type: Some(Type::GetFlags as i32), ..v1::master::Call::default() };
@@ -434,8 +438,8 @@ fn table_of_agent(fixture: &Fixture) -> Vec<String> {
     let address = fixture.cluster.agent_address();
     let framework = {
         let body = request_to(address, "GET", "/state", &[("Authorization", OPS)], b"").body();
-        let state: serde_json::Value = serde_json::from_str(&body).expect("JSON");
-        state["frameworks"][0]["id"].as_str().expect("an id").to_owned()
+        let state: serde_json::Value = serde_json::from_str(&body).expect("the JSON should parse");
+        state["frameworks"][0]["id"].as_str().expect("the id should be a string").to_owned()
     };
     let sandbox = format!("/frameworks/{framework}/executors/{}/runs/latest", fixture.task);
     let mut rows = Vec::new();
@@ -490,7 +494,8 @@ fn table_of_agent(fixture: &Fixture) -> Vec<String> {
         Kind::Once,
         subscribe,
     ));
-    let subscribe = mezzo_proto::json::from_slice(subscribe).expect("a call");
+    let subscribe =
+        mezzo_proto::json::from_slice(subscribe).expect("the call should be valid JSON");
     let connect = v1::executor::ConnectRequest { seq: 0, call: Some(subscribe) };
     let flags =
         v1::agent::Call { r#type: Some(Type::GetFlags as i32), ..v1::agent::Call::default() };
@@ -523,10 +528,16 @@ fn table_of_agent(fixture: &Fixture) -> Vec<String> {
 /// Compares `table` with the table in this section of `docs/security.md`.
 fn assert_documented(section: &str, table: &[String]) {
     let page = include_str!("../../docs/security.md");
-    let (_, text) = page.split_once(&format!("## {section}\n")).expect("a section of that name");
+    let (_, text) =
+        page.split_once(&format!("## {section}\n")).expect("the page should have this section");
     let text = text.split("\n## ").next().unwrap_or_default();
     let rows = Vec::from_iter(text.lines().filter(|line| line.starts_with("| `")));
-    assert_eq!(rows, table, "the table of '{section}' is now:\n{}", table.join("\n"));
+    assert_eq!(
+        rows,
+        table,
+        "the table in the section '{section}' of docs/security.md is outdated; it should be:\n{}",
+        table.join("\n")
+    );
 }
 
 #[test]
@@ -546,7 +557,7 @@ fn endpoint_access_matches_documented_tables() {
 
     // An operator can find out why a call was denied, and who made it.
     let asked = fixture.masters.mezzo(&["can-i", &fixture.as_ops, "guest", "run_tasks", "root"]);
-    let asked = asked.expect("runs");
+    let asked = asked.expect("the command should run");
     let said = "no: no rule of run_tasks matches, and permissive is false\n";
     assert_eq!((asked.status.code(), &*asked.stdout), (Some(1), said.as_bytes()));
     let log = fixture.masters.logs();

@@ -108,22 +108,22 @@ sys.exit(1 if came_through else 0)
 
 #[tokio::test]
 async fn task_cannot_escape_container() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     let place = cluster.directory().join("place");
     probe.launch(task("neighbour").shell(format!("pwd >{}; sleep 1000", place.display())));
     let other = || std::fs::read_to_string(&place).ok().filter(|path| path.ends_with('\n'));
-    probe.until_seen("the neighbour", || other().is_some()).await;
-    let agent = cluster.agent_pid().expect("an agent").to_string();
+    probe.until_seen("the neighbouring task to start", || other().is_some()).await;
+    let agent = cluster.agent_pid().expect("the agent should be running").to_string();
     let work = cluster.agent_work_dir().display().to_string();
     let run = cluster.directory().join("run").display().to_string();
-    let other = other().expect("a path").trim_end().to_owned();
+    let other = other().expect("the other task's path should be known").trim_end().to_owned();
     let volume = cluster.agent_work_dir().join("volumes/roles/web/v");
-    std::fs::create_dir_all(volume).expect("makes a volume");
+    std::fs::create_dir_all(volume).expect("the directory should be created");
     for user in ["root", "nobody"] {
         let argv = ["python3", "-c", ATTEMPTS, &work, &run, &agent, &other];
         let status = probe.run(task(user).user(user).argv(argv)).await;
-        let said = cluster.mezzo(&["logs", user]).expect("runs").stdout;
+        let said = cluster.mezzo(&["logs", user]).expect("mezzo should run").stdout;
         let said = String::from_utf8_lossy(&said);
         assert_eq!(status.state(), TaskState::TaskFinished, "{user}: {said} {status:?}");
         assert!(said.contains("came through: []"), "{said}");
@@ -135,18 +135,22 @@ const NEVER: [u32; 4] = [16, 17, 22, 25];
 
 #[tokio::test]
 async fn agent_and_launcher_drop_unneeded_privileges() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
-    let agent = cluster.agent_pid().expect("an agent");
-    let status = |pid: i32| std::fs::read_to_string(format!("/proc/{pid}/status")).expect("lives");
-    let launcher = std::fs::read_dir("/proc").expect("/proc").flatten().find_map(|entry| {
-        let pid = entry.file_name().to_str()?.parse().ok()?;
-        let line = std::fs::read(entry.path().join("cmdline")).ok()?;
-        let line = String::from_utf8_lossy(&line).into_owned();
-        let is_ours = line.contains("mezzo-launcher")
-            && line.contains(&cluster.directory().display().to_string());
-        is_ours.then_some(pid)
-    });
-    for pid in [agent, launcher.expect("a launcher")] {
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
+    let agent = cluster.agent_pid().expect("the agent should be running");
+    let status = |pid: i32| {
+        std::fs::read_to_string(format!("/proc/{pid}/status"))
+            .expect("the process should be running")
+    };
+    let launcher =
+        std::fs::read_dir("/proc").expect("/proc should be readable").flatten().find_map(|entry| {
+            let pid = entry.file_name().to_str()?.parse().ok()?;
+            let line = std::fs::read(entry.path().join("cmdline")).ok()?;
+            let line = String::from_utf8_lossy(&line).into_owned();
+            let is_ours = line.contains("mezzo-launcher")
+                && line.contains(&cluster.directory().display().to_string());
+            is_ours.then_some(pid)
+        });
+    for pid in [agent, launcher.expect("the launcher should be running")] {
         let status = status(pid);
         let field = |name: &str| {
             let line = status.lines().find_map(|line| line.strip_prefix(name));
@@ -154,7 +158,8 @@ async fn agent_and_launcher_drop_unneeded_privileges() {
         };
         assert_eq!(field("Seccomp:"), "2", "{status}");
         for set in ["CapPrm:", "CapEff:", "CapBnd:"] {
-            let set = u64::from_str_radix(&field(set), 16).expect("a number");
+            let set =
+                u64::from_str_radix(&field(set), 16).expect("the number should be hexadecimal");
             assert!(NEVER.iter().all(|number| set >> number & 1 == 0), "{status}");
         }
     }

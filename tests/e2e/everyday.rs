@@ -9,7 +9,7 @@ use crate::framework::{Probe, task};
 
 /// Runs a command that has to succeed, and returns its output.
 fn mezzo(cluster: &Cluster, arguments: &[&str]) -> String {
-    let output = cluster.mezzo(arguments).expect("runs");
+    let output = cluster.mezzo(arguments).expect("mezzo should run");
     let (out, err) =
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{arguments:?}: {out}{err}{}", cluster.logs());
@@ -18,7 +18,7 @@ fn mezzo(cluster: &Cluster, arguments: &[&str]) -> String {
 
 /// Runs a command that must fail, and returns its stderr.
 fn complaint(cluster: &Cluster, arguments: &[&str]) -> String {
-    let output = cluster.mezzo(arguments).expect("runs");
+    let output = cluster.mezzo(arguments).expect("mezzo should run");
     assert!(!output.status.success(), "{arguments:?}");
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
@@ -31,12 +31,14 @@ fn until(cluster: &mut Cluster, arguments: &[&str], text: &str) -> String {
         let said = String::from_utf8_lossy(&said).into_owned();
         said.contains(text).then_some(said)
     };
-    cluster.wait(&format!("{text:?} in the output of {arguments:?}"), look).expect("it appears")
+    cluster
+        .wait(&format!("{text:?} in the output of {arguments:?}"), look)
+        .expect("the wait should succeed")
 }
 
 #[test]
 fn run_explains_missing_program_and_out_of_memory_kill() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let said = complaint(&cluster, &["run", "--", "echo $HOME; ls"]);
     assert!(said.contains("program not found: 'echo $HOME; ls'"), "{said}");
     assert!(said.contains("use: -- sh -c 'echo $HOME; ls'"), "{said}");
@@ -47,19 +49,23 @@ fn run_explains_missing_program_and_out_of_memory_kill() {
 
 #[test]
 fn ps_lists_unschedulable_task_with_reason() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let run = ["run", "--name=huge", "--cpus=100000", "--", "true"];
-    let huge = cluster.mezzo_in_background(&run).expect("runs");
+    let huge = cluster.mezzo_in_background(&run).expect("mezzo should start");
     let listed = until(&mut cluster, &["ps"], "no agent has 100000 CPUs");
     assert!(listed.contains("waiting") && listed.contains("huge"), "{listed}");
-    kill(Pid::from_raw(i32::try_from(huge.id()).expect("a pid")), Signal::SIGINT).expect("sent");
-    output_of(huge).expect("ends");
+    kill(
+        Pid::from_raw(i32::try_from(huge.id()).expect("the pid should fit in i32")),
+        Signal::SIGINT,
+    )
+    .expect("SIGINT should be sent");
+    output_of(huge).expect("the process should exit");
     assert!(!mezzo(&cluster, &["ps"]).contains("huge"));
 }
 
 #[test]
 fn cli_shows_why_task_failed() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     complaint(&cluster, &["run", "--name=lost", "--uri=/absent/file", "--", "true"]);
     assert!(mezzo(&cluster, &["ps", "--all"]).contains("/absent/file"));
     let history = mezzo(&cluster, &["explain", "task", "lost"]);
@@ -68,14 +74,14 @@ fn cli_shows_why_task_failed() {
     let script = "echo why it failed >&2; exit 4";
     let run = ["run", "--detach", "--name=loud", "--", "sh", "-c", script];
     // Ignore the exit status: the task may end before the command sees it running.
-    cluster.mezzo(&run).expect("runs");
+    cluster.mezzo(&run).expect("mezzo should run");
     until(&mut cluster, &["logs", "loud"], "why it failed");
     until(&mut cluster, &["ps", "--all"], "exit 4");
 }
 
 #[test]
 fn task_names_are_unique_among_live_tasks() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let run = ["run", "--detach", "--name=web", "--", "sleep", "1000"];
     for _ in 0..2 {
         mezzo(&cluster, &run);
@@ -84,14 +90,14 @@ fn task_names_are_unique_among_live_tasks() {
         // This also works if an ended task has the same name.
         mezzo(&cluster, &["kill", "web"]);
         let gone = |cluster: &Cluster| (!mezzo(cluster, &["ps"]).contains("web")).then_some(());
-        cluster.wait("the task to end", gone).expect("killed");
+        cluster.wait("the task to end", gone).expect("the wait should succeed");
     }
 }
 
 /// The drain must complete although a detached task has no scheduler to acknowledge its terminal update.
 #[test]
 fn drains_and_reactivates_agent_with_detached_tasks() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     mezzo(&cluster, &["run", "--detach", "--name=web", "--", "sleep", "1000"]);
     // An agent can also be selected by hostname.
     mezzo(&cluster, &["drain", "127.0.0.1"]);
@@ -99,16 +105,19 @@ fn drains_and_reactivates_agent_with_detached_tasks() {
     mezzo(&cluster, &["reactivate", "127.0.0.1"]);
     let frameworks = |cluster: &Cluster| {
         let listed = mezzo(cluster, &["frameworks", "--output=json"]);
-        serde_json::from_str::<Value>(&listed).expect("JSON").as_array().map(Vec::len)
+        serde_json::from_str::<Value>(&listed)
+            .expect("the JSON should parse")
+            .as_array()
+            .map(Vec::len)
     };
     let gone = |cluster: &Cluster| (frameworks(cluster) == Some(0)).then_some(());
-    cluster.wait("its framework to go", gone).expect("removed");
+    cluster.wait("the task's framework to be removed", gone).expect("the wait should succeed");
     assert!(mezzo(&cluster, &["run", "--", "echo", "again"]).contains("again"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn removes_disconnected_framework() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("orphan").shell("sleep 1000"));
     probe.until_running("orphan").await;
@@ -117,20 +126,22 @@ async fn removes_disconnected_framework() {
     until(&mut cluster, &["ps"], "orphan");
     mezzo(&cluster, &["frameworks", "remove", &id]);
     let gone = |cluster: &Cluster| cluster.container_cgroups().is_empty().then_some(());
-    cluster.wait("its task to end", gone).expect("killed");
+    cluster.wait("the framework's task to end", gone).expect("the wait should succeed");
     assert!(!mezzo(&cluster, &["frameworks"]).contains(&id));
 }
 
 #[test]
 fn runs_fetched_program() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let program = cluster.directory().join("program");
-    std::fs::write(&program, "#!/bin/sh\necho it runs\n").expect("written");
+    std::fs::write(&program, "#!/bin/sh\necho it runs\n").expect("the write should succeed");
     let uri = program.display().to_string();
-    let run = |flag: &str| cluster.mezzo(&["run", flag, &uri, "--", "./program"]).expect("runs");
-    assert!(!run("--uri").status.success(), "as the file is");
+    let run = |flag: &str| {
+        cluster.mezzo(&["run", flag, &uri, "--", "./program"]).expect("mezzo should run")
+    };
+    assert!(!run("--uri").status.success(), "--uri should not make the file executable");
     assert_eq!(run("--uri-executable").stdout, b"it runs\n");
     let mode = std::os::unix::fs::PermissionsExt::from_mode(0o755);
-    std::fs::set_permissions(&program, mode).expect("changed");
+    std::fs::set_permissions(&program, mode).expect("chmod should succeed");
     assert_eq!(run("--uri").stdout, b"it runs\n");
 }

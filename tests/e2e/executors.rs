@@ -51,7 +51,7 @@ fn executor(command: &str) -> v1::ExecutorInfo {
 
 /// Installs pymesos on first use and returns the test executor that is built on it.
 fn puppet() -> v1::ExecutorInfo {
-    let python = python("pymesos-0.3.15", Path::new(INSTALL)).expect("pymesos");
+    let python = python("pymesos-0.3.15", Path::new(INSTALL)).expect("pymesos should be installed");
     executor(&format!("exec {} {EXECUTOR}", python.display()))
 }
 
@@ -70,8 +70,9 @@ impl Rig {
     async fn connect(cluster: &Cluster) -> Self {
         let framework =
             Framework::new("puppeteer", "root").failover_timeout(Duration::from_secs(600));
-        let (calls, events) =
-            Scheduler::connect(cluster.address(), framework).await.expect("subscribes");
+        let (calls, events) = Scheduler::connect(cluster.address(), framework)
+            .await
+            .expect("the framework should subscribe");
         Rig {
             calls,
             events,
@@ -93,7 +94,7 @@ impl Rig {
                 ..offer::Operation::default()
             }
         }));
-        self.calls.revive(Vec::new()).await.expect("revives");
+        self.calls.revive(Vec::new()).await.expect("REVIVE should succeed");
     }
 
     async fn launch_group(&mut self, of: &v1::ExecutorInfo, ids: &'static [&'static str]) {
@@ -109,13 +110,13 @@ impl Rig {
                 ..offer::Operation::default()
             }
         }));
-        self.calls.revive(Vec::new()).await.expect("revives");
+        self.calls.revive(Vec::new()).await.expect("REVIVE should succeed");
     }
 
     async fn until(&mut self, what: &str, done: impl Fn(&Self) -> bool) {
         let run = async {
             while !done(self) {
-                match self.events.next().await.expect("the subscription lives") {
+                match self.events.next().await.expect("the subscription should stay open") {
                     Event::Offers(offers) => {
                         for offer in offers {
                             self.agent = Some(offer.agent_id.clone());
@@ -127,12 +128,16 @@ impl Rig {
                             let refuse = Duration::from_secs(if idle { 3600 } else { 0 });
                             let refuse = Some(refuse);
                             let ids = vec![offer.id];
-                            self.calls.accept(ids, operations, refuse).await.expect("accepts");
+                            self.calls
+                                .accept(ids, operations, refuse)
+                                .await
+                                .expect("ACCEPT should succeed");
                         }
                     }
                     Event::Update(status) => self.updates.push(status),
                     Event::Message { data, .. } => {
-                        self.messages.push(String::from_utf8(data).expect("a text"));
+                        self.messages
+                            .push(String::from_utf8(data).expect("the text should be UTF-8"));
                     }
                     Event::Failure { executor_id: Some(id), status, .. } => {
                         self.failures.push((id.value, status));
@@ -143,7 +148,7 @@ impl Rig {
         };
         if tokio::time::timeout(patience(PATIENCE_S), run).await.is_err() {
             panic!(
-                "waited for {what}; updates: {:#?}; messages: {:?}; failures: {:?}",
+                "timed out waiting for {what}; updates: {:#?}; messages: {:?}; failures: {:?}",
                 self.updates, self.messages, self.failures
             );
         }
@@ -153,7 +158,7 @@ impl Rig {
         let of = |status: &&v1::TaskStatus| status.task_id.value == task && status.state() == state;
         let what = format!("{task} to be {}", state.as_str_name());
         self.until(&what, |rig| rig.updates.iter().any(|status| of(&status))).await;
-        self.updates.iter().find(of).cloned().expect("it was there")
+        self.updates.iter().find(of).cloned().expect("the awaited event should have arrived")
     }
 
     async fn until_ended(&mut self, task: &str) -> v1::TaskStatus {
@@ -161,20 +166,23 @@ impl Rig {
             |status: &&v1::TaskStatus| status.task_id.value == task && is_terminal(status.state());
         let what = format!("{task} to end");
         self.until(&what, |rig| rig.updates.iter().any(|status| of(&status))).await;
-        self.updates.iter().find(of).cloned().expect("it was there")
+        self.updates.iter().find(of).cloned().expect("the awaited event should have arrived")
     }
 
     async fn until_said(&mut self, begin: &str) -> String {
         let of = |said: &&String| said.starts_with(begin);
         let what = format!("a message '{begin}'");
         self.until(&what, |rig| rig.messages.iter().any(|said| of(&said))).await;
-        self.messages.iter().find(of).cloned().expect("it was there")
+        self.messages.iter().find(of).cloned().expect("the awaited event should have arrived")
     }
 
     async fn say(&self, text: &str) {
-        let agent = self.agent.clone().expect("an agent was offered");
+        let agent = self.agent.clone().expect("an agent should have been offered");
         let executor = v1::ExecutorId { value: "puppet".to_owned() };
-        self.calls.message(agent, executor, text.as_bytes().to_vec()).await.expect("sends");
+        self.calls
+            .message(agent, executor, text.as_bytes().to_vec())
+            .await
+            .expect("MESSAGE should succeed");
     }
 }
 
@@ -195,7 +203,7 @@ fn patient() -> Options {
 #[tokio::test]
 async fn pymesos_executor_runs_tasks_and_survives_agent_restart() {
     let of = puppet();
-    let mut cluster = Cluster::start(patient()).expect("a cluster");
+    let mut cluster = Cluster::start(patient()).expect("the cluster should start");
     let mut rig = Rig::connect(&cluster).await;
     rig.launch(&of, "quick", "finish").await;
     let registered = rig.until_said("registered puppet").await;
@@ -211,44 +219,48 @@ async fn pymesos_executor_runs_tasks_and_survives_agent_restart() {
     rig.say("hello there").await;
     rig.until_said("heard hello there").await;
     // `/containers` shows the executor's name and resources.
-    let containers = cluster.get(cluster.agent_address(), "/containers").expect("answers");
-    let containers: serde_json::Value = serde_json::from_str(&containers).expect("JSON");
+    let containers =
+        cluster.get(cluster.agent_address(), "/containers").expect("GET should succeed");
+    let containers: serde_json::Value =
+        serde_json::from_str(&containers).expect("the JSON should parse");
     assert_eq!(containers[0]["executor_id"], "puppet", "{containers}");
     assert_eq!(containers[0]["executor_name"], "a puppet");
-    let limit = containers[0]["statistics"]["mem_limit_bytes"].as_u64().expect("a limit");
-    assert_eq!(limit >> 20, 192, "the executor and two tasks");
+    let limit = containers[0]["statistics"]["mem_limit_bytes"]
+        .as_u64()
+        .expect("the memory limit should be a number");
+    assert_eq!(limit >> 20, 192, "the memory limit should cover the executor and two tasks");
     // The executor and its tasks survive a kill and restart of the agent.
-    cluster.kill_agent().expect("killed");
-    cluster.start_agent().expect("starts again");
+    cluster.kill_agent().expect("the agent should be killed");
+    cluster.start_agent().expect("the agent should restart");
     let again = rig.until_said("reregistered").await;
     let pid = |said: &str| said.rsplit(' ').next().map(str::to_owned);
-    assert_eq!(pid(&again), pid(&registered), "the same process");
+    assert_eq!(pid(&again), pid(&registered), "the executor should be the same process");
     rig.say("finish long").await;
     let status = rig.until_ended("long").await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
     let longer = v1::TaskId { value: "longer".to_owned() };
-    rig.calls.kill(longer, None, None).await.expect("kills");
+    rig.calls.kill(longer, None, None).await.expect("the kill should succeed");
     let status = rig.until_ended("longer").await;
     assert_eq!(status.state(), TaskState::TaskKilled, "{status:?}");
     let ended: Vec<_> = rig.updates.iter().filter(|status| is_terminal(status.state())).collect();
-    assert_eq!(ended.len(), 3, "each task ends once: {ended:#?}");
-    assert!(rig.failures.is_empty(), "the executor still runs");
+    assert_eq!(ended.len(), 3, "each task should end once: {ended:#?}");
+    assert!(rig.failures.is_empty(), "the executor should still be running");
 }
 
 #[tokio::test]
 async fn pymesos_executor_receives_task_group_in_one_event() {
     let of = puppet();
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut rig = Rig::connect(&cluster).await;
     rig.launch_group(&of, &["left", "right"]).await;
     assert_eq!(rig.until_said("group").await, "group left right");
     rig.until_state("left", TaskState::TaskRunning).await;
     rig.until_state("right", TaskState::TaskRunning).await;
     // The executor exits on shutdown, and the framework is notified.
-    let agent = rig.agent.clone().expect("an agent");
+    let agent = rig.agent.clone().expect("an agent should have been offered");
     let id = v1::ExecutorId { value: "puppet".to_owned() };
-    rig.calls.shutdown_executor(agent, id).await.expect("asks");
-    rig.until("the executor's end", |rig| !rig.failures.is_empty()).await;
+    rig.calls.shutdown_executor(agent, id).await.expect("SHUTDOWN should succeed");
+    rig.until("the executor to exit", |rig| !rig.failures.is_empty()).await;
     assert_eq!(rig.failures[0].0, "puppet");
     for task in ["left", "right"] {
         let status = rig.until_ended(task).await;
@@ -259,7 +271,7 @@ async fn pymesos_executor_receives_task_group_in_one_event() {
 #[tokio::test]
 async fn executor_crash_fails_its_tasks() {
     let of = puppet();
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut rig = Rig::connect(&cluster).await;
     rig.launch(&of, "bystander", "wait").await;
     rig.until_state("bystander", TaskState::TaskRunning).await;
@@ -270,7 +282,7 @@ async fn executor_crash_fails_its_tasks() {
         assert_eq!(status.reason(), Reason::ExecutorTerminated);
         assert_eq!(status.message(), "Executor terminated: Command exited with status 7");
     }
-    rig.until("the executor's end", |rig| !rig.failures.is_empty()).await;
+    rig.until("the executor to exit", |rig| !rig.failures.is_empty()).await;
     assert_eq!(rig.failures, [("puppet".to_owned(), Some(7 << 8))]);
     // The same executor id can be launched again.
     rig.launch(&of, "next", "finish").await;
@@ -283,7 +295,7 @@ async fn kills_executor_that_never_subscribes() {
         agent_flags: vec!["--executor-registration-timeout=500ms".to_owned()],
         ..Options::default()
     };
-    let mut cluster = Cluster::start(options).expect("a cluster");
+    let mut cluster = Cluster::start(options).expect("the cluster should start");
     let mut rig = Rig::connect(&cluster).await;
     rig.launch(&executor("sleep 1000"), "unheard", "wait").await;
     let status = rig.until_ended("unheard").await;
@@ -291,15 +303,15 @@ async fn kills_executor_that_never_subscribes() {
     assert_eq!(status.reason(), Reason::ExecutorRegistrationTimeout);
     assert_eq!(status.message(), "Executor did not register within 500ms");
     let gone = |cluster: &Cluster| containers_of(cluster).is_empty().then_some(());
-    let gone = cluster.wait("its container to go", gone);
-    gone.expect("nothing is left of it");
+    let gone = cluster.wait("the executor's container to be removed", gone);
+    gone.expect("the executor's container should be removed");
 }
 
 /// Returns the agent's response to GET_EXECUTORS.
 fn executors(cluster: &Cluster) -> serde_json::Value {
     let body = br#"{"type":"GET_EXECUTORS"}"#;
     let answer = request_to(cluster.agent_address(), "POST", "/api/v1", &[JSON], body);
-    serde_json::from_str(&answer.body()).expect("JSON")
+    serde_json::from_str(&answer.body()).expect("the JSON should parse")
 }
 
 fn by_hand(rig: &Rig, kind: call::Type) -> Call {
@@ -318,7 +330,7 @@ fn send(cluster: &Cluster, call: &Call) -> Answer {
 
 #[tokio::test]
 async fn executor_endpoint_responds_like_mesos() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut rig = Rig::connect(&cluster).await;
     let refused = |headers: &[(&str, &str)], method: &str, body: &str, code: u16, part: &str| {
         for path in [PATH, "/slave(1)/api/v1/executor"] {
@@ -351,13 +363,13 @@ async fn executor_endpoint_responds_like_mesos() {
     rig.launch(&executor("sleep 1000"), "t", "wait").await;
     let mut shown = false;
     while !shown {
-        rig.until("the launch", |rig| rig.waiting.is_empty()).await;
+        rig.until("the launch to be sent", |rig| rig.waiting.is_empty()).await;
         shown = cluster
-            .wait("the executor", |c| {
+            .wait("the agent to list the executor", |c| {
                 let known = executors(c)["get_executors"]["executors"].clone();
                 (known[0]["executor_info"]["executor_id"]["value"] == "puppet").then_some(true)
             })
-            .expect("the agent knows of it");
+            .expect("the wait should succeed");
     }
     let message = Call {
         message: Some(call::Message { data: b"hi".to_vec().into() }),
@@ -381,16 +393,21 @@ async fn executor_endpoint_responds_like_mesos() {
     assert_eq!(stream.code, 200);
     assert_eq!(stream.header("content-type"), Some("application/x-protobuf"));
     assert_eq!(stream.header("transfer-encoding"), Some("chunked"));
-    assert_eq!(stream.header("mesos-stream-id"), None, "executors have none");
-    let mut next = || ExecutorEvent::decode(stream.record().as_slice()).expect("an event");
+    assert_eq!(
+        stream.header("mesos-stream-id"),
+        None,
+        "an executor's subscription should have no stream id"
+    );
+    let mut next =
+        || ExecutorEvent::decode(stream.record().as_slice()).expect("the event should decode");
     let first = next();
     assert_eq!(first.r#type(), event::Type::Subscribed);
-    let subscribed = first.subscribed.expect("its body");
+    let subscribed = first.subscribed.expect("the event should be SUBSCRIBED");
     assert_eq!(subscribed.executor_info.name(), "a puppet");
     assert_eq!(subscribed.framework_info.id.as_ref(), Some(rig.calls.framework_id()));
     assert!(subscribed.agent_info.id.is_some() && subscribed.container_id.is_some());
     let second = next();
-    assert_eq!(second.launch.expect("LAUNCH").task.task_id.value, "t");
+    assert_eq!(second.launch.expect("the event should be LAUNCH").task.task_id.value, "t");
 
     assert_eq!(send(&cluster, &message).code, 202);
     assert_eq!(rig.until_said("hi").await, "hi");
@@ -411,28 +428,28 @@ async fn executor_endpoint_responds_like_mesos() {
     update.update = Some(call::Update { status });
     let answer = send(&cluster, &update);
     assert_eq!((answer.code, answer.body().as_str()), (202, ""));
-    let acknowledged = next().acknowledged.expect("ACKNOWLEDGED");
+    let acknowledged = next().acknowledged.expect("the event should be ACKNOWLEDGED");
     assert_eq!((acknowledged.task_id.value.as_str(), acknowledged.uuid[0]), ("t", 7));
     assert_eq!(rig.until_ended("t").await.state(), TaskState::TaskFinished);
 
     // A second subscription replaces the first.
     let second = request_to(cluster.agent_address(), "POST", PATH, &headers, &body);
     assert_eq!(second.code, 200);
-    assert_eq!(stream.chunk(), b"", "the first one ends");
+    assert_eq!(stream.chunk(), b"", "the second subscription should close the first stream");
 }
 
 #[tokio::test]
 async fn executor_sandbox_has_mesos_layout() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut rig = Rig::connect(&cluster).await;
     rig.launch(&executor("echo $MESOS_DIRECTORY; exit 3"), "t", "wait").await;
     let status = rig.until_ended("t").await;
     assert_eq!(status.reason(), Reason::ExecutorTerminated, "{status:?}");
-    let agent = rig.agent.clone().expect("an agent").value;
+    let agent = rig.agent.clone().expect("an agent should have been offered").value;
     let framework = &rig.calls.framework_id().value;
     let runs = format!("slaves/{agent}/frameworks/{framework}/executors/puppet/runs/latest");
     let said = std::fs::read_to_string(cluster.agent_work_dir().join(runs).join("stdout"));
-    let said = said.expect("what it wrote");
+    let said = said.expect("the executor's output should be readable");
     assert!(Path::new(said.trim()).is_absolute(), "{said}");
     assert!(said.contains("/executors/puppet/runs/"), "{said}");
 }
@@ -440,18 +457,21 @@ async fn executor_sandbox_has_mesos_layout() {
 /// Returns the next message of a gRPC stream.
 async fn next(stream: &mut tonic::Streaming<ConnectResponse>) -> Option<connect_response::Message> {
     let read = tokio::time::timeout(patience(PATIENCE_S), stream.message()).await;
-    read.expect("an answer in time").expect("the stream holds").and_then(|read| read.message)
+    read.expect("the agent should answer in time")
+        .expect("the stream should not fail")
+        .and_then(|read| read.message)
 }
 
 #[tokio::test]
 async fn executor_api_works_over_grpc() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut rig = Rig::connect(&cluster).await;
     rig.launch(&executor("sleep 1000"), "t", "wait").await;
-    rig.until("the launch", |rig| rig.waiting.is_empty()).await;
+    rig.until("the launch to be sent", |rig| rig.waiting.is_empty()).await;
     let address = format!("http://{}", cluster.agent_address());
-    let endpoint = tonic::transport::Endpoint::from_shared(address).expect("an address");
-    let mut client = ExecutorClient::new(endpoint.connect().await.expect("connects"));
+    let endpoint =
+        tonic::transport::Endpoint::from_shared(address).expect("the address should be valid");
+    let mut client = ExecutorClient::new(endpoint.connect().await.expect("connect should succeed"));
     let subscribe = Call {
         subscribe: Some(call::Subscribe::default()),
         ..by_hand(&rig, call::Type::Subscribe)
@@ -461,7 +481,7 @@ async fn executor_api_works_over_grpc() {
     let mut opened = None;
     for _ in 0..patience(PATIENCE_S).as_secs() * 10 {
         let (first, rest) = tokio::sync::mpsc::channel(8);
-        first.send(request(1, &subscribe)).await.expect("room");
+        first.send(request(1, &subscribe)).await.expect("the call should be sent");
         match client.connect(tokio_stream::wrappers::ReceiverStream::new(rest)).await {
             Ok(stream) => {
                 opened = Some((first, stream.into_inner()));
@@ -471,22 +491,25 @@ async fn executor_api_works_over_grpc() {
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    let (calls, mut stream) = opened.expect("it is let in");
+    let (calls, mut stream) = opened.expect("the executor should subscribe");
     let (mut results, mut events) = (Vec::new(), Vec::new());
     while results.is_empty() || events.len() < 2 {
-        match next(&mut stream).await.expect("more") {
+        match next(&mut stream).await.expect("the stream should have another message") {
             connect_response::Message::Result(result) => results.push(result),
             connect_response::Message::Event(event) => events.push(event),
         }
     }
     assert_eq!((results[0].seq, results[0].code), (1, 200));
     assert_eq!(events[0].r#type(), event::Type::Subscribed);
-    assert_eq!(events[1].launch.as_ref().expect("LAUNCH").task.task_id.value, "t");
+    assert_eq!(
+        events[1].launch.as_ref().expect("the event should be LAUNCH").task.task_id.value,
+        "t"
+    );
     let mut bad = by_hand(&rig, call::Type::Update);
     bad.update = Some(call::Update::default());
-    calls.send(request(2, &bad)).await.expect("sends");
+    calls.send(request(2, &bad)).await.expect("the call should be sent");
     let Some(connect_response::Message::Result(result)) = next(&mut stream).await else {
-        panic!("a call is answered")
+        panic!("the agent should answer the call with a result")
     };
     assert_eq!((result.seq, result.code), (2, 400));
     assert!(result.message.contains("'uuid'"), "{}", result.message);
@@ -499,10 +522,10 @@ async fn executor_api_works_over_grpc() {
     };
     status.set_state(TaskState::TaskFailed);
     good.update = Some(call::Update { status });
-    calls.send(request(3, &good)).await.expect("sends");
+    calls.send(request(3, &good)).await.expect("the call should be sent");
     let (mut acknowledged, mut answered) = (false, false);
     while !(acknowledged && answered) {
-        match next(&mut stream).await.expect("more") {
+        match next(&mut stream).await.expect("the stream should have another message") {
             connect_response::Message::Result(result) => {
                 assert_eq!((result.seq, result.code), (3, 202));
                 answered = true;

@@ -8,12 +8,12 @@ use nix::sys::signal::Signal;
 use crate::framework::{Probe, task};
 
 fn masters() -> Masters {
-    let mut masters = Masters::prepare(3).expect("room for three");
+    let mut masters = Masters::prepare(3).expect("the masters should be set up");
     let list = masters.addresses();
     for index in 0..3 {
-        masters.start(index, &founder(&list)).expect("starts");
+        masters.start(index, &founder(&list)).expect("the process should start");
     }
-    masters.leader().expect("one leads");
+    masters.leader().expect("a master should be leader");
     masters
 }
 
@@ -24,16 +24,16 @@ fn founder(list: &str) -> [&str; 3] {
 /// Waits until the agent is registered with the current leader.
 pub(crate) fn has_agent(masters: &mut Masters) {
     masters
-        .wait("the agent to be with the leader", |masters| {
+        .wait("the agent to register with the leader", |masters| {
             let leads = |index: &usize| masters.metric(*index, "master/elected") == Some(1.0);
             let leader = (0..3).find(leads)?;
             (masters.metric(leader, "master/slaves_active") == Some(1.0)).then_some(())
         })
-        .expect("it registers");
+        .expect("the wait should succeed");
 }
 
 fn lists(cluster: &Cluster, arguments: &[&str], task: &str) {
-    let output = cluster.mezzo(arguments).expect("runs");
+    let output = cluster.mezzo(arguments).expect("mezzo should run");
     let (out, err) =
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success() && out.contains(task), "{arguments:?}: {out}{err}");
@@ -43,21 +43,21 @@ fn lists(cluster: &Cluster, arguments: &[&str], task: &str) {
 async fn clients_find_new_leader_from_master_list() {
     let mut masters = masters();
     let list = masters.addresses();
-    let mut cluster = Cluster::prepare(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     cluster.set_master(&list);
-    cluster.start_agent_alone().expect("starts");
+    cluster.start_agent_alone().expect("the agent should start");
     has_agent(&mut masters);
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("sleeper").shell("sleep 1000"));
     probe.until_running("sleeper").await;
     lists(&cluster, &["run", "--name=ended", "--", "echo", "kept"], "kept");
-    let operator = Master::connect(&list).await.expect("connects");
+    let operator = Master::connect(&list).await.expect("connect should succeed");
     for round in 0..3 {
         // Connect to the leader that is about to be killed.
-        operator.agents().await.expect("an answer of the leader");
-        let leader = masters.leader().expect("one leads");
-        masters.end(leader, Signal::SIGKILL).expect("kills it");
-        masters.leader().expect("the next one");
+        operator.agents().await.expect("the leader should list the agents");
+        let leader = masters.leader().expect("a master should be leader");
+        masters.end(leader, Signal::SIGKILL).expect("the master should exit");
+        masters.leader().expect("a new leader should be elected");
         has_agent(&mut masters);
         // The new leader can launch on the re-registered agent.
         let status = probe.run_on_new_offers(&format!("round-{round}"), "true").await;
@@ -65,15 +65,15 @@ async fn clients_find_new_leader_from_master_list() {
         lists(&cluster, &["ps"], "sleeper");
         // The next leader does not know that task, but its agent does.
         lists(&cluster, &["logs", "ended"], "kept");
-        operator.agents().await.expect("an answer of the next leader");
-        masters.start(leader, &founder(&list)).expect("starts again");
+        operator.agents().await.expect("the new leader should list the agents");
+        masters.start(leader, &founder(&list)).expect("the master should restart");
     }
-    assert!(probe.end_of("sleeper").is_none(), "it runs on");
+    assert!(probe.end_of("sleeper").is_none(), "the task should still be running");
     // A follower's address is enough, because it redirects to the leader. The list may also be in a file.
-    let leader = masters.leader().expect("one leads");
+    let leader = masters.leader().expect("a master should be leader");
     let other = masters.address((leader + 1) % 3).to_owned();
     lists(&cluster, &["--master", &other, "ps"], "sleeper");
     let file = cluster.directory().join("masters");
-    std::fs::write(&file, &list).expect("written");
+    std::fs::write(&file, &list).expect("the write should succeed");
     lists(&cluster, &["--master", &format!("file://{}", file.display()), "ps"], "sleeper");
 }

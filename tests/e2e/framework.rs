@@ -56,8 +56,9 @@ impl Probe {
     }
 
     async fn connect_as(cluster: &Cluster, framework: Framework) -> Self {
-        let (calls, events) =
-            Scheduler::connect(cluster.address(), framework).await.expect("subscribes");
+        let (calls, events) = Scheduler::connect(cluster.address(), framework)
+            .await
+            .expect("the framework should subscribe");
         Self {
             calls,
             events,
@@ -80,7 +81,7 @@ impl Probe {
     pub(crate) async fn until(&mut self, what: &str, done: impl Fn(&Self) -> bool) {
         let run = async {
             while !done(self) {
-                let event = self.events.next().await.expect("the subscription lives");
+                let event = self.events.next().await.expect("the subscription should stay open");
                 self.take(event).await;
             }
         };
@@ -100,7 +101,7 @@ impl Probe {
                 // Cancel-safe: an event that was not taken comes with the next call.
                 let event = tokio::time::timeout(LOOK_EVERY, self.events.next()).await;
                 if let Ok(event) = event {
-                    self.take(event.expect("the subscription lives")).await;
+                    self.take(event.expect("the subscription should stay open")).await;
                 }
             }
         };
@@ -133,7 +134,7 @@ impl Probe {
                 // The offer came from a master that has since exited. A retry is safe, because no test stops a master
                 // during a call.
                 Err(CallError::Disconnected { .. }) => drop(self.waiting.splice(0..0, tasks)),
-                Err(error) => panic!("not accepted: {error}"),
+                Err(error) => panic!("the master did not accept the call: {error}"),
             }
         }
     }
@@ -147,7 +148,7 @@ impl Probe {
         let newest = |probe: &Self| probe.updates.get(task).and_then(|all| all.last()).cloned();
         let what = format!("{task} to be {}", state.as_str_name());
         self.until(&what, |probe| newest(probe).is_some_and(|s| s.state() == state)).await;
-        newest(self).expect("it was there")
+        newest(self).expect("the awaited update should have arrived")
     }
 
     pub(crate) fn has(&self, task: &str, state: TaskState) -> bool {
@@ -169,12 +170,12 @@ impl Probe {
                 return status;
             }
         }
-        panic!("{name} is dropped each time: {:#?}", self.updates);
+        panic!("task {name} was dropped in all ten attempts: {:#?}", self.updates);
     }
 
     pub(crate) async fn ending(&mut self, id: &str) -> TaskStatus {
         self.until("the task to end", |probe| probe.end_of(id).is_some()).await;
-        self.end_of(id).cloned().expect("it has ended")
+        self.end_of(id).cloned().expect("the task should have ended")
     }
 
     pub(crate) fn end_of(&self, id: &str) -> Option<&TaskStatus> {

@@ -35,25 +35,26 @@ fn cluster(ebpf: &str) -> Cluster {
         resources: "cpus:4;mem:4096;disk:4096;ports:[]".to_owned(),
         ..Options::default()
     };
-    let mut cluster = Cluster::prepare(options).expect("a cluster");
+    let mut cluster = Cluster::prepare(options).expect("the cluster should be set up");
     let nodes = ["gpu0", "gpu1"].map(|name| cluster.directory().join(name));
     for (path, minor) in nodes.iter().zip(MINORS) {
         let mode = Mode::S_IRUSR | Mode::S_IWUSR;
-        mknod(path, SFlag::S_IFCHR, mode, makedev(MAJOR, minor)).expect("a node");
+        mknod(path, SFlag::S_IFCHR, mode, makedev(MAJOR, minor)).expect("mknod should succeed");
     }
     let devices = format!("{},{}", nodes[0].display(), nodes[1].display());
     cluster.set_agent_flags(&["--isolation", ISOLATION, "--ebpf", ebpf, "--gpu-devices", &devices]);
-    cluster.start_master().expect("starts");
-    cluster.start_agent().expect("starts");
+    cluster.start_master().expect("the master should start");
+    cluster.start_agent().expect("the agent should start");
     cluster
 }
 
 /// Reads a task's report: the nodes that it may open, and its assigned GPUs.
 fn seen(cluster: &mut Cluster, task: &str, time: &str) -> (Vec<String>, Vec<String>) {
     let path = cluster.directory().join(format!("{task}.{time}"));
-    let text = cluster.wait("a task to look", |_| std::fs::read_to_string(&path).ok());
-    let text = text.expect("it looks");
-    let (nodes, told) = text.trim_end_matches('\n').rsplit_once(' ').expect("two parts");
+    let text = cluster.wait("a task to report its GPUs", |_| std::fs::read_to_string(&path).ok());
+    let text = text.expect("the task should write its report");
+    let (nodes, told) =
+        text.trim_end_matches('\n').rsplit_once(' ').expect("the report should have two parts");
     let nodes = nodes.split(' ').filter(|name| *name != "-").map(str::to_owned);
     let name = |path: &str| Path::new(path).file_name().unwrap().to_str().unwrap().to_owned();
     let told = told.split(',').filter(|path| !path.is_empty()).map(name);
@@ -63,7 +64,9 @@ fn seen(cluster: &mut Cluster, task: &str, time: &str) -> (Vec<String>, Vec<Stri
 /// Checks that a fractional GPU is rejected.
 async fn refuse_half_a_gpu(probe: &mut Probe) {
     let offer = loop {
-        if let Event::Offers(mut offers) = probe.events.next().await.expect("lives") {
+        if let Event::Offers(mut offers) =
+            probe.events.next().await.expect("the subscription should stay open")
+        {
             break offers.swap_remove(0);
         }
     };
@@ -73,7 +76,7 @@ async fn refuse_half_a_gpu(probe: &mut Probe) {
     };
     let resources = vec![allocated("cpus", 0.1), allocated("mem", 32.0), allocated("gpus", 0.5)];
     let half = task("half").shell("true").on(offer.agent_id.clone(), resources);
-    probe.calls.launch(&offer, vec![half]).await.expect("is sent");
+    probe.calls.launch(&offer, vec![half]).await.expect("the launch should be sent");
     let status = probe.ending("half").await;
     assert_eq!(status.state(), TaskState::TaskError);
     assert!(status.message().contains("GPUs must be whole numbers"), "{}", status.message());
@@ -104,20 +107,25 @@ async fn check(ebpf: &str) {
     } else {
         assert_eq!((one.0.len(), two.0.len(), none.0.len()), (2, 2, 2));
     }
-    let metrics = cluster.get(cluster.agent_address(), "/metrics/snapshot").expect("is there");
+    let metrics =
+        cluster.get(cluster.agent_address(), "/metrics/snapshot").expect("GET should succeed");
     for (name, is) in [("guarded", guarded), ("guarded_by_ebpf", ebpf == "auto")] {
         let line = format!("\"slave/devices_{name}\":{}", u8::from(is));
-        assert!(metrics.contains(&line), "no {line} in {metrics}");
+        assert!(metrics.contains(&line), "the metrics lack {line}: {metrics}");
     }
 
     // The assignments survive an agent restart, and both GPUs stay in use.
-    cluster.kill_agent().expect("killed");
-    cluster.start_agent().expect("starts again");
-    std::fs::write(cluster.directory().join("again"), "").expect("writes");
+    cluster.kill_agent().expect("the agent should be killed");
+    cluster.start_agent().expect("the agent should restart");
+    std::fs::write(cluster.directory().join("again"), "").expect("the write should succeed");
     assert_eq!(seen(&mut cluster, "two", "second"), two);
     assert_eq!(seen(&mut cluster, "none", "second"), none);
     probe.launch(looks("three").gpus(1));
-    probe.calls.kill(v1::TaskId { value: "one".to_owned() }, None, None).await.expect("accepted");
+    probe
+        .calls
+        .kill(v1::TaskId { value: "one".to_owned() }, None, None)
+        .await
+        .expect("KILL should succeed");
     assert_eq!(probe.ending("one").await.state(), TaskState::TaskKilled);
     probe.until_running("three").await;
     assert_eq!(seen(&mut cluster, "three", "first"), one);
@@ -141,8 +149,8 @@ fn consecutive_tasks_reuse_gpus() {
     let mut cluster = cluster("auto");
     let run =
         ["run", "--gpus", "2", "--instances", "10", "--", "sh", "-c", "test -n \"$MEZZO_GPUS\""];
-    let output = cluster.mezzo(&run).expect("runs");
+    let output = cluster.mezzo(&run).expect("mezzo should run");
     let told = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(output.status.success(), "{told}");
-    cluster.end_agent(nix::sys::signal::Signal::SIGTERM).expect("ends");
+    cluster.end_agent(nix::sys::signal::Signal::SIGTERM).expect("the agent should exit");
 }

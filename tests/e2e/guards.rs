@@ -43,7 +43,7 @@ fn enforcing(more: &[&str]) -> Options {
 
 #[tokio::test]
 async fn only_owning_task_can_bind_port() {
-    let mut cluster = Cluster::start(enforcing(&[])).expect("a cluster");
+    let mut cluster = Cluster::start(enforcing(&[])).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     let file = cluster.directory().join("port");
     let owner = format!(
@@ -66,7 +66,7 @@ async fn only_owning_task_can_bind_port() {
     );
     probe.launch(task("owner").ports(1).argv(python(&owner)));
     let status = probe.run(task("thief").ports(1).argv(python(&thief))).await;
-    let said = cluster.mezzo(&["logs", "--stderr", "thief"]).expect("runs");
+    let said = cluster.mezzo(&["logs", "--stderr", "thief"]).expect("mezzo should run");
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?} {said:?}");
     let told = |times: usize| {
         move |cluster: &Cluster| {
@@ -76,22 +76,22 @@ async fn only_owning_task_can_bind_port() {
         }
     };
     // TCP and UDP, IPv4 and IPv6.
-    cluster.wait("four refusals to be told", told(4)).expect("are told");
+    cluster.wait("four refused binds to be logged", told(4)).expect("the wait should succeed");
     assert_eq!(probe.end_of("owner"), None);
 
     // The default policy only counts and logs violations, because Mesos workloads bind arbitrary ports.
     let unconfined = Options { agent_flags: vec![ISOLATION.to_owned()], ..Options::default() };
-    let mut cluster = Cluster::start(unconfined).expect("a cluster");
+    let mut cluster = Cluster::start(unconfined).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     let any = task("any").argv(python("assert binds(0) == {'ok'}, binds(0)\n"));
     assert_eq!(probe.run(any).await.state(), TaskState::TaskFinished);
-    cluster.wait("what was seen to be told", told(1)).expect("is told");
+    cluster.wait("the port violation to be logged", told(1)).expect("the wait should succeed");
 }
 
 /// A task that binds in a loop never succeeds while the agent is stopped, dead or recovering.
 #[tokio::test]
 async fn port_enforcement_continues_without_agent() {
-    let mut cluster = Cluster::start(enforcing(&[])).expect("a cluster");
+    let mut cluster = Cluster::start(enforcing(&[])).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     let attempts = cluster.directory().join("attempts");
     let prober = format!(
@@ -111,52 +111,58 @@ async fn port_enforcement_continues_without_agent() {
     let go_on = |cluster: &mut Cluster| {
         let before = count(cluster);
         let more = |cluster: &Cluster| (count(cluster) > before + 1000).then_some(());
-        cluster.wait("a thousand attempts", more).expect("all of them refused");
+        cluster.wait("a thousand bind attempts", more).expect("every attempt should be refused");
     };
     go_on(&mut cluster);
-    cluster.signal_agent(Signal::SIGSTOP).expect("stops");
+    cluster.signal_agent(Signal::SIGSTOP).expect("the signal should be sent");
     go_on(&mut cluster);
-    cluster.signal_agent(Signal::SIGCONT).expect("goes on");
+    cluster.signal_agent(Signal::SIGCONT).expect("the signal should be sent");
     for _ in 0..3 {
-        cluster.kill_agent().expect("killed");
+        cluster.kill_agent().expect("the agent should be killed");
         go_on(&mut cluster);
-        cluster.start_agent().expect("starts again");
+        cluster.start_agent().expect("the agent should restart");
         go_on(&mut cluster);
     }
     // With the `observe` policy the bind succeeds, which ends the prober.
-    cluster.end_agent(Signal::SIGTERM).expect("ends");
+    cluster.end_agent(Signal::SIGTERM).expect("the agent should exit");
     go_on(&mut cluster);
     cluster.options().agent_flags = vec!["--ports-policy=observe".to_owned()];
-    cluster.start_agent().expect("starts again");
+    cluster.start_agent().expect("the agent should restart");
     let status = probe.ending("prober").await;
     assert_eq!(status.state(), TaskState::TaskFailed, "{status:?}");
-    let said = cluster.mezzo(&["logs", "--stderr", "prober"]).expect("runs");
+    let said = cluster.mezzo(&["logs", "--stderr", "prober"]).expect("mezzo should run");
     let said = String::from_utf8_lossy(&said.stdout).into_owned();
     assert!(said.contains("AssertionError: ok"), "{said}");
     cluster
-        .wait("the kernel to forget it", |cluster| (cluster.accounted() == 0).then_some(()))
-        .expect("nothing stays");
+        .wait("the task to be removed from the eBPF map", |cluster| {
+            (cluster.accounted() == 0).then_some(())
+        })
+        .expect("the wait should succeed");
 }
 
 /// Creates a node for a device that need not exist on this machine, so that opening it is harmless.
 fn node(path: &Path, minor: u64) {
     let mode = Mode::from_bits_truncate(0o666);
-    mknod(path, SFlag::S_IFCHR, mode, makedev(10, minor)).expect("a node");
-    assert!(path.metadata().expect("is there").file_type().is_char_device());
+    mknod(path, SFlag::S_IFCHR, mode, makedev(10, minor)).expect("mknod should succeed");
+    assert!(path.metadata().expect("the path should exist").file_type().is_char_device());
     let opened = std::fs::File::open(path).err().and_then(|error| error.raw_os_error());
-    assert_ne!(opened, Some(Errno::EPERM as i32), "nobody keeps this process from it");
+    assert_ne!(
+        opened,
+        Some(Errno::EPERM as i32),
+        "the test process itself should be allowed to open the device"
+    );
 }
 
 #[tokio::test]
 async fn task_opens_only_default_and_allowed_devices() {
-    let mut cluster = Cluster::prepare(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     let [allowed, other] = ["allowed", "other"].map(|name| cluster.directory().join(name));
     node(&allowed, 1);
     node(&other, 2);
     let allowing = format!("--allowed-devices={}:r", allowed.display());
     cluster.options().agent_flags = vec![allowing, ISOLATION.to_owned()];
-    cluster.start_master().expect("a master");
-    cluster.start_agent().expect("an agent");
+    cluster.start_master().expect("the master should start");
+    cluster.start_agent().expect("the agent should start");
     let mut probe = Probe::connect(&cluster).await;
     let program = format!(
         "def attempt(path, mode):\n\
@@ -176,18 +182,18 @@ async fn task_opens_only_default_and_allowed_devices() {
         other.display()
     );
     let status = probe.run(task("opens").argv(python(&program))).await;
-    let said = cluster.mezzo(&["logs", "--stderr", "opens"]).expect("runs");
+    let said = cluster.mezzo(&["logs", "--stderr", "opens"]).expect("mezzo should run");
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?} {said:?}");
     let told = |cluster: &Cluster| {
         (cluster.logged(Daemon::Agent, "a task was refused a device") >= 2).then_some(())
     };
-    cluster.wait("refusals to be told", told).expect("are told");
+    cluster.wait("the refused devices to be logged", told).expect("the wait should succeed");
 }
 
 /// Without eBPF, the agent logs the reason once and still runs tasks. It refuses to start if it must enforce ports.
 #[tokio::test]
 async fn agent_without_ebpf_runs_tasks_but_rejects_enforce_policy() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("stays").shell("sleep 1000"));
     probe.until_running("stays").await;
@@ -196,38 +202,40 @@ async fn agent_without_ebpf_runs_tasks_but_rejects_enforce_policy() {
     // The directory is not empty, so the agent does not mount a bpffs on it.
     let bpffs = format!("--bpffs={}", cluster.directory().display());
     let restart = |cluster: &mut Cluster, flags: &[&str]| {
-        cluster.kill_agent().expect("killed");
+        cluster.kill_agent().expect("the agent should be killed");
         cluster.options().agent_flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
         cluster.start_agent()
     };
-    restart(&mut cluster, &[&bpffs]).expect("starts again");
+    restart(&mut cluster, &[&bpffs]).expect("the agent should restart");
     let status = probe.run_on_new_offers("runs", "true").await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
     let told = cluster.logged(Daemon::Agent, "is not in a bpffs; mount one");
     assert_eq!(told, 1, "{}", cluster.logs());
-    let metrics = cluster.get(cluster.agent_address(), "/metrics").expect("is there");
+    let metrics = cluster.get(cluster.agent_address(), "/metrics").expect("GET should succeed");
     assert!(metrics.contains(r#"mezzo_ebpf_feature{feature="ports"} 0"#), "{metrics}");
 
     for impossible in [&bpffs, "--ebpf=off"] {
         // The agent may exit before it is ready.
         if restart(&mut cluster, &[impossible, "--ports-policy=enforce"]).is_ok() {
-            assert!(!cluster.agent_ended().expect("ends").success());
+            assert!(!cluster.agent_ended().expect("the agent should exit").success());
         }
         let told = cluster.logs();
         assert!(told.contains("--ports-policy=enforce is not available on this machine"), "{told}");
         cluster.options().agent_flags = Vec::new();
-        cluster.start_agent().expect("starts again");
+        cluster.start_agent().expect("the agent should restart");
     }
 
     // With `--ebpf=off`, running tasks keep their restrictions. The earlier programs are removed once no task runs.
-    cluster.wait("accounts", |cluster| (cluster.accounted() == 1).then_some(())).expect("opened");
-    restart(&mut cluster, &["--ebpf=off"]).expect("starts again");
+    cluster
+        .wait("accounts", |cluster| (cluster.accounted() == 1).then_some(()))
+        .expect("the wait should succeed");
+    restart(&mut cluster, &["--ebpf=off"]).expect("the agent should restart");
     assert_eq!(cluster.accounted(), 1);
-    let killed = cluster.mezzo(&["kill", "stays"]).expect("runs");
+    let killed = cluster.mezzo(&["kill", "stays"]).expect("mezzo should run");
     assert!(killed.status.success(), "{killed:?}");
     probe.ending("stays").await;
     let gone = |cluster: &Cluster| cluster.container_cgroups().is_empty().then_some(());
-    cluster.wait("its control groups to go", gone).expect("go");
-    restart(&mut cluster, &["--ebpf=off"]).expect("starts again");
+    cluster.wait("the task's cgroups to be removed", gone).expect("the wait should succeed");
+    restart(&mut cluster, &["--ebpf=off"]).expect("the agent should restart");
     assert_eq!(cluster.accounted(), 0);
 }

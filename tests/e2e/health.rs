@@ -31,11 +31,11 @@ impl Switch {
     }
 
     fn on(&self) {
-        fs::write(&self.0, "").expect("file");
+        fs::write(&self.0, "").expect("the write should succeed");
     }
 
     fn off(&self) {
-        fs::remove_file(&self.0).expect("remove");
+        fs::remove_file(&self.0).expect("the file should be removed");
     }
 
     fn path(&self) -> String {
@@ -65,21 +65,22 @@ fn health(probe: &Probe, task: &str) -> Vec<bool> {
 }
 
 fn agent_metric(cluster: &Cluster, name: &str) -> f64 {
-    let text = cluster.get(cluster.agent_address(), "/metrics/snapshot").expect("metrics");
-    let all: serde_json::Value = serde_json::from_str(&text).expect("json");
+    let text =
+        cluster.get(cluster.agent_address(), "/metrics/snapshot").expect("GET should succeed");
+    let all: serde_json::Value = serde_json::from_str(&text).expect("the JSON should parse");
     all[name].as_f64().unwrap_or_else(|| panic!("{name} in {text}"))
 }
 
 #[tokio::test]
 async fn kills_task_after_three_failed_health_checks() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let up = Switch::new(&cluster, "up");
     up.on();
     let mut probe = Probe::connect(&cluster).await;
     let server = "trap 'exit 0' TERM; while :; do sleep 1000 & wait; done";
     probe.launch(task("t").shell(server).health_check(eager(up.check())));
-    probe.until("it is healthy", |probe| health(probe, "t") == [true]).await;
-    let listed = cluster.mezzo(&["ps"]).expect("runs");
+    probe.until("the task to be healthy", |probe| health(probe, "t") == [true]).await;
+    let listed = cluster.mezzo(&["ps"]).expect("mezzo should run");
     let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
     assert!(listed.contains(" healthy "), "{listed}");
     up.off();
@@ -90,7 +91,7 @@ async fn kills_task_after_three_failed_health_checks() {
     assert_eq!((ending.healthy, ending.reason), (Some(false), None), "{ending:?}");
     let running = |status: &&TaskStatus| status.state() == TaskState::TaskRunning;
     let last = updates(&probe, "t").iter().rev().find(running);
-    let said = last.expect("it was told").message().to_owned();
+    let said = last.expect("the task should have a status update").message().to_owned();
     let expected = "The health check failed 3 times in a row: the command exited with status 1";
     assert_eq!(said, expected);
     assert!(agent_metric(&cluster, "slave/health_checks_failed") >= 3.0);
@@ -102,19 +103,19 @@ async fn kills_task_after_three_failed_health_checks() {
 
 #[tokio::test]
 async fn grace_period_ends_at_first_success() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let up = Switch::new(&cluster, "up");
     let mut probe = Probe::connect(&cluster).await;
     let patient = eager(up.check()).grace(Duration::from_secs(3600));
     probe.launch(task("t").shell("exec sleep 1000").health_check(patient));
     probe.until_running("t").await;
     cluster
-        .wait("failures that do not count", |cluster| {
+        .wait("failed health checks within the grace period", |cluster| {
             (agent_metric(cluster, "slave/health_checks_failed") >= 5.0).then_some(())
         })
-        .expect("it is looked at");
+        .expect("the wait should succeed");
     up.on();
-    probe.until("it is healthy", |probe| !health(probe, "t").is_empty()).await;
+    probe.until("the first health status", |probe| !health(probe, "t").is_empty()).await;
     assert_eq!(health(&probe, "t"), [true]);
     up.off();
     let ending = probe.ending("t").await;
@@ -124,20 +125,24 @@ async fn grace_period_ends_at_first_success() {
 
 #[tokio::test]
 async fn health_checks_survive_agent_restart() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let up = Switch::new(&cluster, "up");
     up.on();
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("t").shell("exec sleep 1000").health_check(eager(up.check())));
-    probe.until("it is healthy", |probe| health(probe, "t") == [true]).await;
-    cluster.kill_agent().expect("killed");
-    cluster.start_agent().expect("started");
+    probe.until("the task to be healthy", |probe| health(probe, "t") == [true]).await;
+    cluster.kill_agent().expect("the agent should be killed");
+    cluster.start_agent().expect("the agent should start");
     cluster
-        .wait("looks of the new agent", |cluster| {
+        .wait("health checks by the restarted agent", |cluster| {
             (agent_metric(cluster, "slave/health_checks") >= 2.0).then_some(())
         })
-        .expect("it goes on");
-    assert_eq!(health(&probe, "t"), [true], "what is known is not told again");
+        .expect("the wait should succeed");
+    assert_eq!(
+        health(&probe, "t"),
+        [true],
+        "an unchanged health status should not be reported again"
+    );
     up.off();
     let ending = probe.ending("t").await;
     assert_eq!(health(&probe, "t"), [true, false, false, false]);
@@ -161,7 +166,7 @@ http.server.ThreadingHTTPServer(('127.0.0.1', int(os.environ['PORT0'])), Handler
 
 #[tokio::test]
 async fn http_checks_report_health_and_readiness() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let (healthy, ready) = (Switch::new(&cluster, "health"), Switch::new(&cluster, "ready"));
     healthy.on();
     let mut probe = Probe::connect(&cluster).await;
@@ -175,24 +180,34 @@ async fn http_checks_report_health_and_readiness() {
         let http = updates(probe, "web").last()?.check_status?.http?;
         http.status_code
     };
-    probe.until("it is not ready", |probe| code(probe) == Some(503)).await;
+    probe
+        .until("the check to report that the task is not ready", |probe| code(probe) == Some(503))
+        .await;
     let first = &updates(&probe, "web")[0];
-    let empty = first.check_status.and_then(|status| status.http).expect("from the start");
+    let empty = first
+        .check_status
+        .and_then(|status| status.http)
+        .expect("the first update should have an HTTP check status");
     assert_eq!(empty.status_code, None);
-    probe.until("it is healthy", |probe| health(probe, "web") == [true]).await;
+    probe.until("the task to be healthy", |probe| health(probe, "web") == [true]).await;
     ready.on();
-    probe.until("it is ready", |probe| code(probe) == Some(200)).await;
-    let told = updates(&probe, "web").last().expect("it was told");
+    probe
+        .until("the check to report that the task is ready", |probe| code(probe) == Some(200))
+        .await;
+    let told = updates(&probe, "web").last().expect("the task should have a status update");
     assert_eq!(told.reason(), Reason::TaskCheckStatusUpdated);
-    assert_eq!(told.healthy, Some(true), "what the other check found stays told");
-    let listed = cluster.mezzo(&["ps"]).expect("runs");
+    assert_eq!(told.healthy, Some(true), "a check update should keep the health status");
+    let listed = cluster.mezzo(&["ps"]).expect("mezzo should run");
     let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
     assert!(listed.contains("healthy, HTTP 200"), "{listed}");
     healthy.off();
     let ending = probe.ending("web").await;
     assert_eq!((ending.state(), ending.healthy), (TaskState::TaskKilled, Some(false)));
     // The terminal update has no check result.
-    let http = ending.check_status.and_then(|status| status.http).expect("its type is told");
+    let http = ending
+        .check_status
+        .and_then(|status| status.http)
+        .expect("the last update should have an HTTP check status");
     assert_eq!(http.status_code, None);
 }
 
@@ -200,7 +215,8 @@ async fn http_checks_report_health_and_readiness() {
 async fn tcp_check_fails_without_listener() {
     // Servers of concurrent tests listen in the default port range.
     let resources = "cpus:64;mem:65536;disk:65536;ports:[30900-30999]".to_owned();
-    let cluster = Cluster::start(Options { resources, ..Options::default() }).expect("a cluster");
+    let cluster = Cluster::start(Options { resources, ..Options::default() })
+        .expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     let check = eager(HealthCheck::tcp(CheckPort::Own(0))).consecutive_failures(2);
     let deaf = task("deaf").ports(1).shell("exec sleep 1000").health_check(check.clone());
@@ -211,13 +227,13 @@ async fn tcp_check_fails_without_listener() {
 s = socket.create_server(('127.0.0.1', int(os.environ['PORT0']))); time.sleep(1000)\"";
     let check = check.grace(Duration::from_secs(3600));
     probe.launch(task("server").ports(1).shell(server).health_check(check));
-    probe.until("it is healthy", |probe| health(probe, "server") == [true]).await;
+    probe.until("the task to be healthy", |probe| health(probe, "server") == [true]).await;
 }
 
 /// A check that hangs counts as a failure, and its processes are cleaned up.
 #[tokio::test]
 async fn hanging_check_kills_task_and_is_cleaned_up() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     let hang = HealthCheck::shell("setsid sleep 1234567 & sleep 1234567");
     let check = eager(hang).timeout(Duration::from_millis(300)).consecutive_failures(1);
@@ -230,15 +246,15 @@ async fn hanging_check_kills_task_and_is_cleaned_up() {
         "{said:?}"
     );
     cluster
-        .wait("the control groups to go", |cluster| {
+        .wait("the cgroups to be removed", |cluster| {
             cluster.container_cgroups().is_empty().then_some(())
         })
-        .expect("nothing stays");
+        .expect("the wait should succeed");
 }
 
 #[tokio::test]
 async fn rejects_invalid_check_with_reason() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     // The task has no port for the check to use.
     let check = HealthCheck::tcp(CheckPort::Own(0));
@@ -250,7 +266,7 @@ async fn rejects_invalid_check_with_reason() {
 
 #[tokio::test]
 async fn run_applies_health_check_flags() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let run = cluster
         .mezzo(&[
             "run",
@@ -270,7 +286,7 @@ async fn run_applies_health_check_flags() {
             "sleep",
             "1000",
         ])
-        .expect("runs");
+        .expect("mezzo should run");
     assert_eq!(run.status.code(), Some(128 + 15), "{run:?}");
     let said = String::from_utf8_lossy(&run.stderr).into_owned();
     assert!(said.contains("sick was killed because its health check failed"), "{said}");

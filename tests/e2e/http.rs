@@ -24,10 +24,11 @@ impl Answer {
     /// One chunk of a chunked body.
     pub(crate) fn chunk(&mut self) -> Vec<u8> {
         let mut line = String::new();
-        self.reader.read_line(&mut line).expect("a chunk");
-        let size = usize::from_str_radix(line.trim(), 16).expect("a chunk's size");
+        self.reader.read_line(&mut line).expect("a chunk size should arrive");
+        let size =
+            usize::from_str_radix(line.trim(), 16).expect("the chunk size should be hexadecimal");
         let mut chunk = vec![0; size + 2];
-        self.reader.read_exact(&mut chunk).expect("a chunk's bytes");
+        self.reader.read_exact(&mut chunk).expect("the chunk should be complete");
         chunk.truncate(size);
         chunk
     }
@@ -35,17 +36,22 @@ impl Answer {
     /// One record, which must be exactly one chunk.
     pub(crate) fn record(&mut self) -> Vec<u8> {
         let chunk = self.chunk();
-        let end = chunk.iter().position(|b| *b == b'\n').expect("a length");
-        let length: usize =
-            std::str::from_utf8(&chunk[..end]).expect("digits").parse().expect("a number");
-        assert_eq!(chunk.len() - end - 1, length, "a record is one chunk");
+        let end = chunk
+            .iter()
+            .position(|b| *b == b'\n')
+            .expect("the record should start with a length line");
+        let length: usize = std::str::from_utf8(&chunk[..end])
+            .expect("the text should be UTF-8")
+            .parse()
+            .expect("the text should be a number");
+        assert_eq!(chunk.len() - end - 1, length, "each record should be exactly one chunk");
         chunk[end + 1..].to_vec()
     }
 
     pub(crate) fn body(mut self) -> String {
         let length = self.header("content-length").and_then(|v| v.parse().ok()).unwrap_or(0);
         let mut body = vec![0; length];
-        self.reader.read_exact(&mut body).expect("the body");
+        self.reader.read_exact(&mut body).expect("the body should be complete");
         String::from_utf8_lossy(&body).into_owned()
     }
 }
@@ -67,23 +73,28 @@ pub(crate) fn request_to(
     headers: &[(&str, &str)],
     body: &[u8],
 ) -> Answer {
-    let mut stream = TcpStream::connect(address).expect("connects");
-    stream.set_read_timeout(Some(Duration::from_secs(60))).expect("a time-out");
+    let mut stream = TcpStream::connect(address).expect("connect should succeed");
+    stream.set_read_timeout(Some(Duration::from_secs(60))).expect("the timeout should be set");
     let mut head = format!("{method} {path} HTTP/1.1\r\nHost: {address}\r\n");
     for (name, value) in headers {
         head.push_str(&format!("{name}: {value}\r\n"));
     }
     head.push_str(&format!("Content-Length: {}\r\n\r\n", body.len()));
-    stream.write_all(head.as_bytes()).expect("sends");
-    stream.write_all(body).expect("sends");
+    stream.write_all(head.as_bytes()).expect("the bytes should be sent");
+    stream.write_all(body).expect("the bytes should be sent");
     let mut reader = BufReader::new(stream);
     let mut line = String::new();
-    reader.read_line(&mut line).expect("a status line");
-    let code = line.split(' ').nth(1).expect("a code").parse().expect("a number");
+    reader.read_line(&mut line).expect("a status line should arrive");
+    let code = line
+        .split(' ')
+        .nth(1)
+        .expect("the response should have a status code")
+        .parse()
+        .expect("the text should be a number");
     let mut headers = Vec::new();
     loop {
         let mut line = String::new();
-        reader.read_line(&mut line).expect("a header");
+        reader.read_line(&mut line).expect("a header should arrive");
         let Some((name, value)) = line.trim_end().split_once(": ") else { break };
         headers.push((name.to_owned(), value.to_owned()));
     }
@@ -96,7 +107,7 @@ pub(crate) const SCHEDULER: &str = "/api/v1/scheduler";
 
 #[test]
 fn scheduler_endpoint_validates_in_mesos_order() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let check = |method: &str, headers: &[(&str, &str)], body: &str, code: u16, part: &str| {
         let answer = request(&cluster, method, SCHEDULER, headers, body.as_bytes());
         assert_eq!(answer.code, code, "{method} {headers:?} {body}");
@@ -126,7 +137,7 @@ fn scheduler_endpoint_validates_in_mesos_order() {
 
 #[test]
 fn json_subscription_streams_chunked_records_and_accepts_calls() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let subscribe = br#"{"type":"SUBSCRIBE","subscribe":{"framework_info":
         {"user":"root","name":"n","failover_timeout":604800,"id":null}}}"#;
     let headers = [JSON, ("Accept", "application/json"), ("Connection", "close")];
@@ -135,15 +146,21 @@ fn json_subscription_streams_chunked_records_and_accepts_calls() {
     assert_eq!(stream.code, 200);
     assert_eq!(stream.header("content-type"), Some("application/json"));
     assert_eq!(stream.header("transfer-encoding"), Some("chunked"));
-    let id = stream.header("mesos-stream-id").expect("a stream id").to_owned();
-    let event: serde_json::Value = serde_json::from_slice(&stream.record()).expect("JSON");
+    let id =
+        stream.header("mesos-stream-id").expect("the response should have a stream id").to_owned();
+    let event: serde_json::Value =
+        serde_json::from_slice(&stream.record()).expect("the JSON should parse");
     assert_eq!(event["type"], "SUBSCRIBED");
     assert_eq!(event["subscribed"]["heartbeat_interval_seconds"], 15.0);
-    let framework =
-        event["subscribed"]["framework_id"]["value"].as_str().expect("an id").to_owned();
-    let event: serde_json::Value = serde_json::from_slice(&stream.record()).expect("JSON");
+    let framework = event["subscribed"]["framework_id"]["value"]
+        .as_str()
+        .expect("the id should be a string")
+        .to_owned();
+    let event: serde_json::Value =
+        serde_json::from_slice(&stream.record()).expect("the JSON should parse");
     assert_eq!(event["type"], "HEARTBEAT");
-    let event: serde_json::Value = serde_json::from_slice(&stream.record()).expect("JSON");
+    let event: serde_json::Value =
+        serde_json::from_slice(&stream.record()).expect("the JSON should parse");
     assert_eq!(event["type"], "OFFERS");
     let offer = &event["offers"]["offers"][0];
     let call = serde_json::json!({
@@ -169,15 +186,16 @@ fn json_subscription_streams_chunked_records_and_accepts_calls() {
     assert_eq!(wrong.code, 400);
     let answer = post(&id, &call);
     assert_eq!(answer.code, 202);
-    assert_eq!(answer.body(), "", "202 has no body");
+    assert_eq!(answer.body(), "", "a 202 response should have no body");
     let mut states = Vec::new();
     while states.last().map(String::as_str) != Some("TASK_FAILED") {
-        let event: serde_json::Value = serde_json::from_slice(&stream.record()).expect("JSON");
+        let event: serde_json::Value =
+            serde_json::from_slice(&stream.record()).expect("the JSON should parse");
         if event["type"] != "UPDATE" {
             continue;
         }
         let status = &event["update"]["status"];
-        states.push(status["state"].as_str().expect("a state").to_owned());
+        states.push(status["state"].as_str().expect("the state should be a string").to_owned());
         let acknowledge = serde_json::json!({
             "framework_id": {"value": framework},
             "type": "ACKNOWLEDGE",
@@ -191,13 +209,13 @@ fn json_subscription_streams_chunked_records_and_accepts_calls() {
     assert_eq!(post(&id, &teardown).code, 202);
     // The stream ends with any remaining events and the final chunk.
     let mut rest = Vec::new();
-    stream.reader.read_to_end(&mut rest).expect("the end");
+    stream.reader.read_to_end(&mut rest).expect("the stream should be read to its end");
     assert!(rest.ends_with(b"0\r\n\r\n"));
 }
 
 #[test]
 fn protobuf_subscription_streams_protobuf() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let call = Call {
         r#type: Some(call::Type::Subscribe as i32),
         subscribe: Some(Box::new(call::Subscribe {
@@ -214,19 +232,19 @@ fn protobuf_subscription_streams_protobuf() {
     let mut stream = request(&cluster, "POST", SCHEDULER, &headers, &call.encode_to_vec());
     assert_eq!(stream.code, 200);
     assert_eq!(stream.header("content-type"), Some("application/x-protobuf"));
-    let event = Event::decode(stream.record().as_slice()).expect("an event");
+    let event = Event::decode(stream.record().as_slice()).expect("the event should decode");
     assert!(event.subscribed.is_some_and(|s| !s.framework_id.value.is_empty()));
 }
 
 #[test]
 fn both_daemons_serve_health_version_and_metrics() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let get = |address: &str, path: &str| {
-        let mut stream = TcpStream::connect(address).expect("connects");
+        let mut stream = TcpStream::connect(address).expect("connect should succeed");
         write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
-            .expect("sends");
+            .expect("the request should be sent");
         let mut text = String::new();
-        stream.read_to_string(&mut text).expect("an answer");
+        stream.read_to_string(&mut text).expect("the response should be readable");
         assert!(text.starts_with("HTTP/1.1 200"), "{address} {path}: {text}");
         text
     };
@@ -248,14 +266,16 @@ fn both_daemons_serve_health_version_and_metrics() {
 fn rate_limit_delays_calls_and_rejects_them_beyond_capacity() {
     let limits = r#"{"limits":[{"principal":"slow","qps":0.2,"capacity":1}]}"#;
     let master_flags = vec![format!("--rate-limits={limits}")];
-    let mut cluster =
-        Cluster::start(Options { master_flags, ..Options::default() }).expect("a cluster");
+    let mut cluster = Cluster::start(Options { master_flags, ..Options::default() })
+        .expect("the cluster should start");
     let subscribe = br#"{"type":"SUBSCRIBE","subscribe":{"framework_info":
         {"user":"root","name":"n","principal":"slow"}}}"#;
     let headers = [JSON, ("Accept", "application/json")];
     let mut stream = request(&cluster, "POST", SCHEDULER, &headers, subscribe);
-    let id = stream.header("mesos-stream-id").expect("a stream id").to_owned();
-    let event: serde_json::Value = serde_json::from_slice(&stream.record()).expect("JSON");
+    let id =
+        stream.header("mesos-stream-id").expect("the response should have a stream id").to_owned();
+    let event: serde_json::Value =
+        serde_json::from_slice(&stream.record()).expect("the JSON should parse");
     let suppress = serde_json::json!({
         "framework_id": event["subscribed"]["framework_id"], "type": "SUPPRESS",
     });
@@ -263,11 +283,11 @@ fn rate_limit_delays_calls_and_rejects_them_beyond_capacity() {
         let headers = [JSON, ("Mesos-Stream-Id", id.as_str())];
         request(cluster, "POST", SCHEDULER, &headers, suppress.to_string().as_bytes())
     };
-    assert_eq!(post(&cluster).code, 202, "the first finds nobody before it");
+    assert_eq!(post(&cluster).code, 202, "the first call should not be throttled");
     std::thread::scope(|scope| {
         let second = scope.spawn(|| post(&cluster).code);
         let name = "frameworks/slow/messages_received";
-        while cluster.master_metric(name).expect("a metric") < 2.0 {
+        while cluster.master_metric(name).expect("the metric should exist") < 2.0 {
             std::thread::yield_now();
         }
         let third = post(&cluster);
@@ -275,19 +295,24 @@ fn rate_limit_delays_calls_and_rejects_them_beyond_capacity() {
         let sentence = third.body();
         assert!(sentence.starts_with("Call SUPPRESS dropped: capacity(1) exceeded"), "{sentence}");
         let error = loop {
-            let event: serde_json::Value = serde_json::from_slice(&stream.record()).expect("JSON");
+            let event: serde_json::Value =
+                serde_json::from_slice(&stream.record()).expect("the JSON should parse");
             if event["type"] == "ERROR" {
                 break event;
             }
         };
         assert_eq!(error["error"]["message"], sentence.as_str());
-        assert_eq!(second.join().expect("answered"), 202, "it waits for its turn");
+        assert_eq!(
+            second.join().expect("the second request should be answered"),
+            202,
+            "the second call should be delayed, not dropped"
+        );
     });
     cluster
-        .wait("all that waited to be counted", |cluster| {
+        .wait("all queued calls to be counted as processed", |cluster| {
             let processed = cluster.master_metric("frameworks/slow/messages_processed").ok()?;
             (processed >= 2.0).then_some(())
         })
-        .expect("counted");
+        .expect("the wait should succeed");
     assert_eq!(cluster.master_metric("frameworks/slow/messages_received").ok(), Some(3.0));
 }

@@ -23,23 +23,26 @@ impl Fixture {
     }
 
     fn start_with(options: Options, agent_flags: &[&str]) -> Fixture {
-        let registry = Registry::start().expect("a registry");
-        let busybox = registry.push_busybox("busybox", "", &["--config.cmd=sh"]).expect("an image");
+        let registry = Registry::start().expect("the registry should start");
+        let busybox = registry
+            .push_busybox("busybox", "", &["--config.cmd=sh"])
+            .expect("the image should be pushed");
         let agent_flags = agent_flags.iter().map(|flag| (*flag).to_owned()).collect();
-        let cluster = Cluster::start(Options { agent_flags, ..options }).expect("a cluster");
+        let cluster =
+            Cluster::start(Options { agent_flags, ..options }).expect("the cluster should start");
         Fixture { cluster, registry, busybox }
     }
 
     /// Runs `mezzo` and returns its stdout. The command must succeed.
     #[track_caller]
     fn mezzo(&self, arguments: &[&str]) -> String {
-        succeeded(&self.cluster.mezzo(arguments).expect("mezzo runs"))
+        succeeded(&self.cluster.mezzo(arguments).expect("mezzo should run"))
     }
 
     fn try_shell(&self, flags: &[&str], script: &str) -> Output {
         let arguments =
             [&["run", "--image", &self.busybox], flags, &["--", "sh", "-ec", script]].concat();
-        self.cluster.mezzo(&arguments).expect("mezzo runs")
+        self.cluster.mezzo(&arguments).expect("mezzo should run")
     }
 
     /// Runs a script in busybox and returns its stdout. The script must succeed.
@@ -63,7 +66,9 @@ impl Fixture {
     fn wait_until_released(&mut self) {
         let released =
             |cluster: &Cluster| Fixture::writable_layers(cluster).is_empty().then_some(());
-        self.cluster.wait("the writable layers to be removed", released).expect("removed");
+        self.cluster
+            .wait("the writable layers to be removed", released)
+            .expect("the wait should succeed");
     }
 }
 

@@ -40,7 +40,7 @@ while True:
 ";
 
 fn port_of(address: &str) -> &str {
-    address.rsplit_once(':').expect("a port").1
+    address.rsplit_once(':').expect("the address should have a port").1
 }
 
 fn text(output: &Output) -> String {
@@ -52,7 +52,8 @@ fn text(output: &Output) -> String {
 fn as_nobody(cluster: &Cluster, arguments: &[&str]) -> Command {
     let program = cluster.directory().join("mezzo");
     if !program.exists() {
-        fs::copy(binary("mezzo").expect("built"), &program).expect("copied");
+        fs::copy(binary("mezzo").expect("the binary should be built"), &program)
+            .expect("the binary should be copied");
     }
     let mut command = Command::new("setpriv");
     command.args(["--reuid=nobody", "--regid=nogroup", "--clear-groups"]).arg(program);
@@ -63,8 +64,8 @@ fn as_nobody(cluster: &Cluster, arguments: &[&str]) -> Command {
 /// Creates a directory owned by the unprivileged user.
 fn directory_of_nobody(cluster: &Cluster, name: &str) -> String {
     let path = cluster.directory().join(name);
-    fs::create_dir(&path).expect("made");
-    chown(&path, Some(NOBODY), Some(NOBODY)).expect("given away");
+    fs::create_dir(&path).expect("the directory should be created");
+    chown(&path, Some(NOBODY), Some(NOBODY)).expect("chown should succeed");
     path.display().to_string()
 }
 
@@ -80,14 +81,15 @@ impl Drop for Ended {
 #[tokio::test]
 async fn tasks_cannot_bind_the_ports_of_restarting_daemons() {
     let flags = vec!["--ports-policy=off".to_owned()];
-    let mut cluster =
-        Cluster::start(Options { agent_flags: flags, ..Options::default() }).expect("a cluster");
+    let mut cluster = Cluster::start(Options { agent_flags: flags, ..Options::default() })
+        .expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     let script = cluster.directory().join("bind.py").display().to_string();
-    fs::write(&script, BIND).expect("written");
+    fs::write(&script, BIND).expect("the write should succeed");
     let attempts = cluster.directory().join("attempts");
-    fs::write(&attempts, "").expect("written");
-    fs::set_permissions(&attempts, fs::Permissions::from_mode(0o666)).expect("opened");
+    fs::write(&attempts, "").expect("the write should succeed");
+    fs::set_permissions(&attempts, fs::Permissions::from_mode(0o666))
+        .expect("chmod should succeed");
 
     let ports = [port_of(cluster.address()), port_of(cluster.agent_address())];
     let file = attempts.display().to_string();
@@ -105,19 +107,21 @@ async fn tasks_cannot_bind_the_ports_of_restarting_daemons() {
         })
         .await;
 
-    let rounds = || fs::metadata(&attempts).expect("is there").len();
+    let rounds = || fs::metadata(&attempts).expect("the path should exist").len();
     let go_on = |cluster: &mut Cluster| {
         let before = rounds();
         let more = |_: &Cluster| (rounds() > before + 50).then_some(());
-        cluster.wait("fifty rounds of attempts", more).expect("all of them refused");
+        cluster
+            .wait("fifty rounds of bind attempts", more)
+            .expect("every attempt should be refused");
     };
     go_on(&mut cluster);
-    cluster.kill_master().expect("killed");
+    cluster.kill_master().expect("the master should be killed");
     go_on(&mut cluster);
-    cluster.kill_agent().expect("killed");
+    cluster.kill_agent().expect("the agent should be killed");
     go_on(&mut cluster);
-    cluster.start_master().expect("its port is free");
-    cluster.start_agent().expect("its port is free");
+    cluster.start_master().expect("the master's port should be free");
+    cluster.start_agent().expect("the agent's port should be free");
     go_on(&mut cluster);
     assert_eq!(probe.end_of("impostor"), None);
 }
@@ -126,11 +130,13 @@ async fn tasks_cannot_bind_the_ports_of_restarting_daemons() {
 fn master_of_nobody(cluster: &Cluster) -> (Ended, String) {
     let work_dir = directory_of_nobody(cluster, "impostor");
     let mut command = as_nobody(cluster, &["master", "--port", "0", "--work-dir", &work_dir]);
-    let mut master = Ended(command.stdout(Stdio::piped()).spawn().expect("starts"));
+    let mut master =
+        Ended(command.stdout(Stdio::piped()).spawn().expect("the process should start"));
     let mut line = String::new();
-    let output = master.0.stdout.take().expect("piped");
-    BufReader::new(output).read_line(&mut line).expect("it says that it is ready");
-    let address = line.trim().strip_prefix("ready ").expect("an address").to_owned();
+    let output = master.0.stdout.take().expect("the output should be piped");
+    BufReader::new(output).read_line(&mut line).expect("the master should print its ready line");
+    let address =
+        line.trim().strip_prefix("ready ").expect("the line should start with `ready`").to_owned();
     (master, address)
 }
 
@@ -150,9 +156,10 @@ fn listen(port: &str) -> (Ended, impl Iterator<Item = String>) {
     impostor.args(["--reuid=nobody", "--regid=nogroup", "--clear-groups", "python3", "-c", LISTEN]);
     // This user cannot access a Python installed in root's home directory.
     impostor.arg(port).env("PATH", "/usr/bin:/bin").stdout(Stdio::piped());
-    let mut impostor = Ended(impostor.spawn().expect("starts"));
-    let printed = BufReader::new(impostor.0.stdout.take().expect("piped")).lines();
-    (impostor, printed.map(|line| line.expect("text")))
+    let mut impostor = Ended(impostor.spawn().expect("the process should start"));
+    let printed =
+        BufReader::new(impostor.0.stdout.take().expect("the output should be piped")).lines();
+    (impostor, printed.map(|line| line.expect("the line should be readable")))
 }
 
 /// An impostor that received a master's secret could act as a master.
@@ -160,15 +167,15 @@ fn listen(port: &str) -> (Ended, impl Iterator<Item = String>) {
 fn masters_send_nothing_to_local_impostor_on_peer_port() {
     let keys = Keys::new();
     for is_known in [true, false] {
-        let mut masters = Masters::prepare(3).expect("room for three");
+        let mut masters = Masters::prepare(3).expect("the masters should be set up");
         let known = [keys.flag("credentials", "known"), keys.flag("credential", "master")];
         if is_known {
             let [known, own] = known.each_ref().map(String::as_str);
             masters.set_flags(&[known, own, "--authenticate-http-readonly=false"]);
         }
-        masters.start_founders().expect("one leads");
-        let other = (masters.leader().expect("one leads") + 1) % 3;
-        masters.end(other, Signal::SIGKILL).expect("killed");
+        masters.start_founders().expect("the masters should elect a leader");
+        let other = (masters.leader().expect("a master should be leader") + 1) % 3;
+        masters.end(other, Signal::SIGKILL).expect("the master should exit");
         let (_impostor, printed) = listen(port_of(masters.address(other)));
         let heard = Vec::from_iter(printed.skip(1).take(5));
         assert_eq!(heard, ["0"; 5], "credentials: {is_known}");
@@ -177,23 +184,27 @@ fn masters_send_nothing_to_local_impostor_on_peer_port() {
 
 #[test]
 fn agent_accepts_local_master_of_trusted_users_only() {
-    let mut cluster = Cluster::prepare(Options::default()).expect("a directory");
+    let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     let (_master, address) = master_of_nobody(&cluster);
     cluster.set_master(&address);
-    cluster.start_agent_alone().expect("starts");
+    cluster.start_agent_alone().expect("the agent should start");
     let refused = |cluster: &Cluster| {
         let refused = cluster.logged(Daemon::Agent, "runs as user nobody, not as root");
         (refused > 0).then_some(())
     };
-    cluster.wait("the agent to refuse the master", refused).expect("is refused");
-    assert_eq!(cluster.master_metric("master/slaves_active").expect("a metric"), 0.0);
+    cluster.wait("the agent to refuse the master", refused).expect("the wait should succeed");
+    assert_eq!(
+        cluster.master_metric("master/slaves_active").expect("the metric should exist"),
+        0.0
+    );
 
     // Tell the agent which user runs the master, as the Debian package does for its dedicated master user.
-    cluster.kill_agent().expect("killed");
+    cluster.kill_agent().expect("the agent should be killed");
     cluster.set_agent_flags(&["--master-user=nobody"]);
-    cluster.start_agent().expect("registers");
-    let run =
-        |user: &str| text(&cluster.mezzo(&["run", "--user", user, "--", "id"]).expect("runs"));
+    cluster.start_agent().expect("the agent should register");
+    let run = |user: &str| {
+        text(&cluster.mezzo(&["run", "--user", user, "--", "id"]).expect("mezzo should run"))
+    };
     let said = run("nobody");
     assert!(said.contains("'nobody' runs the master on this agent's machine"), "{said}");
     let said = run("daemon");
@@ -202,22 +213,23 @@ fn agent_accepts_local_master_of_trusted_users_only() {
 
 #[tokio::test]
 async fn clients_do_not_send_credentials_to_local_impostor() {
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().expect("a temporary directory should be created");
     let credential = directory.path().join("credential");
-    fs::write(&credential, r#"{"principal":"ops","secret":"s"}"#).expect("written");
+    fs::write(&credential, r#"{"principal":"ops","secret":"s"}"#)
+        .expect("the write should succeed");
     let (_impostor, mut printed) = listen("0");
-    let mut next = || printed.next().expect("it listens");
+    let mut next = || printed.next().expect("the impostor should print a line");
     let address = format!("127.0.0.1:{}", next());
 
     let ask = |master_user: &str| {
-        let mut mezzo = Command::new(binary("mezzo").expect("built"));
+        let mut mezzo = Command::new(binary("mezzo").expect("the binary should be built"));
         mezzo.args(["ps", "--master", &address, "--credential"]).arg(&credential);
-        text(&mezzo.env("MEZZO_MASTER_USER", master_user).output().expect("runs"))
+        text(&mezzo.env("MEZZO_MASTER_USER", master_user).output().expect("the command should run"))
     };
     let said = ask("mezzo");
     assert!(said.contains("runs as user nobody"), "{said}");
     assert_eq!(next(), "0");
-    let identity = Credential::read(&credential).expect("valid");
+    let identity = Credential::read(&credential).expect("the credential should be valid");
     let refused = Master::connect_as(identity, Transport::Http, &address).await;
     assert!(matches!(refused, Err(ConnectError::Untrusted { .. })), "{refused:?}");
     assert_eq!(next(), "0");
@@ -228,10 +240,11 @@ async fn clients_do_not_send_credentials_to_local_impostor() {
 
 #[test]
 fn only_root_and_the_user_of_the_master_take_backups() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let dir = directory_of_nobody(&cluster, "stolen");
     let stolen = format!("{dir}/backup");
-    let said = as_nobody(&cluster, &["log", "backup", &stolen]).output().expect("runs");
+    let said =
+        as_nobody(&cluster, &["log", "backup", &stolen]).output().expect("the command should run");
     let told = text(&said);
     assert!(!said.status.success() && !Path::new(&stolen).exists(), "{told}");
     assert!(told.contains("only root and the master's own user may take a backup"), "{told}");
@@ -239,22 +252,23 @@ fn only_root_and_the_user_of_the_master_take_backups() {
 
     // Joining is refused too: a master that joins would get the same data as a backup, and could become leader.
     let join = ["master", "join", cluster.address(), "--port", "0", "--work-dir", &dir];
-    let said = as_nobody(&cluster, &join).output().expect("runs");
+    let said = as_nobody(&cluster, &join).output().expect("the command should run");
     let told = text(&said);
     assert!(!said.status.success() && told.contains("may change the masters"), "{told}");
     // Harmless read-only commands remain allowed.
-    assert!(as_nobody(&cluster, &["masters"]).status().expect("runs").success());
+    assert!(as_nobody(&cluster, &["masters"]).status().expect("the command should run").success());
 
     let own = cluster.directory().join("backup");
-    let said = cluster.mezzo(&["log", "backup", &own.display().to_string()]).expect("runs");
+    let said =
+        cluster.mezzo(&["log", "backup", &own.display().to_string()]).expect("mezzo should run");
     assert!(said.status.success(), "{}", text(&said));
-    let mode = fs::metadata(&own).expect("is there").permissions().mode();
+    let mode = fs::metadata(&own).expect("the path should exist").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
 }
 
 #[tokio::test]
 async fn agent_returns_to_the_right_master_after_an_impostor() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("t").shell("exec sleep 1000"));
     probe.until_running("t").await;
@@ -262,35 +276,41 @@ async fn agent_returns_to_the_right_master_after_an_impostor() {
     // A master restored from a backup leads with a higher term.
     let backup = cluster.directory().join("backup").display().to_string();
     let (right, aside) = (cluster.master_work_dir(), cluster.directory().join("right"));
-    assert!(cluster.mezzo(&["log", "backup", &backup]).expect("runs").status.success());
-    cluster.kill_master().expect("killed");
-    fs::rename(&right, &aside).expect("moved");
+    assert!(cluster.mezzo(&["log", "backup", &backup]).expect("mezzo should run").status.success());
+    cluster.kill_master().expect("the master should be killed");
+    fs::rename(&right, &aside).expect("the rename should succeed");
     let place = right.display().to_string();
     let restored = cluster.mezzo(&["log", "restore", "--work-dir", &place, &backup]);
-    assert!(restored.expect("runs").status.success());
-    cluster.start_master().expect("the impostor starts");
+    assert!(restored.expect("mezzo should run").status.success());
+    cluster.start_master().expect("the impostor should start");
     cluster
-        .wait("the agent to obey the impostor", |cluster| {
+        .wait("the agent to register with the impostor", |cluster| {
             (cluster.master_metric("master/slaves_active").ok()? == 1.0).then_some(())
         })
-        .expect("it registers");
-    cluster.kill_master().expect("killed");
-    fs::remove_dir_all(&right).expect("removed");
-    fs::rename(&aside, &right).expect("moved back");
+        .expect("the wait should succeed");
+    cluster.kill_master().expect("the master should be killed");
+    fs::remove_dir_all(&right).expect("the directory should be removed");
+    fs::rename(&aside, &right).expect("the rename should succeed");
 
-    cluster.start_master().expect("starts");
+    cluster.start_master().expect("the master should start");
     let refused = |cluster: &Cluster| {
         (cluster.logged(Daemon::Agent, "mezzo agent reset-term") > 0).then_some(())
     };
-    cluster.wait("the agent to be refused, with the way out", refused).expect("is told");
+    cluster
+        .wait("the agent to log the refusal and suggest reset-term", refused)
+        .expect("the wait should succeed");
     let work_dir = cluster.agent_work_dir().display().to_string();
     let reset = ["agent", "reset-term", "--work-dir", &work_dir];
-    let said = cluster.mezzo(&reset).expect("runs");
-    assert!(!said.status.success(), "the agent runs: {}", text(&said));
-    cluster.kill_agent().expect("killed");
-    let said = cluster.mezzo(&reset).expect("runs");
+    let said = cluster.mezzo(&reset).expect("mezzo should run");
+    assert!(
+        !said.status.success(),
+        "the command should fail while the agent is running: {}",
+        text(&said)
+    );
+    cluster.kill_agent().expect("the agent should be killed");
+    let said = cluster.mezzo(&reset).expect("mezzo should run");
     assert!(said.status.success() && text(&said).contains("has forgotten term"), "{}", text(&said));
-    cluster.start_agent().expect("registers");
+    cluster.start_agent().expect("the agent should register");
     assert_eq!(probe.end_of("t"), None);
     // The agent accepts launches from the legitimate master again.
     let status = probe.run_on_new_offers("later", "true").await;
@@ -315,32 +335,35 @@ for host, reuse_address, reuse_port in itertools.product(["127.0.0.1", "0.0.0.0"
 
 #[test]
 fn local_user_cannot_take_the_port_of_a_restarting_agent() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let address = cluster.agent_address().to_owned();
-    let (_, port) = address.rsplit_once(':').expect("a port");
+    let (_, port) = address.rsplit_once(':').expect("the address should have a port");
     let attack = || {
         let output = std::process::Command::new("python3").args(["-c", TAKE_PORT, port]).output();
-        assert_eq!(text(&output.expect("Python runs")).trim(), ["EADDRINUSE"; 8].join("\n"));
+        assert_eq!(text(&output.expect("Python should run")).trim(), ["EADDRINUSE"; 8].join("\n"));
     };
     // The agent's port stays reserved while the agent is down. The second round checks this for an agent that was itself
     // started on a reserved port.
     for _ in 0..2 {
         // Reading the output leaves connections in TIME_WAIT, for which the kernel applies different rules to `bind`.
-        let run = cluster.mezzo(&["run", "--", "echo", "hello"]).expect("runs");
+        let run = cluster.mezzo(&["run", "--", "echo", "hello"]).expect("mezzo should run");
         assert!(run.status.success(), "{}", text(&run));
         attack();
-        cluster.kill_agent().expect("killed");
+        cluster.kill_agent().expect("the agent should be killed");
         attack();
-        std::net::TcpStream::connect(&address).expect_err("clients do not wait for the agent");
-        cluster.start_agent().expect("the agent gets its port back");
+        std::net::TcpStream::connect(&address)
+            .expect_err("connections should be refused while the agent is down");
+        cluster.start_agent().expect("the agent should get its port back");
         assert_eq!(cluster.agent_address(), address);
     }
 }
 
 #[test]
 fn framework_cannot_forge_lines_in_the_log_of_an_agent() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
-    let run = cluster.mezzo(&["run", "--uri", "/missing\nFORGED", "--", "true"]).expect("runs");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
+    let run = cluster
+        .mezzo(&["run", "--uri", "/missing\nFORGED", "--", "true"])
+        .expect("mezzo should run");
     assert!(!run.status.success(), "{}", text(&run));
     let escaped = cluster.logged(Daemon::Agent, "/missing\\nFORGED");
     assert_ne!(escaped, 0);

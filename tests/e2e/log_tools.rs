@@ -22,7 +22,7 @@ fn said(output: &Output) -> (Option<i32>, String) {
 fn tool(masters: &Masters, index: usize, line: &[&str]) -> (Option<i32>, String) {
     let work_dir = masters.work_dir(index).display().to_string();
     let line = [line, &["--work-dir", &work_dir]].concat();
-    said(&masters.mezzo(&line).expect("runs"))
+    said(&masters.mezzo(&line).expect("mezzo should run"))
 }
 
 /// Waits until the leader reports this master as a voter that has caught up.
@@ -33,38 +33,38 @@ fn until_following(masters: &mut Masters, index: usize) {
         let row = rows.into_iter().find(|row| row["address"] == masters.address(index))?;
         (row["state"] == "following" && row["behind"] == 0).then_some(())
     };
-    masters.wait("the master to follow", follows).expect("follows");
+    masters.wait("the master to become a follower", follows).expect("the wait should succeed");
 }
 
 fn until_logged(masters: &mut Masters, text: &str) {
     let logged = |masters: &Masters| masters.logs().contains(text).then_some(());
-    masters.wait(&format!("'{text}' in a log"), logged).expect("is logged");
+    masters.wait(&format!("'{text}' in a log"), logged).expect("the wait should succeed");
 }
 
 #[test]
 fn recovers_from_minority_and_other_masters_rejoin() {
-    let mut masters = Masters::found(3).expect("three masters");
+    let mut masters = Masters::found(3).expect("the masters should form a cluster");
     set_weight(&masters, 0, 2.5);
-    let survivor = masters.leader().expect("a leader");
+    let survivor = masters.leader().expect("a master should be leader");
     let other = (survivor + 1) % 3;
     // The master must have stored its group id, or it could not be recognised as a member of the old group.
     let knows_its_group = (0..10).any(|_| {
         until_following(&mut masters, other);
-        masters.end(other, SIGKILL).expect("kills");
+        masters.end(other, SIGKILL).expect("the master should exit");
         let (_, told) = tool(&masters, other, &["log", "inspect", "--output", "json"]);
         let knows = told.contains("\"group_id\":\"");
         if !knows {
-            masters.start_founder(other).expect("starts again");
+            masters.start_founder(other).expect("the master should restart");
         }
         knows
     });
     assert!(knows_its_group, "{}", masters.logs());
     for index in (0..3).filter(|index| *index != other) {
-        masters.end(index, SIGKILL).expect("kills");
+        masters.end(index, SIGKILL).expect("the master should exit");
     }
 
     let (code, told) = tool(&masters, survivor, &["log", "inspect", "--output", "json"]);
-    let told: Value = serde_json::from_str(&told).expect("JSON");
+    let told: Value = serde_json::from_str(&told).expect("the JSON should parse");
     assert_eq!((code, told[0]["masters"].as_array().map(Vec::len)), (Some(0), Some(3)), "{told}");
     assert_eq!(told[0]["weights"], 1);
     let (code, entries) = tool(&masters, survivor, &["log", "inspect", "--from", "1"]);
@@ -81,43 +81,47 @@ fn recovers_from_minority_and_other_masters_rejoin() {
     let (code, text) = tool(&masters, survivor, &accept);
     assert!(code == Some(1) && text.contains("the only one of its cluster"), "{text}");
 
-    masters.start(survivor, &[]).expect("starts alone");
-    assert_eq!(masters.leader().expect("it leads"), survivor);
+    masters.start(survivor, &[]).expect("the master should start alone");
+    assert_eq!(masters.leader().expect("a master should be leader"), survivor);
     assert_eq!(weight(&masters, survivor), Some(2.5));
     // A master of the old group now belongs to a different cluster.
-    masters.start_founder(other).expect("starts with what it has");
+    masters.start_founder(other).expect("the master should start with its old data");
     until_logged(&mut masters, "another cluster's data");
-    masters.end(other, SIGKILL).expect("kills");
+    masters.end(other, SIGKILL).expect("the master should exit");
     let address = masters.address(survivor).to_owned();
-    let refused = masters.complaint(other, &["join", &address], &[]).expect("refused");
+    let refused = masters
+        .complaint(other, &["join", &address], &[])
+        .expect("the master should refuse to start");
     assert!(refused.contains("delete its work directory and join again"), "{refused}");
-    masters.lose_disk(other).expect("deletes it");
-    masters.start_joiner(other, &address).expect("joins");
+    masters.lose_disk(other).expect("the work directory should be deleted");
+    masters.start_joiner(other, &address).expect("the master should join");
     until_following(&mut masters, other);
 }
 
 #[test]
 fn torn_log_is_truncated_and_corrupt_log_requires_rejoin() {
-    let mut masters = Masters::found(3).expect("three masters");
-    let leader = masters.leader().expect("a leader");
+    let mut masters = Masters::found(3).expect("the masters should form a cluster");
+    let leader = masters.leader().expect("a master should be leader");
     let (ill, third) = ((leader + 1) % 3, (leader + 2) % 3);
     until_following(&mut masters, ill);
-    masters.end(ill, SIGKILL).expect("kills");
+    masters.end(ill, SIGKILL).expect("the master should exit");
     damage(&masters.work_dir(ill), |bytes| bytes.extend_from_within(..20));
-    masters.start_founder(ill).expect("the torn end is cut off");
+    masters.start_founder(ill).expect("the master should discard the torn record");
     until_following(&mut masters, ill);
 
     for round in 1..=8 {
         set_weight(&masters, leader, f64::from(round) + 0.5);
     }
     until_following(&mut masters, ill);
-    masters.end(ill, SIGKILL).expect("kills");
+    masters.end(ill, SIGKILL).expect("the master should exit");
     damage(&masters.work_dir(ill), |bytes| {
         let early = bytes.len() / 4;
         bytes[early] ^= 0x55;
     });
     let cluster = masters.addresses();
-    let refused = masters.complaint(ill, &[], &["--initial-cluster", &cluster]).expect("refused");
+    let refused = masters
+        .complaint(ill, &[], &["--initial-cluster", &cluster])
+        .expect("the master should refuse to start");
     assert!(refused.contains("the write-ahead log of store"), "{refused}");
     assert!(refused.contains("`mezzo master repair`"), "{refused}");
     // A repair is refused, because the other masters have all the data, which is more than a repair could recover.
@@ -125,12 +129,12 @@ fn torn_log_is_truncated_and_corrupt_log_requires_rejoin() {
         let (code, text) = tool(&masters, ill, line);
         assert!(code == Some(1) && text.contains("the other masters have all the data"), "{text}");
     }
-    masters.lose_disk(ill).expect("deletes it");
+    masters.lose_disk(ill).expect("the work directory should be deleted");
     let others = format!("{},{}", masters.address(leader), masters.address(third));
-    masters.start_joiner(ill, &others).expect("joins anew");
+    masters.start_joiner(ill, &others).expect("the master should join");
     until_following(&mut masters, ill);
-    masters.end(leader, SIGKILL).expect("kills");
-    masters.leader().expect("two of three are a majority");
+    masters.end(leader, SIGKILL).expect("the master should exit");
+    masters.leader().expect("two of three masters should elect a leader");
     assert_eq!(weight(&masters, ill), Some(8.5));
 }
 
@@ -141,36 +145,37 @@ fn damage(work_dir: &Path, change: impl FnOnce(&mut Vec<u8>)) {
 
 #[test]
 fn rejects_duplicate_node_identity() {
-    let mut masters = Masters::prepare(4).expect("room for four");
+    let mut masters = Masters::prepare(4).expect("the masters should be set up");
     let founders = (0..3).map(|index| masters.address(index).to_owned());
     let founders = Vec::from_iter(founders).join(",");
     let founding = ["--initial-cluster", founders.as_str()];
-    (0..3).for_each(|index| masters.start(index, &founding).expect("founds"));
-    let leader = masters.leader().expect("a leader");
+    (0..3).for_each(|index| masters.start(index, &founding).expect("the master should start"));
+    let leader = masters.leader().expect("a master should be leader");
     let twin = (leader + 1) % 3;
     until_following(&mut masters, twin);
-    masters.end(twin, SIGKILL).expect("kills");
+    masters.end(twin, SIGKILL).expect("the master should exit");
     let copied = Command::new("cp")
         .arg("-a")
         .args([masters.work_dir(twin), masters.work_dir(3)])
         .status()
-        .expect("copies");
+        .expect("the command should run");
     assert!(copied.success());
-    masters.start(twin, &founding).expect("starts again");
+    masters.start(twin, &founding).expect("the master should restart");
     until_following(&mut masters, twin);
 
     let address = masters.address(leader).to_owned();
-    let refused = masters.complaint(3, &["join", &address], &[]).expect("refused");
+    let refused =
+        masters.complaint(3, &["join", &address], &[]).expect("the master should refuse to start");
     assert!(refused.contains("this is a copy of its work directory"), "{refused}");
-    masters.start(3, &[]).expect("it does not ask");
+    masters.start(3, &[]).expect("the master should start");
     until_logged(&mut masters, "two processes run as node");
-    masters.end(3, SIGKILL).expect("kills");
+    masters.end(3, SIGKILL).expect("the master should exit");
     until_following(&mut masters, twin);
 
     // A master that starts empty with its old node id has forgotten its votes.
-    masters.end(twin, SIGKILL).expect("kills");
-    masters.lose_disk(twin).expect("loses it");
-    masters.start(twin, &founding).expect("starts with nothing");
+    masters.end(twin, SIGKILL).expect("the master should exit");
+    masters.lose_disk(twin).expect("the work directory should be deleted");
+    masters.start(twin, &founding).expect("the master should start without data");
     until_logged(&mut masters, "has lost its log");
     set_weight(&masters, leader, 2.5);
 }
@@ -179,31 +184,31 @@ fn rejects_duplicate_node_identity() {
 /// with its id and its task.
 #[tokio::test]
 async fn task_survives_master_restore_from_backup() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(until_told(&cluster)));
     probe.until_running("runs").await;
     let file = cluster.directory().join("backup").display().to_string();
-    let (code, text) = said(&cluster.mezzo(&["log", "backup", &file]).expect("runs"));
+    let (code, text) = said(&cluster.mezzo(&["log", "backup", &file]).expect("mezzo should run"));
     assert!(code == Some(0) && text.contains("holds cluster"), "{text}");
-    cluster.kill_master().expect("killed");
+    cluster.kill_master().expect("the master should be killed");
 
     let work_dir = cluster.master_work_dir().display().to_string();
     let restore = ["log", "restore", &file, "--work-dir", &work_dir];
-    let (code, text) = said(&cluster.mezzo(&restore).expect("runs"));
+    let (code, text) = said(&cluster.mezzo(&restore).expect("mezzo should run"));
     assert!(code == Some(1) && text.contains("is not empty"), "{text}");
     let again = cluster.directory().join("again").display().to_string();
     let offline = ["log", "backup", &again, "--work-dir", &work_dir];
-    assert_eq!(cluster.mezzo(&offline).expect("runs").status.code(), Some(0));
+    assert_eq!(cluster.mezzo(&offline).expect("mezzo should run").status.code(), Some(0));
 
-    fs::remove_dir_all(&work_dir).expect("the disk is lost");
-    let (code, text) = said(&cluster.mezzo(&restore).expect("runs"));
+    fs::remove_dir_all(&work_dir).expect("the directory should be removed");
+    let (code, text) = said(&cluster.mezzo(&restore).expect("mezzo should run"));
     assert_eq!(code, Some(0), "{text}");
-    cluster.start_master().expect("leads");
+    cluster.start_master().expect("the master should start");
     let back = |cluster: &Cluster| {
         (cluster.master_metric("master/slaves_active").ok()? == 1.0).then_some(())
     };
-    cluster.wait("the agent to be back", back).expect("is back");
+    cluster.wait("the agent to re-register", back).expect("the wait should succeed");
     tell(&cluster);
     ends_well(&mut probe, "runs").await;
     let after = probe.run(task("after").shell("true")).await;

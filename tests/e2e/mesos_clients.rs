@@ -21,14 +21,17 @@ impl<'a> OldClient<'a> {
         }});
         let body = subscribe.to_string();
         let mut stream = request(cluster, "POST", SCHEDULER, &[JSON], body.as_bytes());
-        let stream_id = stream.header("mesos-stream-id").expect("a stream id").to_owned();
-        let event: Value = serde_json::from_slice(&stream.record()).expect("JSON");
+        let stream_id = stream
+            .header("mesos-stream-id")
+            .expect("the response should have a stream id")
+            .to_owned();
+        let event: Value = serde_json::from_slice(&stream.record()).expect("the JSON should parse");
         let framework = event["subscribed"]["framework_id"].clone();
         Self { cluster, stream, stream_id, framework }
     }
 
     fn next(&mut self) -> Value {
-        serde_json::from_slice(&self.stream.record()).expect("JSON")
+        serde_json::from_slice(&self.stream.record()).expect("the JSON should parse")
     }
 
     fn next_of(&mut self, kind: &str) -> Value {
@@ -83,20 +86,20 @@ impl<'a> OldClient<'a> {
 fn read(address: &str, method: &str, path: &str) -> Value {
     let answer = request_to(address, method, path, &[], b"");
     assert_eq!(answer.code, 200, "{method} {path}");
-    serde_json::from_str(&answer.body()).expect("JSON")
+    serde_json::from_str(&answer.body()).expect("the JSON should parse")
 }
 
 #[test]
 fn legacy_client_sees_same_responses_as_from_mesos() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let constraint =
         json!({"selector": {"attribute_name": "rack"}, "predicate": {"not_exists": {}}});
     let constraints =
         json!({"role_constraints": {"web": {"groups": [{"attribute_constraints": [constraint]}]}}});
     let mut client = OldClient::subscribe(&cluster, &constraints);
-    assert_eq!(client.next()["type"], "HEARTBEAT", "directly after SUBSCRIBED");
+    assert_eq!(client.next()["type"], "HEARTBEAT", "a heartbeat should follow SUBSCRIBED directly");
     let event = client.next_of("OFFERS");
-    assert_eq!(client.next()["type"], "HEARTBEAT", "after a burst");
+    assert_eq!(client.next()["type"], "HEARTBEAT", "a heartbeat should follow a burst of events");
     let offer = &event["offers"]["offers"][0];
     assert_eq!(offer["url"]["address"]["ip"], "127.0.0.1");
     assert!(!offer.to_string().contains("allocation_info"), "{offer}");
@@ -108,7 +111,7 @@ fn legacy_client_sees_same_responses_as_from_mesos() {
     let (master, agent) = (cluster.address(), cluster.agent_address());
     let frameworks = read(master, "GET", "/frameworks");
     assert_eq!(frameworks["frameworks"][0]["offer_constraints"], constraints);
-    let id = offer["agent_id"]["value"].as_str().expect("an id");
+    let id = offer["agent_id"]["value"].as_str().expect("the id should be a string");
     assert_eq!(read(master, "POST", &format!("/slaves/{id}"))["slaves"][0]["id"], id);
     assert_eq!(read(master, "POST", "/master/tasks/?task_id=t")["tasks"][0]["id"], "t");
     assert_eq!(request_to(master, "HEAD", "/flags", &[], b"").code, 200);
@@ -125,27 +128,35 @@ fn legacy_client_sees_same_responses_as_from_mesos() {
 
     client.call("KILL", "kill", &json!({"task_id": {"value": "t"}}));
     let status = client.until("TASK_KILLED");
-    assert_eq!(status["termination"], Value::Null, "strict clients refuse what they do not know");
+    assert_eq!(
+        status["termination"],
+        Value::Null,
+        "the field should be absent, because strict clients reject unknown fields"
+    );
 
     let event = client.next_of("OFFERS");
     client.launch(&event["offers"]["offers"][0], "huge", 1e6);
     client.until("TASK_ERROR");
     assert!(cluster.logged(Daemon::Master, "LAUNCH task 'huge'") > 0, "{}", cluster.logs());
 
-    let framework = client.framework["value"].as_str().expect("an id").to_owned();
+    let framework =
+        client.framework["value"].as_str().expect("the id should be a string").to_owned();
     client.call("TEARDOWN", "teardown", &json!({}));
     while read(master, "GET", "/frameworks")["completed_frameworks"][0]["id"] != framework.as_str()
     {
         std::thread::yield_now();
     }
     let calls = cluster.master_metric(&format!("master/frameworks/old/{framework}/calls"));
-    assert!(calls.is_ok_and(|calls| calls > 0.0), "it is shown as long as the framework");
+    assert!(
+        calls.is_ok_and(|calls| calls > 0.0),
+        "the framework's metrics should exist as long as the framework is listed"
+    );
 }
 
 /// A client that tries a streaming call accepts only the streaming media type, and must still get 501.
 #[test]
 fn unsupported_call_returns_501_regardless_of_accept_header() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let stream = ("Accept", "application/recordio");
     let attach = br#"{"type":"ATTACH_CONTAINER_OUTPUT",
         "attach_container_output":{"container_id":{"value":"c"}}}"#;

@@ -21,24 +21,25 @@ fn done(cluster: &Cluster, order: &Value) {
 fn ask(cluster: &Cluster, question: &str) -> Value {
     let (code, body) = call(cluster, &json!({ "type": question }));
     assert_eq!(code, 200, "{question}: {body}");
-    serde_json::from_str(&body).expect("JSON")
+    serde_json::from_str(&body).expect("the JSON should parse")
 }
 
 /// Runs `mezzo` and returns its JSON output.
 fn mezzo_json(cluster: &Cluster, arguments: &[&str]) -> Value {
-    let output = cluster.mezzo(&[&["--output", "json"], arguments].concat()).expect("runs");
+    let output =
+        cluster.mezzo(&[&["--output", "json"], arguments].concat()).expect("mezzo should run");
     assert!(output.status.success(), "{arguments:?}: {output:?}");
-    serde_json::from_slice(&output.stdout).expect("JSON")
+    serde_json::from_slice(&output.stdout).expect("the JSON should parse")
 }
 
 fn mezzo(cluster: &Cluster, arguments: &[&str]) {
-    let output = cluster.mezzo(arguments).expect("runs");
+    let output = cluster.mezzo(arguments).expect("mezzo should run");
     assert!(output.status.success(), "{arguments:?}: {output:?}");
 }
 
 /// Runs a `mezzo` command that must fail, and returns its stderr.
 fn complaint(cluster: &Cluster, arguments: &[&str]) -> String {
-    let output = cluster.mezzo(arguments).expect("runs");
+    let output = cluster.mezzo(arguments).expect("mezzo should run");
     assert!(!output.status.success(), "{arguments:?}: {output:?}");
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
@@ -52,7 +53,7 @@ fn agent(cluster: &Cluster) -> (String, String) {
 
 #[test]
 fn weights_and_quotas_survive_master_restart() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let weights = json!({ "type": "UPDATE_WEIGHTS", "update_weights": {
         "weight_infos": [{ "role": "eng", "weight": 2.5 }, { "role": "ops", "weight": 3.0 }] } });
     done(&cluster, &weights);
@@ -68,8 +69,8 @@ fn weights_and_quotas_survive_master_restart() {
     assert_eq!((code, message.contains("nested")), (400, true), "{message}");
 
     // Kill the master right after the response.
-    cluster.kill_master().expect("killed");
-    cluster.start_master().expect("leads again");
+    cluster.kill_master().expect("the master should be killed");
+    cluster.start_master().expect("the master should restart");
     assert_eq!(
         mezzo_json(&cluster, &["weights", "list"]),
         json!([{ "role": "eng", "weight": 2.5 }])
@@ -80,7 +81,7 @@ fn weights_and_quotas_survive_master_restart() {
     let asked = ask(&cluster, "GET_QUOTA");
     assert_eq!(asked["get_quota"]["status"]["configs"][0]["limits"]["mem"]["value"], 512.0);
     let old = request(&cluster, "GET", "/master/weights", &[], b"");
-    let old: Value = serde_json::from_str(&old.body()).expect("JSON");
+    let old: Value = serde_json::from_str(&old.body()).expect("the JSON should parse");
     assert_eq!(old, json!([{ "role": "eng", "weight": 2.5 }]));
     let put = request(&cluster, "PUT", "/weights", &[], br#"[{"role":"eng","weight":1.0}]"#);
     assert_eq!(put.code, 200);
@@ -91,7 +92,7 @@ fn weights_and_quotas_survive_master_restart() {
 
 #[tokio::test]
 async fn drain_continues_after_master_restart() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("stubborn").shell("trap '' TERM; while :; do sleep 0.1; done"));
     probe.until_running("stubborn").await;
@@ -103,15 +104,15 @@ async fn drain_continues_after_master_restart() {
     let own = cluster.agent_address().to_owned();
     let body = json!({ "type": "GET_AGENT" }).to_string();
     let drains = || post_to(&own, "/api/v1", &body).contains("\"drain_config\"");
-    probe.until_seen("the agent to know of its drain", drains).await;
-    cluster.kill_master().expect("killed");
-    cluster.start_master().expect("leads again");
+    probe.until_seen("the agent to learn that it is draining", drains).await;
+    cluster.kill_master().expect("the master should be killed");
+    cluster.start_master().expect("the master should restart");
     let status = probe.until_state("stubborn", TaskState::TaskKilled).await;
     assert_eq!(status.reason(), Reason::AgentDraining);
     probe.until_seen("the agent to be drained", || agent(&cluster).1 == "drained").await;
     let agents = ask(&cluster, "GET_AGENTS");
     assert_eq!(agents["get_agents"]["agents"][0]["drain_info"]["state"], "DRAINED");
-    probe.until_seen("the agent to have done with it", || !drains()).await;
+    probe.until_seen("the agent to clear its drain", || !drains()).await;
 
     mezzo(&cluster, &["reactivate", &id]);
     let again = complaint(&cluster, &["reactivate", &id]);
@@ -124,13 +125,13 @@ async fn drain_continues_after_master_restart() {
     mezzo(&cluster, &["drain", &id, "--mark-gone"]);
     // Keep handling events, so that the last task's terminal update is acknowledged.
     probe.until_seen("the agent to be gone", || agent(&cluster).1 == "gone").await;
-    let ended = cluster.agent_ended().expect("it is gone");
+    let ended = cluster.agent_ended().expect("the agent should exit");
     assert!(!ended.success());
 }
 
 #[tokio::test]
 async fn maintenance_takes_machine_down_and_up() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("t").shell("sleep 1000"));
     probe.until_running("t").await;
@@ -141,8 +142,8 @@ async fn maintenance_takes_machine_down_and_up() {
     let planned = mezzo_json(&cluster, &["maintenance", "schedule"]);
     assert_eq!(planned[0]["machine"], machine);
     assert_eq!(planned[0]["duration_seconds"], 7200.0);
-    cluster.kill_master().expect("killed");
-    cluster.start_master().expect("leads again");
+    cluster.kill_master().expect("the master should be killed");
+    cluster.start_master().expect("the master should restart");
     let status = request(&cluster, "GET", "/maintenance/status", &[], b"");
     assert!(status.body().contains("draining_machines"));
     let connected = || {
@@ -150,28 +151,28 @@ async fn maintenance_takes_machine_down_and_up() {
         all["get_frameworks"]["frameworks"][0]["connected"] == true
     };
     let back = || agent(&cluster).1 == "active" && connected();
-    probe.until_seen("agent and framework to be back", back).await;
+    probe.until_seen("the agent and the framework to reconnect", back).await;
 
     let down = request(&cluster, "POST", "/machine/down", &[], br#"[{"ip":"127.0.0.1"}]"#);
     assert_eq!((down.code, down.body()), (200, String::new()));
     let status = probe.until_state("t", TaskState::TaskLost).await;
     assert_eq!(status.reason(), Reason::AgentRemoved);
-    let ended = cluster.agent_ended().expect("it stops");
+    let ended = cluster.agent_ended().expect("the agent should exit");
     assert!(!ended.success());
-    assert!(cluster.container_cgroups().is_empty(), "its tasks are ended");
+    assert!(cluster.container_cgroups().is_empty(), "the agent's tasks should have been killed");
     assert_eq!(mezzo_json(&cluster, &["maintenance", "status"])[0]["mode"], "down");
 
     // The agent retries until its machine is up, then joins on its own.
-    cluster.start_agent_alone().expect("starts");
+    cluster.start_agent_alone().expect("the agent should start");
     cluster
         .wait("the agent to be refused", |cluster| {
             cluster.logs().contains("the machine is down for maintenance").then_some(())
         })
-        .expect("refused");
+        .expect("the wait should succeed");
     mezzo(&cluster, &["maintenance", "stop", machine]);
     cluster
         .wait("the agent to join", |cluster| (agent(cluster).1 == "active").then_some(()))
-        .expect("joins");
+        .expect("the wait should succeed");
     let status = probe.run(task("next").shell("true")).await;
     assert_eq!(status.state(), TaskState::TaskFinished);
 }
@@ -180,12 +181,12 @@ async fn maintenance_takes_machine_down_and_up() {
 fn master_reports_flags_and_raises_log_level_temporarily() {
     let mut options = Options::default();
     options.master_flags.push("--offer-timeout=30secs".to_owned());
-    let cluster = Cluster::start(options).expect("a cluster");
+    let cluster = Cluster::start(options).expect("the cluster should start");
     let flags = request(&cluster, "GET", "/flags", &[], b"").body();
-    let flags: Value = serde_json::from_str(&flags).expect("JSON");
+    let flags: Value = serde_json::from_str(&flags).expect("the JSON should parse");
     assert_eq!(flags["flags"]["offer_timeout"], "30secs");
     let called = ask(&cluster, "GET_FLAGS");
-    let known = flags["flags"].as_object().expect("an object").len();
+    let known = flags["flags"].as_object().expect("the flags should be a JSON object").len();
     assert_eq!(called["get_flags"]["flags"].as_array().map(Vec::len), Some(known));
 
     let level =
@@ -202,8 +203,8 @@ fn master_reports_flags_and_raises_log_level_temporarily() {
     done(&cluster, &set(2, 1_000_000));
     let mut cluster = cluster;
     cluster
-        .wait("the order to be over", |cluster| (level(cluster) == 0).then_some(()))
-        .expect("over");
+        .wait("the temporary log level to expire", |cluster| (level(cluster) == 0).then_some(()))
+        .expect("the wait should succeed");
     let (code, message) = call(&cluster, &set(1, -1));
     assert_eq!((code, message.contains("negative")), (400, true), "{message}");
     let answer = request(&cluster, "POST", "/teardown", &[], b"frameworkId=nobody");
@@ -212,14 +213,14 @@ fn master_reports_flags_and_raises_log_level_temporarily() {
 
 fn post_to(address: &str, path: &str, body: &str) -> String {
     use std::io::{Read, Write};
-    let mut stream = std::net::TcpStream::connect(address).expect("connects");
+    let mut stream = std::net::TcpStream::connect(address).expect("connect should succeed");
     let head = format!(
         "POST {path} HTTP/1.1\r\nHost: {address}\r\nContent-Type: application/json\r\nConnection: \
          close\r\nContent-Length: {}\r\n\r\n{body}",
         body.len()
     );
-    stream.write_all(head.as_bytes()).expect("sends");
+    stream.write_all(head.as_bytes()).expect("the bytes should be sent");
     let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("answers");
+    stream.read_to_string(&mut answer).expect("the response should be readable");
     answer
 }

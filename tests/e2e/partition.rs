@@ -29,16 +29,16 @@ fn waits(file: &Path) -> String {
 fn pid_of(cluster: &mut Cluster, file: &Path) -> String {
     let file = file.with_extension("pid");
     let read = |_: &Cluster| std::fs::read_to_string(&file).ok().filter(|pid| pid.ends_with('\n'));
-    cluster.wait("the task to write its process id", read).expect("written")
+    cluster.wait("the task to write its process id", read).expect("the wait should succeed")
 }
 
 fn let_go(file: &Path) {
-    std::fs::write(file.with_extension("go"), "").expect("writes");
+    std::fs::write(file.with_extension("go"), "").expect("the write should succeed");
 }
 
 #[tokio::test]
 async fn paused_agent_becomes_unreachable_and_returns_with_tasks() {
-    let mut cluster = Cluster::start(impatient()).expect("a cluster");
+    let mut cluster = Cluster::start(impatient()).expect("the cluster should start");
     let mut aware = Probe::connect(&cluster).await;
     let mut plain = Probe::connect_plain(&cluster).await;
     let files = ["aware", "plain"].map(|name| cluster.directory().join(name));
@@ -48,25 +48,28 @@ async fn paused_agent_becomes_unreachable_and_returns_with_tasks() {
     let before = files.each_ref().map(|file| pid_of(&mut cluster, file));
 
     // The connection stays open, so only missed pings reveal the failure.
-    cluster.signal_agent(Signal::SIGSTOP).expect("stopped");
+    cluster.signal_agent(Signal::SIGSTOP).expect("the signal should be sent");
     let status = aware.until_state("aware", TaskState::TaskUnreachable).await;
     assert_eq!(status.reason(), Reason::AgentRemoved);
     assert!(status.unreachable_time.is_some());
     let status = plain.until_state("plain", TaskState::TaskLost).await;
     assert_eq!(status.reason(), Reason::AgentRemoved);
-    assert_eq!(cluster.master_metric("master/slaves_unreachable").expect("is there"), 1.0);
-    let listed = cluster.mezzo(&["agents"]).expect("runs");
+    assert_eq!(
+        cluster.master_metric("master/slaves_unreachable").expect("the metric should exist"),
+        1.0
+    );
+    let listed = cluster.mezzo(&["agents"]).expect("mezzo should run");
     let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
     assert!(listed.contains("unreachable"), "{listed}");
 
-    cluster.signal_agent(Signal::SIGCONT).expect("goes on");
+    cluster.signal_agent(Signal::SIGCONT).expect("the signal should be sent");
     let status = aware.until_state("aware", TaskState::TaskRunning).await;
     assert_eq!(status.reason(), Reason::AgentReregistered);
     assert_eq!(status.uuid, None);
     let status = plain.until_state("plain", TaskState::TaskRunning).await;
     assert_eq!(status.reason(), Reason::AgentReregistered);
     let after = files.each_ref().map(|file| pid_of(&mut cluster, file));
-    assert_eq!(after, before, "the same processes");
+    assert_eq!(after, before, "the tasks should be the same processes");
 
     files.iter().for_each(|file| let_go(file));
     let status = aware.until_state("aware", TaskState::TaskFailed).await;
@@ -77,26 +80,26 @@ async fn paused_agent_becomes_unreachable_and_returns_with_tasks() {
 
 #[tokio::test]
 async fn crashed_agent_returns_after_being_marked_unreachable() {
-    let mut cluster = Cluster::start(impatient()).expect("a cluster");
+    let mut cluster = Cluster::start(impatient()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     let file = cluster.directory().join("waits");
     probe.launch(task("waits").shell(waits(&file)));
     probe.until_running("waits").await;
     let before = pid_of(&mut cluster, &file);
-    cluster.kill_agent().expect("killed");
+    cluster.kill_agent().expect("the agent should be killed");
     probe.until_state("waits", TaskState::TaskUnreachable).await;
     // The task ends while its agent is down.
     let_go(&file);
-    cluster.start_agent().expect("starts again");
+    cluster.start_agent().expect("the agent should restart");
     let status = probe.until_state("waits", TaskState::TaskFailed).await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
-    assert_eq!(pid_of(&mut cluster, &file), before, "it ran once");
+    assert_eq!(pid_of(&mut cluster, &file), before, "the task should have run only once");
 }
 
 /// Simulates a reboot: kills agent, launcher and tasks together and changes the boot id.
 #[tokio::test]
 async fn reboot_reports_running_tasks_as_gone_or_lost() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut aware = Probe::connect(&cluster).await;
     let mut plain = Probe::connect_plain(&cluster).await;
     aware.launch(task("over").shell("exit 7"));
@@ -106,23 +109,25 @@ async fn reboot_reports_running_tasks_as_gone_or_lost() {
     plain.launch(task("plain").shell("sleep 1000"));
     until_both_run((&mut aware, "aware"), (&mut plain, "plain")).await;
     let agent = |cluster: &Cluster| {
-        let listed = cluster.mezzo(&["--output", "json", "agents"]).expect("runs");
-        let listed: serde_json::Value = serde_json::from_slice(&listed.stdout).expect("JSON");
-        listed[0]["agent_id"].as_str().expect("an agent").to_owned()
+        let listed = cluster.mezzo(&["--output", "json", "agents"]).expect("mezzo should run");
+        let listed: serde_json::Value =
+            serde_json::from_slice(&listed.stdout).expect("the JSON should parse");
+        listed[0]["agent_id"].as_str().expect("the agent id should be a string").to_owned()
     };
     let before = agent(&cluster);
 
-    cluster.kill_host().expect("killed");
+    cluster.kill_host().expect("the host's processes should be killed");
     let boot_id = cluster.directory().join("boot_id");
-    std::fs::write(&boot_id, "6f1f2f5e-0000-4000-8000-000000000002\n").expect("writes");
+    std::fs::write(&boot_id, "6f1f2f5e-0000-4000-8000-000000000002\n")
+        .expect("the write should succeed");
     cluster.options().boot_id = Some(boot_id);
-    cluster.start_agent().expect("starts again");
+    cluster.start_agent().expect("the agent should restart");
     let status = aware.until_state("aware", TaskState::TaskGone).await;
     assert_eq!(status.reason(), Reason::AgentRestarted);
     assert_eq!(status.message(), "the agent's host was restarted");
     let status = plain.until_state("plain", TaskState::TaskLost).await;
     assert_eq!(status.reason(), Reason::AgentRestarted);
-    assert_eq!(agent(&cluster), before, "it is the same agent");
+    assert_eq!(agent(&cluster), before, "the agent should keep its id");
     // The task that ended before the reboot must not get a different terminal state.
     let ends = aware.updates["over"].iter().filter(|s| s.state() == TaskState::TaskFailed).count();
     assert!(ends >= 1);
@@ -135,7 +140,7 @@ async fn reboot_reports_running_tasks_as_gone_or_lost() {
 
 #[tokio::test]
 async fn agent_resources_may_grow_but_not_shrink() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     let file = cluster.directory().join("waits");
     probe.launch(task("waits").shell(waits(&file)));
@@ -143,9 +148,9 @@ async fn agent_resources_may_grow_but_not_shrink() {
     let resources = |cpus: u32| format!("cpus:{cpus};mem:65536;disk:65536;ports:[31000-31999]");
 
     let refused = |cluster: &mut Cluster, cpus: u32| {
-        cluster.end_agent(Signal::SIGTERM).expect("ends");
+        cluster.end_agent(Signal::SIGTERM).expect("the agent should exit");
         cluster.options().resources = resources(cpus);
-        cluster.start_agent_alone().expect_err("it must refuse").to_string()
+        cluster.start_agent_alone().expect_err("the agent should refuse to start").to_string()
     };
     let message = refused(&mut cluster, 65);
     assert!(message.contains("the agent's resources changed from"), "{message}");
@@ -158,41 +163,46 @@ async fn agent_resources_may_grow_but_not_shrink() {
 
     cluster.options().resources = resources(65) + ";slots:2";
     cluster.options().agent_flags.extend(["--attributes".to_owned(), "rack:a1".to_owned()]);
-    cluster.start_agent().expect("it grew");
-    let listed = cluster.mezzo(&["agents"]).expect("runs");
+    cluster.start_agent().expect("the agent should start with more resources");
+    let listed = cluster.mezzo(&["agents"]).expect("mezzo should run");
     let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
     assert!(listed.contains("0.1 of 65"), "{listed}");
     let_go(&file);
     let status = probe.ending("waits").await;
-    assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5), "the task lived on");
+    assert_eq!(
+        status.termination.and_then(|t| t.exit_code),
+        Some(5),
+        "the task should survive the restart"
+    );
 }
 
 #[tokio::test]
 async fn agent_marked_gone_shuts_down_with_reason() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("t").shell("sleep 1000"));
     probe.until_running("t").await;
-    let listed = cluster.mezzo(&["--output", "json", "agents"]).expect("runs");
-    let listed: serde_json::Value = serde_json::from_slice(&listed.stdout).expect("JSON");
-    let agent = listed[0]["agent_id"].as_str().expect("an agent").to_owned();
-    let unknown = cluster.mezzo(&["mark-agent-gone", "nobody"]).expect("runs");
+    let listed = cluster.mezzo(&["--output", "json", "agents"]).expect("mezzo should run");
+    let listed: serde_json::Value =
+        serde_json::from_slice(&listed.stdout).expect("the JSON should parse");
+    let agent = listed[0]["agent_id"].as_str().expect("the agent id should be a string").to_owned();
+    let unknown = cluster.mezzo(&["mark-agent-gone", "nobody"]).expect("mezzo should run");
     let message = String::from_utf8_lossy(&unknown.stderr).into_owned();
     assert!(message.contains("knows no agent \"nobody\""), "{message}");
 
-    let marked = cluster.mezzo(&["mark-agent-gone", &agent]).expect("runs");
+    let marked = cluster.mezzo(&["mark-agent-gone", &agent]).expect("mezzo should run");
     assert!(marked.status.success(), "{marked:?}");
     let status = probe.until_state("t", TaskState::TaskGoneByOperator).await;
     assert_eq!(status.reason(), Reason::AgentRemovedByOperator);
-    let ended = cluster.agent_ended().expect("it stops");
+    let ended = cluster.agent_ended().expect("the agent should exit");
     assert!(!ended.success());
     assert!(cluster.logs().contains("was marked gone by an operator"), "{}", cluster.logs());
-    assert!(cluster.container_cgroups().is_empty(), "its tasks are ended");
-    let listed = cluster.mezzo(&["agents"]).expect("runs");
+    assert!(cluster.container_cgroups().is_empty(), "the agent's tasks should have been killed");
+    let listed = cluster.mezzo(&["agents"]).expect("mezzo should run");
     let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
     assert!(listed.contains("gone"), "{listed}");
     // The host can join again as a new agent.
-    cluster.start_agent().expect("joins anew");
+    cluster.start_agent().expect("the agent should join as a new agent");
     let status = probe.run(task("next").shell("true")).await;
     assert_eq!(status.state(), TaskState::TaskFinished);
 }

@@ -12,11 +12,14 @@ use crate::framework::{Probe, task};
 
 #[tokio::test]
 async fn plugin_authorizes_calls_and_resolves_secrets() {
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().expect("a temporary directory should be created");
     let socket = directory.path().join("plugin");
-    let program = binary("examples/plugin").expect("built with the workspace");
-    let mut plugin =
-        Command::new(program).arg(&socket).stdin(Stdio::piped()).spawn().expect("runs");
+    let program = binary("examples/plugin").expect("the example plugin should be built");
+    let mut plugin = Command::new(program)
+        .arg(&socket)
+        .stdin(Stdio::piped())
+        .spawn()
+        .expect("the process should start");
     let address = format!("unix://{}", socket.display());
     let acls = format!("--acls={address}");
     let options = Options {
@@ -25,7 +28,7 @@ async fn plugin_authorizes_calls_and_resolves_secrets() {
         environment: vec![("RUST_LOG".to_owned(), "info,mezzo::audit=debug".to_owned())],
         ..Options::default()
     };
-    let cluster = Cluster::start(options).expect("a cluster");
+    let cluster = Cluster::start(options).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     let knowing = task("knows").shell("[ \"$GREETING\" = hello ]");
     let status = probe.run(knowing.secret("GREETING", Secret::named("greeting"))).await;
@@ -35,9 +38,10 @@ async fn plugin_authorizes_calls_and_resolves_secrets() {
     assert!(status.message().contains("role '*' has no secret 'other'"), "{}", status.message());
 
     let rule = r#"{"run_tasks": [{"principals": {"type": "ANY"}, "users": {"type": "NONE"}}]}"#;
-    writeln!(plugin.stdin.as_mut().expect("piped"), "{rule}").expect("told");
-    let may = || cluster.mezzo(&["can-i", "ann", "run_tasks", "root"]).expect("runs");
-    probe.until_seen("the new policy", || may().status.code() == Some(1)).await;
+    writeln!(plugin.stdin.as_mut().expect("stdin should be piped"), "{rule}")
+        .expect("the rule should be sent to the plugin");
+    let may = || cluster.mezzo(&["can-i", "ann", "run_tasks", "root"]).expect("mezzo should run");
+    probe.until_seen("the new policy to take effect", || may().status.code() == Some(1)).await;
     let status = probe.run(task("refused").shell("true")).await;
     assert_eq!(status.reason(), Reason::TaskUnauthorized, "{status:?}");
     let log = cluster.logs();
@@ -51,6 +55,6 @@ async fn plugin_authorizes_calls_and_resolves_secrets() {
         };
         assert!(log.lines().any(noted), "{order}: {log}");
     }
-    plugin.kill().expect("killed");
-    plugin.wait().expect("ended");
+    plugin.kill().expect("the process should be killed");
+    plugin.wait().expect("the process should exit");
 }

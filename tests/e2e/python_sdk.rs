@@ -15,12 +15,12 @@ const INSTALL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/python_sdk_insta
 
 /// A virtual environment with the package, cached in the target directory.
 static ENVIRONMENT: LazyLock<PathBuf> = LazyLock::new(|| {
-    let own = std::env::current_exe().expect("the test's executable");
-    let target = own.ancestors().nth(3).expect("the target directory");
+    let own = std::env::current_exe().expect("the test's executable should have a path");
+    let target = own.ancestors().nth(3).expect("the test should be in the target directory");
     let directory = target.join("python-sdk");
     let mut install = Command::new("bash");
     install.args([INSTALL.as_ref(), directory.as_path(), PACKAGE.as_ref()]);
-    let output = output(&mut install).expect("bash");
+    let output = output(&mut install).expect("bash should run");
     assert!(
         output.status.success(),
         "the package could not be installed: {}{}",
@@ -38,7 +38,7 @@ fn python(arguments: &[&str]) -> String {
 /// Runs [`python`] with additional environment variables.
 fn python_as(variables: &[(&str, String)], arguments: &[&str]) -> String {
     let variables = variables.iter().map(|(name, value)| (name, value));
-    let output = output(command(arguments).envs(variables)).expect("python");
+    let output = output(command(arguments).envs(variables)).expect("Python should run");
     let (out, err) =
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{out}{err}");
@@ -66,8 +66,9 @@ fn installed_package_exports_every_message() {
     let listed = python(&["-c", "from mezzo import v1; print('\\n'.join(v1.__all__))"]);
     let directory = Path::new(PACKAGE).join("../../proto/mezzo/v1");
     let mut seen = 0;
-    for entry in std::fs::read_dir(directory).expect("the protos") {
-        let text = std::fs::read_to_string(entry.expect("an entry").path()).expect("a proto");
+    for entry in std::fs::read_dir(directory).expect("the directory should be readable") {
+        let text = std::fs::read_to_string(entry.expect("the entry should be readable").path())
+            .expect("the file should be readable");
         if !text.contains("\npackage mezzo.v1;") {
             continue;
         }
@@ -77,13 +78,13 @@ fn installed_package_exports_every_message() {
             seen += 1;
         }
     }
-    assert!(seen > 50, "only {seen} messages were looked for");
+    assert!(seen > 50, "only {seen} protobuf messages were checked; expected more than 50");
 }
 
 #[test]
 fn example_scheduler_runs_tasks() {
     let _ = &*ENVIRONMENT;
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let out = python(&["examples/hello.py", cluster.address()]);
     assert!(out.starts_with("subscribed as "), "{out}");
     for n in 1..=5 {
@@ -96,7 +97,7 @@ fn example_scheduler_runs_tasks() {
 #[test]
 fn example_executor_runs_tasks() {
     let _ = &*ENVIRONMENT;
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let out = python(&["examples/sleepers.py", cluster.address(), "0.1", "0.2"]);
     for n in 1..=2 {
         assert!(out.contains(&format!("sleeper.{n}: TASK_RUNNING")), "{out}");
@@ -109,7 +110,7 @@ fn example_executor_runs_tasks() {
 fn example_service_keeps_one_task_across_restart() {
     let _ = &*ENVIRONMENT;
     keeps_one_task_running(|master, file| {
-        let file = file.to_str().expect("text");
+        let file = file.to_str().expect("the value should be valid text");
         command(&["examples/service.py", master, file, "sleep 1000"])
     });
 }
@@ -120,7 +121,7 @@ fn framework_authenticates_with_credential() {
     let keys = Keys::new();
     let cluster = keys.cluster();
     let hello = ["examples/hello.py", cluster.address()];
-    let refused = output(&mut command(&hello)).expect("python");
+    let refused = output(&mut command(&hello)).expect("Python should run");
     let said = String::from_utf8_lossy(&refused.stderr);
     assert!(
         !refused.status.success() && said.contains("refused the subscription with 401"),
@@ -129,7 +130,7 @@ fn framework_authenticates_with_credential() {
     let credential = keys.path("ops").display().to_string();
     let out = python_as(&[("MEZZO_CREDENTIAL", credential)], &hello);
     assert!(out.contains("hello.5: TASK_FINISHED"), "{out}");
-    let frameworks = cluster.get(cluster.address(), "/frameworks").expect("answers");
+    let frameworks = cluster.get(cluster.address(), "/frameworks").expect("GET should succeed");
     assert!(frameworks.contains(r#""principal":"ops""#), "{frameworks}");
 }
 
@@ -140,28 +141,31 @@ fn framework_uses_tls_and_rejects_impostor() {
     let as_ops = [("MEZZO_TLS_CA", "ca"), ("MEZZO_TLS_CERT", "ops"), ("MEZZO_TLS_KEY", "ops-key")];
     let as_ops = as_ops.map(|(name, file)| (name, certificates.path(&format!("{file}.pem"))));
     let start = |principal: &str| {
-        let mut masters = Masters::prepare(1).expect("a master");
+        let mut masters = Masters::prepare(1).expect("the master should be set up");
         let flags = certificates.of(principal);
         let [ca, certificate, key] = flags.each_ref().map(String::as_str);
         masters.set_flags(&[ca, certificate, key, "--root-submissions"]);
-        masters.start(0, &[]).expect("starts");
+        masters.start(0, &[]).expect("the process should start");
         masters
     };
     let masters = start("master");
-    let mut cluster = Cluster::prepare(Options::default()).expect("a place for an agent");
+    let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     cluster.set_master(&masters.addresses());
     cluster.set_agent_flags(&certificates.of("agent").each_ref().map(String::as_str));
-    cluster.start_agent_alone().expect("an agent");
+    cluster.start_agent_alone().expect("the agent should start");
     let out = python_as(&as_ops, &["examples/hello.py", masters.address(0)]);
     assert!(out.contains("hello.5: TASK_FINISHED"), "{out}");
 
     let impostor = start("agent");
     let mut hello = command(&["examples/hello.py", impostor.address(0)]);
-    let mut hello = hello.envs(as_ops).stderr(Stdio::piped()).spawn().expect("starts");
+    let mut hello =
+        hello.envs(as_ops).stderr(Stdio::piped()).spawn().expect("the process should start");
     let mut said = String::new();
     // The framework retries forever, so read its first error and kill it.
-    BufReader::new(hello.stderr.take().expect("piped")).read_line(&mut said).expect("a complaint");
-    hello.kill().expect("runs");
-    end_of(&mut hello).expect("ends");
+    BufReader::new(hello.stderr.take().expect("the output should be piped"))
+        .read_line(&mut said)
+        .expect("the framework should print an error");
+    hello.kill().expect("the process should be killed");
+    end_of(&mut hello).expect("the process should exit");
     assert!(said.contains("could not verify the") && said.contains("master.mezzo"), "{said}");
 }

@@ -28,10 +28,11 @@ impl Answer {
     /// The next chunk of a chunked body; empty at its end.
     fn chunk(&mut self) -> Vec<u8> {
         let mut line = String::new();
-        self.reader.read_line(&mut line).expect("a chunk");
-        let size = usize::from_str_radix(line.trim(), 16).expect("a chunk's size");
+        self.reader.read_line(&mut line).expect("a chunk size should arrive");
+        let size =
+            usize::from_str_radix(line.trim(), 16).expect("the chunk size should be hexadecimal");
         let mut chunk = vec![0; size + 2];
-        self.reader.read_exact(&mut chunk).expect("a chunk's bytes");
+        self.reader.read_exact(&mut chunk).expect("the chunk should be complete");
         chunk.truncate(size);
         chunk
     }
@@ -47,9 +48,10 @@ impl Answer {
                 body.extend(chunk);
             }
         }
-        let length: usize = self.header("content-length").parse().expect("a length");
+        let length: usize =
+            self.header("content-length").parse().expect("Content-Length should be a number");
         body.resize(length, 0);
-        self.reader.read_exact(&mut body).expect("the body");
+        self.reader.read_exact(&mut body).expect("the body should be complete");
         body
     }
 
@@ -67,23 +69,28 @@ impl Answer {
 }
 
 fn ask(address: &str, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
-    let mut stream = TcpStream::connect(address).expect("connects");
-    stream.set_read_timeout(Some(Duration::from_secs(60))).expect("a time-out");
+    let mut stream = TcpStream::connect(address).expect("connect should succeed");
+    stream.set_read_timeout(Some(Duration::from_secs(60))).expect("the timeout should be set");
     let mut head = format!("{method} {path} HTTP/1.1\r\nHost: {address}\r\n");
     for (name, value) in headers {
         head.push_str(&format!("{name}: {value}\r\n"));
     }
     head.push_str(&format!("Content-Length: {}\r\n\r\n", body.len()));
-    stream.write_all(head.as_bytes()).expect("sends");
-    stream.write_all(body).expect("sends");
+    stream.write_all(head.as_bytes()).expect("the bytes should be sent");
+    stream.write_all(body).expect("the bytes should be sent");
     let mut reader = BufReader::new(stream);
     let mut line = String::new();
-    reader.read_line(&mut line).expect("a status line");
-    let code = line.split(' ').nth(1).expect("a code").parse().expect("a number");
+    reader.read_line(&mut line).expect("a status line should arrive");
+    let code = line
+        .split(' ')
+        .nth(1)
+        .expect("the response should have a status code")
+        .parse()
+        .expect("the text should be a number");
     let mut headers = BTreeMap::new();
     loop {
         let mut line = String::new();
-        reader.read_line(&mut line).expect("a header");
+        reader.read_line(&mut line).expect("a header should arrive");
         let Some((name, value)) = line.trim_end().split_once(": ") else { break };
         headers.insert(name.to_ascii_lowercase(), value.to_owned());
     }
@@ -107,14 +114,14 @@ fn call_protobuf(address: &str, kind: call::Type) -> Response {
     let headers = [("Content-Type", kind), ("Accept", kind)];
     let answer = ask(address, "POST", "/api/v1", &headers, &call.encode_to_vec());
     assert_eq!((answer.code, answer.header("content-type")), (200, kind));
-    Response::decode(&*answer.body()).expect("a response")
+    Response::decode(&*answer.body()).expect("the response should decode")
 }
 
 /// A cluster on which the task `web` runs.
 fn cluster() -> Cluster {
     let jsonp = vec!["--jsonp".to_owned()];
     let options = Options { master_flags: jsonp.clone(), agent_flags: jsonp, ..Options::default() };
-    let mut cluster = Cluster::start(options).expect("a cluster");
+    let mut cluster = Cluster::start(options).expect("the cluster should start");
     run(&cluster, "web");
     await_state(&mut cluster, "web", TaskState::TaskRunning);
     cluster
@@ -123,7 +130,7 @@ fn cluster() -> Cluster {
 fn run(cluster: &Cluster, name: &str) {
     let arguments =
         ["run", "--detach", "--cpus", "0.5", "--mem", "32", "--name", name, "--", "sleep", "1000"];
-    let output = cluster.mezzo(&arguments).expect("runs");
+    let output = cluster.mezzo(&arguments).expect("mezzo should run");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
@@ -135,7 +142,7 @@ fn await_state(cluster: &mut Cluster, name: &str, state: TaskState) {
             .any(|task| task.task_id.value == name && task.state() == state)
             .then_some(())
     };
-    cluster.wait("the task to get there", reached).expect("it does");
+    cluster.wait("the task to reach the expected state", reached).expect("the wait should succeed");
 }
 
 #[test]
@@ -197,7 +204,7 @@ fn master_serves_legacy_endpoints() {
         assert_eq!(summary["slaves"][0]["TASK_RUNNING"], 1);
         assert_eq!(summary["frameworks"][0]["slave_ids"][0], summary["slaves"][0]["id"]);
         let slaves = get("/slaves").json();
-        let id = slaves["slaves"][0]["id"].as_str().expect("an id").to_owned();
+        let id = slaves["slaves"][0]["id"].as_str().expect("the id should be a string").to_owned();
         let full = &slaves["slaves"][0]["used_resources_full"];
         assert_eq!(full[0]["scalar"]["value"], 0.5);
         let one = get(&format!("/slaves?slave_id={id}")).json();
@@ -205,7 +212,10 @@ fn master_serves_legacy_endpoints() {
         let none = get("/slaves?slave_id=nobody").json();
         assert_eq!(none["slaves"], json!([]));
         let frameworks = get("/frameworks").json();
-        let id = frameworks["frameworks"][0]["id"].as_str().expect("an id").to_owned();
+        let id = frameworks["frameworks"][0]["id"]
+            .as_str()
+            .expect("the id should be a string")
+            .to_owned();
         let one = get(&format!("/frameworks?framework_id={id}")).json();
         assert_eq!(one["frameworks"][0]["tasks"][0]["id"], "web");
         for query in ["", "?limit=1", "?task_id=web", "?order=asc&offset=0"] {
@@ -256,7 +266,7 @@ fn agent_answers_read_calls() {
         let executor = &state["frameworks"][0]["executors"][0];
         assert_eq!(executor["id"], "web", "{path}: {state}");
         assert_eq!(executor["tasks"][0]["state"], "TASK_RUNNING");
-        let directory = executor["directory"].as_str().expect("a directory");
+        let directory = executor["directory"].as_str().expect("the directory should be a string");
         assert!(std::path::Path::new(directory).is_dir(), "{directory}");
         assert_eq!(state["unreserved_resources_allocated"]["cpus"], 0.5);
         assert_eq!(state["resources"]["ports"], "[31000-31999]");
@@ -283,11 +293,14 @@ impl Mirror {
         }
         if let Some(added) = event.task_added {
             let before = self.tasks.insert(added.task.task_id.value.clone(), added.task.state());
-            assert_eq!(before, None, "added once");
+            assert_eq!(before, None, "a task should be added only once");
         }
         if let Some(updated) = event.task_updated {
             let state = updated.state();
-            let known = self.tasks.get_mut(&updated.status.task_id.value).expect("added before");
+            let known = self
+                .tasks
+                .get_mut(&updated.status.task_id.value)
+                .expect("an updated task should have been added before");
             *known = state;
         }
     }
@@ -309,20 +322,22 @@ fn subscribers_receive_events_in_json_protobuf_and_grpc() {
         stream
     });
     let subscribers = cluster.master_metric("master/operator_event_stream_subscribers");
-    assert_eq!(subscribers.expect("a metric"), 2.0);
+    assert_eq!(subscribers.expect("the metric should exist"), 2.0);
     run(&cluster, "db");
     await_state(&mut cluster, "db", TaskState::TaskRunning);
-    let output = cluster.mezzo(&["kill", "db"]).expect("kills");
+    let output = cluster.mezzo(&["kill", "db"]).expect("mezzo should run");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     for mut stream in streams {
         let json = stream.header("content-type") == "application/json";
         let (mut decoder, mut mirror) = (Decoder::new(1 << 20), Mirror::default());
         while !mirror.is("db", TaskState::TaskKilled) {
             decoder.push(&stream.chunk());
-            while let Some(record) = decoder.next_record().expect("RecordIO") {
+            while let Some(record) =
+                decoder.next_record().expect("the stream should be valid RecordIO")
+            {
                 mirror.note(match json {
-                    true => mezzo_proto::json::from_slice(&record).expect("JSON"),
-                    false => Event::decode(record).expect("protobuf"),
+                    true => mezzo_proto::json::from_slice(&record).expect("the JSON should parse"),
+                    false => Event::decode(record).expect("the event should decode"),
                 });
             }
         }
@@ -333,26 +348,47 @@ fn subscribers_receive_events_in_json_protobuf_and_grpc() {
             assert!(mirror.kinds.contains(&kind), "{kind:?} in {:?}", mirror.kinds);
         }
     }
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("tokio");
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .expect("the runtime should start");
     runtime.block_on(async {
         let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{address}"));
-        let channel = endpoint.expect("an address").connect().await.expect("connects");
+        let channel = endpoint
+            .expect("the address should be valid")
+            .connect()
+            .await
+            .expect("connect should succeed");
         let mut client = OperatorClient::new(channel);
         let request = Call { r#type: Some(call::Type::GetTasks as i32), ..Call::default() };
-        let response = client.invoke(request).await.expect("answers").into_inner();
-        let tasks = response.get_tasks.expect("tasks").tasks;
+        let response = client.invoke(request).await.expect("the call should succeed").into_inner();
+        let tasks = response.get_tasks.expect("the response should list tasks").tasks;
         assert!(tasks.iter().any(|task| task.task_id.value == "web"));
-        let mut events =
-            client.subscribe(SubscribeRequest::default()).await.expect("streams").into_inner();
+        let mut events = client
+            .subscribe(SubscribeRequest::default())
+            .await
+            .expect("the event stream should open")
+            .into_inner();
         let mut mirror = Mirror::default();
-        mirror.note(events.message().await.expect("goes on").expect("an event"));
+        mirror.note(
+            events
+                .message()
+                .await
+                .expect("the stream should not fail")
+                .expect("the stream should stay open"),
+        );
         assert_eq!(mirror.kinds, [event::Type::Subscribed]);
         assert!(mirror.is("web", TaskState::TaskRunning));
-        let killed = cluster.mezzo(&["kill", "web"]).expect("kills");
+        let killed = cluster.mezzo(&["kill", "web"]).expect("mezzo should run");
         assert!(killed.status.success(), "{}", String::from_utf8_lossy(&killed.stderr));
         while !mirror.is("web", TaskState::TaskKilled) {
-            mirror.note(events.message().await.expect("goes on").expect("an event"));
+            mirror.note(
+                events
+                    .message()
+                    .await
+                    .expect("the stream should not fail")
+                    .expect("the stream should stay open"),
+            );
         }
     });
 }
@@ -363,7 +399,7 @@ fn subscriber_limit_disconnects_oldest() {
         master_flags: vec!["--max-operator-event-stream-subscribers=1".to_owned()],
         ..Options::default()
     };
-    let cluster = Cluster::start(options).expect("a cluster");
+    let cluster = Cluster::start(options).expect("the cluster should start");
     let subscribe = || {
         let headers = [("Content-Type", "application/json")];
         let body = br#"{"type":"SUBSCRIBE"}"#;
@@ -375,5 +411,5 @@ fn subscriber_limit_disconnects_oldest() {
     assert!(String::from_utf8_lossy(&first.chunk()).contains("HEARTBEAT"));
     let _second = subscribe();
     // There are no other events, so the next chunk ends the stream.
-    assert!(first.chunk().is_empty(), "the first stream ended");
+    assert!(first.chunk().is_empty(), "the first stream should have ended");
 }

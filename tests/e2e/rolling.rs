@@ -32,7 +32,7 @@ impl Older {
 
 /// Returns each master's release, its newest supported format, and the cluster's current format.
 fn formats(masters: &Masters) -> Option<Vec<(Value, u64, u64)>> {
-    let output = masters.mezzo(&["--output", "json", "masters"]).expect("runs");
+    let output = masters.mezzo(&["--output", "json", "masters"]).expect("mezzo should run");
     let rows: Vec<Value> = serde_json::from_slice(&output.stdout).ok()?;
     let row = |row: &Value| {
         Some((row["release"].clone(), row["format"].as_u64()?, row["cluster_format"].as_u64()?))
@@ -43,17 +43,19 @@ fn formats(masters: &Masters) -> Option<Vec<(Value, u64, u64)>> {
 #[tokio::test(flavor = "multi_thread")]
 async fn rolling_upgrade_raises_format_and_keeps_tasks() {
     let older = Older::find();
-    let mut masters = Masters::prepare(3).expect("room for three");
+    let mut masters = Masters::prepare(3).expect("the masters should be set up");
     let list = masters.addresses();
     let newer = ["--initial-cluster", &list, "--root-submissions"];
     for index in 0..3 {
         masters.set_program(index, older.program.clone());
-        masters.start(index, &[&newer[..], &older.flags].concat()).expect("starts");
+        masters
+            .start(index, &[&newer[..], &older.flags].concat())
+            .expect("the process should start");
     }
-    masters.leader().expect("one leads");
-    let mut cluster = Cluster::prepare(Options::default()).expect("a cluster");
+    masters.leader().expect("a master should be leader");
+    let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     cluster.set_master(&list);
-    cluster.start_agent_alone().expect("starts");
+    cluster.start_agent_alone().expect("the agent should start");
     has_agent(&mut masters);
     let mut probe = Probe::connect(&cluster).await;
     let go = cluster.directory().join("go");
@@ -62,41 +64,48 @@ async fn rolling_upgrade_raises_format_and_keeps_tasks() {
     probe.until_running("sleeper").await;
 
     for index in 0..3 {
-        let seen = masters.wait("the format", formats).expect("listed");
-        assert!(seen.iter().all(|(_, _, format)| *format == 1), "{index} are newer: {seen:?}");
-        masters.end(index, Signal::SIGTERM).expect("ends");
+        let seen = masters
+            .wait("the masters to report their formats", formats)
+            .expect("the wait should succeed");
+        assert!(
+            seen.iter().all(|(_, _, format)| *format == 1),
+            "the format should stay 1 with {index} upgraded masters: {seen:?}"
+        );
+        masters.end(index, Signal::SIGTERM).expect("the master should exit");
         masters.set_program(index, None);
-        masters.start(index, &newer).expect("the newer one takes over");
-        masters.leader().expect("one leads");
+        masters.start(index, &newer).expect("the newer master should start");
+        masters.leader().expect("a master should be leader");
         has_agent(&mut masters);
         let status = probe.run_on_new_offers(&format!("beside-{index}"), "true").await;
         assert_eq!(status.state(), TaskState::TaskFinished, "{}", masters.logs());
     }
     masters
-        .wait("the format to rise", |masters| {
+        .wait("the cluster's format to be upgraded", |masters| {
             let all = formats(masters)?;
             let risen = |(release, known, format): &(Value, u64, u64)| {
                 release.is_string() && (*known, *format) == (2, 2)
             };
             (all.len() == 3 && all.iter().all(risen)).then_some(())
         })
-        .expect("all understand it");
+        .expect("the wait should succeed");
 
     // An older master cannot rejoin, with or without its data.
-    let leader = masters.leader().expect("one leads");
+    let leader = masters.leader().expect("a master should be leader");
     let old = (leader + 1) % 3;
-    masters.end(old, Signal::SIGTERM).expect("ends");
+    masters.end(old, Signal::SIGTERM).expect("the master should exit");
     masters.set_program(old, older.program.clone());
     let flags = [&newer[..], &older.flags].concat();
-    let refused = masters.complaint(old, &[], &flags).expect("refused");
+    let refused = masters.complaint(old, &[], &flags).expect("the master should refuse to start");
     assert!(refused.contains("format 2"), "{refused}");
-    masters.lose_disk(old).expect("loses it");
+    masters.lose_disk(old).expect("the work directory should be deleted");
     let others = masters.address(leader).to_owned();
-    let refused = masters.complaint(old, &["join", &others], &older.flags).expect("refused");
+    let refused = masters
+        .complaint(old, &["join", &others], &older.flags)
+        .expect("the master should refuse to start");
     assert!(refused.contains("the cluster has format 2"), "{refused}");
 
-    assert!(probe.end_of("sleeper").is_none(), "it runs on");
-    std::fs::write(&go, "").expect("writes");
+    assert!(probe.end_of("sleeper").is_none(), "the task should still be running");
+    std::fs::write(&go, "").expect("the write should succeed");
     let status = probe.ending("sleeper").await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
     let ends = probe.updates["sleeper"].iter().filter(|s| mezzo_sdk::is_terminal(s.state()));

@@ -33,20 +33,28 @@ pub(crate) fn sandboxes(cluster: &Cluster, task: &str) -> Vec<PathBuf> {
 
 fn request(cluster: &Cluster, method: &str, path: &str, body: &str) -> (u16, Vec<u8>) {
     let address = cluster.agent_address();
-    let mut stream = TcpStream::connect(address).expect("connects");
-    stream.set_read_timeout(Some(Duration::from_secs(60))).expect("a time-out");
+    let mut stream = TcpStream::connect(address).expect("connect should succeed");
+    stream.set_read_timeout(Some(Duration::from_secs(60))).expect("the timeout should be set");
     write!(
         stream,
         "{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\
          Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
         body.len()
     )
-    .expect("sends");
+    .expect("the request should be sent");
     let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).expect("an answer");
-    let split = answer.windows(4).position(|window| window == b"\r\n\r\n").expect("a head");
+    stream.read_to_end(&mut answer).expect("the stream should be read to its end");
+    let split = answer
+        .windows(4)
+        .position(|window| window == b"\r\n\r\n")
+        .expect("the response should have a header");
     let head = String::from_utf8_lossy(&answer[..split]).into_owned();
-    let code = head.split(' ').nth(1).expect("a code").parse().expect("a number");
+    let code = head
+        .split(' ')
+        .nth(1)
+        .expect("the response should have a status code")
+        .parse()
+        .expect("the text should be a number");
     (code, answer[split + 4..].to_vec())
 }
 
@@ -57,7 +65,7 @@ fn get(cluster: &Cluster, path: &str) -> (u16, String) {
 
 fn metric(cluster: &Cluster, name: &str) -> f64 {
     let (_, body) = get(cluster, "/metrics/snapshot");
-    let metrics: serde_json::Value = serde_json::from_str(&body).expect("JSON");
+    let metrics: serde_json::Value = serde_json::from_str(&body).expect("the JSON should parse");
     metrics[name].as_f64().unwrap_or_else(|| panic!("no {name}"))
 }
 
@@ -66,7 +74,7 @@ fn metric(cluster: &Cluster, name: &str) -> f64 {
 #[tokio::test]
 async fn rotation_does_not_lose_or_duplicate_lines() {
     let flags = ["--task-log-max-size", "256KB", "--task-log-files", "100"];
-    let mut cluster = Cluster::start(options(&flags)).expect("a cluster");
+    let mut cluster = Cluster::start(options(&flags)).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     let go = cluster.directory().join("go");
     let script = format!(
@@ -76,15 +84,16 @@ async fn rotation_does_not_lose_or_duplicate_lines() {
     );
     probe.launch(task("writer").shell(&script));
     probe.until_running("writer").await;
-    let follower = cluster.mezzo_in_background(&["logs", "-f", "writer"]).expect("runs");
+    let follower =
+        cluster.mezzo_in_background(&["logs", "-f", "writer"]).expect("mezzo should start");
     let follower = tokio::task::spawn_blocking(move || output_of(follower));
-    std::fs::write(&go, "").expect("writes");
+    std::fs::write(&go, "").expect("the write should succeed");
     let status = probe.ending("writer").await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
 
     let expected: Vec<u8> =
         (1..=1_200_000).flat_map(|number| format!("line {number}\n").into_bytes()).collect();
-    let sandbox = sandboxes(&cluster, "writer").pop().expect("a sandbox");
+    let sandbox = sandboxes(&cluster, "writer").pop().expect("a sandbox should exist");
     // On a slow disk, rotation may still be creating and renaming files while they are read.
     let complete = |_: &Cluster| {
         let piece = |number| std::fs::read(sandbox.join(format!("stdout.{number}")));
@@ -94,14 +103,21 @@ async fn rotation_does_not_lose_or_duplicate_lines() {
         kept.push(std::fs::read(sandbox.join("stdout")).ok()?);
         (kept.concat() == expected).then_some(pieces)
     };
-    let pieces = cluster.wait("the files to have every line once", complete).expect("complete");
-    assert!(pieces >= 10, "only {pieces} pieces");
-    let followed = follower.await.expect("joins").expect("ends");
+    let pieces = cluster
+        .wait("the files to have every line once", complete)
+        .expect("the wait should succeed");
+    assert!(pieces >= 10, "expected at least 10 log files, found {pieces}");
+    let followed =
+        follower.await.expect("the log follower should not panic").expect("mezzo logs should exit");
     let told = String::from_utf8_lossy(&followed.stderr).into_owned();
-    assert!(followed.stdout == expected, "followed {} bytes: {told}", followed.stdout.len());
-    let later = cluster.mezzo(&["logs", "writer"]).expect("runs");
+    assert!(
+        followed.stdout == expected,
+        "`mezzo logs -f` printed wrong output, {} bytes: {told}",
+        followed.stdout.len()
+    );
+    let later = cluster.mezzo(&["logs", "writer"]).expect("mezzo should run");
     assert!(later.stdout == expected, "{}", String::from_utf8_lossy(&later.stderr));
-    let tail = cluster.mezzo(&["logs", "--tail", "5", "writer"]).expect("runs");
+    let tail = cluster.mezzo(&["logs", "--tail", "5", "writer"]).expect("mezzo should run");
     let lines = Vec::from_iter(expected.split_inclusive(|byte| *byte == b'\n'));
     assert_eq!(tail.stdout, lines[lines.len() - 5..].concat());
 }
@@ -109,7 +125,7 @@ async fn rotation_does_not_lose_or_duplicate_lines() {
 #[tokio::test]
 async fn output_is_bounded_and_follower_survives_agent_restart() {
     let flags = ["--task-log-max-size", "64KB", "--task-log-files", "2"];
-    let mut cluster = Cluster::start(options(&flags)).expect("a cluster");
+    let mut cluster = Cluster::start(options(&flags)).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     let go = cluster.directory().join("go");
     // The task waits for the follower after each write, so rotation only deletes output that was read.
@@ -121,55 +137,68 @@ async fn output_is_bounded_and_follower_survives_agent_restart() {
     );
     probe.launch(task("chatty").shell(&script));
     probe.until_running("chatty").await;
-    let mut follower = cluster.mezzo_in_background(&["logs", "-f", "chatty"]).expect("runs");
-    let mut output = follower.stdout.take().expect("piped");
+    let mut follower =
+        cluster.mezzo_in_background(&["logs", "-f", "chatty"]).expect("mezzo should start");
+    let mut output = follower.stdout.take().expect("the output should be piped");
     let mut followed = vec![0; 300_000];
     for (i, piece) in followed.chunks_mut(60_000).enumerate() {
-        std::fs::write(format!("{}.{}", go.display(), i + 1), "").expect("writes");
-        output.read_exact(piece).expect("reads what was written");
+        std::fs::write(format!("{}.{}", go.display(), i + 1), "")
+            .expect("the write should succeed");
+        output.read_exact(piece).expect("the task's output should arrive");
     }
-    let sandbox = sandboxes(&cluster, "chatty").pop().expect("a sandbox");
+    let sandbox = sandboxes(&cluster, "chatty").pop().expect("a sandbox should exist");
     let rotated = |_: &Cluster| sandbox.join("stdout.2").exists().then_some(());
-    cluster.wait("two rotations", rotated).expect("rotated");
-    cluster.kill_agent().expect("killed");
-    cluster.start_agent().expect("starts again");
-    std::fs::write(&go, "").expect("writes");
+    cluster.wait("two rotations", rotated).expect("the wait should succeed");
+    cluster.kill_agent().expect("the agent should be killed");
+    cluster.start_agent().expect("the agent should restart");
+    std::fs::write(&go, "").expect("the write should succeed");
     probe.ending("chatty").await;
-    output.read_to_end(&mut followed).expect("reads to the end");
-    let ended = output_of(follower).expect("ends");
+    output.read_to_end(&mut followed).expect("the stream should be read to its end");
+    let ended = output_of(follower).expect("the process should exit");
     let told = String::from_utf8_lossy(&ended.stderr).into_owned();
     let mut expected = vec![b'a'; 300_000];
     expected.extend(b"end\n");
     assert!(followed == expected, "{} bytes: {told}", followed.len());
-    assert!(!sandbox.join("stdout.3").exists(), "no more than was asked for");
+    assert!(
+        !sandbox.join("stdout.3").exists(),
+        "rotation should keep only the configured number of files"
+    );
     let size = |name: &str| std::fs::metadata(sandbox.join(name)).map_or(0, |facts| facts.len());
     assert!(size("stdout.1") <= 64 << 10 && size("stdout.2") <= 64 << 10);
 }
 
 #[tokio::test]
 async fn gc_removes_only_sandboxes_of_ended_tasks() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("stays").shell("echo here; sleep 1000"));
     probe.until_running("stays").await;
     for name in ["one", "two"] {
         probe.run(task(name).shell("mkdir -p deep/er; ln -s / root; echo out")).await;
-        assert_eq!(sandboxes(&cluster, name).len(), 1, "a week is not over");
+        assert_eq!(
+            sandboxes(&cluster, name).len(),
+            1,
+            "the sandbox should be kept until the GC delay has passed"
+        );
     }
     // The sandbox is only scheduled for removal after the terminal update was sent.
     let filed =
         |cluster: &Cluster| (metric(cluster, "gc/path_removals_pending") >= 2.0).then_some(());
-    cluster.wait("both sandboxes to be filed for removal", filed).expect("filed");
+    cluster
+        .wait("both sandboxes to be scheduled for removal", filed)
+        .expect("the wait should succeed");
     let allowed = metric(&cluster, "slave/executor_directory_max_allowed_age_secs");
     assert!(allowed > 0.0 && allowed < 0.9 * 604_800.0 + 1.0, "{allowed}");
     // A restarted agent rediscovers the sandboxes and knows which are still in use.
-    cluster.kill_agent().expect("killed");
+    cluster.kill_agent().expect("the agent should be killed");
     cluster.set_agent_flags(&GREEDY);
-    cluster.start_agent().expect("starts again");
+    cluster.start_agent().expect("the agent should restart");
     for name in ["one", "two"] {
         cluster
-            .wait("the sandbox to go", |cluster| sandboxes(cluster, name).is_empty().then_some(()))
-            .expect("removed");
+            .wait("the sandbox to be removed", |cluster| {
+                sandboxes(cluster, name).is_empty().then_some(())
+            })
+            .expect("the wait should succeed");
     }
     // Retry: a launch on an offer from before the restart never runs.
     let mut state = TaskState::TaskLost;
@@ -177,33 +206,37 @@ async fn gc_removes_only_sandboxes_of_ended_tasks() {
         let name = format!("three-{attempt}");
         state = probe.run(task(&name).shell("echo out")).await.state();
         let gone = |cluster: &Cluster| sandboxes(cluster, &name).is_empty().then_some(());
-        cluster.wait("the sandbox to go", gone).expect("removed");
+        cluster.wait("the sandbox to be removed", gone).expect("the wait should succeed");
         if state == TaskState::TaskFinished {
             break;
         }
     }
     assert_eq!(state, TaskState::TaskFinished);
     cluster
-        .wait("the count", |cluster| {
+        .wait("the removals to be counted in the metrics", |cluster| {
             (metric(cluster, "gc/path_removals_succeeded") >= 3.0).then_some(())
         })
-        .expect("counted");
+        .expect("the wait should succeed");
     assert_eq!(metric(&cluster, "gc/path_removals_failed"), 0.0);
     assert_eq!(sandboxes(&cluster, "stays").len(), 1);
-    let logs = cluster.mezzo(&["logs", "stays"]).expect("runs");
+    let logs = cluster.mezzo(&["logs", "stays"]).expect("mezzo should run");
     assert_eq!(logs.stdout, b"here\n", "{}", String::from_utf8_lossy(&logs.stderr));
-    assert!(Path::new("/etc").exists(), "links are not followed");
+    assert!(Path::new("/etc").exists(), "garbage collection should not follow symlinks");
 }
 
 #[tokio::test]
 async fn files_of_earlier_agent_id_are_readable_until_gc() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     probe.run(task("old").shell("echo from before")).await;
-    let sandbox = sandboxes(&cluster, "old").pop().expect("a sandbox");
-    cluster.end_agent(Signal::SIGUSR1).expect("leaves");
-    cluster.start_agent().expect("starts anew");
-    let framework = sandbox.ancestors().nth(4).and_then(Path::file_name).expect("a framework");
+    let sandbox = sandboxes(&cluster, "old").pop().expect("a sandbox should exist");
+    cluster.end_agent(Signal::SIGUSR1).expect("the agent should exit");
+    cluster.start_agent().expect("the agent should join as a new agent");
+    let framework = sandbox
+        .ancestors()
+        .nth(4)
+        .and_then(Path::file_name)
+        .expect("the sandbox path should name a framework");
     for path in [
         format!("{}/stdout", sandbox.display()),
         format!("/frameworks/{}/executors/old/runs/latest/stdout", framework.to_string_lossy()),
@@ -211,30 +244,33 @@ async fn files_of_earlier_agent_id_are_readable_until_gc() {
         let (code, body) = get(&cluster, &format!("/files/download?path={path}"));
         assert_eq!((code, body.as_str()), (200, "from before\n"), "{path}");
     }
-    cluster.kill_agent().expect("killed");
+    cluster.kill_agent().expect("the agent should be killed");
     cluster.set_agent_flags(&GREEDY);
-    cluster.start_agent().expect("starts again");
+    cluster.start_agent().expect("the agent should restart");
     let gone = |_: &Cluster| (!sandbox.ancestors().nth(6).is_some_and(Path::exists)).then_some(());
-    cluster.wait("all of the earlier agent to go", gone).expect("removed");
+    cluster
+        .wait("the files of the previous agent to be removed", gone)
+        .expect("the wait should succeed");
 }
 
 #[tokio::test]
 async fn files_endpoints_behave_like_mesos() {
-    let cluster = Cluster::start(options(&["--jsonp"])).expect("a cluster");
+    let cluster = Cluster::start(options(&["--jsonp"])).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     let script = "seq 1 30000; mkdir sub; echo inner > 'sub/a b'; mkfifo pipe; ln -s /etc/passwd passwd; \
                   ln -s stdout same; mknod null c 1 3 || true";
     let status = probe.run(task("t").shell(script)).await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
     let text: String = (1..=30_000).map(|number| format!("{number}\n")).collect();
-    let real = sandboxes(&cluster, "t").pop().expect("a sandbox");
+    let real = sandboxes(&cluster, "t").pop().expect("a sandbox should exist");
     let framework = probe_framework(&real);
-    let container = real.file_name().expect("a name").to_string_lossy().into_owned();
+    let container =
+        real.file_name().expect("the path should have a file name").to_string_lossy().into_owned();
     let runs = format!("/frameworks/{framework}/executors/t/runs");
     let json = |path: &str| -> serde_json::Value {
         let (code, body) = get(&cluster, path);
         assert_eq!(code, 200, "{path}: {body}");
-        serde_json::from_str(&body).expect("JSON")
+        serde_json::from_str(&body).expect("the JSON should parse")
     };
     for prefix in ["", "/slave(1)"] {
         for place in
@@ -242,7 +278,7 @@ async fn files_endpoints_behave_like_mesos() {
         {
             for suffix in ["", ".json"] {
                 let listing = json(&format!("{prefix}/files/browse{suffix}?path={place}"));
-                let entries = listing.as_array().expect("an array");
+                let entries = listing.as_array().expect("the JSON value should be an array");
                 let named = |name: &str| {
                     let path = format!("{place}/{name}");
                     let found = entries.iter().find(|entry| entry["path"] == path.as_str());
@@ -266,7 +302,11 @@ async fn files_endpoints_behave_like_mesos() {
     assert_eq!(read(""), serde_json::json!({"offset": text.len(), "data": ""}));
     assert_eq!(read("&offset=2&length=4"), serde_json::json!({"offset": 2, "data": "2\n3\n"}));
     assert_eq!(read("&offset=999999999"), serde_json::json!({"offset": 999999999, "data": ""}));
-    assert_eq!(read("&offset=0")["data"].as_str().map(str::len), Some(65536), "16 pages at most");
+    assert_eq!(
+        read("&offset=0")["data"].as_str().map(str::len),
+        Some(65536),
+        "a read should return at most 16 pages"
+    );
     let (_, called) =
         get(&cluster, &format!("/files/read?path={stdout}&offset=0&length=2&jsonp=show"));
     assert!(called.starts_with("show({") && called.ends_with("});"), "{called}");
@@ -300,7 +340,11 @@ async fn files_endpoints_behave_like_mesos() {
         let (got, body) = get(&cluster, &path);
         assert!(got == code && body.contains(sentence), "{path}: {got} {body}");
     }
-    assert_eq!(request(&cluster, "POST", "/files/browse", "").0, 400, "it lacks a path");
+    assert_eq!(
+        request(&cluster, "POST", "/files/browse", "").0,
+        400,
+        "a request without a path should be rejected"
+    );
 
     let call = |body: String| -> (u16, serde_json::Value) {
         let (code, body) = request(&cluster, "POST", "/api/v1", &body);
@@ -322,17 +366,21 @@ async fn files_endpoints_behave_like_mesos() {
 }
 
 fn probe_framework(sandbox: &Path) -> String {
-    let name = sandbox.ancestors().nth(4).and_then(Path::file_name).expect("a framework");
+    let name = sandbox
+        .ancestors()
+        .nth(4)
+        .and_then(Path::file_name)
+        .expect("the sandbox path should name a framework");
     name.to_string_lossy().into_owned()
 }
 
 #[tokio::test]
 async fn cli_lists_prints_and_copies_files() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     probe.run(task("t").shell("echo out; mkdir sub; echo inner > sub/file; mkfifo pipe")).await;
     let mezzo = |arguments: &[&str]| {
-        let output = cluster.mezzo(arguments).expect("runs");
+        let output = cluster.mezzo(arguments).expect("mezzo should run");
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         (output.status.code(), text(&output.stdout), text(&output.stderr))
     };
@@ -340,14 +388,15 @@ async fn cli_lists_prints_and_copies_files() {
     assert_eq!(code, Some(0), "{error}");
     assert!(listing.contains("-rw-r--r--") && listing.contains("sub"), "{listing}");
     let (_, rows, _) = mezzo(&["fs", "t", "sub", "--output", "json"]);
-    let rows: serde_json::Value = serde_json::from_str(&rows).expect("JSON");
+    let rows: serde_json::Value = serde_json::from_str(&rows).expect("the JSON should parse");
     assert_eq!((&rows[0]["name"], &rows[0]["size_bytes"]), (&"file".into(), &6.into()));
     assert_eq!(mezzo(&["fs", "t", "sub/file"]).1, "inner\n");
     let directory = cluster.directory().display().to_string();
     let (code, _, told) = mezzo(&["cp", "t:sub/file", &directory]);
     assert_eq!(code, Some(0), "{told}");
     assert!(told.contains("6 bytes"), "{told}");
-    let copied = std::fs::read(cluster.directory().join("file")).expect("copied");
+    let copied =
+        std::fs::read(cluster.directory().join("file")).expect("the file should be readable");
     assert_eq!(copied, b"inner\n");
     assert_eq!(mezzo(&["cp", "t:stdout", "-"]).1, "out\n");
     for (arguments, sentence) in [

@@ -14,9 +14,10 @@ use crate::framework::{Probe, task};
 /// Runs an example, checks that it succeeds, and returns its stdout.
 fn example(name: &str, arguments: &[&str]) -> String {
     let program = binary(&format!("examples/{name}"))
-        .expect("built by `cargo build -p mezzo-sdk --examples`");
+        .expect("the example should be built by `cargo build -p mezzo-sdk --examples`");
     let mut command = Command::new(program);
-    let output = output(command.args(arguments).env("USER", "root")).expect("runs");
+    let output =
+        output(command.args(arguments).env("USER", "root")).expect("the command should run");
     let (out, err) =
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{name} {arguments:?}: {out}{err}");
@@ -25,7 +26,7 @@ fn example(name: &str, arguments: &[&str]) -> String {
 
 #[test]
 fn hello_runs_its_five_tasks() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let out = example("hello", &[cluster.address()]);
     for n in 1..=5 {
         assert!(out.contains(&format!("hello.{n}: TASK_FINISHED")), "{out}");
@@ -35,50 +36,56 @@ fn hello_runs_its_five_tasks() {
 /// Kills and restarts a framework. It must find its running task, and launch a replacement only after that task ends.
 /// `service` builds the framework's command from the master's address and a state file.
 pub(crate) fn keeps_one_task_running(service: impl Fn(&str, &Path) -> Command) {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let file = cluster.directory().join("service");
     let start = || {
         let mut command = service(cluster.address(), &file);
-        command.env("USER", "root").stdout(Stdio::piped()).spawn().expect("starts")
+        command
+            .env("USER", "root")
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("the process should start")
     };
     // Returns the task of the service's first update, and its stdout. The service exits if stdout is closed.
     let hears_of = |service: &mut Child| {
-        let mut output = BufReader::new(service.stdout.take().expect("piped"));
+        let mut output = BufReader::new(service.stdout.take().expect("the output should be piped"));
         let mut line = String::new();
-        output.read_line(&mut line).expect("an update");
-        let (task, _) = line.split_once(": ").expect("a task and its state");
+        output.read_line(&mut line).expect("the service should print an update");
+        let (task, _) = line.split_once(": ").expect("the line should be `TASK: STATE`");
         (task.to_owned(), output)
     };
     let mut first = start();
     let (task, _) = hears_of(&mut first);
-    first.kill().expect("runs");
-    end_of(&mut first).expect("ends");
+    first.kill().expect("the process should be killed");
+    end_of(&mut first).expect("the process should exit");
 
     let mut second = start();
     let (found, _output) = hears_of(&mut second);
     assert_eq!(found, task);
     let running = |cluster: &Cluster| {
-        let tasks = cluster.get(cluster.address(), "/tasks").expect("answers");
-        let tasks: serde_json::Value = serde_json::from_str(&tasks).expect("JSON");
-        let tasks = tasks["tasks"].as_array().expect("a list").clone();
+        let tasks = cluster.get(cluster.address(), "/tasks").expect("GET should succeed");
+        let tasks: serde_json::Value = serde_json::from_str(&tasks).expect("the JSON should parse");
+        let tasks = tasks["tasks"].as_array().expect("the JSON value should be an array").clone();
         let running = tasks.into_iter().filter(|task| task["state"] == "TASK_RUNNING");
-        Vec::from_iter(running.map(|task| task["id"].as_str().expect("an id").to_owned()))
+        Vec::from_iter(
+            running.map(|task| task["id"].as_str().expect("the id should be a string").to_owned()),
+        )
     };
     let runs = |cluster: &Cluster| (running(cluster) == [task.as_str()]).then_some(());
-    cluster.wait("one running task", runs).expect("launched once");
-    let killed = cluster.mezzo(&["kill", &task]).expect("runs");
+    cluster.wait("one running task", runs).expect("the task should be launched once");
+    let killed = cluster.mezzo(&["kill", &task]).expect("mezzo should run");
     assert!(killed.status.success(), "{killed:?}");
     let replaced = |cluster: &Cluster| running(cluster).iter().any(|id| *id != task).then_some(());
-    let replaced = cluster.wait("another task", replaced);
-    second.kill().expect("runs");
-    end_of(&mut second).expect("ends");
-    replaced.expect("launched");
+    let replaced = cluster.wait("a replacement task", replaced);
+    second.kill().expect("the process should be killed");
+    end_of(&mut second).expect("the process should exit");
+    replaced.expect("a replacement task should be launched");
 }
 
 #[test]
 fn service_keeps_one_task_across_restart() {
     keeps_one_task_running(|master, file| {
-        let program = binary("examples/service").expect("built with the tests");
+        let program = binary("examples/service").expect("the example should be built");
         let mut service = Command::new(program);
         service.arg(master).arg(file).arg("sleep 1000");
         service
@@ -89,18 +96,21 @@ fn service_keeps_one_task_across_restart() {
 #[test]
 fn documentation_matches_examples() {
     let rust = include_str!("../../sdk/examples/service.rs");
-    let (_, function) = rust.split_once("async fn keep_running").expect("is there");
-    let (function, _) = function.split_once("\n}\n").expect("ends");
+    let (_, function) = rust
+        .split_once("async fn keep_running")
+        .expect("the example should contain the definition");
+    let (function, _) = function.split_once("\n}\n").expect("the definition should have an end");
     assert!(include_str!("../../docs/frameworks.md").contains(function));
     let python = include_str!("../../sdk/python/examples/service.py");
-    let (_, class) = python.split_once("class Service").expect("is there");
-    let (class, _) = class.split_once("\n\n\n").expect("ends");
+    let (_, class) =
+        python.split_once("class Service").expect("the example should contain the definition");
+    let (class, _) = class.split_once("\n\n\n").expect("the definition should have an end");
     assert!(include_str!("../../sdk/python/README.md").contains(class));
 }
 
 #[test]
 fn http_scheduler_reports_task_outcome() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let out = example("http_scheduler", &[cluster.address(), "exit 3"]);
     assert!(out.starts_with("subscribed as "), "{out}");
     assert!(out.contains("command: TASK_RUNNING"), "{out}");
@@ -109,7 +119,7 @@ fn http_scheduler_reports_task_outcome() {
 
 #[test]
 fn operator_example_lists_master_and_agents() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let out = example("operator", &[cluster.address()]);
     assert!(out.starts_with("a master with the API of Mesos 1.11.0\nagent "), "{out}");
     assert!(out.contains(": active\n"), "{out}");
@@ -117,40 +127,45 @@ fn operator_example_lists_master_and_agents() {
 
 #[tokio::test]
 async fn all_transports_return_same_responses() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("sleeper").shell("sleep 1000"));
     probe.until_running("sleeper").await;
     let mut answers = Vec::new();
     for transport in [Transport::Grpc, Transport::Http, Transport::HttpJson] {
-        let master = Master::connect_over(transport, cluster.address()).await.expect("connects");
-        let tasks = master.tasks().await.expect("GET_TASKS");
+        let master = Master::connect_over(transport, cluster.address())
+            .await
+            .expect("connect should succeed");
+        let tasks = master.tasks().await.expect("GET_TASKS should succeed");
         assert_eq!(tasks.tasks.len(), 1, "over {transport}");
         assert_eq!(tasks.tasks[0].state(), TaskState::TaskRunning);
         let agent = mezzo_sdk::Agent::connect_over(transport, cluster.agent_address());
-        let agent = agent.await.expect("connects");
-        let executors = agent.executors().await.expect("GET_EXECUTORS");
-        let refused = agent.list_files("/nowhere").await.expect_err("no such directory");
+        let agent = agent.await.expect("the client should connect to the agent");
+        let executors = agent.executors().await.expect("GET_EXECUTORS should succeed");
+        let refused = agent
+            .list_files("/nowhere")
+            .await
+            .expect_err("listing a missing directory should fail");
         assert!(refused.is_not_found(), "over {transport}: {refused}");
         answers.push((tasks, executors, refused.to_string()));
     }
     assert_eq!(answers[0], answers[1]);
     // JSON also includes unset fields that have a default.
     let (tasks, executors, refused) = &answers[0];
-    let tasks = json::from_slice(&json::to_vec(tasks)).expect("as written");
-    let executors = json::from_slice(&json::to_vec(executors)).expect("as written");
+    let tasks = json::from_slice(&json::to_vec(tasks)).expect("the JSON should round-trip");
+    let executors = json::from_slice(&json::to_vec(executors)).expect("the JSON should round-trip");
     assert_eq!((tasks, executors, refused.clone()), answers[2]);
-    probe.calls.teardown().await.expect("torn down");
+    probe.calls.teardown().await.expect("TEARDOWN should succeed");
 }
 
 /// Runs the SDK's example executor over `transport` and checks that its tasks finish.
 pub(crate) fn sleepers(cluster: &Cluster, transport: &str) {
-    let program =
-        binary("examples/executor").expect("built by `cargo build -p mezzo-sdk --examples`");
+    let program = binary("examples/executor")
+        .expect("the example should be built by `cargo build -p mezzo-sdk --examples`");
     let mut command = Command::new(program);
     command.args([cluster.address(), "0.1", "0.2"]);
     command.envs([("USER", "root"), ("SLEEPERS_TRANSPORT", transport)]);
-    let output = output(&mut command).expect("runs");
+    let output = output(&mut command).expect("the command should run");
     let (out, err) =
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{out}{err}");
@@ -163,10 +178,10 @@ pub(crate) fn sleepers(cluster: &Cluster, transport: &str) {
 
 #[test]
 fn executor_runs_tasks_over_grpc() {
-    sleepers(&Cluster::start(Options::default()).expect("a cluster"), "grpc");
+    sleepers(&Cluster::start(Options::default()).expect("the cluster should start"), "grpc");
 }
 
 #[test]
 fn executor_runs_tasks_over_http() {
-    sleepers(&Cluster::start(Options::default()).expect("a cluster"), "http");
+    sleepers(&Cluster::start(Options::default()).expect("the cluster should start"), "http");
 }

@@ -38,17 +38,18 @@ fn with_secrets(directory: &Path, found: &mut Vec<String>) {
 
 #[tokio::test]
 async fn secrets_are_visible_only_to_task() {
-    let kept = tempfile::tempdir().expect("a directory");
-    std::fs::set_permissions(kept.path(), PermissionsExt::from_mode(0o700)).expect("closed");
-    std::fs::create_dir_all(kept.path().join("all/db")).expect("a directory");
-    std::fs::write(kept.path().join("all/db/password"), KEPT).expect("written");
+    let kept = tempfile::tempdir().expect("a temporary directory should be created");
+    std::fs::set_permissions(kept.path(), PermissionsExt::from_mode(0o700))
+        .expect("chmod should succeed");
+    std::fs::create_dir_all(kept.path().join("all/db")).expect("the directory should be created");
+    std::fs::write(kept.path().join("all/db/password"), KEPT).expect("the write should succeed");
     let options = Options {
         agent_flags: vec![format!("--secrets={}", kept.path().display())],
         // Leaks are most likely in rarely read log lines, so enable all of them, also for libraries.
         environment: vec![("RUST_LOG".to_owned(), "trace".to_owned())],
         ..Options::default()
     };
-    let mut cluster = Cluster::start(options).expect("a cluster");
+    let mut cluster = Cluster::start(options).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
 
     let ready = cluster.directory().join("ready");
@@ -83,7 +84,7 @@ async fn secrets_are_visible_only_to_task() {
             said += &request_to(address, "POST", "/api/v1", &[JSON], call.as_bytes()).body();
         }
     }
-    assert!(said.contains("creds/sent"), "the volume is shown: {said}");
+    assert!(said.contains("creds/sent"), "the secret's volume should be shown: {said}");
     assert!(!has_secret(said.as_bytes()), "{said}");
 
     // Other local users cannot read the secrets from `/proc`.
@@ -91,30 +92,30 @@ async fn secrets_are_visible_only_to_task() {
         .args(["-c", "cat /proc/[0-9]*/environ 2>/dev/null"])
         .uid(65_534)
         .output();
-    assert!(!has_secret(&asked.expect("runs").stdout));
+    assert!(!has_secret(&asked.expect("the command should run").stdout));
 
     // Check the files of master and agent, also after a crash and restart.
-    cluster.kill_agent().expect("killed");
-    cluster.start_agent().expect("starts");
-    cluster.kill_master().expect("killed");
-    cluster.start_master().expect("starts");
+    cluster.kill_agent().expect("the agent should be killed");
+    cluster.start_agent().expect("the agent should start");
+    cluster.kill_master().expect("the master should be killed");
+    cluster.start_master().expect("the master should start");
     cluster
-        .wait("the agent to be back", |cluster| {
+        .wait("the agent to re-register", |cluster| {
             (cluster.master_metric("master/tasks_running").ok()? == 1.0).then_some(())
         })
-        .expect("is back");
+        .expect("the wait should succeed");
     let mut found = Vec::new();
     with_secrets(cluster.directory(), &mut found);
     assert_eq!(found, [""; 0]);
     assert_eq!(probe.end_of("knows"), None);
-    cluster.end_agent(Signal::SIGTERM).expect("ends");
+    cluster.end_agent(Signal::SIGTERM).expect("the agent should exit");
     with_secrets(cluster.directory(), &mut found);
     assert_eq!(found, [""; 0]);
 }
 
 #[tokio::test]
 async fn missing_secret_fails_task_with_its_name() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     let lacking = task("lacks").shell("true").secret("A", Secret::named("db/password"));
     let status = probe.run(lacking).await;

@@ -15,7 +15,7 @@ fn subscribe(name: &str, failover_timeout: u32) -> String {
 
 #[test]
 fn oversized_request_does_not_crash_master() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let leader = cluster.master_pid();
 
     let body = subscribe(&"n".repeat(HUGE), 0);
@@ -38,13 +38,13 @@ fn oversized_request_does_not_crash_master() {
     assert_eq!((answer.code, answer.body().contains("replicated log")), (413, true));
 
     assert_eq!(cluster.master_pid(), leader);
-    let run = cluster.mezzo(&["run", "--", "true"]).expect("runs");
+    let run = cluster.mezzo(&["run", "--", "true"]).expect("mezzo should run");
     assert!(run.status.success(), "{}", String::from_utf8_lossy(&run.stderr));
 }
 
 #[test]
 fn lists_disconnected_frameworks_of_maximum_size() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     // Use the maximum size. Each framework's name is listed, in several encodings.
     let name = "n".repeat(65_000);
     for _ in 0..1_010 {
@@ -55,9 +55,12 @@ fn lists_disconnected_frameworks_of_maximum_size() {
         let count = cluster.master_metric("master/frameworks_disconnected").ok()?;
         (count == 1000.0).then_some(())
     };
-    cluster.wait("the limit to be kept", disconnected).expect("1000 frameworks are left");
-    let listed = cluster.mezzo(&["frameworks", "--output", "json"]).expect("runs");
+    cluster
+        .wait("the number of disconnected frameworks to drop to the limit", disconnected)
+        .expect("1000 frameworks should remain");
+    let listed = cluster.mezzo(&["frameworks", "--output", "json"]).expect("mezzo should run");
     assert!(listed.status.success(), "{}", String::from_utf8_lossy(&listed.stderr));
-    let listed: serde_json::Value = serde_json::from_slice(&listed.stdout).expect("JSON");
+    let listed: serde_json::Value =
+        serde_json::from_slice(&listed.stdout).expect("the JSON should parse");
     assert_eq!(listed.as_array().map(Vec::len), Some(1000));
 }

@@ -17,7 +17,8 @@ fn prepare() -> Cluster {
         format!("--agent-ping-timeout={}secs", PING.as_secs()),
         format!("--max-agent-ping-timeouts={PINGS}"),
     ];
-    Cluster::prepare(Options { master_flags, ..Options::default() }).expect("a cluster")
+    Cluster::prepare(Options { master_flags, ..Options::default() })
+        .expect("the cluster should be set up")
 }
 
 /// Parses the duration of the pending sync from a `/health` response, in seconds.
@@ -32,12 +33,13 @@ async fn slow(mut cluster: Cluster, daemon: Daemon) {
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(until_told(&cluster)));
     probe.until_running("runs").await;
-    let throttle = Throttle::put(daemon.pid, &daemon.disk).expect("a throttle");
-    throttle.set(Speed::Slow).expect("slow");
+    let throttle =
+        Throttle::put(daemon.pid, &daemon.disk).expect("the disk throttle should be set up");
+    throttle.set(Speed::Slow).expect("the disk speed should be set");
     let status = probe.run(task("slow").shell("exit 3")).await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(3), "{status:?}");
 
-    throttle.set(Speed::Stuck).expect("stuck");
+    throttle.set(Speed::Stuck).expect("the disk speed should be set");
     tell(&cluster);
     probe.launch(task("waits").shell("exit 4"));
     let address = daemon.address;
@@ -54,12 +56,18 @@ async fn slow(mut cluster: Cluster, daemon: Daemon) {
         () = probe.until("nothing", |_| false) => unreachable!(),
         looked = looking => looked,
     };
-    let (health, active, mut cluster, address) = looked.expect("looks");
-    let health = health.expect("stuck");
+    let (health, active, mut cluster, address) =
+        looked.expect("the polling thread should not panic");
+    let health = health.expect("/health should report the stuck disk");
     assert!(health.contains("nothing is lost, no restart is needed"), "{health}");
-    assert_eq!(active.expect("answers"), 1.0, "{}", cluster.logs());
+    assert_eq!(
+        active.expect("the master should report its active agents"),
+        1.0,
+        "{}",
+        cluster.logs()
+    );
 
-    throttle.set(Speed::Full).expect("fast");
+    throttle.set(Speed::Full).expect("the disk speed should be set");
     ends_well(&mut probe, "runs").await;
     let status = probe.ending("waits").await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(4), "{status:?}");
@@ -68,12 +76,12 @@ async fn slow(mut cluster: Cluster, daemon: Daemon) {
     for (id, updates) in &probe.updates {
         let endings = updates.iter().filter(|status| mezzo_sdk::is_terminal(status.state()));
         let uuids: std::collections::BTreeSet<_> = endings.map(|status| &status.uuid).collect();
-        assert_eq!(uuids.len(), 1, "{id} ends once: {updates:?}");
+        assert_eq!(uuids.len(), 1, "task {id} should end once: {updates:?}");
         let lost = updates.iter().any(|status| status.state() == TaskState::TaskUnreachable);
         assert!(!lost, "{id}: {updates:?}");
     }
     let healed = |cluster: &Cluster| cluster.get(&address, "/health").ok().filter(String::is_empty);
-    cluster.wait("the health to be good again", healed).expect("heals");
+    cluster.wait("/health to report no problem", healed).expect("the wait should succeed");
     let logs = cluster.logs();
     assert!(logs.contains("is slow: "), "{logs}");
     assert!(logs.contains("the disk of the store is not slow any more"), "{logs}");
@@ -89,10 +97,10 @@ struct Daemon {
 #[tokio::test]
 async fn slow_agent_disk_delays_but_loses_nothing() {
     let mut cluster = prepare();
-    let disk = Disk::mount(&cluster.agent_work_dir(), SMALL).expect("a disk");
-    cluster.start_master().expect("starts");
-    cluster.start_agent().expect("starts");
-    let pid = cluster.agent_pid().expect("runs");
+    let disk = Disk::mount(&cluster.agent_work_dir(), SMALL).expect("the test disk should mount");
+    cluster.start_master().expect("the master should start");
+    cluster.start_agent().expect("the agent should start");
+    let pid = cluster.agent_pid().expect("the agent should be running");
     let address = cluster.agent_address().to_owned();
     slow(cluster, Daemon { pid, address, disk }).await;
 }
@@ -100,10 +108,10 @@ async fn slow_agent_disk_delays_but_loses_nothing() {
 #[tokio::test]
 async fn slow_master_disk_delays_but_loses_nothing() {
     let mut cluster = prepare();
-    let disk = Disk::mount(&cluster.master_work_dir(), SMALL).expect("a disk");
-    cluster.start_master().expect("starts");
-    cluster.start_agent().expect("starts");
-    let pid = cluster.master_pid().expect("runs");
+    let disk = Disk::mount(&cluster.master_work_dir(), SMALL).expect("the test disk should mount");
+    cluster.start_master().expect("the master should start");
+    cluster.start_agent().expect("the agent should start");
+    let pid = cluster.master_pid().expect("the master should be running");
     let address = cluster.address().to_owned();
     slow(cluster, Daemon { pid, address, disk }).await;
 }

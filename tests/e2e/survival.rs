@@ -10,7 +10,7 @@ use crate::framework::{Probe, task};
 
 #[tokio::test]
 async fn task_survives_agent_crash_with_exact_exit_code() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     let [go, end] = ["go", "end"].map(|name| cluster.directory().join(name));
     let until = |file: &Path| format!("while [ ! -e {} ]; do sleep 0.05; done", file.display());
@@ -19,16 +19,16 @@ async fn task_survives_agent_crash_with_exact_exit_code() {
     probe.until_running("waits").await;
     probe.until_running("ends").await;
     assert_eq!(cluster.inits().len(), 2);
-    cluster.kill_agent().expect("killed");
+    cluster.kill_agent().expect("the agent should be killed");
     // The task called "ends" exits while only its init and the launcher are running.
-    std::fs::write(&end, "").expect("writes");
+    std::fs::write(&end, "").expect("the write should succeed");
     let ended = cluster
         .wait("the unwatched task to end", |cluster| (cluster.inits().len() < 2).then_some(()));
-    ended.expect("ends without the agent");
-    cluster.start_agent().expect("starts again");
+    ended.expect("the task should end while the agent is down");
+    cluster.start_agent().expect("the agent should restart");
     let status = probe.ending("ends").await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(6));
-    std::fs::write(&go, "").expect("writes");
+    std::fs::write(&go, "").expect("the write should succeed");
     let status = probe.ending("waits").await;
     assert_eq!(status.state(), TaskState::TaskFailed);
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
@@ -37,14 +37,15 @@ async fn task_survives_agent_crash_with_exact_exit_code() {
 /// Only the kernel knows how a container ended if both its init and the launcher die.
 #[tokio::test]
 async fn unrecorded_exit_status_comes_from_kernel() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("struck").shell("sleep 1000"));
     probe.until_running("struck").await;
     let inits = cluster.inits();
-    assert!(cluster.kill_launcher().expect("kills"));
+    assert!(cluster.kill_launcher().expect("the launcher should be killed"));
     let pid = nix::unistd::Pid::from_raw(inits[0].pid);
-    nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGKILL).expect("kills");
+    nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGKILL)
+        .expect("the kill should succeed");
     let status = probe.ending("struck").await;
     assert_eq!(status.state(), TaskState::TaskFailed, "{status:?}");
     assert_eq!(status.termination.and_then(|t| t.signal), Some(9), "{:?}", status.message);
@@ -52,15 +53,15 @@ async fn unrecorded_exit_status_comes_from_kernel() {
 
 #[tokio::test]
 async fn task_survives_master_crash() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     let go = cluster.directory().join("go");
     let waits = format!("while [ ! -e {} ]; do sleep 0.05; done; exit 5", go.display());
     probe.launch(task("waits").shell(&waits));
     probe.until_running("waits").await;
-    cluster.kill_master().expect("killed");
-    cluster.start_master().expect("starts again");
-    std::fs::write(&go, "").expect("writes");
+    cluster.kill_master().expect("the master should be killed");
+    cluster.start_master().expect("the master should restart");
+    std::fs::write(&go, "").expect("the write should succeed");
     let status = probe.ending("waits").await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
     // The cluster has recovered: the agent is offered again.
@@ -71,48 +72,52 @@ async fn task_survives_master_crash() {
 #[tokio::test]
 async fn sigterm_leaves_tasks_running_and_sigusr1_ends_them() {
     use nix::sys::signal::Signal;
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("stays").kill_grace(Duration::from_secs(1)).shell("sleep 1000"));
     probe.until_running("stays").await;
-    cluster.end_agent(Signal::SIGTERM).expect("ends");
-    assert!(!cluster.container_cgroups().is_empty(), "the task runs on");
-    cluster.start_agent().expect("starts again");
+    cluster.end_agent(Signal::SIGTERM).expect("the agent should exit");
+    assert!(!cluster.container_cgroups().is_empty(), "the task should still be running");
+    cluster.start_agent().expect("the agent should restart");
     assert!(probe.end_of("stays").is_none());
-    cluster.end_agent(Signal::SIGUSR1).expect("ends");
+    cluster.end_agent(Signal::SIGUSR1).expect("the agent should exit");
     let status = probe.ending("stays").await;
     assert_eq!(status.state(), TaskState::TaskLost);
     assert_eq!(status.reason(), mezzo_sdk::v1::task_status::Reason::AgentRemoved);
     let unregistered = cluster.master_metric("master/slave_removals/reason_unregistered");
-    assert_eq!(unregistered.expect("is there"), 1.0);
+    assert_eq!(unregistered.expect("the metric should exist"), 1.0);
     assert!(cluster.container_cgroups().is_empty(), "{:?}", cluster.container_cgroups());
 }
 
 /// The agent sets up its cgroups concurrently with its registration.
 #[test]
 fn agent_leaving_right_after_join_removes_cgroups() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     for _ in 0..5 {
-        cluster.end_agent(nix::sys::signal::Signal::SIGUSR1).expect("ends");
+        cluster.end_agent(nix::sys::signal::Signal::SIGUSR1).expect("the agent should exit");
         let left = cluster.cgroups();
         assert!(left.is_empty(), "{left:?}");
-        cluster.start_agent().expect("joins anew");
+        cluster.start_agent().expect("the agent should join as a new agent");
     }
 }
 
 /// Regression test: a task that filled memory with socket buffers made the OOM killer kill agent and master.
 #[test]
 fn tasks_are_killed_before_daemons_when_memory_runs_out() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     // Find the achievable score: without CAP_SYS_RESOURCE, even root cannot lower it.
     let mut shell = std::process::Command::new("sh");
     shell.args(["-c", "echo -900 > /proc/self/oom_score_adj; cat /proc/self/oom_score_adj"]);
-    let spared = shell.output().expect("runs").stdout;
+    let spared = shell.output().expect("the command should run").stdout;
     for pid in [cluster.master_pid(), cluster.agent_pid()] {
-        let path = format!("/proc/{}/oom_score_adj", pid.expect("it runs"));
-        assert_eq!(std::fs::read(path).expect("it runs"), spared);
+        let path = format!("/proc/{}/oom_score_adj", pid.expect("the process should be running"));
+        assert_eq!(std::fs::read(path).expect("the process should be running"), spared);
     }
-    let output = cluster.mezzo(&["run", "--", "cat", "/proc/self/oom_score_adj"]).expect("runs");
-    let score: i32 = String::from_utf8_lossy(&output.stdout).trim().parse().expect("a number");
+    let output =
+        cluster.mezzo(&["run", "--", "cat", "/proc/self/oom_score_adj"]).expect("mezzo should run");
+    let score: i32 = String::from_utf8_lossy(&output.stdout)
+        .trim()
+        .parse()
+        .expect("the text should be a number");
     assert!(score >= 0, "{score}");
 }

@@ -14,7 +14,7 @@ use crate::framework::{Probe, task};
 /// its sandbox behind.
 #[tokio::test]
 async fn two_hundred_isolated_tasks_each_finish_once() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     const WORLD: &str = "for n in pid mnt ipc uts; do readlink /proc/self/ns/$n; done; \
                          grep -o '[^/]*$' /proc/self/cgroup | sort -u | tail -1; pwd";
@@ -31,41 +31,41 @@ async fn two_hundred_isolated_tasks_each_finish_once() {
         let id = format!("t.{n}");
         let updates = &probe.updates[&id];
         let endings: Vec<_> = updates.iter().filter(|s| is_terminal(s.state())).collect();
-        assert_eq!(endings.len(), 1, "{id} ended once: {endings:?}");
+        assert_eq!(endings.len(), 1, "task {id} should end once: {endings:?}");
         assert_eq!(endings[0].state(), TaskState::TaskFinished, "{:?}", endings[0]);
         let states: Vec<_> = updates.iter().map(|s| s.state()).collect();
         assert!(
             states.windows(2).all(|pair| !is_terminal(pair[0])),
-            "{id}: an ending is last: {states:?}"
+            "task {id} has an update after its terminal state: {states:?}"
         );
         assert!(states.contains(&TaskState::TaskRunning), "{id}: {states:?}");
-        let output = cluster.mezzo(&["logs", &id]).expect("runs");
+        let output = cluster.mezzo(&["logs", &id]).expect("mezzo should run");
         let output = String::from_utf8_lossy(&output.stdout).into_owned();
         let lines: Vec<_> = output.lines().map(str::to_owned).collect();
         assert!(lines.len() >= 6, "{id}: {output:?}");
-        assert!(lines[5].contains("/runs/"), "works in its sandbox: {output}");
+        assert!(lines[5].contains("/runs/"), "the task should run in its sandbox: {output}");
         // PID namespace numbers are reused, but cgroup and sandbox names are not.
         worlds.insert((lines[4].clone(), lines[5].clone()));
-        let host = std::fs::read_link("/proc/self/ns/pid").expect("own namespace");
-        assert_ne!(lines[0], host.to_string_lossy(), "not the host's pid namespace");
+        let host = std::fs::read_link("/proc/self/ns/pid").expect("the link should be readable");
+        assert_ne!(lines[0], host.to_string_lossy(), "the task should have its own PID namespace");
     }
-    assert_eq!(worlds.len(), 200, "cgroups and sandboxes are nobody else's");
+    assert_eq!(worlds.len(), 200, "each task should have its own cgroup and sandbox");
     cluster
-        .wait("the control groups to go", |cluster| {
+        .wait("the cgroups to be removed", |cluster| {
             (cluster.container_cgroups().is_empty() && cluster.accounted() == 0).then_some(())
         })
-        .expect("nothing stays");
+        .expect("the wait should succeed");
 }
 
 #[tokio::test]
 async fn exit_codes_and_signals_are_exact() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     for code in [0, 1, 3, 127, 255] {
         let status = probe.run(task(&format!("exit.{code}")).shell(format!("exit {code}"))).await;
         let expected = if code == 0 { TaskState::TaskFinished } else { TaskState::TaskFailed };
         assert_eq!(status.state(), expected, "{status:?}");
-        let termination = status.termination.expect("an exit is told");
+        let termination = status.termination.expect("the update should report the exit code");
         assert_eq!((termination.exit_code, termination.signal), (Some(code), None));
         assert_eq!(status.message.as_deref(), Some(&*format!("Command exited with status {code}")));
         assert_eq!(status.source.map(|s| s == Source::Executor as i32), Some(true));
@@ -73,7 +73,7 @@ async fn exit_codes_and_signals_are_exact() {
     for (name, signal) in [("KILL", 9), ("TERM", 15), ("SEGV", 11)] {
         let status = probe.run(task(name).shell(format!("kill -{name} $$"))).await;
         assert_eq!(status.state(), TaskState::TaskFailed, "{status:?}");
-        let termination = status.termination.expect("a signal is told");
+        let termination = status.termination.expect("the update should report the signal");
         assert_eq!((termination.exit_code, termination.signal), (None, Some(signal)));
     }
     // Without a shell, the arguments reach the program unchanged.
@@ -91,10 +91,10 @@ async fn exit_codes_and_signals_are_exact() {
 
 #[tokio::test]
 async fn environment_matches_mesos_and_user_owns_sandbox() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     let file = cluster.directory().join("payload");
-    std::fs::write(&file, "fetched\n").expect("writes");
+    std::fs::write(&file, "fetched\n").expect("the write should succeed");
     let test = "set -e; test \"$(cat payload)\" = fetched; test \"$GREETING\" = hello; \
                 test \"$MESOS_TASK_ID\" = env; test -n \"$MESOS_FRAMEWORK_ID\"; \
                 test \"$MESOS_EXECUTOR_ID\" = env; test -n \"$MESOS_SLAVE_ID\"; \
@@ -108,13 +108,13 @@ async fn environment_matches_mesos_and_user_owns_sandbox() {
         .uri(file.display().to_string())
         .shell(test);
     let status = probe.run(task).await;
-    let errors = cluster.mezzo(&["logs", "--stderr", "env"]).expect("runs");
+    let errors = cluster.mezzo(&["logs", "--stderr", "env"]).expect("mezzo should run");
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?} {errors:?}");
 }
 
 #[tokio::test]
 async fn killed_task_gets_sigterm_and_ends_promptly() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("default").kill_grace(Duration::from_secs(60)).shell("sleep 1000"));
     probe.launch(
@@ -135,20 +135,28 @@ async fn killed_task_gets_sigterm_and_ends_promptly() {
         let up = || cluster.mezzo(&["logs", id]).is_ok_and(|output| output.stdout == b"up\n");
         let end = Instant::now() + Duration::from_secs(30);
         while !up() {
-            assert!(Instant::now() < end, "the trap of {id} is never set");
+            assert!(Instant::now() < end, "task {id} did not install its signal handler in time");
         }
     }
     let began = Instant::now();
     for id in ["default", "handles", "ignores"] {
         let id = mezzo_sdk::v1::TaskId { value: id.to_owned() };
-        probe.calls.kill(id, None, None).await.expect("accepted");
+        probe.calls.kill(id, None, None).await.expect("KILL should succeed");
     }
     for id in ["default", "handles", "ignores"] {
         let status = probe.ending(id).await;
         assert_eq!(status.state(), TaskState::TaskKilled, "{status:?}");
     }
-    assert!(began.elapsed() < Duration::from_secs(30), "nobody waits for the grace period");
-    let end_of = |id: &str| probe.end_of(id).and_then(|s| s.termination).expect("told");
+    assert!(
+        began.elapsed() < Duration::from_secs(30),
+        "the tasks took too long to end after the kill"
+    );
+    let end_of = |id: &str| {
+        probe
+            .end_of(id)
+            .and_then(|s| s.termination)
+            .expect("the update should have termination details")
+    };
     assert_eq!(end_of("default").signal, Some(15));
     assert_eq!(end_of("handles").exit_code, Some(7));
     assert_eq!(end_of("ignores").signal, Some(9));
@@ -156,7 +164,7 @@ async fn killed_task_gets_sigterm_and_ends_promptly() {
 
 #[tokio::test]
 async fn time_limit_fails_task() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     probe.limit("late", Duration::from_millis(200));
     probe.launch(task("late").shell("sleep 1000"));
@@ -167,7 +175,7 @@ async fn time_limit_fails_task() {
 
 #[tokio::test]
 async fn memory_limit_kills_task_and_is_reported() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     // `tail` buffers all bytes that it may have to print.
     const HOG: &str = "head -c 1000000000 /dev/zero | tail -c 900000000 >/dev/null";
@@ -175,7 +183,11 @@ async fn memory_limit_kills_task_and_is_reported() {
     assert_eq!(status.state(), TaskState::TaskFailed, "{status:?}");
     assert_eq!(status.reason(), Reason::ContainerLimitationMemory);
     assert!(status.message().contains("Memory limit exceeded"), "{}", status.message());
-    assert!(status.message().contains("40"), "names the limit: {}", status.message());
+    assert!(
+        status.message().contains("40"),
+        "the message should name the memory limit: {}",
+        status.message()
+    );
     assert!(status.limitation.is_some());
     assert_eq!(status.termination.and_then(|t| t.oom), Some(true));
 }
@@ -183,7 +195,7 @@ async fn memory_limit_kills_task_and_is_reported() {
 /// The cgroup quota is a hard limit: a given CPU time takes a minimum wall time, however idle the machine is.
 #[tokio::test]
 async fn cpu_limit_throttles_task() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     // Burns half a second of CPU time after startup (50 ticks, proc(5)) and prints its start and end times.
     const BURN: &str = "used() { read a b c d e f g h i j k l m user system rest < /proc/self/stat; \
@@ -192,19 +204,24 @@ async fn cpu_limit_throttles_task() {
         read ended _ < /proc/uptime; echo $began $ended";
     let status = probe.run(task("burn").cpus(0.2).shell(BURN)).await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
-    let output = cluster.mezzo(&["logs", "burn"]).expect("runs");
+    let output = cluster.mezzo(&["logs", "burn"]).expect("mezzo should run");
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let times = Vec::from_iter(text.split_whitespace().map(|word| word.parse::<f64>()));
     let [Ok(began), Ok(ended)] = times[..] else { panic!("{text}") };
     // At 0.2 CPUs, 0.5 s of CPU time takes 2.5 s, minus up to one unthrottled period at the start and at the end.
-    assert!(ended - began > 2.2, "{:.2} s of wall time for 0.5 s of CPU time", ended - began);
+    assert!(
+        ended - began > 2.2,
+        "0.5 s of CPU time took only {:.2} s of wall time; the task was not throttled",
+        ended - began
+    );
 }
 
 /// The attack: a task with a grace period of 2^63 ns outlives its framework, while its resources are offered again.
 #[tokio::test]
 async fn task_with_endless_grace_period_is_accounted_for_until_teardown_ends_it() {
     let resources = "cpus:1;mem:1024;disk:1024".to_owned();
-    let cluster = Cluster::start(Options { resources, ..Options::default() }).expect("a cluster");
+    let cluster = Cluster::start(Options { resources, ..Options::default() })
+        .expect("the cluster should start");
     // The task holds this lock for as long as it exists.
     let lock = cluster.directory().join("lock");
     let is_alive = || {
@@ -214,7 +231,7 @@ async fn task_with_endless_grace_period_is_accounted_for_until_teardown_ends_it(
             .arg(&lock)
             .arg("true")
             .status()
-            .expect("runs")
+            .expect("the command should run")
             .success()
     };
     let mut attacker = Probe::connect(&cluster).await;
@@ -225,11 +242,15 @@ async fn task_with_endless_grace_period_is_accounted_for_until_teardown_ends_it(
 
     let mut next = Probe::connect(&cluster).await;
     next.launch(task("next").shell(format!("flock --shared --nonblock {} true", lock.display())));
-    attacker.calls.teardown().await.expect("torn down");
+    attacker.calls.teardown().await.expect("TEARDOWN should succeed");
     let has_ended = || {
-        let listed = cluster.get(cluster.agent_address(), "/containers").expect("an answer");
+        let listed =
+            cluster.get(cluster.agent_address(), "/containers").expect("GET should succeed");
         let is_alive = is_alive();
-        assert!(!is_alive || listed.contains("stubborn"), "the task is hidden: {listed}");
+        assert!(
+            !is_alive || listed.contains("stubborn"),
+            "/containers should still list the task: {listed}"
+        );
         !is_alive
     };
     next.until_seen("the task to end", has_ended).await;

@@ -32,14 +32,15 @@ const TRAFFIC: &str = r#"exec perl -MSocket -e '
 
 /// Parses a JSON array and returns its only element.
 fn only(json: &[u8]) -> serde_json::Value {
-    let list: Vec<serde_json::Value> = serde_json::from_slice(json).expect("a list");
-    let [only] = list.try_into().expect("of one");
+    let list: Vec<serde_json::Value> =
+        serde_json::from_slice(json).expect("the JSON should be an array");
+    let [only] = list.try_into().expect("the array should have one element");
     only
 }
 
 #[tokio::test]
 async fn all_interfaces_report_same_usage() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     // Holds 20 MB and uses as much CPU as it is allowed.
     let script = "head -c 20000000 /dev/zero | tail -c 20000000 | (sleep 1000; cat) & \
@@ -50,10 +51,10 @@ async fn all_interfaces_report_same_usage() {
     let stats = ["--output", "json", "stats", "--interval", "500ms", "hungry"];
     let mut held = 0;
     for _ in 0..60 {
-        let output = cluster.mezzo(&stats).expect("runs");
+        let output = cluster.mezzo(&stats).expect("mezzo should run");
         let figures = only(&output.stdout);
-        held = figures["mem_anon_bytes"].as_u64().expect("a number");
-        let cpus = figures["cpus"].as_f64().expect("a rate");
+        held = figures["mem_anon_bytes"].as_u64().expect("the memory usage should be a number");
+        let cpus = figures["cpus"].as_f64().expect("the CPU usage should be a number");
         assert!(cpus <= 0.5, "{figures}");
         assert_eq!(figures["cpus_limit"], 0.3);
         assert_eq!(figures["mem_limit_bytes"], 128 << 20);
@@ -62,33 +63,35 @@ async fn all_interfaces_report_same_usage() {
         }
         held = 0;
     }
-    assert!(held >= 20_000_000, "it holds what it asked for, and is throttled");
-    let table = cluster.mezzo(&["stats", "hungry"]).expect("runs");
+    assert!(held >= 20_000_000, "the task should use 20 MB of memory and be throttled");
+    let table = cluster.mezzo(&["stats", "hungry"]).expect("mezzo should run");
     let table = String::from_utf8_lossy(&table.stdout).into_owned();
     assert!(table.contains(" of 128 MiB"), "{table}");
 
-    let top = cluster.mezzo(&["--output", "json", "top", "-n", "1", "-i", "200ms"]).expect("runs");
+    let top = cluster
+        .mezzo(&["--output", "json", "top", "-n", "1", "-i", "200ms"])
+        .expect("mezzo should run");
     assert_eq!(only(&top.stdout)["task_id"], "hungry");
-    let top = cluster.mezzo(&["top", "-n", "1", "-i", "200ms"]).expect("runs");
+    let top = cluster.mezzo(&["top", "-n", "1", "-i", "200ms"]).expect("mezzo should run");
     let top = String::from_utf8_lossy(&top.stdout).into_owned();
     assert!(top.starts_with("1 task on 1 agent, "), "{top}");
 
     let agent = cluster.agent_address().to_owned();
     for path in ["/monitor/statistics", "/slave(1)/monitor/statistics.json", "/containers"] {
-        let entry = only(cluster.get(&agent, path).expect("is there").as_bytes());
+        let entry = only(cluster.get(&agent, path).expect("GET should succeed").as_bytes());
         assert_eq!(entry["executor_id"], "hungry", "{entry}");
         assert_eq!(entry["statistics"]["mem_limit_bytes"], 128 << 20, "{entry}");
         assert!(entry["statistics"]["cpus_user_time_secs"].as_f64() > Some(0.0), "{entry}");
         assert_eq!(entry.get("container_id").is_some(), path == "/containers", "{entry}");
     }
-    let metrics = cluster.get(&agent, "/metrics").expect("is there");
+    let metrics = cluster.get(&agent, "/metrics").expect("GET should succeed");
     let labels = r#"executor="hungry",task="hungry",role="*"}"#;
     for name in ["mezzo_task_cpu_seconds_total", "mezzo_task_memory_anon_bytes"] {
         let line = metrics.lines().find(|line| line.starts_with(name) && line.contains(labels));
         let value = line.and_then(|line| line.rsplit(' ').next()?.parse::<f64>().ok());
         assert!(value > Some(0.0), "{name}: {line:?}");
     }
-    let over = cluster.mezzo(&["stats", "nobody"]).expect("runs");
+    let over = cluster.mezzo(&["stats", "nobody"]).expect("mezzo should run");
     let message = String::from_utf8_lossy(&over.stderr).into_owned();
     assert!(message.contains("the master knows no task \"nobody\""), "{message}");
 }
@@ -104,7 +107,7 @@ async fn ebpf_counters_are_exact() {
     // Let the kernel choose free ports, because other tests run concurrently.
     let flags = ["--ports-policy=enforce", "--ports-allow-ephemeral"].map(str::to_owned);
     let options = Options { agent_flags: flags.to_vec(), ..Options::default() };
-    let mut cluster = Cluster::start(options).expect("a cluster");
+    let mut cluster = Cluster::start(options).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("talker").shell(TRAFFIC));
     probe.until_running("talker").await;
@@ -118,7 +121,7 @@ async fn ebpf_counters_are_exact() {
             let figures = only(&output.stdout);
             (figures["port_denials"] != 0).then_some(figures)
         })
-        .expect("it is");
+        .expect("the wait should succeed");
     // Each datagram also counts 20 bytes of IPv4 header and 8 bytes of UDP header.
     for direction in ["in", "out"] {
         assert_eq!(figures[format!("net_ipv4_udp_{direction}_packets")], 1000, "{figures}");
@@ -137,15 +140,17 @@ async fn ebpf_counters_are_exact() {
     assert_eq!(told, expected, "{figures}");
     assert_eq!((&denial["port"], &denial["enforced"]), (&Value::from(30_999), &Value::from(true)));
 
-    let table = cluster.mezzo(&["stats", "--interval", "100ms", "talker"]).expect("runs");
+    let table =
+        cluster.mezzo(&["stats", "--interval", "100ms", "talker"]).expect("mezzo should run");
     let table = String::from_utf8_lossy(&table.stdout).into_owned();
     assert!(table.contains("ago: bind tcp/ipv4 port 30999 by perl (pid "), "{table}");
     let top = ["--output", "json", "top", "-n", "1", "-i", "100ms", "--sort", "net"];
-    let top = only(&cluster.mezzo(&top).expect("runs").stdout);
+    let top = only(&cluster.mezzo(&top).expect("mezzo should run").stdout);
     assert_eq!((&top["denials"], &top["net_ipv4_udp_in_bytes"]), (&1.into(), &528_000.into()));
 
     let agent = cluster.agent_address().to_owned();
-    let entry = only(cluster.get(&agent, "/monitor/statistics").expect("is there").as_bytes());
+    let entry =
+        only(cluster.get(&agent, "/monitor/statistics").expect("GET should succeed").as_bytes());
     let statistics = &entry["statistics"];
     let sum = |direction: &str| {
         let of = |protocol: &str| figures[format!("net_{protocol}_{direction}_bytes")].as_u64();
@@ -160,8 +165,8 @@ async fn ebpf_counters_are_exact() {
 
     let udp = r#"family="ipv4",protocol="udp",direction="in"}"#;
     let of_all = format!("mezzo_tasks_network_bytes_total{{{udp}");
-    let metrics = cluster.get(&agent, "/metrics").expect("is there");
-    let framework = figures["framework_id"].as_str().expect("an id");
+    let metrics = cluster.get(&agent, "/metrics").expect("GET should succeed");
+    let framework = figures["framework_id"].as_str().expect("the id should be a string");
     let labels = format!(r#"framework="{framework}",executor="talker",task="talker",role="*""#);
     let line = format!("mezzo_task_network_bytes_total{{{labels},{udp}");
     assert_eq!(metric(&metrics, &line), Some(528_000.0), "{metrics}");
@@ -174,16 +179,16 @@ async fn ebpf_counters_are_exact() {
     assert_eq!(metric(&metrics, "mezzo_ebpf_entries "), Some(1.0));
 
     // The totals still include the task after it has ended.
-    let kill = cluster.mezzo(&["kill", "talker"]).expect("runs");
+    let kill = cluster.mezzo(&["kill", "talker"]).expect("mezzo should run");
     assert!(kill.status.success(), "{}", String::from_utf8_lossy(&kill.stderr));
     probe.until_state("talker", TaskState::TaskKilled).await;
     let metrics = cluster
-        .wait("the task to leave the accounts", |cluster| {
+        .wait("the task to be removed from eBPF accounting", |cluster| {
             let metrics = cluster.get(&agent, "/metrics").ok()?;
             let departed = metric(&metrics, "mezzo_ebpf_departures_total") == Some(1.0);
             (departed && !metrics.contains("talker")).then_some(metrics)
         })
-        .expect("it does");
+        .expect("the wait should succeed");
     assert_eq!(metric(&metrics, &of_all), Some(528_000.0), "{metrics}");
 }
 
@@ -191,28 +196,29 @@ async fn ebpf_counters_are_exact() {
 async fn disabled_counters_are_absent_and_explained() {
     let flags = ["--ebpf=off", "--isolation=pids,namespaces"].map(str::to_owned);
     let options = Options { agent_flags: flags.to_vec(), ..Options::default() };
-    let cluster = Cluster::start(options).expect("a cluster");
+    let cluster = Cluster::start(options).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("quiet").shell("sleep 1000"));
     probe.until_running("quiet").await;
     let stats = ["--output", "json", "stats", "--interval", "100ms", "quiet"];
-    let figures = only(&cluster.mezzo(&stats).expect("runs").stdout);
+    let figures = only(&cluster.mezzo(&stats).expect("mezzo should run").stdout);
     let kernel = ["net_in_bytes", "block_read_bytes", "denials", "run_queue_delay_seconds"];
     for name in kernel.into_iter().chain(["cpus", "cpu_user_seconds", "mem_bytes"]) {
         assert_eq!(figures[name], Value::Null, "{name}: {figures}");
     }
     assert!(figures["threads"].as_u64() > Some(0), "{figures}");
     assert_eq!(figures["features_off"].as_array().map(Vec::len), Some(8), "{figures}");
-    let table = cluster.mezzo(&["stats", "--interval", "100ms", "quiet"]).expect("runs");
+    let table =
+        cluster.mezzo(&["stats", "--interval", "100ms", "quiet"]).expect("mezzo should run");
     let table = String::from_utf8_lossy(&table.stdout).into_owned();
     assert!(
         table.contains("network: traffic is not counted, because it is switched off"),
         "{table}"
     );
-    let top = cluster.mezzo(&["top", "-n", "1", "-i", "100ms"]).expect("runs");
+    let top = cluster.mezzo(&["top", "-n", "1", "-i", "100ms"]).expect("mezzo should run");
     let top = String::from_utf8_lossy(&top.stdout).into_owned();
     assert!(top.contains("; 1 agent cannot measure all values"), "{top}");
-    let metrics = cluster.get(cluster.agent_address(), "/metrics").expect("is there");
+    let metrics = cluster.get(cluster.agent_address(), "/metrics").expect("GET should succeed");
     assert_eq!(metric(&metrics, r#"mezzo_ebpf_feature{feature="network"}"#), Some(0.0));
     assert!(metrics.contains("mezzo_task_threads{"), "{metrics}");
     for absent in ["network_bytes", "mezzo_task_memory", "mezzo_task_cpu_seconds"] {

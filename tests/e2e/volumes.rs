@@ -33,11 +33,14 @@ impl Client {
         let headers = [JSON, ("Accept", "application/json")];
         let stream = request(cluster, "POST", SCHEDULER, &headers, call.to_string().as_bytes());
         assert_eq!(stream.code, 200);
-        let id = stream.header("mesos-stream-id").expect("a stream id").to_owned();
+        let id = stream
+            .header("mesos-stream-id")
+            .expect("the response should have a stream id")
+            .to_owned();
         let mut client = Client { framework: None, id, stream, events: Vec::new() };
         let subscribed = client.until("SUBSCRIBED", |_| true);
         let id = &subscribed["subscribed"]["framework_id"]["value"];
-        client.framework = Some(id.as_str().expect("an id").to_owned());
+        client.framework = Some(id.as_str().expect("the id should be a string").to_owned());
         client
     }
 
@@ -57,7 +60,8 @@ impl Client {
             return self.events.remove(at);
         }
         loop {
-            let event: Value = serde_json::from_slice(&self.stream.record()).expect("JSON");
+            let event: Value =
+                serde_json::from_slice(&self.stream.record()).expect("the JSON should parse");
             if fits(&event) {
                 return event;
             }
@@ -73,7 +77,9 @@ impl Client {
         let offers = |event: &Value| event["offers"]["offers"].as_array().cloned();
         let event = self
             .until("OFFERS", |event| offers(event).is_some_and(|offers| offers.iter().any(has)));
-        offers(&event).and_then(|all| all.into_iter().find(has)).expect("it was there")
+        offers(&event)
+            .and_then(|all| all.into_iter().find(has))
+            .expect("a matching offer should have arrived")
     }
 
     pub(crate) fn accept(&self, cluster: &Cluster, offer: &Value, operations: Value) {
@@ -97,7 +103,7 @@ impl Client {
             if !status["uuid"].is_null() {
                 self.acknowledge(cluster, &status);
             }
-            let state = status["state"].as_str().expect("a state");
+            let state = status["state"].as_str().expect("the state should be a string");
             if !matches!(state, "TASK_STARTING" | "TASK_RUNNING" | "TASK_STAGING") {
                 return status;
             }
@@ -159,7 +165,7 @@ fn data(cluster: &Cluster) -> PathBuf {
 
 #[test]
 fn volume_survives_tasks_and_restarts_until_destroyed() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut client = Client::subscribe(&cluster, None);
     let offer = client.offer(|resource| resource["name"] == "disk");
     let reserve = json!({"type": "RESERVE", "reserve": {"resources": [reserved("disk", 100.0)]}});
@@ -174,13 +180,13 @@ fn volume_survives_tasks_and_restarts_until_destroyed() {
     let ended = client.end_of(&cluster, "writer");
     assert_eq!(ended["state"], "TASK_FINISHED", "{ended}");
     let file = data(&cluster).join("file");
-    assert_eq!(std::fs::read(&file).expect("the data"), b"precious\n");
+    assert_eq!(std::fs::read(&file).expect("the volume's data should exist"), b"precious\n");
 
     // Kill and restart both daemons, then resubscribe.
-    cluster.kill_master().expect("kills");
-    cluster.kill_agent().expect("kills");
-    cluster.start_master().expect("starts");
-    cluster.start_agent().expect("starts");
+    cluster.kill_master().expect("the master should be killed");
+    cluster.kill_agent().expect("the agent should be killed");
+    cluster.start_master().expect("the master should start");
+    cluster.start_agent().expect("the agent should start");
     let framework = client.framework.clone();
     let mut client = Client::subscribe(&cluster, framework.as_deref());
     let offer = client.offer(is_volume);
@@ -194,7 +200,10 @@ fn volume_survives_tasks_and_restarts_until_destroyed() {
         json!({"operations": [{"operation_id": {"value": "r"}, "agent_id": offer["agent_id"]}]});
     client.call(&cluster, "RECONCILE_OPERATIONS", "reconcile_operations", asked);
     let status = client.status_of("r");
-    assert_eq!(status["state"], "OPERATION_UNKNOWN", "acknowledged operations are over: {status}");
+    assert_eq!(
+        status["state"], "OPERATION_UNKNOWN",
+        "an acknowledged operation should be forgotten: {status}"
+    );
     assert!(status["uuid"].is_null());
 
     let offer = client.offer(is_volume);
@@ -206,23 +215,26 @@ fn volume_survives_tasks_and_restarts_until_destroyed() {
     assert_eq!(refused["state"], "OPERATION_ERROR", "{refused}");
     let status = client.status_of("d");
     assert_eq!(status["state"], "OPERATION_FINISHED", "{status}");
-    assert!(!data(&cluster).exists(), "the data is gone before it is told");
+    assert!(
+        !data(&cluster).exists(),
+        "the data should be deleted before OPERATION_FINISHED is sent"
+    );
     client.acknowledge_operation(&cluster, &status);
     let removed = cluster.agent_work_dir().join("volumes/.removed");
     let emptied = |_: &Cluster| (removed.read_dir().ok()?.count() == 0).then_some(());
-    cluster.wait("the data to be deleted", emptied).expect("deleted");
+    cluster.wait("the data to be deleted", emptied).expect("the wait should succeed");
 }
 
 #[test]
 fn operator_reserves_resources_and_creates_volumes() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let operator = |cluster: &Cluster, call: Value| {
         let answer = request(cluster, "POST", "/api/v1", &[JSON], call.to_string().as_bytes());
         (answer.code, answer.body())
     };
     let (code, agents) = operator(&cluster, json!({"type": "GET_AGENTS"}));
     assert_eq!(code, 200);
-    let agents: Value = serde_json::from_str(&agents).expect("JSON");
+    let agents: Value = serde_json::from_str(&agents).expect("the JSON should parse");
     let agent = &agents["get_agents"]["agents"][0]["agent_info"]["id"];
     let reserve = |amount: f64| {
         json!({"type": "RESERVE_RESOURCES", "reserve_resources":
@@ -242,8 +254,10 @@ fn operator_reserves_resources_and_creates_volumes() {
     client.offer(is_volume);
     // The master may offer the volume before the agent has created its directory.
     cluster
-        .wait("the volume's directory", |cluster| data(cluster).is_dir().then_some(()))
-        .expect("made");
+        .wait("the volume's directory to be created", |cluster| {
+            data(cluster).is_dir().then_some(())
+        })
+        .expect("the wait should succeed");
     let destroy = json!({"type": "DESTROY_VOLUMES",
                          "destroy_volumes": {"agent_id": agent, "volumes": [volume()]}});
     assert_eq!(operator(&cluster, destroy).0, 202);
@@ -258,7 +272,7 @@ fn operator_reserves_resources_and_creates_volumes() {
 
 #[test]
 fn agent_keeps_reservations_after_reconfiguration() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut client = Client::subscribe(&cluster, None);
     let offer = client.offer(|resource| resource["name"] == "disk");
     let reserve = json!({"type": "RESERVE", "reserve": {"resources": [reserved("disk", 60000.0)]}});
@@ -266,13 +280,20 @@ fn agent_keeps_reservations_after_reconfiguration() {
     let status = client.status_of("r");
     assert_eq!(status["state"], "OPERATION_FINISHED", "{status}");
     client.acknowledge_operation(&cluster, &status);
-    cluster.kill_agent().expect("kills");
+    cluster.kill_agent().expect("the agent should be killed");
     cluster.options().resources = "cpus:64;mem:65536;disk:70000;ports:[31000-31999]".to_owned();
     cluster.set_agent_flags(&["--reconfiguration-policy=additive"]);
-    cluster.start_agent().expect("starts");
+    cluster.start_agent().expect("the agent should start");
     let has =
         |amount: f64| move |r: &Value| is_reserved("disk")(r) && r["scalar"]["value"] == amount;
     let offer = client
         .offer(|resource| resource["name"] == "disk" && resource["scalar"]["value"] == 10000.0);
-    assert!(offer["resources"].as_array().expect("resources").iter().any(has(60000.0)), "{offer}");
+    assert!(
+        offer["resources"]
+            .as_array()
+            .expect("the JSON value should be an array")
+            .iter()
+            .any(has(60000.0)),
+        "{offer}"
+    );
 }

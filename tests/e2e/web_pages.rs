@@ -53,8 +53,8 @@ impl Received {
 
 /// Starts a server with one thread per connection. It runs until the test process exits.
 fn listen(answer: impl Fn(Received) -> std::io::Result<()> + Clone + Send + 'static) -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let address = listener.local_addr().expect("an address");
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
+    let address = listener.local_addr().expect("the socket should have an address");
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             let answer = answer.clone();
@@ -101,13 +101,13 @@ impl Browser {
             .stderr(Stdio::null())
             .process_group(0)
             .spawn();
-        Self(child.expect("chromium is installed"))
+        Self(child.expect("chromium should be installed"))
     }
 }
 
 impl Drop for Browser {
     fn drop(&mut self) {
-        let group = Pid::from_raw(i32::try_from(self.0.id()).expect("a process id"));
+        let group = Pid::from_raw(i32::try_from(self.0.id()).expect("the pid should fit in i32"));
         // The browser may have exited already.
         let _ = killpg(group, Signal::SIGKILL);
         let _ = self.0.wait();
@@ -135,8 +135,9 @@ fn visit(cluster: &Cluster, host: &str, victim: &str) -> (Browser, Value) {
     let site = rebinding_site(page, cluster.address().to_owned());
     let profile = cluster.directory().join(format!("browser-{host}"));
     let browser = Browser::open(&format!("http://{host}:{}/page", site.port()), &profile);
-    let report = reports.recv_timeout(patience(BROWSER_S)).expect("the page reports");
-    (browser, serde_json::from_str(&report).expect("JSON"))
+    let report =
+        reports.recv_timeout(patience(BROWSER_S)).expect("the page should send its report");
+    (browser, serde_json::from_str(&report).expect("the JSON should parse"))
 }
 
 /// Subscribes the framework that the page tries to tear down, with offers suppressed. Returns its stream and its id.
@@ -147,16 +148,19 @@ fn victim(cluster: &Cluster) -> (Answer, String) {
         "suppressed_roles": ["*"] } });
     let body = subscribe.to_string();
     let mut stream = request(cluster, "POST", SCHEDULER, &[JSON], body.as_bytes());
-    let event: Value = serde_json::from_slice(&stream.record()).expect("JSON");
-    let id = event["subscribed"]["framework_id"]["value"].as_str().expect("an id");
+    let event: Value = serde_json::from_slice(&stream.record()).expect("the JSON should parse");
+    let id =
+        event["subscribed"]["framework_id"]["value"].as_str().expect("the id should be a string");
     (stream, id.to_owned())
 }
 
 #[test]
 fn web_pages_of_other_sites_cannot_control_a_cluster() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let (stream, victim) = victim(&cluster);
-    let get = |cluster: &Cluster, path: &str| cluster.get(cluster.address(), path).expect("read");
+    let get = |cluster: &Cluster, path: &str| {
+        cluster.get(cluster.address(), path).expect("GET should succeed")
+    };
     let paths = ["/maintenance/schedule", "/maintenance/status", "/quota", "/logging/toggle"];
     let before = paths.map(|path| get(&cluster, path));
 
@@ -170,12 +174,22 @@ fn web_pages_of_other_sites_cannot_control_a_cluster() {
     refused("state");
     assert_eq!(report["master_jsonp"], "not loaded", "{report}");
     assert_eq!(report["agent_jsonp"], "not loaded", "{report}");
-    assert_eq!(report["own"], "readable", "the browser works: {report}");
-    assert_eq!(paths.map(|path| get(&cluster, path)), before, "nothing has changed");
+    assert_eq!(report["own"], "readable", "the page should be able to read its own site: {report}");
+    assert_eq!(
+        paths.map(|path| get(&cluster, path)),
+        before,
+        "the page should not have changed the cluster"
+    );
     let frameworks = get(&cluster, "/frameworks");
-    let frameworks: Value = serde_json::from_str(&frameworks).expect("JSON");
-    assert_eq!(frameworks["frameworks"][0]["id"], victim, "no teardown: {frameworks}");
-    assert!(!cluster.directory().join("evil.example").exists(), "a task was launched");
+    let frameworks: Value = serde_json::from_str(&frameworks).expect("the JSON should parse");
+    assert_eq!(
+        frameworks["frameworks"][0]["id"], victim,
+        "the page should not have torn down the framework: {frameworks}"
+    );
+    assert!(
+        !cluster.directory().join("evil.example").exists(),
+        "the attacker's page launched a task"
+    );
     drop(browser);
 
     // Control case: the same page succeeds under an allowed host name, so the host check is what stopped it.
@@ -188,9 +202,15 @@ fn web_pages_of_other_sites_cannot_control_a_cluster() {
     );
     assert_eq!(report["master_jsonp"], "not loaded", "{report}");
     cluster
-        .wait("the task", |cluster| cluster.directory().join("localhost").exists().then_some(()))
-        .expect("launched by the page");
-    assert_eq!(paths.map(|path| get(&cluster, path)), before, "the other requests were cross-site");
+        .wait("the page's task to run", |cluster| {
+            cluster.directory().join("localhost").exists().then_some(())
+        })
+        .expect("the page should launch the task");
+    assert_eq!(
+        paths.map(|path| get(&cluster, path)),
+        before,
+        "the cross-site requests should have had no effect"
+    );
     drop(browser);
 }
 
@@ -201,7 +221,7 @@ fn daemons_reject_unknown_host_header() {
         agent_flags: vec!["--allowed-hosts=a1.example,a2.example".to_owned()],
         ..Options::default()
     };
-    let cluster = Cluster::start(options).expect("a cluster");
+    let cluster = Cluster::start(options).expect("the cluster should start");
     let (master, agent) = (cluster.address(), cluster.agent_address());
     for (address, host, code) in [
         (master, "m1.example:5050", 200),
@@ -210,25 +230,26 @@ fn daemons_reject_unknown_host_header() {
         (agent, "m1.example", 403),
     ] {
         for path in ["/health", "/state", "/nowhere", "/grpc.health.v1.Health/Check"] {
-            let mut stream = TcpStream::connect(address).expect("connects");
+            let mut stream = TcpStream::connect(address).expect("connect should succeed");
             let request =
                 format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
-            stream.write_all(request.as_bytes()).expect("sends");
+            stream.write_all(request.as_bytes()).expect("the bytes should be sent");
             let mut line = String::new();
-            BufReader::new(stream).read_line(&mut line).expect("a status");
+            BufReader::new(stream).read_line(&mut line).expect("a status line should arrive");
             let is_refused = line.contains(" 403 ");
             assert_eq!(is_refused, code == 403, "{host} {path}: {line}");
         }
         // `request_to` already sends `Host`, so this request has a duplicate header.
         assert_eq!(request_to(address, "GET", "/health", &[("Host", host)], b"").code, 400);
     }
-    let script = cluster.get(master, "/version?jsonp=show").expect("read");
+    let script = cluster.get(master, "/version?jsonp=show").expect("GET should succeed");
     assert!(script.starts_with("show({"), "{script}");
     let refused = request_to(agent, "GET", "/version?jsonp=show", &[JSON], b"");
     assert_eq!(refused.code, 403);
     assert!(refused.body().contains("--jsonp"));
     // The CLI uses HTTP/2. An allowed host name must be accepted over that protocol too.
-    let (_, port) = master.rsplit_once(':').expect("a port");
-    let by_name = cluster.mezzo(&["--master", &format!("localhost:{port}"), "ps"]).expect("runs");
+    let (_, port) = master.rsplit_once(':').expect("the address should have a port");
+    let by_name =
+        cluster.mezzo(&["--master", &format!("localhost:{port}"), "ps"]).expect("mezzo should run");
     assert!(by_name.status.success(), "{by_name:?}");
 }

@@ -27,7 +27,7 @@ const MEMORY_ALWAYS: usize = 4 * 1024 * 1024;
 #[test]
 fn targets_do_not_panic_or_exceed_memory_limit() {
     let fresh = match std::env::var("MEZZO_FUZZ_SEED") {
-        Ok(seed) => seed.parse().expect("MEZZO_FUZZ_SEED is a number"),
+        Ok(seed) => seed.parse().expect("MEZZO_FUZZ_SEED should be a number"),
         Err(_) => RandomState::new().build_hasher().finish(),
     };
     println!("MEZZO_FUZZ_SEED={fresh}");
@@ -69,11 +69,14 @@ fn run(target: &Target, input: &[u8]) -> Result<(), String> {
     let allowed = MEMORY_ALWAYS + MEMORY_PER_BYTE * input.len();
     let problem = match outcome {
         Ok(()) if peak <= allowed => return Ok(()),
-        Ok(()) => format!("took {peak} bytes of memory, {allowed} are allowed"),
+        Ok(()) => format!("used {peak} bytes of memory (limit: {allowed})"),
         Err(_) => "panicked".to_owned(),
     };
     let path = std::env::temp_dir().join(format!("mezzo-fuzz-{}", target.name));
-    std::fs::write(&path, input).expect("the input is kept");
+    std::fs::write(&path, input).expect("the failing input should be saved");
     let (name, length) = (target.name, input.len());
-    Err(format!("{name} {problem} on {length} bytes, kept in {}", path.display()))
+    Err(format!(
+        "fuzz target {name} {problem} on an input of {length} bytes, which is saved in {}",
+        path.display()
+    ))
 }

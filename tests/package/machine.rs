@@ -29,8 +29,8 @@ impl Machine {
             nix::unistd::geteuid().is_root(),
             "this test creates namespaces and mounts: run it as root"
         );
-        let directory = tempfile::tempdir().context("cannot make a temporary directory")?;
-        let errors = tempfile::tempfile().context("cannot make a temporary file")?;
+        let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
+        let errors = tempfile::tempfile().context("cannot create a temporary file")?;
         let group = format!("mezzo-package-{}", std::process::id());
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("package/machine.sh");
         let mut command = Command::new("sh");
@@ -73,10 +73,11 @@ impl Machine {
     /// Runs a command that must succeed, and returns its stdout.
     #[track_caller]
     pub fn succeed(&self, command: &[&str]) -> String {
-        let output = self.run(command).expect("nsenter");
+        let output = self.run(command).expect("nsenter should run");
         let (said, complained) = (text(&output.stdout), text(&output.stderr));
         if !output.status.success() {
-            let journal = self.run(&["journalctl", "--no-pager", "--lines=60"]).expect("nsenter");
+            let journal =
+                self.run(&["journalctl", "--no-pager", "--lines=60"]).expect("nsenter should run");
             panic!(
                 "{command:?}: {}\n{said}\n{complained}\n{}",
                 output.status,
@@ -95,9 +96,13 @@ impl Machine {
             }
             if let Some(status) = self.outer.try_wait().context("cannot wait for the machine")? {
                 let mut said = String::new();
-                self.errors.rewind().context("cannot rewind")?;
-                self.errors.read_to_string(&mut said).context("cannot read")?;
-                bail!("the machine ended with {status}: {said}");
+                self.errors
+                    .rewind()
+                    .context("cannot rewind the file with the test machine's stderr")?;
+                self.errors
+                    .read_to_string(&mut said)
+                    .context("cannot read the test machine's stderr")?;
+                bail!("the test machine exited with {status}: {said}");
             }
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -119,7 +124,7 @@ impl Machine {
     pub fn write(&self, place: &str, content: &str) -> Result<()> {
         let target = PathBuf::from(format!("/proc/{}/root{place}", self.init));
         if let Some(parent) = target.parent() {
-            std::fs::create_dir_all(parent).with_context(|| format!("cannot make {parent:?}"))?;
+            std::fs::create_dir_all(parent).with_context(|| format!("cannot create {parent:?}"))?;
         }
         std::fs::write(&target, content).with_context(|| format!("cannot write {place}"))
     }

@@ -14,10 +14,14 @@ fn dist(revision: u32, output: &Path) -> PathBuf {
     let mut command = Command::new(cargo);
     command.args(["run", "--quiet", "--locked", "--package", "xtask", "--", "dist"]);
     command.arg("--profile=dev").arg(format!("--revision={revision}")).arg("--output").arg(output);
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the repository");
-    let said = command.current_dir(root).output().expect("cargo");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .parent()
+        .expect("the crate should be inside the repository");
+    let said = command.current_dir(root).output().expect("cargo should run");
     assert!(said.status.success(), "{}{}", text(&said.stdout), text(&said.stderr));
-    let path = PathBuf::from(text(&said.stdout).lines().last().expect("a path"));
+    let path = PathBuf::from(
+        text(&said.stdout).lines().last().expect("`cargo xtask dist` should print a path"),
+    );
     assert!(path.is_file(), "{path:?}");
     path
 }
@@ -31,7 +35,7 @@ fn with_another_launcher(package: &Path, directory: &Path) -> PathBuf {
         dpkg-deb --root-owner-group -Zgzip --build "$2/tree" "$2/another.deb""#;
     let mut shell = Command::new("sh");
     shell.args(["-c", script, "sh"]).arg(package).arg(directory);
-    let said = shell.output().expect("sh");
+    let said = shell.output().expect("sh should run");
     assert!(said.status.success(), "{}", text(&said.stderr));
     directory.join("another.deb")
 }
@@ -41,7 +45,11 @@ fn property(machine: &Machine, unit: &str, name: &str) -> String {
 }
 
 fn is_active(machine: &Machine, unit: &str) -> bool {
-    machine.run(&["systemctl", "is-active", "--quiet", unit]).expect("nsenter").status.success()
+    machine
+        .run(&["systemctl", "is-active", "--quiet", unit])
+        .expect("nsenter should run")
+        .status
+        .success()
 }
 
 /// Identifies a process by PID and start time, to detect PID reuse.
@@ -61,7 +69,7 @@ fn process(machine: &Machine, pid: &str) -> Option<Process> {
 fn find(machine: &Machine, pattern: &str) -> Process {
     let pids = machine.succeed(&["pgrep", "--full", "--exact", pattern]);
     let [pid] = pids.lines().collect::<Vec<_>>()[..] else { panic!("one {pattern}: {pids}") };
-    process(machine, pid).expect("it lives")
+    process(machine, pid).expect("the process should be running")
 }
 
 /// Returns the state of a task according to `mezzo ps`.
@@ -76,7 +84,7 @@ fn wait_for_state(machine: &mut Machine, task: &str, expected: &str) {
     let what = format!("task {task} to be {expected}");
     machine
         .wait(&what, |machine| (state(machine, task)?.contains(expected)).then_some(()))
-        .expect("the state");
+        .expect("the wait should succeed");
 }
 
 const AGENT: &str = "mezzo-agent.service";
@@ -84,22 +92,25 @@ const MASTER: &str = "mezzo-master.service";
 
 #[test]
 fn task_survives_package_restart_upgrade_and_removal() {
-    let directory = tempfile::tempdir().expect("directory");
+    let directory = tempfile::tempdir().expect("a temporary directory should be created");
     let at = |name: &str| {
         let path = directory.path().join(name);
-        std::fs::create_dir(&path).expect("directory");
+        std::fs::create_dir(&path).expect("the directory should be created");
         path
     };
     let first = dist(1, &at("first"));
     let again = dist(1, &at("again"));
     assert_eq!(first.file_name(), again.file_name());
-    let bytes = |path: &Path| std::fs::read(path).expect("package");
-    assert!(bytes(&first) == bytes(&again), "the same inputs make the same bytes");
+    let bytes = |path: &Path| std::fs::read(path).expect("the file should be readable");
+    assert!(
+        bytes(&first) == bytes(&again),
+        "two builds from the same inputs should give identical packages"
+    );
     let second = with_another_launcher(&dist(2, &at("second")), &at("another"));
 
-    let mut machine = Machine::boot().expect("a machine");
-    machine.put(&first, "/root/first.deb").expect("copy");
-    machine.put(&second, "/root/second.deb").expect("copy");
+    let mut machine = Machine::boot().expect("the test machine should boot");
+    machine.put(&first, "/root/first.deb").expect("the package should be copied");
+    machine.put(&second, "/root/second.deb").expect("the package should be copied");
 
     // Install: no service starts automatically.
     machine.succeed(&["dpkg", "--install", "/root/first.deb"]);
@@ -113,9 +124,9 @@ fn task_survives_package_restart_upgrade_and_removal() {
 
     // Start: `systemctl` returns once the daemons are ready.
     let defaults = "MEZZO_MASTER_OPTIONS=\"--root-submissions\"\n";
-    machine.write("/etc/default/mezzo-master", defaults).expect("defaults");
+    machine.write("/etc/default/mezzo-master", defaults).expect("the write should succeed");
     let defaults = "MEZZO_AGENT_OPTIONS=\"--resources cpus:2;mem:512;disk:512\"\n";
-    machine.write("/etc/default/mezzo-agent", defaults).expect("defaults");
+    machine.write("/etc/default/mezzo-agent", defaults).expect("the write should succeed");
     machine.succeed(&["systemctl", "enable", "--now", MASTER, AGENT]);
     assert_eq!(property(&machine, MASTER, "StatusText"), "serving at 127.0.0.1:5050");
     assert_eq!(property(&machine, AGENT, "StatusText"), "serving at 127.0.0.1:5051");
@@ -127,26 +138,36 @@ fn task_survives_package_restart_upgrade_and_removal() {
     assert_eq!(hello, "hello");
     // The agent trusts a master that runs as this user, so tasks must not run as this user.
     let run = ["mezzo", "run", "--mem", "32", "--user", "mezzo", "--", "id"];
-    assert!(!machine.run(&run).expect("nsenter").status.success());
+    assert!(!machine.run(&run).expect("nsenter should run").status.success());
     let sleeper = ["mezzo", "run", "--mem", "32", "--detach", "--name", "sleeper", "--"];
     machine.succeed(&[&sleeper[..], &["sleep", "1000001"]].concat());
     wait_for_state(&mut machine, "sleeper", "RUNNING");
     let task = find(&machine, "sleep 1000001");
     let launcher = machine.succeed(&["pgrep", "--exact", "mezzo-launcher"]);
-    let launcher = process(&machine, &launcher).expect("the launcher");
+    let launcher = process(&machine, &launcher).expect("the launcher should be running");
     // Read inside the machine, because the host sees different cgroup paths.
     let read = |place: String| machine.succeed(&["cat", &place]);
     for process in [&task, &launcher] {
         let groups = read(format!("/proc/{}/cgroup", process.pid));
-        let unified = groups.lines().find(|line| line.starts_with("0::")).expect("v2");
-        assert!(unified.starts_with("0::/mezzo/"), "outside of the unit: {unified}");
+        let unified = groups
+            .lines()
+            .find(|line| line.starts_with("0::"))
+            .expect("the process should be in a v2 cgroup");
+        assert!(
+            unified.starts_with("0::/mezzo/"),
+            "the task's cgroup should be outside the systemd unit: {unified}"
+        );
     }
     // The score is -900 if the host allows systemd to set it. The task must not inherit it.
     let agent = read(format!("/proc/{}/oom_score_adj", property(&machine, AGENT, "MainPID")));
     assert_eq!(read(format!("/proc/{}/oom_score_adj", launcher.pid)), agent);
     assert_eq!(read(format!("/proc/{}/oom_score_adj", task.pid)), "0");
     let unharmed = |machine: &mut Machine, when: &str| {
-        assert_eq!(process(machine, &task.pid).as_ref(), Some(&task), "the task, {when}");
+        assert_eq!(
+            process(machine, &task.pid).as_ref(),
+            Some(&task),
+            "the task should still be running {when}"
+        );
         assert_eq!(process(machine, &launcher.pid).as_ref(), Some(&launcher), "{when}");
         wait_for_state(machine, "sleeper", "RUNNING");
     };
@@ -158,26 +179,26 @@ fn task_survives_package_restart_upgrade_and_removal() {
         let before = property(machine, AGENT, "MainPID");
         machine.succeed(&["kill", why, &before]);
         machine
-            .wait("systemd to start the agent anew", |machine| {
+            .wait("systemd to restart the agent", |machine| {
                 let other = property(machine, AGENT, "MainPID") != before;
                 (other && is_active(machine, AGENT)).then_some(())
             })
-            .expect("a new agent");
+            .expect("the wait should succeed");
     };
     replaced(&mut machine, "-KILL");
     unharmed(&mut machine, "after a kill");
     let watchdog = "[Service]\nWatchdogSec=2\n";
     machine
         .write(&format!("/run/systemd/system/{AGENT}.d/watchdog.conf"), watchdog)
-        .expect("drop-in");
+        .expect("the write should succeed");
     machine.succeed(&["systemctl", "daemon-reload"]);
     machine.succeed(&["systemctl", "restart", AGENT]);
     let fed = property(&machine, AGENT, "WatchdogTimestampMonotonic");
     machine
-        .wait("the agent to show a sign of life", |machine| {
+        .wait("the agent to ping the systemd watchdog", |machine| {
             (property(machine, AGENT, "WatchdogTimestampMonotonic") != fed).then_some(())
         })
-        .expect("a sign");
+        .expect("the wait should succeed");
     replaced(&mut machine, "-STOP");
     assert_eq!(property(&machine, AGENT, "NRestarts"), "1");
     unharmed(&mut machine, "after a hang");
@@ -189,23 +210,33 @@ fn task_survives_package_restart_upgrade_and_removal() {
     machine.succeed(&["dpkg", "--install", "/root/second.deb"]);
     assert_ne!(property(&machine, AGENT, "MainPID"), before);
     assert!(is_active(&machine, MASTER) && is_active(&machine, AGENT));
-    let image = machine.read(&format!("/proc/{}/exe", launcher.pid)).expect("image");
-    assert!(image.ends_with(b"later"), "the launcher of the new package runs");
+    let image = machine
+        .read(&format!("/proc/{}/exe", launcher.pid))
+        .expect("the launcher's executable should be readable");
+    assert!(image.ends_with(b"later"), "the launcher of the new package should be running");
     unharmed(&mut machine, "after an upgrade");
-    let kept = machine.read("/etc/default/mezzo-agent").expect("defaults");
-    assert!(text(&kept).contains("cpus:2"), "settings are kept");
+    let kept = machine.read("/etc/default/mezzo-agent").expect("the file should be readable");
+    assert!(text(&kept).contains("cpus:2"), "the upgrade should keep the settings");
 
     // Stop: tasks keep running and are recovered.
     machine.succeed(&["systemctl", "stop", AGENT]);
     assert_eq!(property(&machine, AGENT, "ActiveState"), "inactive");
-    assert_eq!(process(&machine, &task.pid).as_ref(), Some(&task), "the task, without an agent");
+    assert_eq!(
+        process(&machine, &task.pid).as_ref(),
+        Some(&task),
+        "the task should keep running without the agent"
+    );
     machine.succeed(&["systemctl", "start", AGENT]);
     unharmed(&mut machine, "after a stop");
 
     // Remove and reinstall.
     machine.succeed(&["dpkg", "--remove", "mezzo"]);
     assert!(!is_active(&machine, AGENT) && !is_active(&machine, MASTER));
-    assert_eq!(process(&machine, &task.pid).as_ref(), Some(&task), "the task, without a package");
+    assert_eq!(
+        process(&machine, &task.pid).as_ref(),
+        Some(&task),
+        "the task should keep running after the package is removed"
+    );
     machine.succeed(&["dpkg", "--install", "/root/second.deb"]);
     machine.succeed(&["systemctl", "start", MASTER, AGENT]);
     unharmed(&mut machine, "after a removal");
@@ -216,8 +247,8 @@ fn task_survives_package_restart_upgrade_and_removal() {
         .wait("the agent to leave", |machine| {
             (property(machine, AGENT, "ActiveState") == "inactive").then_some(())
         })
-        .expect("it leaves");
-    assert_eq!(process(&machine, &task.pid), None, "the task is ended");
+        .expect("the wait should succeed");
+    assert_eq!(process(&machine, &task.pid), None, "the task should have been killed");
 
     machine.succeed(&["dpkg", "--purge", "mezzo"]);
     for gone in ["/etc/default/mezzo-agent", "/etc/default/mezzo-master", "/usr/bin/mezzo"] {

@@ -86,10 +86,11 @@ impl Cluster {
             "this test isolates tasks with cgroups and namespaces: run it as root"
         );
         let directory = tempfile::Builder::new().prefix("mezzo-e2e-").tempdir();
-        let directory = directory.context("cannot make a temporary directory")?;
+        let directory = directory.context("cannot create a temporary directory")?;
         // Tasks of other users must be able to reach their sandboxes below this directory.
         let mode = std::os::unix::fs::PermissionsExt::from_mode(0o755);
-        std::fs::set_permissions(directory.path(), mode).context("cannot open the directory")?;
+        std::fs::set_permissions(directory.path(), mode)
+            .context("cannot make the cluster's directory accessible to other users")?;
         let name = directory.path().file_name().context("the directory has no name")?;
         let cgroup = name.to_string_lossy().into_owned();
         let leftovers = Leftovers { directory: directory.path().to_owned(), cgroup };
@@ -261,13 +262,13 @@ impl Cluster {
 
     /// Sends a signal to the agent, such as SIGSTOP.
     pub fn signal_agent(&self, signal: Signal) -> Result<()> {
-        let agent = self.agent.as_ref().context("there is no agent")?;
+        let agent = self.agent.as_ref().context("the agent is not running")?;
         Ok(kill(Pid::from_raw(i32::try_from(agent.id())?), signal)?)
     }
 
     /// Waits for the agent to exit on its own.
     pub fn agent_ended(&mut self) -> Result<std::process::ExitStatus> {
-        let mut agent = self.agent.take().context("there is no agent")?;
+        let mut agent = self.agent.take().context("the agent is not running")?;
         let end = Instant::now() + patience(PATIENCE_S);
         while Instant::now() < end {
             if let Some(status) = agent.try_wait().context("cannot wait for the agent")? {
@@ -296,14 +297,16 @@ impl Cluster {
             }
             std::thread::sleep(POLL_INTERVAL);
         }
-        bail!("processes of the agent cannot be ended: {:?}", self.leftovers.processes())
+        bail!("cannot kill these processes of the agent: {:?}", self.leftovers.processes())
     }
 
     /// Returns the value of the master's metric `name`.
     pub fn master_metric(&self, name: &str) -> Result<f64> {
         let snapshot = http_get(&self.address, "/metrics/snapshot")?;
         let key = format!("\"{name}\":");
-        let (_, rest) = snapshot.split_once(&key).with_context(|| format!("no metric {name}"))?;
+        let (_, rest) = snapshot
+            .split_once(&key)
+            .with_context(|| format!("the master has no metric {name}"))?;
         let number = rest.split([',', '}']).next().unwrap_or_default();
         number.trim().parse().with_context(|| format!("{name} is {number}"))
     }
@@ -493,6 +496,6 @@ pub fn http_get(address: &str, path: &str) -> Result<String> {
     write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n")?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
-    let (_, body) = answer.split_once("\r\n\r\n").context("no body")?;
+    let (_, body) = answer.split_once("\r\n\r\n").context("the HTTP response has no body")?;
     Ok(body.to_owned())
 }

@@ -17,7 +17,7 @@ pub struct Disk {
 impl Disk {
     /// Creates `directory` and mounts a new ext4 file system of `mib` MiB on it.
     pub fn mount(directory: &Path, mib: u64) -> Result<Self> {
-        fs::create_dir_all(directory).context("cannot make the mount point")?;
+        fs::create_dir_all(directory).context("cannot create the mount point")?;
         let image = tempfile::Builder::new().prefix("mezzo-disk-").tempdir()?;
         let disk = Self { image, mounted: directory.to_owned() };
         File::create(disk.image())?.set_len(mib << 20)?;
@@ -31,7 +31,7 @@ impl Disk {
 
     /// Creates `directory` and mounts a new btrfs file system of `mib` MiB on it, with a quota of `quota_mib` MiB.
     pub fn with_quota(directory: &Path, mib: u64, quota_mib: u64) -> Result<Self> {
-        fs::create_dir_all(directory).context("cannot make the mount point")?;
+        fs::create_dir_all(directory).context("cannot create the mount point")?;
         let image = tempfile::Builder::new().prefix("mezzo-disk-").tempdir()?;
         let disk = Self { image, mounted: directory.to_owned() };
         File::create(disk.image())?.set_len(mib << 20)?;
@@ -80,7 +80,7 @@ impl Disk {
 
     /// Frees the space that [`Disk::fill`] used.
     pub fn free(&self) -> Result<()> {
-        fs::remove_file(self.filler()).context("cannot free the disk")
+        fs::remove_file(self.filler()).context("cannot remove the file that fills the disk")
     }
 
     fn filler(&self) -> PathBuf {

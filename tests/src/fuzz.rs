@@ -55,7 +55,7 @@ pub const TARGETS: &[Target] = &[
 /// Panics if the target does not exist, which is a mistake in `fuzz/`.
 pub fn run(name: &str, data: &[u8]) {
     let target = TARGETS.iter().find(|target| target.name == name);
-    (target.expect("a target of this name").body)(data);
+    (target.expect("the fuzz target should exist").body)(data);
 }
 
 /// Splits an input into pieces. Each piece has a kind byte, a two-byte length and a payload.

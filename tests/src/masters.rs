@@ -119,11 +119,15 @@ impl Masters {
         let mut command = self.command(index, first, flags)?;
         let Output { status, stderr, .. } = output(&mut command)?;
         let stderr = String::from_utf8_lossy(&stderr).into_owned();
-        if status.success() { bail!("the master did not fail: {stderr}") } else { Ok(stderr) }
+        if status.success() {
+            bail!("the master was expected to fail, but exited successfully: {stderr}")
+        } else {
+            Ok(stderr)
+        }
     }
 
     pub fn signal(&self, index: usize, signal: Signal) -> Result<()> {
-        let pid = self.pid(index).with_context(|| format!("master {index} does not run"))?;
+        let pid = self.pid(index).with_context(|| format!("master {index} is not running"))?;
         Ok(kill(Pid::from_raw(pid), signal)?)
     }
 
@@ -143,7 +147,7 @@ impl Masters {
 
     /// Waits until exactly one master reports that it is leader, and returns its index.
     pub fn leader(&mut self) -> Result<usize> {
-        self.wait("one leader", |masters| {
+        self.wait("exactly one master to be leader", |masters| {
             let leads = |index: &usize| masters.metric(*index, "master/elected") == Some(1.0);
             let leaders = Vec::from_iter((0..masters.addresses.len()).filter(leads));
             match leaders.as_slice() {
@@ -198,7 +202,8 @@ impl Masters {
     }
 
     fn command(&self, index: usize, first: &[&str], flags: &[&str]) -> Result<Command> {
-        let (_, port) = self.addresses[index].rsplit_once(':').context("no port")?;
+        let (_, port) =
+            self.addresses[index].rsplit_once(':').context("the address has no port")?;
         let mut command = Command::new(match &self.programs[index] {
             Some(program) => program.clone(),
             None => binary("mezzo")?,

@@ -58,7 +58,7 @@ impl Network {
     /// Returns the IP address of a host.
     pub fn address(number: usize) -> Ipv4Addr {
         let [a, b, c] = NETWORK;
-        Ipv4Addr::new(a, b, c, u8::try_from(number + 1).expect("few hosts"))
+        Ipv4Addr::new(a, b, c, u8::try_from(number + 1).expect("the host number should fit in u8"))
     }
 
     pub fn host(&self, number: usize) -> &Host {
@@ -108,22 +108,27 @@ mod tests {
 
     #[test]
     fn cuts_each_direction_separately() {
-        let network = Network::new(3).expect("root, ip and nft");
+        let network = Network::new(3).expect("the network should start; it needs root, ip and nft");
         let sockets = [0, 1, 2].map(|number| {
-            let bind = || UdpSocket::bind((Network::address(number), 1000)).expect("binds");
+            let bind = || {
+                UdpSocket::bind((Network::address(number), 1000)).expect("a port should be free")
+            };
             let socket = network.host(number).run(bind);
-            socket.set_read_timeout(Some(crate::patience(20))).expect("a time-out");
+            socket.set_read_timeout(Some(crate::patience(20))).expect("the timeout should be set");
             socket
         });
         let send = |from: usize, to: usize, word: &[u8]| {
-            sockets[from].send_to(word, (Network::address(to), 1000)).expect("sends");
+            sockets[from]
+                .send_to(word, (Network::address(to), 1000))
+                .expect("the datagram should be sent");
         };
         let hears = |to: usize, word: &[u8]| {
             let mut buffer = [0; 16];
-            let (length, _) = sockets[to].recv_from(&mut buffer).expect("arrives");
+            let (length, _) =
+                sockets[to].recv_from(&mut buffer).expect("the datagram should arrive");
             assert_eq!(&buffer[..length], word);
         };
-        network.cut(&[(0, 1), (2, 1)]).expect("cuts");
+        network.cut(&[(0, 1), (2, 1)]).expect("the network should be cut");
         send(0, 1, b"lost");
         send(2, 1, b"lost");
         send(1, 0, b"the way back");
@@ -131,7 +136,7 @@ mod tests {
         send(0, 2, b"a third");
         hears(2, b"a third");
         // Dropped packets are not delivered later, so the new packet arrives first.
-        network.cut(&[(2, 1)]).expect("mends one");
+        network.cut(&[(2, 1)]).expect("one direction should be restored");
         send(2, 1, b"lost");
         send(0, 1, b"mended");
         hears(1, b"mended");

@@ -20,7 +20,8 @@ const REMAINS_S: u64 = 10;
 /// Panics if the variable is not an integer.
 pub fn patience(seconds: u64) -> Duration {
     let scale = std::env::var("MEZZO_TEST_TIME_SCALE").ok();
-    let scale = scale.map_or(1, |scale| scale.parse().expect("MEZZO_TEST_TIME_SCALE is a number"));
+    let scale =
+        scale.map_or(1, |scale| scale.parse().expect("MEZZO_TEST_TIME_SCALE should be an integer"));
     Duration::from_secs(seconds) * scale
 }
 

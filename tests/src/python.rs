@@ -14,7 +14,10 @@ use crate::patience::output;
 /// Fails with the script's output if the script fails.
 pub fn python(name: &str, install: &Path) -> Result<PathBuf> {
     let own = std::env::current_exe().context("cannot find the path of this test's executable")?;
-    let target = own.ancestors().nth(3).context("this test is in no target directory")?;
+    let target = own
+        .ancestors()
+        .nth(3)
+        .context("the test's executable is not in a cargo target directory")?;
     let directory = target.join(name);
     let output = output(Command::new("bash").arg(install).arg(&directory))?;
     ensure!(

@@ -51,7 +51,7 @@ impl Throttle {
                 .context("cannot enable the io controller of cgroup v2")?;
         }
         let group = root.join(format!("mezzo-e2e-slow-{pid}"));
-        fs::create_dir(&group).with_context(|| format!("cannot make {}", group.display()))?;
+        fs::create_dir(&group).with_context(|| format!("cannot create {}", group.display()))?;
         let facts = fs::metadata(disk.path()).context("cannot find the disk's device number");
         let device = facts.map(|facts| {
             let device = facts.dev();

@@ -20,19 +20,24 @@ impl Host {
     pub(crate) fn new() -> Result<Host> {
         let make = || -> Result<File> {
             unshare(CloneFlags::CLONE_NEWNET)
-                .context("cannot make a network namespace: this test needs root")?;
+                .context("cannot create a network namespace: this test needs root")?;
             ip("link set lo up")?;
             Ok(File::open("/proc/thread-self/ns/net")?)
         };
         // Use a separate thread, so that the caller stays in its namespace.
         let made = std::thread::spawn(make).join();
-        Ok(Host { namespace: made.ok().context("the thread panicked")?? })
+        Ok(Host {
+            namespace: made
+                .ok()
+                .context("the thread that creates the network namespace panicked")??,
+        })
     }
 
     /// Runs `act` in this namespace. Sockets and processes that it creates stay in the namespace.
     pub fn run<T: Send>(&self, act: impl FnOnce() -> T + Send) -> T {
         let enter = || {
-            setns(&self.namespace, CloneFlags::CLONE_NEWNET).expect("the namespace is there");
+            setns(&self.namespace, CloneFlags::CLONE_NEWNET)
+                .expect("the network namespace should exist");
             act()
         };
         match std::thread::scope(|scope| scope.spawn(enter).join()) {

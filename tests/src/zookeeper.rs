@@ -117,7 +117,7 @@ impl Ensemble {
         let leads =
             |server: &usize| matches!(self.mode(*server).as_deref(), Some("leader" | "standalone"));
         let (mut leaders, mut others): (Vec<_>, Vec<_>) = (0..self.servers.len()).partition(leads);
-        ensure!(leaders.len() == 1, "{} servers lead", leaders.len());
+        ensure!(leaders.len() == 1, "expected one ZooKeeper leader, found {}", leaders.len());
         leaders.append(&mut others);
         Ok(leaders)
     }
@@ -127,7 +127,8 @@ impl Ensemble {
     /// # Errors
     /// Fails if the server is not running.
     pub fn kill(&mut self, server: usize) -> Result<()> {
-        let mut child = self.servers[server].running.take().context("the server does not run")?;
+        let mut child =
+            self.servers[server].running.take().context("the ZooKeeper server is not running")?;
         child.kill()?;
         child.wait()?;
         Ok(())
@@ -162,7 +163,8 @@ impl Ensemble {
     /// # Errors
     /// Fails if the server is not running.
     pub fn signal(&self, server: usize, signal: Signal) -> Result<()> {
-        let child = self.servers[server].running.as_ref().context("the server does not run")?;
+        let child =
+            self.servers[server].running.as_ref().context("the ZooKeeper server is not running")?;
         kill(Pid::from_raw(i32::try_from(child.id())?), signal)?;
         Ok(())
     }
@@ -180,7 +182,7 @@ impl Ensemble {
                     let log = std::fs::read_to_string(log).unwrap_or_default();
                     let end = log.len().saturating_sub(4000);
                     let end = (end..=log.len()).find(|at| log.is_char_boundary(*at)).unwrap_or(0);
-                    bail!("ZooKeeper server {number} does not serve: …{}", &log[end..]);
+                    bail!("ZooKeeper server {number} did not become ready: …{}", &log[end..]);
                 }
                 std::thread::sleep(POLL_INTERVAL);
             }

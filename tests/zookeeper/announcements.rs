@@ -13,137 +13,155 @@ const SHORT: Duration = Duration::from_secs(1);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn raft_leader_is_always_listed_first() {
-    let ensemble = Ensemble::start(1).expect("ZooKeeper");
+    let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/some/where/mezzo", ensemble.servers());
-    let detector = Detector::parse(&url).expect("a url");
+    let detector = Detector::parse(&url).expect("the URL should be valid");
     let boards = [1, 2, 3].map(|number| announce(&url, number, LONG));
     boards[0].follow();
-    until(boards[0].status(), "the first", is_order(&[1])).await;
+    until(boards[0].status(), "master 1 is listed", is_order(&[1])).await;
     boards[1].follow();
-    until(boards[0].status(), "the second", is_order(&[1, 2])).await;
+    until(boards[0].status(), "masters 1 and 2 are listed", is_order(&[1, 2])).await;
     // The leader announces itself last, but is still listed first.
     boards[2].lead();
     for board in &boards {
-        until(board.status(), "3 leads", leads(3, 3)).await;
+        until(board.status(), "master 3 is listed first", leads(3, 3)).await;
     }
     finds(&detector, 3).await;
     // A new leader does not wait for the former leader to step down.
     boards[1].lead();
-    until(boards[0].status(), "2 leads", |status| leads(2, 3)(status) || leads(2, 2)(status)).await;
+    until(boards[0].status(), "master 2 is listed first", |status| {
+        leads(2, 3)(status) || leads(2, 2)(status)
+    })
+    .await;
     boards[2].follow();
-    until(boards[0].status(), "2 leads, all are there", leads(2, 3)).await;
+    until(boards[0].status(), "master 2 is first of three", leads(2, 3)).await;
     finds(&detector, 2).await;
     boards[1].leave();
-    until(boards[0].status(), "2 has left", |status| {
+    until(boards[0].status(), "master 2 is no longer listed", |status| {
         status.order.as_ref().is_some_and(|order| order.len() == 2)
     })
     .await;
     let [first, _, third] = boards;
     let status = first.status();
     third.close().await;
-    until(status, "3 has ended", is_order(&[1])).await;
+    until(status, "only master 1 is listed", is_order(&[1])).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hung_leader_loses_its_node() {
-    let ensemble = Ensemble::start(1).expect("ZooKeeper");
+    let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let valve = Valve::before(ensemble.server(0)).await;
     let through = format!("zk://{}/mezzo", valve.address);
     let (hanging, other) = (announce(&through, 1, SHORT), announce(&url, 2, LONG));
     hanging.lead();
     other.follow();
-    until(other.status(), "both are there", is_order(&[1, 2])).await;
+    until(other.status(), "masters 1 and 2 are listed", is_order(&[1, 2])).await;
     // The session expires only after the session timeout.
     valve.set(Flow::Stopped);
-    until(other.status(), "its node is gone", is_order(&[2])).await;
-    let lost = until(hanging.status(), "it knows", |status| status.order.is_none()).await;
+    until(other.status(), "the hung master's node is removed", is_order(&[2])).await;
+    let lost = until(hanging.status(), "the hung master notices the lost session", |status| {
+        status.order.is_none()
+    })
+    .await;
     assert!(lost.problem.is_some());
     // No other master became leader, so this master is listed first again.
     valve.set(Flow::Open);
-    until(other.status(), "it is first again", leads(1, 2)).await;
-    until(hanging.status(), "and knows", |status| status.problem.is_none()).await;
+    until(other.status(), "master 1 is listed first again", leads(1, 2)).await;
+    until(hanging.status(), "master 1 no longer reports a problem", |status| {
+        status.problem.is_none()
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_leader_does_not_wait_for_old_session_to_expire() {
-    let ensemble = Ensemble::start(1).expect("ZooKeeper");
+    let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let valve = Valve::before(ensemble.server(0)).await;
     let through = format!("zk://{}/mezzo", valve.address);
     let (dead, next) = (announce(&through, 1, LONG), announce(&url, 2, LONG));
-    let detector = Detector::parse(&url).expect("a url");
+    let detector = Detector::parse(&url).expect("the URL should be valid");
     dead.lead();
     next.follow();
-    until(next.status(), "both are there", is_order(&[1, 2])).await;
+    until(next.status(), "masters 1 and 2 are listed", is_order(&[1, 2])).await;
     finds(&detector, 1).await;
     valve.set(Flow::Stopped);
     let moved = detector.clone();
     let moved = tokio::spawn(async move { moved.moved(Some(&address(1)), None).await });
     next.lead();
-    until(next.status(), "the dead one's node is gone", is_order(&[2])).await;
+    until(next.status(), "the dead master's node is removed", is_order(&[2])).await;
     finds(&detector, 2).await;
-    assert_eq!(moved.await.expect("no panic"), address(2));
+    assert_eq!(moved.await.expect("the spawned task should not panic"), address(2));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restarted_master_removes_its_stale_node() {
-    let ensemble = Ensemble::start(1).expect("ZooKeeper");
+    let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let valve = Valve::before(ensemble.server(0)).await;
     let through = format!("zk://{}/mezzo", valve.address);
     let (killed, other) = (announce(&through, 1, LONG), announce(&url, 2, LONG));
     killed.follow();
-    until(killed.status(), "it is there", is_order(&[1])).await;
+    until(killed.status(), "master 1 is listed", is_order(&[1])).await;
     other.follow();
-    until(other.status(), "both are there", is_order(&[1, 2])).await;
+    until(other.status(), "masters 1 and 2 are listed", is_order(&[1, 2])).await;
     valve.set(Flow::Stopped);
     let again = announce(&url, 1, LONG);
     again.follow();
-    until(other.status(), "one node of each", is_order(&[2, 1])).await;
+    until(other.status(), "each master is listed exactly once", is_order(&[2, 1])).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rejects_wrong_password_with_reason() {
-    let ensemble = Ensemble::start(1).expect("ZooKeeper");
+    let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let servers = ensemble.servers();
     let right = format!("zk://mezzo:s3cr@t@{servers}/guarded/mezzo");
     let owner = announce(&right, 1, LONG);
     owner.lead();
-    until(owner.status(), "it is there", is_order(&[1])).await;
+    until(owner.status(), "master 1 is listed", is_order(&[1])).await;
 
     let wrong = announce(&format!("zk://mezzo:guess@{servers}/guarded/mezzo"), 2, LONG);
     wrong.follow();
-    let refused = until(wrong.status(), "refused", |status| status.problem.is_some()).await;
-    let problem = refused.problem.expect("a problem");
+    let refused =
+        until(wrong.status(), "ZooKeeper refuses the master", |status| status.problem.is_some())
+            .await;
+    let problem = refused.problem.expect("the announcer should report a problem");
     assert!(problem.contains("/guarded/mezzo is denied for mezzo"), "{problem}");
     assert!(!problem.contains("guess"), "{problem}");
 
     let nobody = announce(&format!("zk://{servers}/guarded/mezzo"), 3, LONG);
     nobody.lead();
-    let refused = until(nobody.status(), "refused", |status| status.problem.is_some()).await;
-    let problem = refused.problem.expect("a problem");
+    let refused =
+        until(nobody.status(), "ZooKeeper refuses the master", |status| status.problem.is_some())
+            .await;
+    let problem = refused.problem.expect("the announcer should report a problem");
     assert!(problem.contains("requires a password"), "{problem}");
 
     // Writing requires the password; reading does not.
     let second = announce(&right, 4, LONG);
     second.follow();
-    until(owner.status(), "those with the password", is_order(&[1, 4])).await;
-    finds(&Detector::parse(&format!("zk://{servers}/guarded/mezzo")).expect("a url"), 1).await;
-    finds(&Detector::parse(&right).expect("a url"), 1).await;
+    until(owner.status(), "only the masters with the password are listed", is_order(&[1, 4])).await;
+    finds(
+        &Detector::parse(&format!("zk://{servers}/guarded/mezzo"))
+            .expect("the URL should be valid"),
+        1,
+    )
+    .await;
+    finds(&Detector::parse(&right).expect("the URL should be valid"), 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn early_client_is_notified_of_first_master() {
-    let ensemble = Ensemble::start(1).expect("ZooKeeper");
+    let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
-    let detector = Detector::parse(&url).expect("a url");
-    let error = detector.candidates().await.expect_err("nobody is there");
+    let detector = Detector::parse(&url).expect("the URL should be valid");
+    let error = detector.candidates().await.expect_err("no master should be announced yet");
     assert!(error.is_temporary(), "{error}");
     assert!(error.to_string().contains("no master has announced itself"), "{error}");
     let waiting = detector.clone();
     let waiting = tokio::spawn(async move { waiting.leader_other_than(None).await });
     let board = announce(&url, 7, LONG);
     board.lead();
-    assert_eq!(waiting.await.expect("no panic"), address(7));
+    assert_eq!(waiting.await.expect("the spawned task should not panic"), address(7));
 }

@@ -13,33 +13,33 @@ const ELECTION: ElectionSettings =
     ElectionSettings { campaign: Duration::from_secs(60), settle: Duration::from_millis(50) };
 
 fn compete(url: &str, number: u8) -> Contender {
-    let url = ZooKeeperUrl::parse(url).expect("a url");
+    let url = ZooKeeperUrl::parse(url).expect("the URL should be valid");
     Contender::start(url, &master(number), settings(SESSION), ELECTION)
 }
 
 async fn gets_its_turn(contender: &mut Contender, who: &str) {
     let turn = tokio::time::timeout(patience(30), contender.turn()).await;
     turn.unwrap_or_else(|_| {
-        panic!("{who} does not get its turn: {:?}", *contender.status().borrow())
+        panic!("{who} was not allowed to campaign in time: {:?}", *contender.status().borrow())
     });
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn first_master_campaigns_and_yields_after_losing() {
-    let ensemble = Ensemble::start(1).expect("ZooKeeper");
+    let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let mut behind = compete(&url, 1);
-    until(behind.status(), "1 is there", is_order(&[1])).await;
+    until(behind.status(), "master 1 is listed", is_order(&[1])).await;
     let mut second = compete(&url, 2);
-    until(behind.status(), "2 is there", is_order(&[1, 2])).await;
+    until(behind.status(), "master 2 is listed", is_order(&[1, 2])).await;
     let third = compete(&url, 3);
-    until(behind.status(), "3 is there", is_order(&[1, 2, 3])).await;
+    until(behind.status(), "master 3 is listed", is_order(&[1, 2, 3])).await;
 
-    gets_its_turn(&mut behind, "the first").await;
+    gets_its_turn(&mut behind, "master 1").await;
     behind.raft(RaftView::Campaigning);
     behind.raft(RaftView::Leaderless);
-    until(third.status(), "1 has given up its place", is_order(&[2, 3, 1])).await;
-    gets_its_turn(&mut second, "the second").await;
+    until(third.status(), "master 1 has moved to the end of the list", is_order(&[2, 3, 1])).await;
+    gets_its_turn(&mut second, "master 2").await;
     second.raft(RaftView::Campaigning);
     second.raft(RaftView::Leading);
     behind.raft(RaftView::Following);
@@ -47,8 +47,8 @@ async fn first_master_campaigns_and_yields_after_losing() {
 
     // The leader shuts down. Its node is removed immediately, and the next master may campaign.
     second.close().await;
-    until(behind.status(), "2 has ended", is_order(&[3, 1])).await;
+    until(behind.status(), "master 2 is no longer listed", is_order(&[3, 1])).await;
     let mut third = third;
     third.raft(RaftView::Leaderless);
-    gets_its_turn(&mut third, "the third").await;
+    gets_its_turn(&mut third, "master 3").await;
 }

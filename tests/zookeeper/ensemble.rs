@@ -12,44 +12,51 @@ async fn announced(url: &str, session_timeout: Duration) -> (Announcer, Announce
     let leader = announce(url, 1, session_timeout);
     let follower = announce(url, 2, session_timeout);
     leader.lead();
-    until(leader.status(), "the leader", leads(1, 1)).await;
+    until(leader.status(), "master 1 is listed as leader", leads(1, 1)).await;
     follower.follow();
-    until(leader.status(), "both", leads(1, 2)).await;
-    let detector = Detector::parse(url).expect("a url");
+    until(leader.status(), "both masters are listed", leads(1, 2)).await;
+    let detector = Detector::parse(url).expect("the URL should be valid");
     finds(&detector, 1).await;
     (leader, follower, detector)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn announcements_survive_server_restart() {
-    let mut ensemble = Ensemble::start(1).expect("ZooKeeper");
+    let mut ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let (leader, follower, detector) = announced(&url, Duration::from_secs(60)).await;
-    ensemble.kill(0).expect("it runs");
+    ensemble.kill(0).expect("the ZooKeeper server should be killed");
     for board in [&leader, &follower] {
-        until(board.status(), "it knows", |status| status.order.is_none()).await;
+        until(board.status(), "the master notices that ZooKeeper is down", |status| {
+            status.order.is_none()
+        })
+        .await;
     }
-    let known = detector.candidates().await.expect("the last answer");
-    assert_eq!(known, [address(1), address(2)], "while ZooKeeper is away the last leader is tried");
-    ensemble.launch(0).expect("it starts");
-    ensemble.wait_until_it_serves().expect("it serves");
+    let known = detector.candidates().await.expect("the detector should return masters");
+    assert_eq!(
+        known,
+        [address(1), address(2)],
+        "the last known masters should be used while ZooKeeper is down"
+    );
+    ensemble.launch(0).expect("the ZooKeeper server should start");
+    ensemble.wait_until_it_serves().expect("ZooKeeper should become ready");
     for board in [&leader, &follower] {
-        until(board.status(), "it is back", leads(1, 2)).await;
+        until(board.status(), "the masters are listed again", leads(1, 2)).await;
     }
     finds(&detector, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn announcements_survive_loss_of_ensemble_leader_and_quorum() {
-    let mut ensemble = Ensemble::start(3).expect("ZooKeeper");
+    let mut ensemble = Ensemble::start(3).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let (leader, follower, detector) = announced(&url, Duration::from_secs(20)).await;
 
-    let order = ensemble.leader_first().expect("one leads");
-    ensemble.kill(order[0]).expect("it runs");
-    ensemble.wait_until_it_serves().expect("two of three serve");
+    let order = ensemble.leader_first().expect("one ZooKeeper server should be leader");
+    ensemble.kill(order[0]).expect("the ZooKeeper server should be killed");
+    ensemble.wait_until_it_serves().expect("ZooKeeper should become ready");
     for board in [&leader, &follower] {
-        until(board.status(), "with two of three", |status| {
+        until(board.status(), "the masters are listed with two of three servers up", |status| {
             status.problem.is_none() && leads(1, 2)(status)
         })
         .await;
@@ -57,50 +64,62 @@ async fn announcements_survive_loss_of_ensemble_leader_and_quorum() {
     // Leadership changes while a server is down.
     follower.lead();
     leader.follow();
-    until(leader.status(), "2 leads", leads(2, 2)).await;
+    until(leader.status(), "master 2 is listed first", leads(2, 2)).await;
     finds(&detector, 2).await;
 
-    let left = ensemble.leader_first().expect("one leads");
-    let left = left.into_iter().find(|server| *server != order[0]).expect("two are left");
-    ensemble.kill(left).expect("it runs");
+    let left = ensemble.leader_first().expect("one ZooKeeper server should be leader");
+    let left = left
+        .into_iter()
+        .find(|server| *server != order[0])
+        .expect("a second server should be left");
+    ensemble.kill(left).expect("the ZooKeeper server should be killed");
     for board in [&leader, &follower] {
         let lost =
-            until(board.status(), "without a majority", |status| status.order.is_none()).await;
+            until(board.status(), "the master notices that ZooKeeper has no quorum", |status| {
+                status.order.is_none()
+            })
+            .await;
         assert!(lost.problem.is_some());
     }
-    assert_eq!(detector.candidates().await.expect("the last answer")[0], address(2));
+    assert_eq!(
+        detector.candidates().await.expect("the detector should return masters")[0],
+        address(2)
+    );
 
     for server in [order[0], left] {
-        ensemble.launch(server).expect("it starts");
+        ensemble.launch(server).expect("the ZooKeeper server should start");
     }
-    ensemble.wait_until_it_serves().expect("it serves");
+    ensemble.wait_until_it_serves().expect("ZooKeeper should become ready");
     for board in [&leader, &follower] {
-        until(board.status(), "it is back", leads(2, 2)).await;
+        until(board.status(), "the masters are listed again", leads(2, 2)).await;
     }
     finds(&detector, 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_is_first_again_after_all_sessions_expire() {
-    let mut ensemble = Ensemble::start(1).expect("ZooKeeper");
+    let mut ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let (leader, follower, detector) = announced(&url, Duration::from_secs(2)).await;
     // The clients expire their sessions locally while the server is paused.
-    ensemble.signal(0, Signal::SIGSTOP).expect("it runs");
+    ensemble.signal(0, Signal::SIGSTOP).expect("the signal should be sent");
     for board in [&leader, &follower] {
-        until(board.status(), "its session is over", |status| {
+        until(board.status(), "the master's session expires", |status| {
             status.problem.as_deref().is_some_and(|problem| problem.contains("no server answers"))
         })
         .await;
     }
-    assert_eq!(detector.candidates().await.expect("the last answer")[0], address(1));
+    assert_eq!(
+        detector.candidates().await.expect("the detector should return masters")[0],
+        address(1)
+    );
     // Restart the server too, so that the clients reconnect to a new process.
-    ensemble.signal(0, Signal::SIGCONT).expect("it runs");
-    ensemble.kill(0).expect("it runs");
-    ensemble.launch(0).expect("it starts");
-    ensemble.wait_until_it_serves().expect("it serves");
+    ensemble.signal(0, Signal::SIGCONT).expect("the signal should be sent");
+    ensemble.kill(0).expect("the ZooKeeper server should be killed");
+    ensemble.launch(0).expect("the ZooKeeper server should start");
+    ensemble.wait_until_it_serves().expect("ZooKeeper should become ready");
     for board in [&leader, &follower] {
-        until(board.status(), "announced again", leads(1, 2)).await;
+        until(board.status(), "the masters are announced again", leads(1, 2)).await;
     }
     finds(&detector, 1).await;
 }

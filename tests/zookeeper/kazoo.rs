@@ -15,27 +15,30 @@ fn file(name: &str) -> PathBuf {
 
 /// Returns the leader's address and node content, as kazoo finds them.
 fn leader(servers: &str, path: &str) -> (String, String) {
-    let python = python("kazoo-2.11.0", &file("install.sh")).expect("kazoo");
+    let python = python("kazoo-2.11.0", &file("install.sh")).expect("kazoo should be installed");
     let output = Command::new(python).arg(file("leader.py")).args([servers, path]).output();
-    let output = output.expect("python");
+    let output = output.expect("Python should run");
     let (out, err) =
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{out}{err}");
     let mut lines = out.lines().map(str::to_owned);
-    (lines.next().expect("an address"), lines.next().expect("a node"))
+    (
+        lines.next().expect("kazoo should print an address"),
+        lines.next().expect("kazoo should print the node"),
+    )
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mesos_client_finds_current_and_next_leader() {
-    let ensemble = Ensemble::start(3).expect("ZooKeeper");
+    let ensemble = Ensemble::start(3).expect("ZooKeeper should start");
     let servers = ensemble.servers();
     let url = format!("zk://mezzo:pw@{servers}/mesos");
     let session = Duration::from_secs(30);
     let (first, second) = (announce(&url, 1, session), announce(&url, 2, session));
     first.follow();
-    until(first.status(), "the first", is_order(&[1])).await;
+    until(first.status(), "master 1 is listed", is_order(&[1])).await;
     second.lead();
-    until(first.status(), "2 leads", leads(2, 2)).await;
+    until(first.status(), "master 2 is listed first", leads(2, 2)).await;
     let (address, node) = leader(&servers, "/mesos");
     assert_eq!(address, "10.0.0.2:5050");
     // All fields that a Mesos client reads, including the IP address as an integer.
@@ -43,8 +46,11 @@ async fn mesos_client_finds_current_and_next_leader() {
     assert_eq!(node, expected);
 
     first.lead();
-    until(second.status(), "1 leads", |status| leads(1, 1)(status) || leads(1, 2)(status)).await;
+    until(second.status(), "master 1 is listed first", |status| {
+        leads(1, 1)(status) || leads(1, 2)(status)
+    })
+    .await;
     second.follow();
-    until(second.status(), "1 leads, 2 follows", leads(1, 2)).await;
+    until(second.status(), "master 1 is first of two", leads(1, 2)).await;
     assert_eq!(leader(&servers, "/mesos").0, "10.0.0.1:5050");
 }

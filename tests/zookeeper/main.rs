@@ -44,7 +44,7 @@ fn master(number: u8) -> v1::MasterInfo {
 }
 
 fn address(number: u8) -> Address {
-    Address::parse(&format!("10.0.0.{number}:5050"), 1).expect("an address")
+    Address::parse(&format!("10.0.0.{number}:5050"), 1).expect("the address should be valid")
 }
 
 fn settings(session_timeout: Duration) -> AnnouncerSettings {
@@ -52,7 +52,7 @@ fn settings(session_timeout: Duration) -> AnnouncerSettings {
 }
 
 fn announce(url: &str, number: u8, session_timeout: Duration) -> Announcer {
-    let url = ZooKeeperUrl::parse(url).expect("a url");
+    let url = ZooKeeperUrl::parse(url).expect("the URL should be valid");
     Announcer::start(url, &master(number), settings(session_timeout))
 }
 
@@ -65,7 +65,7 @@ async fn until(
     let found = {
         let looking = status.wait_for(|seen| looks(seen));
         let waited = tokio::time::timeout(patience(30), looking).await;
-        waited.ok().map(|found| found.expect("the board is kept").clone())
+        waited.ok().map(|found| found.expect("the announcer should still be running").clone())
     };
     found.unwrap_or_else(|| panic!("{what}: {:?}", *status.borrow()))
 }
@@ -99,7 +99,7 @@ async fn finds(detector: &Detector, number: u8) {
         let known = found.ok().and_then(|found| found.into_iter().next());
         let news = detector.leader_other_than(known.as_ref());
         if tokio::time::timeout_at(deadline, news).await.is_err() {
-            panic!("a client finds {known:?} and not {expected}");
+            panic!("the detector found {known:?} instead of {expected}");
         }
     }
 }

@@ -15,22 +15,22 @@ use crate::{master, settings};
 
 /// Starts three masters that announce themselves at `url`.
 fn masters(url: &str, flags: &[&str]) -> Masters {
-    let mut masters = Masters::prepare(3).expect("room for three");
+    let mut masters = Masters::prepare(3).expect("the masters should be set up");
     // Enable the ZooKeeper client's warnings, which report session expiry.
     masters.set_variable("RUST_LOG", "info,zookeeper_client=warn");
     let list = masters.addresses();
     let common = ["--initial-cluster", &list, "--zk", url, "--root-submissions"];
     let flags = [&common, flags].concat();
     for index in 0..3 {
-        masters.start(index, &flags).expect("starts");
+        masters.start(index, &flags).expect("the process should start");
     }
-    masters.leader().expect("one leads");
+    masters.leader().expect("a master should be leader");
     masters
 }
 
 /// Waits until ZooKeeper lists all three masters with `first` in front, and returns their order.
 async fn order_behind(first: &str, url: &str) -> Vec<Address> {
-    let detector = Detector::parse(url).expect("a url");
+    let detector = Detector::parse(url).expect("the URL should be valid");
     let deadline = tokio::time::Instant::now() + patience(30);
     loop {
         let order = detector.candidates().await.unwrap_or_default();
@@ -41,15 +41,21 @@ async fn order_behind(first: &str, url: &str) -> Vec<Address> {
         let news = tokio::time::timeout_at(deadline, detector.leader_other_than(known.as_ref()));
         // The detector only reports leader changes, so poll for the followers.
         let soon = tokio::time::timeout(patience(1) / 10, news).await;
-        assert!(!matches!(soon, Ok(Err(_))), "{first} is not first of three: {order:?}");
-        assert!(tokio::time::Instant::now() < deadline, "not three in order: {order:?}");
+        assert!(
+            !matches!(soon, Ok(Err(_))),
+            "ZooKeeper does not list {first} first of three masters: {order:?}"
+        );
+        assert!(
+            tokio::time::Instant::now() < deadline,
+            "timed out waiting for ZooKeeper to list three masters: {order:?}"
+        );
     }
 }
 
 /// Waits until all three masters have logged `text`.
 fn until_all_say(masters: &mut Masters, text: &str) {
     let said = |masters: &Masters| (masters.logs().matches(text).count() >= 3).then_some(());
-    masters.wait(&format!("all to say '{text}'"), said).expect("they say it");
+    masters.wait(&format!("all masters to log '{text}'"), said).expect("the wait should succeed");
 }
 
 fn conformance(name: &str) -> PathBuf {
@@ -58,29 +64,30 @@ fn conformance(name: &str) -> PathBuf {
 
 #[test]
 fn pymesos_framework_follows_failover() {
-    let ensemble = Ensemble::start(1).expect("ZooKeeper");
+    let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mesos", ensemble.servers());
     let mut masters = masters(&url, &[]);
-    let mut cluster = Cluster::prepare(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     cluster.set_master(&url);
-    cluster.start_agent_alone().expect("starts");
+    cluster.start_agent_alone().expect("the agent should start");
 
-    let python = python("pymesos-0.3.15", &conformance("install.sh")).expect("pymesos");
+    let python =
+        python("pymesos-0.3.15", &conformance("install.sh")).expect("pymesos should be installed");
     let mut framework = Command::new(python)
         .args([conformance("failover.py").as_os_str(), url.as_ref()])
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .expect("python");
-    let mut said = BufReader::new(framework.stdout.take().expect("its output"));
+        .expect("the process should start");
+    let mut said = BufReader::new(framework.stdout.take().expect("the output should be piped"));
     let mut line = String::new();
-    said.read_line(&mut line).expect("reads");
+    said.read_line(&mut line).expect("the output should be readable");
     if line == "its task runs\n" {
-        let leader = masters.leader().expect("one leads");
-        masters.end(leader, Signal::SIGKILL).expect("kills it");
+        let leader = masters.leader().expect("a master should be leader");
+        masters.end(leader, Signal::SIGKILL).expect("the master should exit");
     }
-    said.read_to_string(&mut line).expect("reads");
-    let output = framework.wait_with_output().expect("ends");
+    said.read_to_string(&mut line).expect("the output should be readable");
+    let output = framework.wait_with_output().expect("the process should exit");
     let complaint = String::from_utf8_lossy(&output.stderr);
     assert!(
         output.status.success() && line.ends_with("all went as it should\n"),
@@ -91,35 +98,35 @@ fn pymesos_framework_follows_failover() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn zookeeper_election_picks_next_listed_master() {
-    let ensemble = Ensemble::start(1).expect("ZooKeeper");
+    let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let flags = ["--election", "zookeeper", "--zk-session-timeout", "2secs"];
     let mut masters = masters(&url, &flags);
     for _ in 0..2 {
-        let leader = masters.leader().expect("one leads");
+        let leader = masters.leader().expect("a master should be leader");
         let order = order_behind(masters.address(leader), &url).await;
-        masters.end(leader, Signal::SIGKILL).expect("kills it");
-        let next = masters.leader().expect("the next one");
+        masters.end(leader, Signal::SIGKILL).expect("the master should exit");
+        let next = masters.leader().expect("a new leader should be elected");
         assert_eq!(masters.address(next), order[1].as_str(), "{order:?}{}", masters.logs());
         let list = masters.addresses();
         let common = ["--initial-cluster", &list, "--zk", &url, "--root-submissions"];
-        masters.start(leader, &[&common[..], &flags].concat()).expect("starts again");
+        masters.start(leader, &[&common[..], &flags].concat()).expect("the master should restart");
     }
 }
 
 /// An attacker who may write to ZooKeeper names another leader, at an address where no process listens.
 #[tokio::test(flavor = "multi_thread")]
 async fn agent_ignores_false_leader_in_zookeeper() {
-    let ensemble = Ensemble::start(1).expect("ZooKeeper");
+    let ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
-    let mut masters = Masters::prepare(1).expect("room for one");
-    masters.start(0, &["--zk", &url]).expect("starts");
-    let mut cluster = Cluster::prepare(Options::default()).expect("a place for an agent");
+    let mut masters = Masters::prepare(1).expect("the master should be set up");
+    masters.start(0, &["--zk", &url]).expect("the process should start");
+    let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     cluster.set_master(&url);
-    cluster.start_agent_alone().expect("an agent");
+    cluster.start_agent_alone().expect("the agent should start");
     let has_agent =
         |masters: &Masters| (masters.metric(0, "master/slaves_active") == Some(1.0)).then_some(());
-    masters.wait("the agent", has_agent).expect("it registers");
+    masters.wait("the agent to register", has_agent).expect("the wait should succeed");
 
     let ip = "127.0.0.1".to_owned();
     let nobody = v1::MasterInfo {
@@ -130,37 +137,44 @@ async fn agent_ignores_false_leader_in_zookeeper() {
         address: Some(v1::Address { hostname: Some(ip.clone()), ip: Some(ip), port: 1 }),
         ..master(9)
     };
-    let at = ZooKeeperUrl::parse(&url).expect("a url");
+    let at = ZooKeeperUrl::parse(&url).expect("the URL should be valid");
     let impostor = Announcer::start(at, &nobody, settings(Duration::from_secs(30)));
     impostor.lead();
     let noticed = |cluster: &Cluster| {
         (cluster.logged(Daemon::Agent, "the master that ZooKeeper announces") > 0).then_some(())
     };
-    cluster.wait("the agent to doubt it", noticed).expect("said in its log");
+    cluster
+        .wait("the agent to log the false announcement", noticed)
+        .expect("the wait should succeed");
     assert_eq!(masters.metric(0, "master/slaves_active"), Some(1.0), "{}", cluster.logs());
     assert_eq!(masters.metric(0, "master/slave_reregistrations"), Some(0.0), "{}", cluster.logs());
 }
 
 /// Checks that the leader stays in place while ZooKeeper is down for longer than the masters' session timeout.
 async fn a_leader_outlives_zookeeper(flags: &[&str]) {
-    let mut ensemble = Ensemble::start(1).expect("ZooKeeper");
+    let mut ensemble = Ensemble::start(1).expect("ZooKeeper should start");
     let url = format!("zk://{}/mezzo", ensemble.servers());
     let mut masters = masters(&url, &[&["--zk-session-timeout", "2secs"], flags].concat());
     let lead = |masters: &mut Masters| {
-        let leader = masters.leader().expect("one leads");
-        (leader, masters.metric(leader, "registrar/log/term").expect("its term"))
+        let leader = masters.leader().expect("a master should be leader");
+        (
+            leader,
+            masters
+                .metric(leader, "registrar/log/term")
+                .expect("the master should report its term"),
+        )
     };
     let before = lead(&mut masters);
     order_behind(masters.address(before.0), &url).await;
-    ensemble.kill(0).expect("it runs");
+    ensemble.kill(0).expect("the ZooKeeper server should be killed");
     // The ZooKeeper client logs this only when it abandons a session.
     until_all_say(&mut masters, "fail to connect to cluster");
-    let set = masters.mezzo(&["weights", "set", "eng=2.5"]).expect("runs");
+    let set = masters.mezzo(&["weights", "set", "eng=2.5"]).expect("mezzo should run");
     assert!(set.status.success(), "{}{}", String::from_utf8_lossy(&set.stderr), masters.logs());
     assert_eq!(lead(&mut masters), before, "{}", masters.logs());
 
-    ensemble.launch(0).expect("it starts");
-    ensemble.wait_until_it_serves().expect("it serves");
+    ensemble.launch(0).expect("the ZooKeeper server should start");
+    ensemble.wait_until_it_serves().expect("ZooKeeper should become ready");
     // The nodes of the expired sessions remain for a while and look like new nodes.
     until_all_say(&mut masters, "the master is announced again");
     order_behind(masters.address(before.0), &url).await;

@@ -22,8 +22,8 @@ pub struct Valve {
 
 impl Valve {
     pub async fn before(server: SocketAddr) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("an address");
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port should be free");
+        let address = listener.local_addr().expect("the socket should have an address");
         let (flow, seen) = watch::channel(Flow::Open);
         tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {

@@ -40,7 +40,7 @@ pub fn run(names: &[String], quick: bool, json: Option<&Path>) -> Result<()> {
     benches.args(quick.then_some("--quick")).args(names).stdout(Stdio::piped());
     let shown = program.display();
     let mut child = benches.spawn().with_context(|| format!("cannot start {shown}"))?;
-    let output = child.stdout.take().context("the benches have no output")?;
+    let output = child.stdout.take().context("the stdout of the benchmarks is not piped")?;
     let mut lines = Vec::new();
     for line in BufReader::new(output).lines() {
         let line = line.context("cannot read the benchmark output")?;
@@ -49,7 +49,7 @@ pub fn run(names: &[String], quick: bool, json: Option<&Path>) -> Result<()> {
         println!("{}", row(&result));
         lines.push(line);
     }
-    let status = child.wait().context("cannot wait for the benches")?;
+    let status = child.wait().context("cannot wait for the benchmarks")?;
     // Keep the results so far, even if a later benchmark failed.
     if let Some(file) = json {
         write(file, &(lines.join("\n") + "\n"))?;
@@ -58,7 +58,7 @@ pub fn run(names: &[String], quick: bool, json: Option<&Path>) -> Result<()> {
         keep(&lines)?;
     }
     if !status.success() {
-        bail!("the benches ended with {status}");
+        bail!("the benchmarks failed with {status}");
     }
     Ok(())
 }

@@ -94,7 +94,7 @@ pub fn released() -> Result<PathBuf> {
 /// As [`binaries`].
 pub fn target() -> Result<PathBuf> {
     let built = binaries()?;
-    Ok(built.parent().context("this executable is in no target directory")?.to_owned())
+    Ok(built.parent().context("this executable is not in a cargo target directory")?.to_owned())
 }
 
 /// Formats a command line for messages.

@@ -105,7 +105,10 @@ impl Project {
             Err(_) => {
                 let mut log = Command::new("git");
                 log.args(["log", "-1", "--format=%ct"]).current_dir(cargo::root());
-                cargo::read(log).context("set SOURCE_DATE_EPOCH to build without git")?
+                cargo::read(log).context(
+                    "cannot read the commit time from git; set \
+                 SOURCE_DATE_EPOCH to build without git",
+                )?
             }
         };
         Ok(Self { version, target, binaries, epoch: epoch.trim().to_owned() })
@@ -210,7 +213,8 @@ mod tests {
         let text = control("0.1.0-2", "amd64", "libc6 (>= 2.34)", 12_345);
         assert!(text.contains("\nVersion: 0.1.0-2\n"));
         assert!(text.contains("\nDepends: libc6 (>= 2.34), systemd\n"));
-        let (_, description) = text.split_once("\nDescription: ").expect("a description");
+        let (_, description) =
+            text.split_once("\nDescription: ").expect("the control file should have a description");
         assert!(description.lines().skip(1).all(|line| line.starts_with(' ')), "{description}");
     }
 

@@ -88,7 +88,8 @@ fn generate(binaries: &Path) -> Result<BTreeMap<PathBuf, String>> {
     ];
     if nix::unistd::geteuid().is_root() {
         host::prepare_tutorial()?;
-        let scrapes = tutorial::run(binaries).context("docs/get-started.md does not work")?;
+        let scrapes =
+            tutorial::run(binaries).context("the commands in docs/get-started.md failed")?;
         let metrics = reference::metrics(&scrapes);
         check_alerts(&read_source("docs/alerts.md")?, &metrics)?;
         pages.push(("metrics", metrics));

@@ -81,13 +81,14 @@ mod tests {
 
     #[test]
     fn compiler_works_without_ccache_and_clang() {
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().expect("a temporary directory should be created");
         for program in ["bash", "c++"] {
-            let found = host::find(program).expect("installed");
-            std::os::unix::fs::symlink(found, directory.path().join(program)).expect("a link");
+            let found = host::find(program).expect("the program should be installed");
+            std::os::unix::fs::symlink(found, directory.path().join(program))
+                .expect("the symlink should be created");
         }
         let mut compiler = std::process::Command::new(cargo::root().join("xtask/c++"));
         compiler.args(["-E", "-x", "c++", "/dev/null"]).env("PATH", directory.path());
-        cargo::read(compiler).expect("it preprocesses");
+        cargo::read(compiler).expect("the preprocessor should run");
     }
 }

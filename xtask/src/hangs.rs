@@ -153,14 +153,16 @@ mod tests {
     fn kills_and_names_hanging_test() {
         let hangs =
             script("echo 'test a::b has been running for over 60 seconds'; sleep 1000; true");
-        let error = run(hangs, Duration::from_millis(300)).expect_err("it hung");
+        let error =
+            run(hangs, Duration::from_millis(300)).expect_err("the hang should be reported");
         assert!(error.to_string().ends_with("hung: a::b"), "{error}");
     }
 
     #[test]
     fn accepts_binary_output_and_reports_exit_status() {
-        run(script(r"printf '\377\n'; echo more; sleep 3 &"), SILENCE).expect("it ended well");
-        let error = run(script("exit 3"), SILENCE).expect_err("it failed");
+        run(script(r"printf '\377\n'; echo more; sleep 3 &"), SILENCE)
+            .expect("the command should succeed");
+        let error = run(script("exit 3"), SILENCE).expect_err("the failure should be reported");
         assert!(error.to_string().contains("exit status: 3"), "{error}");
     }
 
@@ -168,14 +170,14 @@ mod tests {
     fn kills_process_tree() {
         let mut shell = Command::new("sh");
         shell.args(["-c", "sleep 1000 & echo $!; wait"]);
-        let mut shell = shell.stdout(Stdio::piped()).spawn().expect("starts");
+        let mut shell = shell.stdout(Stdio::piped()).spawn().expect("the process should start");
         let mut line = String::new();
-        let stdout = shell.stdout.take().expect("piped");
-        BufReader::new(stdout).read_line(&mut line).expect("a pid");
-        let sleeper: i32 = line.trim().parse().expect("a pid");
-        let own = i32::try_from(shell.id()).expect("a pid");
+        let stdout = shell.stdout.take().expect("the output should be piped");
+        BufReader::new(stdout).read_line(&mut line).expect("the shell should print a pid");
+        let sleeper: i32 = line.trim().parse().expect("the line should be a pid");
+        let own = i32::try_from(shell.id()).expect("the pid should fit in i32");
         assert_eq!(children(own), [sleeper]);
         kill_tree(own);
-        assert!(!shell.wait().expect("ended").success());
+        assert!(!shell.wait().expect("the process should exit").success());
     }
 }

@@ -123,7 +123,7 @@ pub fn run() -> Result<()> {
         }));
     }
     if !breaches.is_empty() {
-        bail!("the dependency law is broken:\n  {}", breaches.join("\n  "));
+        bail!("the dependency rules of ARCHITECTURE.md are violated:\n  {}", breaches.join("\n  "));
     }
     let pure = workspace.deep.len();
     println!("the dependency law holds: {} crates, {pure} of them pure", workspace.members.len());
@@ -149,13 +149,17 @@ impl Workspace {
     fn read() -> Result<Self> {
         let arguments = ["metadata", "--no-deps", "--format-version", "1"];
         let metadata = cargo::read(cargo::command(arguments))?;
-        let metadata: Value = serde_json::from_str(&metadata).context("cargo wrote no JSON")?;
-        let packages = metadata["packages"].as_array().context("cargo names no packages")?;
+        let metadata: Value =
+            serde_json::from_str(&metadata).context("`cargo metadata` printed invalid JSON")?;
+        let packages =
+            metadata["packages"].as_array().context("`cargo metadata` lists no packages")?;
         let mut workspace = Workspace::default();
         for package in packages {
-            let name = package["name"].as_str().context("a package has no name")?;
-            let manifest =
-                package["manifest_path"].as_str().context("a package has no manifest")?;
+            let name =
+                package["name"].as_str().context("a package in `cargo metadata` has no name")?;
+            let manifest = package["manifest_path"]
+                .as_str()
+                .context("a package in `cargo metadata` has no manifest path")?;
             let manifest = std::fs::read_to_string(manifest)
                 .with_context(|| format!("cannot read {manifest}"))?;
             let dependencies = package["dependencies"].as_array().into_iter().flatten();
@@ -183,7 +187,9 @@ impl Workspace {
         let mut breaches = Vec::new();
         for (name, deep) in &self.deep {
             for impure in deep.iter().filter(|dependency| is_impure(dependency)) {
-                breaches.push(format!("{name} is pure, but depends on {impure}"));
+                breaches.push(format!(
+                    "{name} must be free of I/O, clocks and randomness, but depends on {impure}"
+                ));
             }
         }
         for (name, member) in &self.members {
@@ -208,7 +214,9 @@ impl Workspace {
             return Some(format!("{name} is not part of the {other}, but depends on {dependency}"));
         }
         if name == "xtask" && self.members.contains_key(dependency) {
-            return Some(format!("xtask links no product crate, but depends on {dependency}"));
+            return Some(format!(
+                "xtask must not depend on product crates, but depends on {dependency}"
+            ));
         }
         if APART.contains(&dependency) {
             return Some(format!("{dependency} is a standalone tool, but {name} depends on it"));
@@ -220,7 +228,7 @@ impl Workspace {
         }
         let owner = ONE_IMPORTER.iter().find(|(only, _)| *only == dependency)?.1;
         (name != owner)
-            .then(|| format!("{dependency} is for {owner} only, but {name} depends on it"))
+            .then(|| format!("only {owner} may depend on {dependency}, but {name} depends on it"))
     }
 }
 
@@ -294,13 +302,13 @@ mod tests {
             ("mezzo-master", "mezzo-agent-core", "not part of the agent"),
             ("mezzo-agent", "mezzo-master", "not part of the master"),
             ("mezzo-types", "mezzo-master-core", "not part of the master"),
-            ("mezzo-master", "rocksdb", "for mezzo-store only"),
-            ("mezzo-agent", "raft", "for mezzo-replicated-log only"),
-            ("mezzo-agent", "cgroups-rs", "for mezzo-agent-containerizer only"),
+            ("mezzo-master", "rocksdb", "only mezzo-store may"),
+            ("mezzo-agent", "raft", "only mezzo-replicated-log may"),
+            ("mezzo-agent", "cgroups-rs", "only mezzo-agent-containerizer may"),
             ("mezzo-agent", "mezzo-agent-launcher", "AGENT_LAYERS"),
             ("mezzo-agent-containerizer", "mezzo-agent-core", "AGENT_LAYERS"),
             ("mezzo-agent-container", "mezzo-agent-sys", "AGENT_LAYERS"),
-            ("xtask", "mezzo-types", "links no product crate"),
+            ("xtask", "mezzo-types", "must not depend on product crates"),
             ("mezzo", "mezzo-agent-simulated", "is a standalone tool"),
         ];
         for (name, dependency, expected) in cases {

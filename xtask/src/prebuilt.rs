@@ -24,8 +24,9 @@ const MDBOOK_VERSION: &str = "0.5.2";
 pub fn rocksdb() -> Result<Option<PathBuf>> {
     let lock = std::fs::read_to_string(cargo::root().join("Cargo.lock"));
     let lock = lock.context("cannot read Cargo.lock")?;
-    let version = library_version(&lock)
-        .with_context(|| format!("Cargo.lock has no version of RocksDB: look for {CRATE}"))?;
+    let version = library_version(&lock).with_context(|| {
+        format!("cannot find the RocksDB version in the entry of {CRATE} in Cargo.lock")
+    })?;
     let directory = cargo::root().join("target").join(format!("rocksdb-{version}"));
     if directory.exists() {
         return Ok(Some(directory));
@@ -57,7 +58,7 @@ pub fn mdbook() -> Result<PathBuf> {
         let staging = tempfile::Builder::new().prefix("mdbook-").tempdir_in(target)?;
         let new = staging.path().join("installed");
         let installed = manager()
-            .context("micromamba, mamba and conda are not on the PATH")
+            .context("none of micromamba, mamba and conda is on the PATH")
             .and_then(|manager| create(manager, &new, &[&format!("mdbook={MDBOOK_VERSION}")]));
         if let Err(error) = installed {
             eprintln!("warning: compiling mdBook, because it cannot be installed: {error:#}");
@@ -117,8 +118,9 @@ mod tests {
 
     #[test]
     fn reads_the_library_version_of_the_locked_crate() {
-        let lock = std::fs::read_to_string(cargo::root().join("Cargo.lock")).expect("Cargo.lock");
-        let version = library_version(&lock).expect("a version");
+        let lock = std::fs::read_to_string(cargo::root().join("Cargo.lock"))
+            .expect("the file should be readable");
+        let version = library_version(&lock).expect("Cargo.lock should name the RocksDB version");
         assert_eq!(version.split('.').count(), 3, "{version}");
         assert_eq!(library_version("name = \"librocksdb-sys\"\nversion = \"1.2.3\"\n"), None);
     }

@@ -56,7 +56,11 @@ fn measure([agents, frameworks, roles]: [usize; 3]) -> Result<(f64, f64)> {
     for _ in 0..CYCLES {
         fixture.decline(&offers, None);
         let (all, time) = fixture.cycle();
-        ensure!(all.len() == agents, "{} offers of {agents} agents", all.len());
+        ensure!(
+            all.len() == agents,
+            "expected one offer for each of {agents} agents, got {}",
+            all.len()
+        );
         offers = all;
         cycles.push(time.as_secs_f64() * 1e6);
     }
@@ -69,7 +73,7 @@ fn measure([agents, frameworks, roles]: [usize; 3]) -> Result<(f64, f64)> {
         fixture.decline(std::slice::from_ref(&task), None);
         let (again, _) = fixture.cycle();
         events.add(begin.elapsed());
-        ensure!(again.len() == 1, "{} offers for one freed task", again.len());
+        ensure!(again.len() == 1, "expected one offer after a task ended, got {}", again.len());
         // Restore the original allocation, because a later iteration may free it again.
         fixture.decline(&again, None);
         fixture.hold(&task);

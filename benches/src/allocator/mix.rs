@@ -108,7 +108,8 @@ fn share(lines: &mut [Line]) -> Result<Outcome> {
             }
             for offer in offers {
                 let framework = fixture.frameworks.iter().position(|id| *id == offer.framework);
-                let framework = framework.context("offer for an unknown framework")?;
+                let framework =
+                    framework.context("the allocator made an offer to an unknown framework")?;
                 let one = core.allocate(offer.role.clone());
                 let (mut rest, workload) = (offer.resources.clone(), &WORKLOADS[framework]);
                 while let Some(less) = rest.checked_sub(&one)

@@ -140,7 +140,11 @@ fn rounds(fixture: &mut Fixture, count: usize, refuse: Option<Duration>) -> Resu
     let round = |_| {
         let (offers, time) = fixture.cycle();
         let agents = fixture.agents.len();
-        ensure!(offers.len() == agents, "{} offers of {agents} agents", offers.len());
+        ensure!(
+            offers.len() == agents,
+            "expected one offer for each of {agents} agents, got {}",
+            offers.len()
+        );
         fixture.decline(&offers, refuse);
         Ok(ms(time))
     };
@@ -217,7 +221,7 @@ fn events(
         fixture.decline(std::slice::from_ref(&task), None);
         let (offers, _) = fixture.cycle();
         freed.add(begin.elapsed());
-        ensure!(offers.len() == 1, "{} offers for one freed task", offers.len());
+        ensure!(offers.len() == 1, "expected one offer after a task ended, got {}", offers.len());
     }
     say(
         "allocator/freed",
@@ -245,7 +249,11 @@ fn events(
         fixture.allocator.revive(fixture.now(), &framework, &[]);
         let (offers, _) = fixture.cycle();
         revived.add(begin.elapsed());
-        ensure!(offers.len() == agents, "{} offers of {agents} agents", offers.len());
+        ensure!(
+            offers.len() == agents,
+            "expected one offer for each of {agents} agents, got {}",
+            offers.len()
+        );
         fixture.allocator.suppress(&framework, &[]);
         fixture.decline(&offers, None);
     }

@@ -30,7 +30,7 @@ impl Fixture {
         let mut cluster =
             Cluster::prepare(Options { environment, master_flags, ..Options::default() })?;
         cluster.start_master()?;
-        let master = cluster.master_pid().context("the master has ended")?;
+        let master = cluster.master_pid().context("the master is not running")?;
         let empty_kib = counters::resident_kib(master)?;
         Ok(Fixture { cluster, simulators: None, empty_kib, agent_flags })
     }
@@ -53,11 +53,11 @@ impl Fixture {
     }
 
     pub fn master(&self) -> Result<i32> {
-        self.cluster.master_pid().context("the master has ended")
+        self.cluster.master_pid().context("the master is not running")
     }
 
     pub fn simulators(&self) -> Result<i32> {
-        self.simulators.as_ref().context("there are no agents")?.pid()
+        self.simulators.as_ref().context("the simulated agents have not been started")?.pid()
     }
 
     pub fn logs(&self) -> String {

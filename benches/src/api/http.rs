@@ -62,7 +62,7 @@ pub fn get(address: &str, path: &str) -> Result<Timings> {
 
 fn exchange(address: &str, request: &str, mut keep: impl FnMut(&[u8])) -> Result<Timings> {
     let begin = Instant::now();
-    let mut stream = TcpStream::connect(address).context("cannot connect")?;
+    let mut stream = TcpStream::connect(address).context("cannot connect to the master")?;
     stream.set_read_timeout(Some(TIMEOUT)).context("cannot set a timeout")?;
     stream.write_all(request.as_bytes()).context("cannot send the call")?;
     let mut piece = vec![0; PIECE];
@@ -88,14 +88,15 @@ fn exchange(address: &str, request: &str, mut keep: impl FnMut(&[u8])) -> Result
         bytes += body.len();
         keep(&body);
     }
-    ensure!(bytes > 0, "an answer without a body: {}", String::from_utf8_lossy(&head));
+    ensure!(bytes > 0, "the response has no body: {}", String::from_utf8_lossy(&head));
     Ok(Timings { first_byte, whole: begin.elapsed(), bytes })
 }
 
 /// Measures the floor: sending `bytes` between two threads over loopback, after a one-byte request.
 pub fn floor(bytes: usize) -> Result<Duration> {
-    let listener = TcpListener::bind("127.0.0.1:0").context("cannot listen")?;
-    let address = listener.local_addr().context("no address")?;
+    let listener = TcpListener::bind("127.0.0.1:0").context("cannot listen on a loopback port")?;
+    let address =
+        listener.local_addr().context("cannot get the address of the loopback listener")?;
     let sent = vec![7u8; bytes];
     let sender = std::thread::spawn(move || -> std::io::Result<()> {
         let (mut stream, _) = listener.accept()?;
@@ -103,8 +104,8 @@ pub fn floor(bytes: usize) -> Result<Duration> {
         stream.write_all(&sent)
     });
     let begin = Instant::now();
-    let mut stream = TcpStream::connect(address).context("cannot connect")?;
-    stream.write_all(&[1]).context("cannot ask")?;
+    let mut stream = TcpStream::connect(address).context("cannot connect to the baseline")?;
+    stream.write_all(&[1]).context("cannot send the request to the baseline")?;
     let mut piece = vec![0; PIECE];
     let mut left = bytes;
     while left > 0 {
@@ -113,7 +114,10 @@ pub fn floor(bytes: usize) -> Result<Duration> {
         left = left.saturating_sub(read);
     }
     let took = begin.elapsed();
-    sender.join().map_err(|_| anyhow::anyhow!("the sender panicked"))?.context("cannot send")?;
+    sender
+        .join()
+        .map_err(|_| anyhow::anyhow!("the baseline's sender thread panicked"))?
+        .context("the baseline cannot send its response")?;
     Ok(took)
 }
 
@@ -167,7 +171,10 @@ mod tests {
             for piece in wire.chunks(cut) {
                 chunks.take(piece, &mut content).unwrap();
             }
-            assert_eq!(content, b"abc0123456789", "cut every {cut} bytes");
+            assert_eq!(
+                content, b"abc0123456789",
+                "wrong content when the input is split every {cut} bytes"
+            );
         }
         Chunks::default().take(b"x\r\n", &mut Vec::new()).unwrap_err();
     }

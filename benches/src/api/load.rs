@@ -112,7 +112,7 @@ impl Load {
             let framework = Framework::new(format!("load-{name}"), "nobody");
             let scheduler = Scheduler::new(master, framework).identity(identity.clone());
             let connected = scheduler.event_queue(65_536).start().await;
-            let (calls, events) = connected.context("cannot subscribe")?;
+            let (calls, events) = connected.context("cannot subscribe the framework")?;
             let worker = Worker {
                 name,
                 runs,
@@ -227,7 +227,7 @@ impl Worker {
                 }
             }
         }
-        self.calls.teardown().await.context("cannot tear down")
+        self.calls.teardown().await.context("cannot tear down the framework")
     }
 
     fn handle(&mut self, event: Event) -> Result<()> {

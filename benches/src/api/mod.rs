@@ -132,7 +132,8 @@ mod tests {
     /// Runs a benchmark on a small cluster. Checks the responses but not the timings.
     fn small<F: Future<Output = Result<Vec<Measurement>>>>(work: F) -> Vec<&'static str> {
         let mut names = Vec::new();
-        run("small", work, &mut |measurement| names.push(measurement.name)).expect("measured");
+        run("small", work, &mut |measurement| names.push(measurement.name))
+            .expect("the benchmark should succeed");
         names
     }
 

@@ -76,7 +76,10 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
     }
     let (running, beyond) = (times(recorded.to_running), times(recorded.beyond_run));
     if running.len() == 0 || beyond.len() == 0 {
-        bail!("no task started or ended while it was measured: {before:?}, {after:?}");
+        bail!(
+            "no task started or ended during the measurement; counts before: {before:?}, \
+             after: {after:?}"
+        );
     }
     let waits = Times::from_iter(waits);
     let rate = (after.started - before.started) as f64 / took;
@@ -231,7 +234,7 @@ async fn newcomer(master: String, wait: Duration, runs: Duration) -> Result<Dura
         let event = tokio::time::timeout(TIMEOUT, events.next()).await;
         match event
             .context("a new framework timed out waiting for an event")?
-            .context("it ended")?
+            .context("the subscription of a new framework ended")?
         {
             Event::Offers(offers) => {
                 for offer in offers {

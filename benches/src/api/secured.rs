@@ -135,13 +135,17 @@ pub struct Keys {
 
 impl Keys {
     pub fn make() -> Result<Keys> {
-        let directory = tempfile::tempdir().context("cannot make a directory")?;
+        let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
         let mut mezzo = Command::new(binary("mezzo")?);
         mezzo
             .args(["certs", "bench", "--host", "127.0.0.1,master.mezzo", "--dir"])
             .arg(directory.path());
         let made = mezzo.output().context("cannot run mezzo certs")?;
-        ensure!(made.status.success(), "mezzo certs: {}", String::from_utf8_lossy(&made.stderr));
+        ensure!(
+            made.status.success(),
+            "`mezzo certs` failed: {}",
+            String::from_utf8_lossy(&made.stderr)
+        );
         std::fs::write(directory.path().join("acls"), ACLS).context("cannot write the ACLs")?;
         Ok(Keys { directory })
     }

@@ -139,10 +139,10 @@ fn check(address: &str, agents: usize, tasks: usize) -> Result<()> {
         Ok(response) => response,
         Err(_) => {
             chunks.take(&framed, &mut body)?;
-            Response::decode(body.as_slice()).context("the answer cannot be read")?
+            Response::decode(body.as_slice()).context("cannot decode the GET_STATE response")?
         }
     };
-    let state = response.get_state.context("the answer has no state")?;
+    let state = response.get_state.context("the GET_STATE response contains no state")?;
     let found_tasks = state.get_tasks.map_or(0, |tasks| tasks.tasks.len());
     let found_agents = state.get_agents.map_or(0, |agents| agents.agents.len());
     ensure!(

@@ -71,9 +71,9 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
     tokio::select! {
         // Both arms are cancel-safe.
         all = ready.wait_for(|count| *count == size.watchers) => {
-            all.context("watchers ended early")?;
+            all.context("the event subscribers ended early")?;
         }
-        Some(ended) = watching.join_next() => ended.context("a watcher ended early")??,
+        Some(ended) = watching.join_next() => ended.context("an event subscriber ended early")??,
     }
     let per_second = size.updates_per_second / UPDATES_PER_TASK;
     eprintln!("  {} updates/s", per_second * UPDATES_PER_TASK);
@@ -86,11 +86,11 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
     let spent = counters::cpu_seconds(fixture.master()?, false)? - spent;
     let (after, seconds) = (load.counts(), f64::from(size.seconds));
     if let Some(ended) = watching.try_join_next() {
-        ended.context("a watcher ended early")??;
-        bail!("a watcher's stream ended early");
+        ended.context("an event subscriber ended early")??;
+        bail!("the stream of an event subscriber ended early");
     }
     let lags = std::mem::take(&mut *lock(&seen.lags));
-    ensure!(!lags.is_empty(), "no watcher saw any update");
+    ensure!(!lags.is_empty(), "no event subscriber received a task update");
     let lags = Times::from_iter(lags.into_iter().map(Duration::from_micros));
     let decoding = size.watchers.div_ceil(DECODES);
     let bytes = seen.bytes.load(Ordering::Relaxed) as f64;
@@ -129,16 +129,16 @@ async fn watch_events(
     seen: Arc<Seen>,
     subscribed: watch::Sender<usize>,
 ) -> Result<()> {
-    let mut stream = TcpStream::connect(&address).await.context("cannot connect")?;
+    let mut stream = TcpStream::connect(&address).await.context("cannot connect to the master")?;
     let request = http::request(&address, CALL, Encoding::Protobuf, false);
-    stream.write_all(request.as_bytes()).await.context("cannot subscribe")?;
+    stream.write_all(request.as_bytes()).await.context("cannot subscribe to the event stream")?;
     let mut piece = vec![0; 64 * 1024];
     let (mut head, mut in_body) = (Vec::new(), false);
     let mut records = Records::default();
     let mut subscribed = Some(subscribed);
     loop {
-        let read = stream.read(&mut piece).await.context("a watcher's stream broke")?;
-        ensure!(read > 0, "the master ended a watcher's stream");
+        let read = stream.read(&mut piece).await.context("cannot read from the event stream")?;
+        ensure!(read > 0, "the master closed the event stream");
         let mut body = piece.get(..read).unwrap_or_default().to_vec();
         if !in_body {
             head.extend_from_slice(&body);
@@ -156,7 +156,7 @@ async fn watch_events(
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         for record in records.take(&body)? {
-            let event = Event::decode(record.as_slice()).context("an event cannot be read")?;
+            let event = Event::decode(record.as_slice()).context("cannot decode an event")?;
             if event.r#type() == event::Type::Subscribed
                 && let Some(subscribed) = subscribed.take()
             {

@@ -19,14 +19,20 @@ impl Fixture {
     /// # Errors
     /// There is no cgroup v2 hierarchy, or the benchmark does not run as root.
     pub fn make() -> Result<Fixture> {
-        let mounts = fs::read_to_string("/proc/self/mountinfo").context("cannot read mounts")?;
+        let mounts = fs::read_to_string("/proc/self/mountinfo")
+            .context("cannot read /proc/self/mountinfo")?;
         let tree = mounts.lines().find(|line| line.contains(" - cgroup2 "));
-        let tree = tree.and_then(|line| line.split(' ').nth(4)).context("no cgroup v2 tree")?;
+        let tree = tree
+            .and_then(|line| line.split(' ').nth(4))
+            .context("no cgroup v2 hierarchy is mounted")?;
         let root = Path::new(tree).join(format!("mezzo-bench-ebpf-{}", std::process::id()));
         let task = root.join("task");
-        fs::create_dir_all(&task).with_context(|| format!("cannot make {task:?}"))?;
-        let fixture =
-            Fixture { root, task, directory: tempfile::tempdir().context("no directory")? };
+        fs::create_dir_all(&task).with_context(|| format!("cannot create {task:?}"))?;
+        let fixture = Fixture {
+            root,
+            task,
+            directory: tempfile::tempdir().context("cannot create a temporary directory")?,
+        };
         mount_bpffs(fixture.directory.path()).context("cannot mount a bpffs")?;
         Ok(fixture)
     }
@@ -42,14 +48,14 @@ impl Fixture {
     }
 
     pub fn id(&self) -> Result<TaskId> {
-        TaskId::of(&self.task).context("the task's cgroup is gone")
+        TaskId::of(&self.task).context("cannot identify the task's cgroup")
     }
 
     /// Creates the cgroups of `count` more tasks.
     pub fn crowd(&self, count: usize) -> Result<Vec<PathBuf>> {
         let make = |number| {
             let path = self.root.join(format!("crowd{number}"));
-            fs::create_dir(&path).with_context(|| format!("cannot make {path:?}"))?;
+            fs::create_dir(&path).with_context(|| format!("cannot create {path:?}"))?;
             Ok(path)
         };
         (0..count).map(make).collect()

@@ -172,7 +172,10 @@ fn snapshot(fixture: &Fixture, sizes: &Sizes, report: &mut dyn FnMut(Measurement
         // A single snapshot is faster than the clock's resolution.
         for _ in 0..REPEATS {
             let all = accounting.snapshot()?;
-            anyhow::ensure!(all.len() > sizes.crowd, "the snapshot lacks tasks");
+            anyhow::ensure!(
+                all.len() > sizes.crowd,
+                "the eBPF counter snapshot has fewer tasks than were registered"
+            );
         }
         ours.push((own_nanoseconds()? - before) / REPEATS as f64 / 1e6);
         times.push(begin.elapsed().as_secs_f64() * 1e3 / REPEATS as f64);
@@ -228,7 +231,8 @@ fn open(fixture: &Fixture, delays: bool) -> Result<Accounting> {
 /// timing overhead.
 fn by_kernel(fixture: &Fixture, work: &mut Work, delays: bool, names: &[&str]) -> Result<String> {
     let accounting = open(fixture, delays)?;
-    let statistics = bpf_run_time_statistics().context("no run-time statistics")?;
+    let statistics =
+        bpf_run_time_statistics().context("cannot enable the kernel's eBPF run-time statistics")?;
     work.nanoseconds(EVENTS)?;
     drop(statistics);
     let mut said = Vec::new();
@@ -237,7 +241,7 @@ fn by_kernel(fixture: &Fixture, work: &mut Work, delays: bool, names: &[&str]) -
         let link = bpf_open(&path).with_context(|| format!("cannot open {path:?}"))?;
         let id = LinkInfo::from_fd(std::os::fd::AsFd::as_fd(&link))?.prog_id;
         let program = ProgInfoIter::default().find(|program| program.id == id);
-        let program = program.with_context(|| format!("the kernel has no program {name}"))?;
+        let program = program.with_context(|| format!("the eBPF program {name} is not loaded"))?;
         let each = program.run_time_ns as f64 / program.run_cnt.max(1) as f64;
         said.push(format!("{name} {each:.0} ns"));
     }
@@ -247,7 +251,8 @@ fn by_kernel(fixture: &Fixture, work: &mut Work, delays: bool, names: &[&str]) -
 
 /// Processor time of this process.
 fn own_nanoseconds() -> Result<f64> {
-    let usage = getrusage(UsageWho::RUSAGE_SELF).context("cannot read own processor time")?;
+    let usage =
+        getrusage(UsageWho::RUSAGE_SELF).context("cannot read the CPU time of this process")?;
     let microseconds =
         |time: nix::sys::time::TimeVal| nix::sys::time::TimeValLike::num_microseconds(&time) as f64;
     Ok((microseconds(usage.user_time()) + microseconds(usage.system_time())) * 1e3)

@@ -64,7 +64,7 @@ impl Drop for Work {
 /// The name is unknown, or a system call fails.
 pub fn serve(name: &str) -> Result<()> {
     let mut processors = CpuSet::new();
-    processors.set(0).context("no processor 0")?;
+    processors.set(0).context("cannot add CPU 0 to the affinity mask")?;
     sched_setaffinity(Pid::from_raw(0), &processors).context("cannot set the CPU affinity")?;
     let mut event: Box<dyn FnMut() -> Result<()>> = match name {
         "datagrams" => datagrams()?,
@@ -140,7 +140,7 @@ fn requests() -> Result<Box<dyn FnMut() -> Result<()>>> {
 
 /// Serves requests until the client disconnects.
 fn answer(mut server: TcpStream) -> Result<()> {
-    let mut file = tempfile::tempfile().context("no file to write to")?;
+    let mut file = tempfile::tempfile().context("cannot create a temporary file")?;
     let mut request = [0; REQUEST];
     let mut state = 1u64;
     for number in 1.. {

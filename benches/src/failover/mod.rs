@@ -85,7 +85,7 @@ impl Fixture {
         masters.set_variable(name, value);
         masters.start_founders()?;
         let list = masters.addresses();
-        let directory = tempfile::tempdir().context("cannot make a directory")?;
+        let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
         let mut tenants = Tenants::subscribe(&list, size.frameworks).await?;
         let (agents, tasks) = (size.agents, size.tasks_per_agent);
         eprintln!("  {agents} agents with {tasks} tasks each");
@@ -193,7 +193,10 @@ impl Fixture {
         let failed_at = Instant::now();
         let writing = self.write(leader);
         self.masters.end(leader, Signal::SIGKILL)?;
-        let commit = writing.await.context("a writer ended")??.duration_since(failed_at);
+        let commit = writing
+            .await
+            .context("the task that writes to the masters panicked or was cancelled")??
+            .duration_since(failed_at);
         let offer = self.probe.offered_since(failed_at).await?.duration_since(failed_at);
         self.all_agents()?;
         let whole = failed_at.elapsed();
@@ -206,7 +209,10 @@ impl Fixture {
         let leader = self.masters.leader()?;
         let failed_at = Instant::now();
         self.masters.signal(leader, Signal::SIGSTOP)?;
-        let written = self.write(leader).await.context("a writer ended")?;
+        let written = self
+            .write(leader)
+            .await
+            .context("the task that writes to the masters panicked or was cancelled")?;
         // Restart the stopped master. Resuming it is not part of this benchmark.
         self.masters.end(leader, Signal::SIGKILL)?;
         self.masters.start_founder(leader)?;
@@ -231,7 +237,7 @@ impl Fixture {
                     bail!("nothing was committed for {} s: {written:?}", TIMEOUT.as_secs());
                 }
             }
-            bail!("there are no other masters")
+            bail!("no other master is available for the write")
         })
     }
 
@@ -258,7 +264,7 @@ impl Fixture {
     /// Waits until the leader reports all tasks as running, and all masters have recovered the log.
     fn settled(&mut self) -> Result<()> {
         self.leader_has("master/tasks_running", f64::from(self.tasks))?;
-        self.masters.wait("all masters to have the log", |masters| {
+        self.masters.wait("all masters to recover the log", |masters| {
             let has_all = |index| masters.metric(index, "registrar/log/recovered") == Some(1.0);
             (0..3).all(has_all).then_some(())
         })
@@ -278,8 +284,8 @@ mod tests {
     #[test]
     fn each_failure_is_survived_and_timed() {
         let size = Size { agents: 20, tasks_per_agent: 2, frameworks: 2, kills: 2, stops: 1 };
-        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-        let rows = runtime.block_on(measure(&size)).expect("measured");
+        let runtime = tokio::runtime::Runtime::new().expect("the runtime should start");
+        let rows = runtime.block_on(measure(&size)).expect("the benchmark should succeed");
         assert_eq!(rows.len(), 6);
         assert!(rows.iter().all(|row| row.value > 0.0));
     }

@@ -21,7 +21,7 @@ impl Probe {
     pub async fn subscribe(masters: &str) -> Result<Probe> {
         let framework = Framework::new("probe", "nobody").roles([ROLE]).failover_timeout(TIMEOUT);
         let connected = Scheduler::connect(masters, framework).await;
-        let (calls, mut events) = connected.context("cannot subscribe")?;
+        let (calls, mut events) = connected.context("cannot subscribe the probe framework")?;
         let (report, offered) = watch::channel(None);
         tokio::spawn(async move {
             // The subscription lives as long as both of its halves.
@@ -49,7 +49,7 @@ impl Probe {
         let offered = waiting
             .await
             .context("timed out waiting for an offer")?
-            .context("the probe has ended")?;
+            .context("the probe framework has stopped")?;
         offered.context("timed out waiting for an offer")
     }
 }

@@ -28,7 +28,7 @@ impl Tenants {
             let framework = Framework::new(format!("tenant-{number}"), "nobody");
             let framework = framework.failover_timeout(TIMEOUT);
             let scheduler = Scheduler::new(masters, framework).event_queue(65_536);
-            subscribed.push(scheduler.start().await.context("cannot subscribe")?);
+            subscribed.push(scheduler.start().await.context("cannot subscribe the framework")?);
         }
         Ok(Tenants { subscribed, living: JoinSet::new() })
     }
@@ -44,10 +44,11 @@ impl Tenants {
         let ended = async { self.living.join_next().await };
         tokio::select! {
             all = all => {
-                all.context("timed out waiting for all tasks to start")?.context("the tenants have ended")?;
+                all.context("timed out waiting for all tasks to start")?
+                    .context("the frameworks that fill the cluster have stopped")?;
                 Ok(())
             }
-            ended = ended => bail!("a tenant ended early: {ended:?}"),
+            ended = ended => bail!("a framework that fills the cluster stopped early: {ended:?}"),
         }
     }
 }

@@ -53,12 +53,13 @@ impl Floor {
         ensure!(!parents.is_empty(), "there are no control groups in {MOUNT_POINT}");
         for parent in &mut parents {
             parent.push(format!("mezzo-floor-{}", std::process::id()));
-            fs::create_dir(&parent).with_context(|| format!("cannot make {}", parent.display()))?;
+            fs::create_dir(&parent)
+                .with_context(|| format!("cannot create {}", parent.display()))?;
             // On cgroup v2, enable the controllers for child groups. v1 has no such file.
             let control = parent.join("cgroup.subtree_control");
             let _ = fs::write(control, "+cpu +memory +pids");
         }
-        Ok(Floor { root: root.context("cannot make a directory")?, parents, count: 0 })
+        Ok(Floor { root: root.context("cannot create a temporary directory")?, parents, count: 0 })
     }
 
     pub(super) fn round(&mut self) -> Result<Round> {
@@ -70,7 +71,7 @@ impl Floor {
 
         let begin = Instant::now();
         for group in &groups {
-            fs::create_dir(group).with_context(|| format!("cannot make {}", group.display()))?;
+            fs::create_dir(group).with_context(|| format!("cannot create {}", group.display()))?;
         }
         for (file, value) in LIMITS {
             for group in &groups {
@@ -90,18 +91,22 @@ impl Floor {
             | CloneFlags::CLONE_NEWNS
             | CloneFlags::CLONE_NEWIPC
             | CloneFlags::CLONE_NEWUTS;
-        let pid = fork(Parent::This, namespaces, Keep::all(), child).context("cannot fork")?;
+        let pid = fork(Parent::This, namespaces, Keep::all(), child)
+            .context("cannot fork the container process")?;
         for group in &groups {
-            write_existing(&group.join("cgroup.procs"), &pid.to_string())
-                .with_context(|| format!("cannot enter {}", group.display()))?;
+            write_existing(&group.join("cgroup.procs"), &pid.to_string()).with_context(|| {
+                format!("cannot move the child into the cgroup {}", group.display())
+            })?;
         }
         write(&go, b"x").context("cannot signal the child to continue")?;
         drop(say);
         // The child's write end closes on exec, or when the child exits after reporting an error.
         let mut word = String::new();
-        fs::File::from(said).read_to_string(&mut word).context("cannot listen")?;
+        fs::File::from(said)
+            .read_to_string(&mut word)
+            .context("cannot read from the child's error pipe")?;
         let exec = begin.elapsed();
-        let status = waitpid(Pid::from_raw(pid), None).context("cannot wait")?;
+        let status = waitpid(Pid::from_raw(pid), None).context("cannot wait for the child")?;
         for group in &groups {
             fs::remove_dir(group).with_context(|| format!("cannot remove {}", group.display()))?;
         }
@@ -143,7 +148,7 @@ fn contain(root: &Path, gate: &OwnedFd) -> Result<std::convert::Infallible, Stri
 
 /// Returns the write end and the read end of a new pipe.
 fn pipe() -> Result<(OwnedFd, OwnedFd)> {
-    let (reader, writer) = pipe2(OFlag::O_CLOEXEC).context("cannot make a pipe")?;
+    let (reader, writer) = pipe2(OFlag::O_CLOEXEC).context("cannot create a pipe")?;
     Ok((writer, reader))
 }
 

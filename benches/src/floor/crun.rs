@@ -39,13 +39,13 @@ impl Crun {
     /// When the bundle cannot be written or the shell cannot be started.
     pub fn start() -> Result<Crun> {
         let bundle = tempfile::Builder::new().prefix("mezzo-crun-").tempdir();
-        let bundle = bundle.context("cannot make a directory for crun")?;
+        let bundle = bundle.context("cannot create a directory for crun")?;
         let root = bundle.path().join("rootfs");
         for directory in ["usr", "proc", "dev", "tmp"] {
-            fs::create_dir_all(root.join(directory)).context("cannot make crun's root")?;
+            fs::create_dir_all(root.join(directory)).context("cannot create crun's root")?;
         }
         for name in ["bin", "lib", "lib64"] {
-            symlink(format!("usr/{name}"), root.join(name)).context("cannot make crun's root")?;
+            symlink(format!("usr/{name}"), root.join(name)).context("cannot create crun's root")?;
         }
         fs::write(bundle.path().join("config.json"), config().to_string())
             .context("cannot write crun's configuration")?;
@@ -53,7 +53,7 @@ impl Crun {
         command.args(["--mount", "sh", "-c", SCRIPT, "sh"]).arg(bundle.path());
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().context("cannot start a shell for crun")?;
-        let answers = child.stdout.take().context("the shell has no output")?;
+        let answers = child.stdout.take().context("the stdout of crun's shell is not piped")?;
         let commands = child.stdin.take();
         Ok(Crun { child, commands, answers: BufReader::new(answers), _bundle: bundle })
     }
@@ -69,7 +69,10 @@ impl Crun {
         let mut line = String::new();
         self.answers.read_line(&mut line).context("cannot read from crun's shell")?;
         let time = begin.elapsed();
-        ensure!(line.trim() == count.to_string(), "{line:?} of {count} runs of crun worked");
+        ensure!(
+            line.trim() == count.to_string(),
+            "expected {count} successful runs of crun, but its shell printed {line:?}"
+        );
         Ok(time)
     }
 }

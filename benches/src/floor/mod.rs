@@ -48,8 +48,9 @@ impl Floor {
         let own = std::env::current_exe().context("cannot find the path of this executable")?;
         let mut command = Command::new(own);
         command.args(["floor", name]).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut child = command.spawn().with_context(|| format!("cannot start floor `{name}`"))?;
-        let answers = child.stdout.take().context("the baseline has no output")?;
+        let mut child =
+            command.spawn().with_context(|| format!("cannot start the baseline `{name}`"))?;
+        let answers = child.stdout.take().context("the baseline's stdout is not piped")?;
         let commands = child.stdin.take();
         Ok(Floor { child, commands, answers: BufReader::new(answers) })
     }
@@ -94,7 +95,7 @@ pub fn serve(name: &str) -> Result<()> {
             let mut floor = container::Floor::new()?;
             return serve_rounds(&mut || floor.round());
         }
-        _ => bail!("there is no floor `{name}`"),
+        _ => bail!("unknown baseline `{name}`"),
     };
     serve_rounds(round)
 }

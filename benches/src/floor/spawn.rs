@@ -14,7 +14,7 @@ pub(super) fn round() -> Result<Round> {
     command.stdin(Stdio::null());
     let begin = Instant::now();
     // With vfork, `spawn` returns when the child calls exec.
-    let mut child = command.spawn().context("cannot spawn")?;
+    let mut child = command.spawn().context("cannot start the child process")?;
     let exec = begin.elapsed();
     let status = child.wait().context("cannot wait for a child")?;
     let life = begin.elapsed();

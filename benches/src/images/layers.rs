@@ -24,7 +24,8 @@ pub(super) fn push(registry: &Registry, megabytes: u64, layers: u64) -> Result<S
     for _ in 0..layers {
         let (mut names, mut bytes) = (Vec::new(), 0);
         while bytes < (megabytes << 20) / layers {
-            let (path, size) = files.next().context("/usr has too few files")?;
+            let (path, size) =
+                files.next().context("/usr has too few files to fill the test image")?;
             names.extend(path.as_os_str().as_bytes().iter().skip(1).chain(b"\0"));
             bytes += size;
         }

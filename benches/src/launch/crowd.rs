@@ -22,8 +22,8 @@ const FOREVER: [&str; 2] = ["sleep", "100000"];
 /// Pids of master, agent and launcher.
 pub(super) fn daemons(cluster: &Cluster) -> Result<[i32; 3]> {
     let directory = cluster.directory().to_string_lossy().into_owned();
-    let master = cluster.master_pid().context("there is no master")?;
-    let agent = cluster.agent_pid().context("there is no agent")?;
+    let master = cluster.master_pid().context("the master is not running")?;
+    let agent = cluster.agent_pid().context("the agent is not running")?;
     Ok([master, agent, counters::process("mezzo-launcher", &directory)?])
 }
 
@@ -87,7 +87,7 @@ async fn endings(
         let (status, _) = driver.start(&task).await?;
         let command = command_of(cluster, &status)?;
         let begin = Instant::now();
-        kill(Pid::from_raw(command), Signal::SIGKILL).context("cannot kill a command")?;
+        kill(Pid::from_raw(command), Signal::SIGKILL).context("cannot kill a task's command")?;
         driver.update(task.id(), is_terminal).await?;
         let time = begin.elapsed();
         times.add(time);
@@ -128,10 +128,10 @@ fn bare_ending() -> Result<Duration> {
     let mut child = std::process::Command::new(FOREVER[0])
         .arg(FOREVER[1])
         .spawn()
-        .context("cannot start a bare child")?;
+        .context("cannot start the baseline's child process")?;
     let begin = Instant::now();
-    child.kill().context("cannot kill a bare child")?;
-    child.wait().context("cannot wait for a bare child")?;
+    child.kill().context("cannot kill the baseline's child process")?;
+    child.wait().context("cannot wait for the baseline's child process")?;
     Ok(begin.elapsed())
 }
 
@@ -175,14 +175,17 @@ fn recovery(cluster: &mut Cluster, sizes: &Sizes) -> Result<Measurement> {
         cluster.start_agent()?;
         whole.push(cluster.agent_start().as_secs_f64() * 1e3);
         let text = http_get(cluster.agent_address(), "/metrics/snapshot")?;
-        let snapshot: serde_json::Value = serde_json::from_str(&text).context("no metrics")?;
+        let snapshot: serde_json::Value =
+            serde_json::from_str(&text).context("the agent's metrics are not valid JSON")?;
         let running = snapshot["slave/tasks_running"].as_f64();
         ensure!(
             running == Some(sizes.crowd as f64),
             "{running:?} of {} tasks are running",
             sizes.crowd
         );
-        let seconds = snapshot["slave/recovery_time_secs"].as_f64().context("no recovery time")?;
+        let seconds = snapshot["slave/recovery_time_secs"]
+            .as_f64()
+            .context("the agent's metrics have no recovery time")?;
         inside.push(seconds * 1e3);
     }
     Ok(Measurement {
@@ -206,19 +209,20 @@ fn recovery(cluster: &mut Cluster, sizes: &Sizes) -> Result<Measurement> {
 fn init_of(status: &TaskStatus) -> Result<i32> {
     let container = status.container_status.as_ref();
     let pid = container.and_then(|container| container.executor_pid);
-    Ok(i32::try_from(pid.context("a running task without a pid")?)?)
+    Ok(i32::try_from(pid.context("the status of a running task has no pid")?)?)
 }
 
 /// Returns the pid of the task's command: the process in the container's cgroup that is not init.
 fn command_of(cluster: &Cluster, status: &TaskStatus) -> Result<i32> {
     let init = init_of(status)?;
     let id = status.container_status.as_ref().and_then(|status| status.container_id.as_ref());
-    let id = id.context("a running task without a container")?;
+    let id = id.context("the status of a running task has no container id")?;
     let hierarchies = ["memory", "unified", ""].map(|name| format!("/sys/fs/cgroup/{name}"));
     let files =
         hierarchies.map(|dir| format!("{dir}/{}/{}/cgroup.procs", cluster.cgroup(), id.value));
     let text = files.iter().find_map(|file| fs::read_to_string(file).ok());
-    let text = text.context("a running task without a control group")?;
+    let text = text.context("cannot read the cgroup of a running task")?;
     let mut pids = text.lines().filter_map(|line| line.parse().ok());
-    pids.find(|pid| *pid != init).context("a running task without a command")
+    pids.find(|pid| *pid != init)
+        .context("the cgroup of a running task has no process other than init")
 }

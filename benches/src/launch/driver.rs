@@ -23,18 +23,18 @@ pub struct Driver {
 impl Driver {
     pub async fn connect(master: &str) -> Result<Driver> {
         let connected = Scheduler::connect(master, Framework::new("bench", "root")).await;
-        let (calls, events) = connected.context("cannot subscribe")?;
+        let (calls, events) = connected.context("cannot subscribe the framework")?;
         let (offers, answers) = (VecDeque::new(), JoinSet::new());
         Ok(Driver { calls, events, offers, answers, tasks: 0 })
     }
 
     pub async fn teardown(self) -> Result<()> {
-        self.calls.teardown().await.context("cannot tear down")
+        self.calls.teardown().await.context("cannot tear down the framework")
     }
 
     /// Acknowledges the last update, so that the cluster becomes idle.
     pub async fn settle(&mut self) -> Result<()> {
-        self.events.settle().await.context("cannot acknowledge")
+        self.events.settle().await.context("cannot acknowledge the last status update")
     }
 
     /// Creates a task with a unique id.
@@ -148,7 +148,7 @@ impl Driver {
     /// Handles one event, and returns its status if it is an update. Cancel-safe.
     pub async fn next(&mut self) -> Result<Option<TaskStatus>> {
         while let Some(answer) = self.answers.try_join_next() {
-            answer.context("a launch was not sent")??;
+            answer.context("the task that sends a launch panicked or was cancelled")??;
         }
         let event = tokio::time::timeout(TIMEOUT, self.events.next()).await;
         match event

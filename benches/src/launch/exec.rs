@@ -49,6 +49,7 @@ pub(super) async fn measure(
 
 fn latest(cluster: &Cluster) -> Result<f64> {
     let text = http_get(cluster.agent_address(), "/metrics/snapshot")?;
-    let snapshot: serde_json::Value = serde_json::from_str(&text).context("no metrics")?;
+    let snapshot: serde_json::Value =
+        serde_json::from_str(&text).context("the agent's metrics are not valid JSON")?;
     snapshot[LATEST].as_f64().with_context(|| format!("the agent does not report {LATEST}"))
 }

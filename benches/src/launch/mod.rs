@@ -107,5 +107,5 @@ async fn all(
 
 async fn step<T>(name: &str, work: impl Future<Output = Result<T>>) -> Result<T> {
     eprintln!("  {name}");
-    work.await.with_context(|| format!("cannot measure: {name}"))
+    work.await.with_context(|| format!("the measurement '{name}' failed"))
 }

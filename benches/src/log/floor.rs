@@ -31,7 +31,7 @@ impl Floor {
         let mut command = Command::new(&program);
         command.arg(dir).arg(bytes.to_string()).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().context("cannot start the baseline")?;
-        let answers = child.stdout.take().context("the baseline has no output")?;
+        let answers = child.stdout.take().context("the baseline's stdout is not piped")?;
         let commands = child.stdin.take();
         Ok(Floor { child, commands, answers: BufReader::new(answers) })
     }

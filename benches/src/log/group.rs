@@ -27,7 +27,9 @@ impl Group {
     pub fn start(dir: &Path, size: usize) -> Result<Group> {
         let own = std::env::current_exe().context("cannot find the path of this executable")?;
         let listeners = (0..size).map(|_| TcpListener::bind("127.0.0.1:0"));
-        let listeners = listeners.collect::<Result<Vec<_>, _>>().context("cannot listen")?;
+        let listeners = listeners
+            .collect::<Result<Vec<_>, _>>()
+            .context("cannot bind a port for a log node")?;
         let addresses = listeners.iter().map(|listener| Ok(listener.local_addr()?.to_string()));
         let addresses = addresses.collect::<Result<Vec<_>>>()?;
         // Release the ports for the nodes to bind.
@@ -42,8 +44,8 @@ impl Group {
                 .arg(number.to_string())
                 .arg(dir.join(format!("node-{size}-{number}")));
             command.args(&addresses).stdin(Stdio::piped()).stdout(Stdio::piped());
-            let mut child = command.spawn().context("cannot start a node")?;
-            let output = child.stdout.take().context("a node has no output")?;
+            let mut child = command.spawn().context("cannot start a log node")?;
+            let output = child.stdout.take().context("the stdout of a log node is not piped")?;
             let commands = child.stdin.take();
             let sender = sender.clone();
             std::thread::spawn(move || {

@@ -74,7 +74,7 @@ pub fn run(all: &launch::Sizes, report: &mut dyn FnMut(Measurement)) -> Result<(
 
 fn measure(size: &Size, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let conditions = Conditions::now()?;
-    let dir = tempfile::tempdir().context("cannot make a directory")?;
+    let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
     let mut floor = Floor::start(dir.path(), BYTES)?;
     let mut one = Group::start(dir.path(), 1)?;
     let mut three = Group::start(dir.path(), 3)?;
@@ -233,14 +233,14 @@ mod tests {
 
     #[test]
     fn the_floors_answer_for_every_record() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let mut floor = Floor::start(dir.path(), BYTES).expect("starts");
-        assert_eq!(floor.raw(3).expect("appends").len(), 3);
-        assert_eq!(floor.group(4).expect("appends").len(), 4);
+        let dir = tempfile::tempdir().expect("a temporary directory should be created");
+        let mut floor = Floor::start(dir.path(), BYTES).expect("the process should start");
+        assert_eq!(floor.raw(3).expect("the baseline should append to one file").len(), 3);
+        assert_eq!(floor.group(4).expect("the baseline should append to three files").len(), 4);
         drop(floor);
         let length = |number: u64| {
             let file = dir.path().join(format!("floor-{number}"));
-            std::fs::metadata(file).expect("is there").len()
+            std::fs::metadata(file).expect("the path should exist").len()
         };
         let record = BYTES as u64 + 8;
         assert_eq!(length(0), 7 * record);

@@ -43,10 +43,13 @@ type Running = Arc<Mutex<Option<Run>>>;
 /// # Errors
 /// When the log cannot be started, or fails.
 pub fn serve(arguments: &[String]) -> Result<()> {
-    let [id, dir, addresses @ ..] = arguments else { bail!("log-node ID DIRECTORY ADDRESS…") };
+    let [id, dir, addresses @ ..] = arguments else {
+        bail!("usage: log-node ID DIRECTORY ADDRESS…")
+    };
     let id: u64 = id.parse().context("invalid node id")?;
     let addresses = addresses.iter().map(|address| address.parse());
-    let addresses = addresses.collect::<Result<Vec<SocketAddr>, _>>().context("no address")?;
+    let addresses =
+        addresses.collect::<Result<Vec<SocketAddr>, _>>().context("invalid node address")?;
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = runtime.worker_threads(2).enable_all().build();
     let runtime = runtime.context("cannot start the runtime")?;
@@ -68,7 +71,9 @@ pub fn serve(arguments: &[String]) -> Result<()> {
     })?;
     let own = addresses[id as usize - 1];
     let server = Server::builder().add_service(service(log.inbox()));
-    let listener = runtime.block_on(tokio::net::TcpListener::bind(own)).context("cannot listen")?;
+    let listener = runtime
+        .block_on(tokio::net::TcpListener::bind(own))
+        .context("cannot listen on this node's address")?;
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
     runtime.spawn(server.serve_with_incoming(incoming));
     let running = Running::default();
@@ -93,7 +98,7 @@ fn listen(log: &Log, running: &Running) {
 
 fn begin(order: &str, log: &Log, running: &Running) -> Result<()> {
     let mut words = order.split(' ');
-    let kind = words.next().context("no order")?;
+    let kind = words.next().context("the command is empty")?;
     let numbers: Vec<usize> = words.map(str::parse).collect::<Result<_, _>>()?;
     let (mut entries, window, ms): (Entries, _, _) = match (kind, numbers.as_slice()) {
         ("one", &[left, bytes]) => {
@@ -108,7 +113,7 @@ fn begin(order: &str, log: &Log, running: &Running) -> Result<()> {
             let mut placements = Placements::new()?;
             (Box::new(move || placements.accept()), window, ms)
         }
-        _ => bail!("unknown command"),
+        _ => bail!("unknown command; expected `one`, `many` or `place` with its numbers"),
     };
     // Hold the lock, so that commits are handled only after the whole window is proposed.
     let mut running = running.lock().unwrap_or_else(PoisonError::into_inner);

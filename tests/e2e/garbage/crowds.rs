@@ -14,13 +14,13 @@ const MEMORY_PER_CONNECTION: u64 = 16 * 1024;
 
 #[tokio::test]
 async fn daemons_serve_despite_ten_thousand_idle_connections() {
-    let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).expect("limits");
+    let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).expect("the file limit should be readable");
     assert!(
         hard as usize >= CROWD + 1000,
-        "the hard limit of open files is {hard}: raise it (ulimit -Hn)"
+        "the hard limit of open files is only {hard}; raise it with `ulimit -Hn`"
     );
-    setrlimit(Resource::RLIMIT_NOFILE, hard, hard).expect("raised");
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    setrlimit(Resource::RLIMIT_NOFILE, hard, hard).expect("the file limit should be raised");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     check_service(&mut probe, "before", 3).await;
     let baseline = Baseline::of(&cluster);
@@ -28,11 +28,11 @@ async fn daemons_serve_despite_ten_thousand_idle_connections() {
     for (name, address) in addresses {
         let address = address.to_owned();
         let connecting = tokio::task::spawn_blocking(move || {
-            let connect = |_| TcpStream::connect(&address).expect("the crowd gets in");
+            let connect = |_| TcpStream::connect(&address).expect("connect should succeed");
             (0..CROWD).map(connect).collect::<Vec<TcpStream>>()
         });
         check_service(&mut probe, &format!("{name}-crowding"), 5).await;
-        let crowd = connecting.await.expect("all connected");
+        let crowd = connecting.await.expect("all clients should connect");
         check_service(&mut probe, &format!("{name}-crowded"), 5).await;
         baseline.check_memory(CROWD as u64 * MEMORY_PER_CONNECTION);
         // The daemon closes idle connections itself, without help from the client.

@@ -36,7 +36,7 @@ impl Starved {
         leave_files(pid, 2);
         let busy = (0..6).map(|_| {
             let mut stream = connect(address);
-            stream.write_all(UNENDING).expect("sends");
+            stream.write_all(UNENDING).expect("the bytes should be sent");
             stream
         });
         Starved { pid, busy: busy.collect() }
@@ -45,7 +45,8 @@ impl Starved {
     /// Restores the limit, then closes the connections. In the other order the daemon could accept a waiting client
     /// with its last descriptor, and evict it at once.
     fn feed(self) {
-        let (soft, _) = getrlimit(Resource::RLIMIT_NOFILE).expect("limits");
+        let (soft, _) =
+            getrlimit(Resource::RLIMIT_NOFILE).expect("the file limit should be readable");
         limit_files(self.pid, &soft.to_string());
         drop(self.busy);
     }
@@ -54,10 +55,13 @@ impl Starved {
 /// Lets a process open only `count` more files.
 fn leave_files(pid: i32, count: usize) {
     let open: Vec<usize> = std::fs::read_dir(format!("/proc/{pid}/fd"))
-        .expect("it runs")
+        .expect("the process should be running")
         .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
         .collect();
-    let last = (0..).filter(|number| !open.contains(number)).nth(count - 1).expect("some are free");
+    let last = (0..)
+        .filter(|number| !open.contains(number))
+        .nth(count - 1)
+        .expect("enough descriptors should be free");
     limit_files(pid, &(last + 1).to_string());
 }
 
@@ -65,20 +69,22 @@ fn leave_files(pid: i32, count: usize) {
 fn limit_files(pid: i32, limit: &str) {
     let mut command = Command::new("prlimit");
     command.arg(format!("--pid={pid}")).arg(format!("--nofile={limit}:"));
-    assert!(command.status().expect("prlimit runs").success());
+    assert!(command.status().expect("prlimit should run").success());
 }
 
 /// Waits until all threads of a process sleep, which proves that it does not spin.
 fn await_rest(pid: i32) {
     let end = Instant::now() + PATIENCE;
     let rests = || {
-        let threads = std::fs::read_dir(format!("/proc/{pid}/task")).expect("it runs").flatten();
+        let threads = std::fs::read_dir(format!("/proc/{pid}/task"))
+            .expect("the process should be running")
+            .flatten();
         let mut stats = threads.filter_map(|t| std::fs::read_to_string(t.path().join("stat")).ok());
         stats.all(|stat| stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with('S')))
     };
     let mut looks = 0;
     while looks < 10 {
-        assert!(Instant::now() < end, "process {pid} does not come to rest");
+        assert!(Instant::now() < end, "process {pid} is still busy; all its threads should sleep");
         looks = if rests() { looks + 1 } else { 0 };
         std::thread::yield_now();
     }
@@ -88,21 +94,23 @@ fn health(address: &str) -> TcpStream {
     let mut stream = connect(address);
     stream
         .write_all(b"GET /health HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
-        .expect("waits in the backlog");
+        .expect("the request should wait in the backlog");
     stream
 }
 
 #[tokio::test]
 async fn descriptor_exhaustion_delays_new_clients_and_spares_running_tasks() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     check_service(&mut probe, "before", 1).await;
 
-    let pid = cluster.master_pid().expect("runs");
+    let pid = cluster.master_pid().expect("the master should be running");
     let starved = Starved::starve(pid, cluster.address());
     let mut waiting = health(cluster.address());
     let paused = |cluster: &Cluster| (cluster.logged(Daemon::Master, PAUSED) > 0).then_some(());
-    cluster.wait("the master to pause", paused).expect("it does");
+    cluster
+        .wait("the master to pause accepting connections", paused)
+        .expect("the wait should succeed");
     // The master serves existing connections and does not spin.
     check_service(&mut probe, "master-starved", 5).await;
     await_rest(pid);
@@ -115,16 +123,18 @@ async fn descriptor_exhaustion_delays_new_clients_and_spares_running_tasks() {
     let script = format!("while [ ! -e {} ]; do sleep 0.05; done; exit 5", go.display());
     probe.launch(task("steady").shell(script));
     probe.until_running("steady").await;
-    let pid = cluster.agent_pid().expect("runs");
+    let pid = cluster.agent_pid().expect("the agent should be running");
     let starved = Starved::starve(pid, cluster.agent_address());
     let mut waiting = health(cluster.agent_address());
     let paused = |cluster: &Cluster| (cluster.logged(Daemon::Agent, PAUSED) > 0).then_some(());
-    cluster.wait("the agent to pause", paused).expect("it does");
+    cluster
+        .wait("the agent to pause accepting connections", paused)
+        .expect("the wait should succeed");
     // A new task fails with a clear message, and a running task ends normally.
     let status = probe.run(task("new").shell("true")).await;
     assert_eq!(status.state(), TaskState::TaskFailed);
     assert!(status.message().contains("Too many open files"), "{}", status.message());
-    std::fs::write(go, "").expect("writes");
+    std::fs::write(go, "").expect("the write should succeed");
     let status = probe.ending("steady").await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5), "{}", status.message());
     await_rest(pid);
@@ -135,7 +145,7 @@ async fn descriptor_exhaustion_delays_new_clients_and_spares_running_tasks() {
     // The postponed cleanup completes.
     let end = Instant::now() + Duration::from_secs(60);
     while !cluster.strays().is_empty() {
-        assert!(Instant::now() < end, "left behind: {:#?}", cluster.strays());
+        assert!(Instant::now() < end, "the cleanup left these behind: {:#?}", cluster.strays());
         std::thread::sleep(Duration::from_millis(20));
     }
 }
@@ -146,11 +156,14 @@ async fn rejects_unauthenticated_streams() {
     let keys = Keys::new();
     let cluster = keys.cluster();
     let endpoint = format!("http://{}", cluster.address());
-    let endpoint = Endpoint::from_shared(endpoint).expect("an address");
-    let mut grpc = Grpc::new(endpoint.connect().await.expect("connects"));
-    grpc.ready().await.expect("ready");
-    let path = "/grpc.health.v1.Health/Watch".parse().expect("a path");
+    let endpoint = Endpoint::from_shared(endpoint).expect("the address should be valid");
+    let mut grpc = Grpc::new(endpoint.connect().await.expect("connect should succeed"));
+    grpc.ready().await.expect("the gRPC channel should be ready");
+    let path = "/grpc.health.v1.Health/Watch".parse().expect("the gRPC path should be valid");
     let codec = CheckedCodec::<(), Bytes>::default();
     let refused = grpc.server_streaming(tonic::Request::new(()), path, codec).await;
-    assert_eq!(refused.expect_err("no principal").code(), Code::Unauthenticated);
+    assert_eq!(
+        refused.expect_err("a stream without a principal should be refused").code(),
+        Code::Unauthenticated
+    );
 }

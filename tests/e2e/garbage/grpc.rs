@@ -26,8 +26,9 @@ struct Raw {
 }
 
 async fn channel(address: &str) -> Channel {
-    let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("an address");
-    endpoint.connect().await.expect("connects")
+    let endpoint =
+        Endpoint::from_shared(format!("http://{address}")).expect("the address should be valid");
+    endpoint.connect().await.expect("connect should succeed")
 }
 
 async fn connect(
@@ -35,10 +36,11 @@ async fn connect(
     first: Raw,
 ) -> Result<(mpsc::Sender<Raw>, Streaming<ConnectResponse>), Status> {
     let (sender, requests) = mpsc::channel(8);
-    sender.send(first).await.expect("room");
+    sender.send(first).await.expect("the call should be sent");
     let mut grpc = Grpc::new(channel(address).await);
-    grpc.ready().await.expect("ready");
-    let path = "/mezzo.v1.scheduler.Scheduler/Connect".parse().expect("a path");
+    grpc.ready().await.expect("the gRPC channel should be ready");
+    let path =
+        "/mezzo.v1.scheduler.Scheduler/Connect".parse().expect("the gRPC path should be valid");
     let codec = CheckedCodec::<Raw, ConnectResponse>::default();
     let request = Request::new(ReceiverStream::new(requests));
     let answer = grpc.streaming(request, path, codec).await?;
@@ -68,11 +70,11 @@ fn field(number: u32, payload: &[u8]) -> Vec<u8> {
 
 #[tokio::test]
 async fn grpc_validates_calls_and_preserves_unknown_fields() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     // SUBSCRIBE of a framework with a user and no name.
     let nameless = [vec![0x10, 1], field(3, &field(1, &field(1, b"root")))].concat();
     let refused = connect(cluster.address(), Raw { seq: 1, call: nameless }).await;
-    let status = refused.expect_err("refused");
+    let status = refused.expect_err("the call should be refused");
     assert_eq!(status.code(), Code::InvalidArgument, "{status}");
     assert_eq!(
         status.message(),
@@ -80,10 +82,15 @@ async fn grpc_validates_calls_and_preserves_unknown_fields() {
     );
 
     let first = Raw { seq: 1, call: subscribe().encode_to_vec() };
-    let (calls, mut answers) = connect(cluster.address(), first).await.expect("subscribed");
+    let (calls, mut answers) =
+        connect(cluster.address(), first).await.expect("the framework should subscribe");
     let (mut framework_id, mut offer) = (None, None);
     while offer.is_none() {
-        let answer = answers.message().await.expect("goes on").expect("goes on");
+        let answer = answers
+            .message()
+            .await
+            .expect("the stream should not fail")
+            .expect("the stream should stay open");
         let Some(Outgoing::Event(event)) = answer.message else { continue };
         match event.r#type() {
             event::Type::Subscribed => framework_id = event.subscribed.map(|s| s.framework_id),
@@ -93,11 +100,14 @@ async fn grpc_validates_calls_and_preserves_unknown_fields() {
             _ => {}
         }
     }
-    let (framework_id, offer) = (framework_id.expect("SUBSCRIBED"), offer.expect("an offer"));
+    let (framework_id, offer) = (
+        framework_id.expect("SUBSCRIBED should have a framework id"),
+        offer.expect("an offer should arrive"),
+    );
 
     // A KILL without a task id gets an error, and the stream stays open.
     let kill = [field(1, &framework_id.encode_to_vec()), vec![0x10, 5], field(6, b"")].concat();
-    calls.send(Raw { seq: 2, call: kill }).await.expect("sent");
+    calls.send(Raw { seq: 2, call: kill }).await.expect("the call should be sent");
     let result = result(&mut answers, 2).await;
     assert_eq!(result.code, 400);
     assert!(result.message.contains("Missing required fields: kill.task_id"), "{}", result.message);
@@ -120,16 +130,16 @@ async fn grpc_validates_calls_and_preserves_unknown_fields() {
     let accept = [field(1, &offer.id.encode_to_vec()), field(2, &operation)].concat();
     let accept =
         [field(1, &framework_id.encode_to_vec()), vec![0x10, 3], field(4, &accept)].concat();
-    calls.send(Raw { seq: 3, call: accept }).await.expect("sent");
+    calls.send(Raw { seq: 3, call: accept }).await.expect("the call should be sent");
     assert_eq!(self::result(&mut answers, 3).await.code, 202);
     let mut cluster = cluster;
-    let seen = cluster.wait("the agent to write the task down", |cluster| {
+    let seen = cluster.wait("the agent to store the task", |cluster| {
         let records = std::fs::read_dir(cluster.agent_work_dir().join("meta")).ok()?;
         let files = records.flatten().filter_map(|entry| std::fs::read(entry.path()).ok());
         let mut files = files.map(Bytes::from);
         files.any(|file| file.windows(marker.len()).any(|part| part == marker)).then_some(())
     });
-    seen.expect("the field is in its records");
+    seen.expect("the unknown field should reach the agent's records");
 }
 
 async fn result(
@@ -137,7 +147,11 @@ async fn result(
     seq: u64,
 ) -> mezzo_proto::v1::scheduler::CallResult {
     loop {
-        let answer = answers.message().await.expect("goes on").expect("goes on");
+        let answer = answers
+            .message()
+            .await
+            .expect("the stream should not fail")
+            .expect("the stream should stay open");
         if let Some(Outgoing::Result(result)) = answer.message
             && result.seq == seq
         {
@@ -148,15 +162,17 @@ async fn result(
 
 #[tokio::test]
 async fn master_logs_and_returns_reason_for_unreadable_agent_message() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut grpc = Grpc::new(channel(cluster.address()).await);
-    grpc.ready().await.expect("ready");
-    let path = "/mezzo.internal.v1.AgentLink/Connect".parse().expect("a path");
+    grpc.ready().await.expect("the gRPC channel should be ready");
+    let path =
+        "/mezzo.internal.v1.AgentLink/Connect".parse().expect("the gRPC path should be valid");
     // A status update whose status lacks its required fields.
     let raw = tokio_stream::once(Raw { seq: 0, call: field(2, b"") });
     let codec = CheckedCodec::<Raw, ConnectResponse>::default();
-    let answer = grpc.streaming(Request::new(raw), path, codec).await.expect("a stream");
-    let status = answer.into_inner().message().await.expect_err("rejected");
+    let answer =
+        grpc.streaming(Request::new(raw), path, codec).await.expect("the stream should open");
+    let status = answer.into_inner().message().await.expect_err("the stream should be rejected");
     assert!(status.message().contains("Missing required fields"), "{status}");
     assert_eq!(cluster.logged(Daemon::Master, "could not read a message of an agent"), 1);
 }
@@ -164,7 +180,7 @@ async fn master_logs_and_returns_reason_for_unreadable_agent_message() {
 /// Also covers the internal agent service and oversized messages.
 #[tokio::test]
 async fn garbage_on_grpc_stream_closes_only_that_stream() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     check_service(&mut probe, "before", 1).await;
     let baseline = Baseline::of(&cluster);
@@ -179,10 +195,16 @@ async fn garbage_on_grpc_stream_closes_only_that_stream() {
         ("/mezzo.v1.master.Operator/Nothing", vec![]),
     ] {
         let mut grpc = Grpc::new(channel.clone());
-        grpc.ready().await.expect("ready");
+        grpc.ready().await.expect("the gRPC channel should be ready");
         let codec = CheckedCodec::<Raw, ConnectResponse>::default();
         let raw = tokio_stream::once(Raw { seq: 1, call });
-        let answer = grpc.streaming(Request::new(raw), path.parse().expect("a path"), codec).await;
+        let answer = grpc
+            .streaming(
+                Request::new(raw),
+                path.parse().expect("the gRPC path should be valid"),
+                codec,
+            )
+            .await;
         // The stream is rejected immediately or closed after its first message.
         if let Ok(answer) = answer {
             let mut messages = answer.into_inner();

@@ -15,21 +15,23 @@ use crate::framework::{Probe, task};
 
 fn connection(path: &Path) -> OwnedFd {
     let flags = SockFlag::SOCK_CLOEXEC;
-    let fd = socket(AddressFamily::Unix, SockType::SeqPacket, flags, None).expect("socket");
-    connect(fd.as_raw_fd(), &UnixAddr::new(path).expect("address")).expect("connects");
+    let fd = socket(AddressFamily::Unix, SockType::SeqPacket, flags, None)
+        .expect("the socket should be created");
+    connect(fd.as_raw_fd(), &UnixAddr::new(path).expect("the socket path should be valid"))
+        .expect("connect should succeed");
     fd
 }
 
 #[tokio::test]
 async fn garbage_on_launcher_socket_does_not_affect_tasks_or_agent_restart() {
-    let mut cluster = Cluster::start(Options::default()).expect("a cluster");
+    let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     let go = cluster.directory().join("go");
     let script = format!("while [ ! -e {} ]; do sleep 0.05; done; exit 5", go.display());
     probe.launch(task("waits").shell(script));
     probe.until_running("waits").await;
     check_service(&mut probe, "before", 1).await;
-    let launcher = cluster.launcher().expect("runs");
+    let launcher = cluster.launcher().expect("the launcher should be running");
     let before = usage(launcher);
 
     let path = cluster.directory().join("run/launcher.sock");
@@ -38,15 +40,15 @@ async fn garbage_on_launcher_socket_does_not_affect_tasks_or_agent_restart() {
     for _ in 0..300 {
         let length = rng.below(40_000);
         let mut packet = rng.bytes(length + 1);
-        packet[0] = u8::try_from(rng.below(3)).expect("small");
+        packet[0] = u8::try_from(rng.below(3)).expect("the value should fit in u8");
         let peer = connection(&path);
         // The launcher may have closed the connection already.
         let _ = send_packet(peer.as_fd(), &packet, &[null().as_fd()], true);
     }
     check_service(&mut probe, "noise", 3).await;
-    cluster.kill_agent().expect("killed");
-    cluster.start_agent().expect("it gets through to the launcher");
-    assert_eq!(cluster.launcher(), Some(launcher), "it is the same one");
+    cluster.kill_agent().expect("the agent should be killed");
+    cluster.start_agent().expect("the agent should reach the launcher");
+    assert_eq!(cluster.launcher(), Some(launcher), "the launcher should be the same process");
 
     // Root in a container can open the files of its PID 1, including the exit file.
     let script = "for f in /proc/1/fd/*; do head -c 100000 /dev/urandom > $f; done; exit 7";
@@ -59,7 +61,7 @@ async fn garbage_on_launcher_socket_does_not_affect_tasks_or_agent_restart() {
         status = probe.run(task(&format!("liar-{again}")).shell(script)).await;
     }
     assert_eq!(status.state(), TaskState::TaskFailed, "{}", status.message());
-    std::fs::write(go, "").expect("writes");
+    std::fs::write(go, "").expect("the write should succeed");
     let status = probe.ending("waits").await;
     assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
     check_service(&mut probe, "after", 1).await;
@@ -74,5 +76,5 @@ async fn garbage_on_launcher_socket_does_not_affect_tasks_or_agent_restart() {
 }
 
 fn null() -> std::fs::File {
-    std::fs::File::open("/dev/null").expect("/dev/null")
+    std::fs::File::open("/dev/null").expect("/dev/null should open")
 }

@@ -30,10 +30,21 @@ struct Usage {
 }
 
 fn usage(pid: i32) -> Usage {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("it runs");
-    let line = status.lines().find(|line| line.starts_with("VmRSS:")).expect("has memory");
-    let kilobytes: u64 = line.split_whitespace().nth(1).expect("a number").parse().expect("digits");
-    let files = std::fs::read_dir(format!("/proc/{pid}/fd")).expect("it runs").count();
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))
+        .expect("the process should be running");
+    let line = status
+        .lines()
+        .find(|line| line.starts_with("VmRSS:"))
+        .expect("the process status should have VmRSS");
+    let kilobytes: u64 = line
+        .split_whitespace()
+        .nth(1)
+        .expect("VmRSS should have a value")
+        .parse()
+        .expect("the text should be a number");
+    let files = std::fs::read_dir(format!("/proc/{pid}/fd"))
+        .expect("the process should be running")
+        .count();
     Usage { memory: kilobytes * 1024, files }
 }
 
@@ -47,7 +58,11 @@ impl Baseline {
         // The agent sets up eBPF accounting in the background, so wait for that.
         let end = Instant::now() + PATIENCE;
         while cluster.logged(Daemon::Agent, "eBPF accounting is ready") == 0 {
-            assert!(Instant::now() < end, "no accounts: {}", cluster.logs());
+            assert!(
+                Instant::now() < end,
+                "timed out waiting for eBPF accounting to be ready: {}",
+                cluster.logs()
+            );
             std::thread::sleep(Duration::from_millis(20));
         }
         let daemons = [("master", cluster.master_pid()), ("agent", cluster.agent_pid())];
@@ -59,7 +74,11 @@ impl Baseline {
     fn check_memory(&self, allowed: u64) {
         for (name, pid, before) in &self.daemons {
             let grown = usage(*pid).memory.saturating_sub(before.memory);
-            println!("{name}: {} KiB before, {} KiB more", before.memory / 1024, grown / 1024);
+            println!(
+                "{name}: memory was {} KiB and grew by {} KiB",
+                before.memory / 1024,
+                grown / 1024
+            );
             assert!(grown <= allowed, "the {name} grew by {grown} bytes, {allowed} are allowed");
         }
     }
@@ -72,7 +91,7 @@ impl Baseline {
                 let now = usage(*pid).files;
                 assert!(
                     Instant::now() < end,
-                    "the {name} has {now} files, {} before",
+                    "the {name} still has {now} open files; it had {} before the test",
                     before.files
                 );
                 std::thread::sleep(Duration::from_millis(20));
@@ -93,9 +112,9 @@ async fn check_service(probe: &mut Probe, round: &str, tasks: usize) {
 }
 
 fn connect(address: &str) -> TcpStream {
-    let stream = TcpStream::connect(address).expect("connects");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a time-out");
-    stream.set_write_timeout(Some(PATIENCE)).expect("a time-out");
+    let stream = TcpStream::connect(address).expect("connect should succeed");
+    stream.set_read_timeout(Some(PATIENCE)).expect("the timeout should be set");
+    stream.set_write_timeout(Some(PATIENCE)).expect("the timeout should be set");
     stream
 }
 
@@ -120,7 +139,10 @@ fn read_to_end(stream: &mut TcpStream) -> Vec<u8> {
             Ok(length) => answer.extend_from_slice(&buffer[..length]),
             Err(error) if error.kind() == ErrorKind::ConnectionReset => return answer,
             Err(error) => {
-                panic!("the connection stays open ({error}) after {} bytes", answer.len())
+                panic!(
+                    "the daemon did not close the connection ({error}) after {} bytes",
+                    answer.len()
+                )
             }
         }
     }

@@ -20,7 +20,7 @@ fn status(answer: &[u8]) -> Option<u16> {
 
 /// One frame of HTTP/2.
 fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
-    let length = u32::try_from(payload.len()).expect("short").to_be_bytes();
+    let length = u32::try_from(payload.len()).expect("the length should fit in u32").to_be_bytes();
     [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
 }
 
@@ -66,7 +66,11 @@ fn check_smuggling(address: &str) {
     );
     let answer = exchange(address, text.as_bytes(), true);
     let answers = String::from_utf8_lossy(&answer).matches("HTTP/1.1 ").count();
-    assert!(answers <= 1, "two answers: {}", String::from_utf8_lossy(&answer));
+    assert!(
+        answers <= 1,
+        "one request got several responses: {}",
+        String::from_utf8_lossy(&answer)
+    );
 }
 
 /// Checks that the daemon stops answering a flood of pings.
@@ -74,7 +78,10 @@ fn check_flood(address: &str) {
     let ping = frame(6, 0, 0, &[7; 8]);
     let answer = exchange(address, &[PREFACE, &ping.repeat(50_000)].concat(), true);
     let answers = answer.len() / ping.len();
-    assert!(answers < 5000, "{answers} pings were answered");
+    assert!(
+        answers < 5000,
+        "the daemon answered {answers} pings; it should stop answering a flood"
+    );
 }
 
 /// Returns HTTP/2 protocol violations and floods of valid frames.
@@ -109,12 +116,12 @@ fn http2(rng: &mut Rng) -> Vec<Vec<u8>> {
 
 #[tokio::test]
 async fn malformed_requests_affect_only_their_sender() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     check_service(&mut probe, "before", 3).await;
     let baseline = Baseline::of(&cluster);
     let fresh = u64::from(std::process::id()) << 32 | u64::from(cluster.address().len() as u32);
-    println!("seed of the noise: {fresh}");
+    println!("seed of the random bytes: {fresh}");
     let addresses = [cluster.address().to_owned(), cluster.agent_address().to_owned()];
     let noise = addresses.map(|address| {
         tokio::task::spawn_blocking(move || {
@@ -142,7 +149,7 @@ async fn malformed_requests_affect_only_their_sender() {
     });
     check_service(&mut probe, "during", 20).await;
     for noise in noise {
-        noise.await.expect("as expected");
+        noise.await.expect("the noise client should not panic");
     }
     check_service(&mut probe, "after", 3).await;
     baseline.await_files(0);

@@ -15,11 +15,11 @@ const HEAD: &str =
 fn drip(address: &str, text: &str) -> String {
     let mut stream = connect(address);
     let end = Instant::now() + PATIENCE;
-    stream.set_read_timeout(Some(Duration::from_millis(200))).expect("a time-out");
+    stream.set_read_timeout(Some(Duration::from_millis(200))).expect("the timeout should be set");
     let mut said = Vec::new();
     let mut buffer = [0; 1024];
     for byte in text.as_bytes().iter().cycle() {
-        assert!(Instant::now() < end, "the connection stays open");
+        assert!(Instant::now() < end, "the daemon did not close the connection in time");
         if stream.write_all(&[*byte]).is_err() {
             break;
         }
@@ -35,7 +35,7 @@ fn drip(address: &str, text: &str) -> String {
 
 #[tokio::test]
 async fn slow_and_silent_clients_time_out() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     // After the first task, the agent has opened all files that it keeps open.
     check_service(&mut probe, "before", 1).await;
@@ -45,7 +45,7 @@ async fn slow_and_silent_clients_time_out() {
         let silent = address.clone();
         peers.push(tokio::task::spawn_blocking(move || {
             let said = read_to_end(&mut connect(&silent));
-            assert!(said.is_empty(), "silence is answered with {said:?}");
+            assert!(said.is_empty(), "a client that sent nothing got the response {said:?}");
         }));
         let head = address.clone();
         peers.push(tokio::task::spawn_blocking(move || {
@@ -58,14 +58,15 @@ async fn slow_and_silent_clients_time_out() {
             let mut stream = connect(&preface);
             stream
                 .write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0")
-                .expect("sends");
+                .expect("the bytes should be sent");
             read_to_end(&mut stream);
         }));
         peers.push(tokio::task::spawn_blocking(move || {
             let path = address.clone();
             let mut stream = connect(&path);
             let request = HEAD.replace("/api/v1/scheduler", "/api/v1");
-            write!(stream, "{request}Content-Length: 1000\r\n\r\n{{").expect("sends");
+            write!(stream, "{request}Content-Length: 1000\r\n\r\n{{")
+                .expect("the request should be sent");
             let said = String::from_utf8_lossy(&read_to_end(&mut stream)).into_owned();
             assert!(said.starts_with("HTTP/1.1 408 "), "{said:?}");
             assert!(said.contains("1 bytes arrived"), "{said:?}");
@@ -73,7 +74,7 @@ async fn slow_and_silent_clients_time_out() {
     }
     check_service(&mut probe, "during", 5).await;
     for peer in peers {
-        peer.await.expect("as expected");
+        peer.await.expect("the slow client should not panic");
     }
     baseline.await_files(0);
 }
@@ -81,7 +82,7 @@ async fn slow_and_silent_clients_time_out() {
 /// A framework subscribes, causes many events and does not read them.
 #[tokio::test]
 async fn disconnects_slow_event_reader_with_reason() {
-    let cluster = Cluster::start(Options::default()).expect("a cluster");
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
     check_service(&mut probe, "before", 1).await;
     let baseline = Baseline::of(&cluster);
@@ -95,22 +96,23 @@ async fn disconnects_slow_event_reader_with_reason() {
             "{HEAD}Connection: close\r\nContent-Length: {}\r\n\r\n{subscribe}",
             subscribe.len()
         )
-        .expect("sends");
+        .expect("the request should be sent");
         // Read only up to the framework id, which the calls need.
         let mut said = String::new();
         let mut buffer = [0; 1];
         while !said.contains("\"framework_id\":{\"value\":\"") || !said.ends_with("\"}") {
-            stream.read_exact(&mut buffer).expect("SUBSCRIBED");
+            stream.read_exact(&mut buffer).expect("SUBSCRIBED should arrive");
             said.push(char::from(buffer[0]));
         }
         let after = |mark: &str| {
-            let at = said.find(mark).expect("is there") + mark.len();
-            said[at..].split(['"', '\r']).next().expect("a value").to_owned()
+            let at = said.find(mark).expect("the response should contain the marker") + mark.len();
+            said[at..].split(['"', '\r']).next().expect("the field should have a value").to_owned()
         };
         let id = after("\"framework_id\":{\"value\":\"");
         let lowercase = said.to_lowercase();
-        let at = lowercase.find("mesos-stream-id: ").expect("a stream id") + 17;
-        let name = said[at..].split('\r').next().expect("a value").to_owned();
+        let at =
+            lowercase.find("mesos-stream-id: ").expect("the response should have a stream id") + 17;
+        let name = said[at..].split('\r').next().expect("the field should have a value").to_owned();
         // Each unknown task causes one event.
         let tasks: Vec<String> = (0..4000)
             .map(|n| format!(r#"{{"task_id":{{"value":"{n}-{}"}}}}"#, "x".repeat(100)))
@@ -127,7 +129,7 @@ async fn disconnects_slow_event_reader_with_reason() {
                 "{HEAD}Connection: close\r\nMesos-Stream-Id: {name}\r\nContent-Length: {}\r\n\r\n{call}",
                 call.len()
             )
-            .expect("sends");
+            .expect("the request should be sent");
             let answer = String::from_utf8_lossy(&read_to_end(&mut caller)).into_owned();
             // The master has closed the stream and removed the framework, which has no failover timeout.
             if answer.starts_with("HTTP/1.1 403") || answer.starts_with("HTTP/1.1 400") {
@@ -136,15 +138,15 @@ async fn disconnects_slow_event_reader_with_reason() {
             }
             assert!(answer.starts_with("HTTP/1.1 202"), "{answer}");
         }
-        assert!(refused, "forty times four thousand events fit somewhere");
+        assert!(refused, "the master should disconnect a framework that does not read its events");
         let rest = String::from_utf8_lossy(&read_to_end(&mut stream)).into_owned();
         assert!(
             rest.contains("the scheduler reads too slowly"),
-            "no reason in {} bytes",
+            "the remaining {} bytes of the stream do not give the reason for the disconnection",
             rest.len()
         );
     });
-    slow.await.expect("as expected");
+    slow.await.expect("the slow client should not panic");
     check_service(&mut probe, "after", 3).await;
     baseline.await_files(0);
     // Allow for the event queue, the calls that filled it, and memory that the allocator retains.

@@ -25,7 +25,7 @@ fn on(host: &Host, test: impl AsyncFnOnce() + Send) {
     host.run(|| {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
-        runtime.expect("a runtime").block_on(test());
+        runtime.expect("the runtime should start").block_on(test());
     });
 }
 
@@ -36,9 +36,9 @@ fn read_until(stream: &mut TcpStream, text: &str) -> String {
     // Use a deadline, because heartbeats prevent a read timeout.
     let end = Instant::now() + PATIENCE;
     while !said.contains(text) {
-        assert!(Instant::now() < end, "no {text} in {said}");
-        let length = stream.read(&mut buffer).expect("goes on");
-        assert!(length > 0, "closed after {said}");
+        assert!(Instant::now() < end, "timed out waiting for {text} in {said}");
+        let length = stream.read(&mut buffer).expect("the stream should be readable");
+        assert!(length > 0, "the connection closed early, after {said}");
         said.push_str(&String::from_utf8_lossy(&buffer[..length]));
     }
     said
@@ -58,18 +58,18 @@ fn subscribe(address: &str, id: Option<&str>) -> (TcpStream, String) {
          Content-Length: {}\r\n\r\n{body}",
         body.len()
     )
-    .expect("sends");
+    .expect("the request should be sent");
     let said = read_until(&mut stream, "\"OFFERS\"");
     let mark = "\"framework_id\":{\"value\":\"";
-    let at = said.find(mark).expect("SUBSCRIBED") + mark.len();
-    (stream, said[at..].split('"').next().expect("a value").to_owned())
+    let at = said.find(mark).expect("SUBSCRIBED should have a framework id") + mark.len();
+    (stream, said[at..].split('"').next().expect("the field should have a value").to_owned())
 }
 
 #[test]
 fn vanished_clients_time_out_and_can_reconnect() {
-    let wire = Wire::new().expect("two hosts");
+    let wire = Wire::new().expect("the two hosts should be created");
     on(&wire.near, async || {
-        let cluster = Cluster::start(options(NEAR)).expect("a cluster");
+        let cluster = Cluster::start(options(NEAR)).expect("the cluster should start");
         let mut probe = Probe::connect(&cluster).await;
         probe.run(task("large").shell("truncate -s 1G large")).await;
         let baseline = Baseline::of(&cluster);
@@ -79,21 +79,23 @@ fn vanished_clients_time_out_and_can_reconnect() {
         let (stream, id) = wire.far.run(|| subscribe(master, None));
         // One connection is in the middle of a response; the other is idle between requests.
         let sandbox = cluster.sandboxes().into_iter().find(|run| run.join("large").exists());
-        let path = sandbox.expect("the task's sandbox").join("large");
+        let path = sandbox.expect("the task should have a sandbox").join("large");
         let download = format!(
             "GET /files/download?path={} HTTP/1.1\r\nHost: localhost\r\n\r\n",
             path.display()
         );
         let readers = wire.far.run(|| {
             let mut reader = connect(agent);
-            reader.write_all(download.as_bytes()).expect("sends");
+            reader.write_all(download.as_bytes()).expect("the bytes should be sent");
             read_until(&mut reader, "200 OK");
             let mut idler = connect(agent);
-            idler.write_all(b"GET /health HTTP/1.1\r\nHost: localhost\r\n\r\n").expect("sends");
+            idler
+                .write_all(b"GET /health HTTP/1.1\r\nHost: localhost\r\n\r\n")
+                .expect("the bytes should be sent");
             read_until(&mut idler, "200 OK");
             [reader, idler]
         });
-        wire.cut().expect("cut");
+        wire.cut().expect("the network should be cut");
         // These tasks need the offers that the vanished framework holds.
         let mut probe = Probe::connect(&cluster).await;
         check_service(&mut probe, "cut", 2).await;
@@ -101,7 +103,7 @@ fn vanished_clients_time_out_and_can_reconnect() {
         baseline.check_memory(64 << 20);
         drop(probe);
 
-        wire.restore().expect("mended");
+        wire.restore().expect("the network should be restored");
         let (_again, same) = wire.far.run(|| subscribe(master, Some(&id)));
         assert_eq!(same, id);
         drop((stream, readers));
@@ -110,18 +112,18 @@ fn vanished_clients_time_out_and_can_reconnect() {
 
 fn read_pid(cluster: &mut Cluster, file: &Path) -> String {
     let read = |_: &Cluster| std::fs::read_to_string(file).ok().filter(|pid| pid.ends_with('\n'));
-    cluster.wait("the task to write its process id", read).expect("written")
+    cluster.wait("the task to write its process id", read).expect("the wait should succeed")
 }
 
 #[test]
 fn master_and_agent_detect_vanished_peer() {
-    let wire = Wire::new().expect("two hosts");
+    let wire = Wire::new().expect("the two hosts should be created");
     on(&wire.near, async || {
         let mut options = options(FAR);
         options.master_flags.push("--agent-reregister-timeout=2secs".to_owned());
-        let mut cluster = Cluster::prepare(options).expect("a directory");
-        cluster.start_master().expect("a master");
-        wire.far.run(|| cluster.start_agent()).expect("an agent");
+        let mut cluster = Cluster::prepare(options).expect("the cluster should be set up");
+        cluster.start_master().expect("the master should start");
+        wire.far.run(|| cluster.start_agent()).expect("the agent should start");
         let mut probe = Probe::connect(&cluster).await;
         let file = cluster.directory().join("waits");
         let (pid, go) = (file.with_extension("pid"), file.with_extension("go"));
@@ -135,7 +137,7 @@ fn master_and_agent_detect_vanished_peer() {
         let before = read_pid(&mut cluster, &pid);
         let baseline = Baseline::of(&cluster);
 
-        wire.cut().expect("cut");
+        wire.cut().expect("the network should be cut");
         let status = probe.until_state("waits", TaskState::TaskUnreachable).await;
         assert_eq!(status.reason(), Reason::AgentRemoved);
         // The agent detects the failure on its own: its link is closed and it cannot reconnect.
@@ -143,13 +145,15 @@ fn master_and_agent_detect_vanished_peer() {
             (cluster.logged(Daemon::Agent, "could not find the leading master yet") > 0)
                 .then_some(())
         };
-        cluster.wait("the agent to notice", noticed).expect("it does");
+        cluster
+            .wait("the agent to notice the lost connection", noticed)
+            .expect("the wait should succeed");
 
-        wire.restore().expect("mended");
+        wire.restore().expect("the network should be restored");
         let status = probe.until_state("waits", TaskState::TaskRunning).await;
         assert_eq!(status.reason(), Reason::AgentReregistered);
-        assert_eq!(read_pid(&mut cluster, &pid), before, "the same process");
-        std::fs::write(go, "").expect("writes");
+        assert_eq!(read_pid(&mut cluster, &pid), before, "the task should be the same process");
+        std::fs::write(go, "").expect("the write should succeed");
         let status = probe.until_state("waits", TaskState::TaskFailed).await;
         assert_eq!(status.termination.and_then(|t| t.exit_code), Some(5));
         check_service(&mut probe, "mended", 1).await;

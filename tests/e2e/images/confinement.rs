@@ -46,12 +46,12 @@ fn root_of_an_image_has_no_power_over_the_host() {
     fixture.shell(&["--name", "setuid"], "cp /bin/busybox shell; chmod 4755 shell; chmod 777 .");
     let sandboxes = fixture.cluster.sandboxes();
     let shell = sandboxes.iter().find_map(|sandbox| sandbox.join("shell").metadata().ok());
-    assert_eq!(shell.expect("the file exists").uid(), HOST_ID_OF_ROOT);
+    assert_eq!(shell.expect("the file should exist").uid(), HOST_ID_OF_ROOT);
 
     let hog = fixture.try_shell(&["--mem", "32"], "tail /dev/zero");
     assert_failed(&hog, "out of memory");
     assert_failed(
-        &fixture.cluster.mezzo(&["run", "--", "true"]).expect("runs"),
+        &fixture.cluster.mezzo(&["run", "--", "true"]).expect("mezzo should run"),
         "--root-submissions",
     );
     fixture.assert_refused(&["--docker-option=privileged"], "--root-submissions");
@@ -61,27 +61,31 @@ fn root_of_an_image_has_no_power_over_the_host() {
 #[test]
 fn links_in_an_image_do_not_lead_to_the_host() {
     let fixture = Fixture::start(&[]);
-    let outside = tempfile::tempdir().expect("a directory");
+    let outside = tempfile::tempdir().expect("a temporary directory should be created");
     let path = outside.path().display();
     let script = format!(
         "ln -s {path}/hosts etc/hosts; ln -s {path} proc; ln -s {path} dev; ln -s {path} mnt
          mkdir -p .{path}; ln -s ../../../../..{path} out; for n in $(seq 3 20); do ln -s /proc/self/fd/$n fd$n; done"
     );
-    let image = fixture.registry.push_busybox("links", &script, &[]).expect("an image");
+    let image =
+        fixture.registry.push_busybox("links", &script, &[]).expect("the image should be pushed");
     let run = |flags: &[&str], script| {
         fixture
             .cluster
             .mezzo(&[&["run", "--image", &image], flags, &["--", "sh", "-ec", script]].concat())
-            .expect("runs")
+            .expect("mezzo should run")
     };
     let flags = ["--volume=./own:/out/volume", "--docker-option=workdir=/out/work"];
     let inside =
         run(&flags, "touch here ../volume/here; test -c /dev/null -a -d /proc/1; cat /etc/hosts");
     assert_eq!(
         super::succeeded(&inside),
-        std::fs::read_to_string("/etc/hosts").expect("exists").trim_end()
+        std::fs::read_to_string("/etc/hosts").expect("the file should be readable").trim_end()
     );
-    assert_eq!(std::fs::read_dir(outside.path()).expect("exists").count(), 0);
+    assert_eq!(
+        std::fs::read_dir(outside.path()).expect("the directory should be readable").count(),
+        0
+    );
 
     // CVE-2024-21626: the runtime's open directories of the host became the working directory.
     for number in 3..=20 {
@@ -96,17 +100,17 @@ fn privileged_container_needs_consent_of_master_and_agent() {
     fixture.assert_refused(&["--docker-option=privileged"], "--allow-privileged");
     assert_eq!(fixture.registry.downloads().1, 0);
     fixture.assert_refused(&["--docker-option=pid=host"], "--allow-privileged");
-    fixture.cluster.kill_agent().expect("killed");
+    fixture.cluster.kill_agent().expect("the agent should be killed");
     fixture.cluster.set_agent_flags(&["--allow-privileged"]);
-    fixture.cluster.start_agent().expect("started");
+    fixture.cluster.start_agent().expect("the agent should start");
     let script = "mount -t tmpfs none /tmp; head -c 0 /dev/loop-control; xargs </proc/self/uid_map";
     assert_eq!(fixture.shell(&["--docker-option=privileged"], script), "0 0 4294967295");
 
-    let agent = fixture.cluster.agent_pid().expect("runs");
+    let agent = fixture.cluster.agent_pid().expect("the agent should be running");
     let script = format!(
         "cat /proc/{agent}/comm; ! ls /proc/{agent}/root/ 2>/dev/null && readlink /proc/self/ns/ipc"
     );
-    let ipc = std::fs::read_link("/proc/self/ns/ipc").expect("a link");
+    let ipc = std::fs::read_link("/proc/self/ns/ipc").expect("the link should be readable");
     let shared = fixture.shell(&["--docker-option=pid=host", "--docker-option=ipc=host"], &script);
     assert_eq!(shared, format!("mezzo\n{}", ipc.display()));
 }
@@ -115,8 +119,9 @@ fn privileged_container_needs_consent_of_master_and_agent() {
 fn sandbox_is_open_to_the_users_of_the_image_but_not_of_the_host() {
     let fixture = Fixture::start(&[]);
     assert_eq!(fixture.shell(&[], "su app -c ls"), "stderr\nstdout");
-    let stdout = fixture.cluster.sandboxes().pop().expect("a sandbox").join("stdout");
-    let read = Command::new("cat").arg(stdout).uid(65534).gid(65534).output().expect("cat runs");
+    let stdout = fixture.cluster.sandboxes().pop().expect("a sandbox should exist").join("stdout");
+    let read =
+        Command::new("cat").arg(stdout).uid(65534).gid(65534).output().expect("cat should run");
     assert_failed(&read, "Permission denied");
 }
 
@@ -125,11 +130,13 @@ fn sandbox_is_open_to_the_users_of_the_image_but_not_of_the_host() {
 fn user_namespace_does_not_belong_to_root() {
     let fixture = Fixture::start(&[]);
     fixture.shell(&["--detach"], "sleep 1000");
-    let init = fixture.cluster.inits().pop().expect("a container").pid;
+    let init = fixture.cluster.inits().pop().expect("a container should exist").pid;
     // NS_GET_OWNER_UID, from ioctl_ns(2).
     let script = "import fcntl, sys; print(int.from_bytes(fcntl.ioctl(open(sys.argv[1]), 0xb704, bytes(4)), sys.byteorder))";
     let owner =
         Command::new("python3").args(["-c", script, &format!("/proc/{init}/ns/user")]).output();
-    let owner: u32 = super::succeeded(&owner.expect("Python runs")).parse().expect("a number");
+    let owner: u32 = super::succeeded(&owner.expect("Python should run"))
+        .parse()
+        .expect("the text should be a number");
     assert!(owner > HOST_ID_OF_ROOT, "{owner}");
 }

@@ -15,7 +15,8 @@ use super::{Fixture, assert_failed};
 use crate::framework::{Probe, task};
 
 fn listed(fixture: &Fixture, command: &str) -> Vec<Value> {
-    serde_json::from_str(&fixture.mezzo(&["--output=json", command])).expect("JSON")
+    serde_json::from_str(&fixture.mezzo(&["--output=json", command]))
+        .expect("the JSON should parse")
 }
 
 #[test]
@@ -30,7 +31,7 @@ fn tasks_of_one_image_share_one_pull() {
     // The blobs are the configuration and one layer.
     assert_eq!(downloads(&fixture), (1, 2));
 
-    fixture.registry.push_busybox("busybox", "touch new", &[]).expect("a new version");
+    fixture.registry.push_busybox("busybox", "touch new", &[]).expect("the image should be pushed");
     fixture.shell(&[], "test ! -e /new");
     fixture.shell(&["--always-pull"], "test -e /new");
     fixture.wait_until_released();
@@ -39,20 +40,26 @@ fn tasks_of_one_image_share_one_pull() {
 #[test]
 fn image_in_use_survives_restart_and_prune() {
     let mut fixture = Fixture::start(&[]);
-    let unused = fixture.registry.push_busybox("unused", "touch other", &[]).expect("an image");
+    let unused = fixture
+        .registry
+        .push_busybox("unused", "touch other", &[])
+        .expect("the image should be pushed");
     fixture.mezzo(&["images", "pull", &unused]);
     let script = "until [ -e go ]; do sleep 0.05; done; cat /etc/group >seen; sleep 1000";
     fixture.shell(&["--detach", "--name=web"], script);
-    let digest = listed(&fixture, "ps")[0]["image_digest"].as_str().expect("a digest").to_owned();
+    let digest = listed(&fixture, "ps")[0]["image_digest"]
+        .as_str()
+        .expect("the digest should be a string")
+        .to_owned();
     assert!(fixture.mezzo(&["ps"]).contains(&format!("{}@{}", fixture.busybox, &digest[..19])));
 
-    fixture.cluster.kill_agent().expect("killed");
+    fixture.cluster.kill_agent().expect("the agent should be killed");
     let stale = fixture.cluster.agent_work_dir().join("rootfs/from-before-a-reboot/upper");
-    std::fs::create_dir_all(&stale).expect("created");
-    fixture.cluster.start_agent().expect("started");
+    std::fs::create_dir_all(&stale).expect("the directory should be created");
+    fixture.cluster.start_agent().expect("the agent should start");
     assert_eq!(listed(&fixture, "images").len(), 2);
     assert_failed(
-        &fixture.cluster.mezzo(&["images", "rm", &fixture.busybox]).expect("runs"),
+        &fixture.cluster.mezzo(&["images", "rm", &fixture.busybox]).expect("mezzo should run"),
         "in use",
     );
     let call = br#"{"type": "PRUNE_IMAGES", "prune_images": {}}"#;
@@ -70,18 +77,18 @@ fn image_in_use_survives_restart_and_prune() {
         (1, &digest.as_str().into(), &true.into())
     );
 
-    let sandbox = fixture.cluster.sandboxes().pop().expect("a sandbox");
-    std::fs::write(sandbox.join("go"), "").expect("written");
+    let sandbox = fixture.cluster.sandboxes().pop().expect("a sandbox should exist");
+    std::fs::write(sandbox.join("go"), "").expect("the write should succeed");
     let has_read = |_: &_| {
         std::fs::read_to_string(sandbox.join("seen")).ok().filter(|text| text.contains("staff"))
     };
-    fixture.cluster.wait("the task to read its image", has_read).expect("read");
+    fixture.cluster.wait("the task to read its image", has_read).expect("the wait should succeed");
     fixture.mezzo(&["kill", "web"]);
     fixture.wait_until_released();
     fixture.mezzo(&["images", "rm", &fixture.busybox]);
     assert_eq!(listed(&fixture, "images"), [] as [Value; 0]);
     assert_failed(
-        &fixture.cluster.mezzo(&["images", "rm", &fixture.busybox]).expect("runs"),
+        &fixture.cluster.mezzo(&["images", "rm", &fixture.busybox]).expect("mezzo should run"),
         "no agent has",
     );
 }
@@ -90,7 +97,7 @@ fn image_in_use_survives_restart_and_prune() {
 async fn waiting_for_a_registry_is_visible_and_can_be_cancelled() {
     let fixture = Fixture::start(&[]);
     let mut probe = Probe::connect(&fixture.cluster).await;
-    fixture.registry.signal(Signal::SIGSTOP).expect("stopped");
+    fixture.registry.signal(Signal::SIGSTOP).expect("the signal should be sent");
     for id in ["killed", "patient"] {
         probe.launch(task(id).image(Image::named(&fixture.busybox)).argv(["true"]));
         let status = probe.until_state(id, TaskState::TaskStarting).await;
@@ -101,21 +108,29 @@ async fn waiting_for_a_registry_is_visible_and_can_be_cancelled() {
     }
     let other = probe.run(task("other").user("nobody").argv(["true"])).await;
     assert_eq!(other.state(), TaskState::TaskFinished);
-    probe.calls.kill(v1::TaskId { value: "killed".into() }, None, None).await.expect("accepted");
+    probe
+        .calls
+        .kill(v1::TaskId { value: "killed".into() }, None, None)
+        .await
+        .expect("KILL should succeed");
     assert_eq!(probe.ending("killed").await.state(), TaskState::TaskKilled);
 
-    fixture.registry.signal(Signal::SIGCONT).expect("continued");
+    fixture.registry.signal(Signal::SIGCONT).expect("the signal should be sent");
     let status = probe.ending("patient").await;
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?}");
-    let image = status.container_status.and_then(|status| status.image).expect("an image");
+    let image = status
+        .container_status
+        .and_then(|status| status.image)
+        .expect("the status should name the image");
     assert!(image.name() == fixture.busybox && image.digest().starts_with("sha256:"), "{image:?}");
 }
 
 #[tokio::test]
 async fn private_image_needs_credentials_even_if_the_agent_has_it() {
     let fixture = Fixture::start(&[]);
-    let registry = Registry::start_private().expect("a registry");
-    let private = registry.push_busybox("private", "touch private", &[]).expect("an image");
+    let registry = Registry::start_private().expect("the registry should start");
+    let private =
+        registry.push_busybox("private", "touch private", &[]).expect("the image should be pushed");
     let mut probe = Probe::connect(&fixture.cluster).await;
     let credentials = Secret::value(registry.docker_config());
     let owner = task("owner").image(Image::named(&private).credentials(credentials)).argv(["true"]);
@@ -125,7 +140,8 @@ async fn private_image_needs_credentials_even_if_the_agent_has_it() {
         stranger.state() == TaskState::TaskFailed && stranger.message().contains("credentials"),
         "{stranger:?}"
     );
-    let state = fixture.cluster.get(fixture.cluster.address(), "/state").expect("the state");
+    let state =
+        fixture.cluster.get(fixture.cluster.address(), "/state").expect("GET should succeed");
     assert!(state.contains(&private) && !state.contains("eyJhdXRocyI6"), "{state}");
 }
 
@@ -140,19 +156,22 @@ fn local_images_must_be_in_an_allowed_directory() {
         "echo",
         "local",
     ];
-    assert_failed(&fixture.cluster.mezzo(&run).expect("runs"), "--image-local-dirs");
-    fixture.cluster.kill_agent().expect("killed");
+    assert_failed(&fixture.cluster.mezzo(&run).expect("mezzo should run"), "--image-local-dirs");
+    fixture.cluster.kill_agent().expect("the agent should be killed");
     fixture
         .cluster
         .set_agent_flags(&[&format!("--image-local-dirs={}", fixture.registry.layout().display())]);
-    fixture.cluster.start_agent().expect("started");
+    fixture.cluster.start_agent().expect("the agent should start");
     assert_eq!(fixture.mezzo(&run), "local");
 }
 
 #[tokio::test]
 async fn cached_uri_is_downloaded_once_until_it_is_pruned() {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let value = format!("http://{}/file", listener.local_addr().expect("an address"));
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
+    let value = format!(
+        "http://{}/file",
+        listener.local_addr().expect("the socket should have an address")
+    );
     let requests = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&requests);
     std::thread::spawn(move || {

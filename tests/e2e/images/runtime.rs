@@ -24,7 +24,7 @@ const APP: [&str; 7] = [
 #[test]
 fn image_decides_what_the_task_leaves_open() {
     let fixture = Fixture::start(&[]);
-    let app = fixture.registry.push_busybox("app", "", &APP).expect("an image");
+    let app = fixture.registry.push_busybox("app", "", &APP).expect("the image should be pushed");
     let run = |more: &[&str]| fixture.mezzo(&[&["run", "--image", &app], more].concat());
     assert_eq!(run(&[]), "default");
     assert_eq!(run(&["--", "own"]), "own");
@@ -41,8 +41,9 @@ fn image_decides_what_the_task_leaves_open() {
     fixture.assert_refused(&["--user", "2415919104"], "2415919104");
     assert_eq!(fixture.shell(&[], "pwd"), "/mnt/mesos/sandbox");
 
-    let empty = fixture.registry.push_busybox("no-command", "", &[]).expect("an image");
-    let refused = fixture.cluster.mezzo(&["run", "--image", &empty]).expect("mezzo runs");
+    let empty =
+        fixture.registry.push_busybox("no-command", "", &[]).expect("the image should be pushed");
+    let refused = fixture.cluster.mezzo(&["run", "--image", &empty]).expect("mezzo should run");
     assert_failed(&refused, "no-command:latest' has no default command");
 }
 
@@ -68,7 +69,10 @@ fn docker_parameters_take_effect() {
     );
     let script = r"httpd -p 80 -h /etc; printf 'GET /hostname HTTP/1.0\n\n' | nc 127.0.0.1 80 | grep -c $(hostname)";
     assert_eq!(with("network=none", script), "1");
-    let host = std::fs::read_link("/proc/self/ns/net").expect("a link").display().to_string();
+    let host = std::fs::read_link("/proc/self/ns/net")
+        .expect("the link should be readable")
+        .display()
+        .to_string();
     assert_ne!(with("network=none", "readlink /proc/self/ns/net"), host);
     assert_eq!(fixture.shell(&[], "readlink /proc/self/ns/net"), host);
 
@@ -132,7 +136,7 @@ fn runs_docker_task_of_marathon() {
 #[tokio::test]
 async fn health_check_runs_like_its_task_even_after_the_launcher_died() {
     let mut fixture = Fixture::start(&[]);
-    let app = fixture.registry.push_busybox("app", "", &APP).expect("an image");
+    let app = fixture.registry.push_busybox("app", "", &APP).expect("the image should be pushed");
     let mut probe = Probe::connect(&fixture.cluster).await;
     let script = "echo $(id -u) $FROM $(pwd) $(readlink /proc/self/ns/user) $(grep CapBnd /proc/self/status)";
     let check = HealthCheck::shell(format!(
@@ -146,15 +150,15 @@ async fn health_check_runs_like_its_task_even_after_the_launcher_died() {
             .health_check(check),
     );
     probe.until_running("app").await;
-    let sandbox = fixture.cluster.sandboxes().pop().expect("a sandbox");
+    let sandbox = fixture.cluster.sandboxes().pop().expect("a sandbox should exist");
     let read = |name| std::fs::read_to_string(sandbox.join(name)).unwrap_or_default();
     probe.until_seen("a check", || !read("check").is_empty() && !read("stdout").is_empty()).await;
     assert!(read("stdout").starts_with("1000 image /not/yet user:"), "{}", read("stdout"));
     assert_eq!(read("check"), read("stdout"));
 
-    fixture.cluster.kill_agent().expect("killed");
-    assert!(fixture.cluster.kill_launcher().expect("killed"));
-    fixture.cluster.start_agent().expect("started");
+    fixture.cluster.kill_agent().expect("the agent should be killed");
+    assert!(fixture.cluster.kill_launcher().expect("the launcher should be killed"));
+    fixture.cluster.start_agent().expect("the agent should start");
     // The new launcher does not know the working directory.
     let expected = read("stdout").replace("/not/yet", "/mnt/mesos/sandbox");
     probe.until_seen("a check through the new launcher", || read("check") == expected).await;
@@ -169,7 +173,7 @@ fn image_with_many_layers_shows_all_of_them() {
         for n in $(seq 130); do echo $n | tee top >layer-$n; tar cf t top layer-$n; umoci raw add-layer --image "$0" t; done"#;
     let added =
         Command::new("sh").args(["-ec", script, &fixture.registry.local("busybox")]).status();
-    assert!(added.expect("sh runs").success());
-    fixture.registry.push("busybox").expect("pushed");
+    assert!(added.expect("sh should run").success());
+    fixture.registry.push("busybox").expect("the image should be pushed");
     assert_eq!(fixture.shell(&[], "echo $(ls /layer-* | wc -l) $(cat /top)"), "130 130");
 }

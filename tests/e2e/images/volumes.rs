@@ -15,13 +15,13 @@ use crate::framework::{Probe, task};
 
 #[test]
 fn host_paths_must_be_allowed_by_the_agent() {
-    let host = tempfile::tempdir().expect("a directory");
+    let host = tempfile::tempdir().expect("a temporary directory should be created");
     let at = |name: &str| host.path().join(name).display().to_string();
     for name in ["data", "config", "private"] {
-        fs::create_dir(at(name)).expect("created");
+        fs::create_dir(at(name)).expect("the directory should be created");
     }
-    fs::write(at("config/file"), "setting").expect("written");
-    symlink("../private", at("data/link")).expect("linked");
+    fs::write(at("config/file"), "setting").expect("the write should succeed");
+    symlink("../private", at("data/link")).expect("the symlink should be created");
     let fixture = Fixture::start(&[&format!(
         "--allowed-host-paths={}:idmap,{}:ro",
         at("data"),
@@ -32,16 +32,18 @@ fn host_paths_must_be_allowed_by_the_agent() {
         (format!("{}:/srv/data", at("data")), format!("{}:/etc/app.conf:ro", at("config/file")));
     let script = "touch /srv/data/new; ! echo 2>/dev/null >/etc/app.conf && cat /etc/app.conf";
     assert_eq!(fixture.shell(&["-v", &data, "-v", &config], script), "setting");
-    assert_eq!(fs::metadata(at("data/new")).expect("created").uid(), 0);
+    assert_eq!(fs::metadata(at("data/new")).expect("the path should exist").uid(), 0);
 
     assert_eq!(
         fixture.shell(&["-v", &data, "-v", "modules:/srv/data/a/b"], "stat -c %u /srv/data/a"),
         "0"
     );
     // Without `idmap`, root in the image is just another user.
-    fs::set_permissions(at("config/file"), fs::Permissions::from_mode(0o600)).expect("changed");
+    fs::set_permissions(at("config/file"), fs::Permissions::from_mode(0o600))
+        .expect("chmod should succeed");
     fixture.shell(&["-v", &config], "! cat /etc/app.conf");
-    fs::set_permissions(at("config/file"), fs::Permissions::from_mode(0o644)).expect("changed");
+    fs::set_permissions(at("config/file"), fs::Permissions::from_mode(0o644))
+        .expect("chmod should succeed");
     // A mount point must not be a way to create files in root's directories.
     let planted = [
         "run",
@@ -53,7 +55,7 @@ fn host_paths_must_be_allowed_by_the_agent() {
         "--",
         "true",
     ];
-    assert_failed(&fixture.cluster.mezzo(&planted).expect("runs"), "Permission denied");
+    assert_failed(&fixture.cluster.mezzo(&planted).expect("mezzo should run"), "Permission denied");
 
     fixture.assert_refused(&["-v", &format!("{}:/x", at("config"))], "only for reading");
     for path in [at("private"), at("data/link"), "/etc".to_owned()] {
@@ -88,7 +90,10 @@ fn named_volumes_outlive_tasks_and_image_volumes_do_not() {
         "test -c /dev/loop-control; echo >/null",
     );
 
-    let tools = fixture.registry.push_busybox("tools", "echo tool >tool", &[]).expect("an image");
+    let tools = fixture
+        .registry
+        .push_busybox("tools", "echo tool >tool", &[])
+        .expect("the image should be pushed");
     let [writable, read_only] = ["/a", "/b:ro"].map(|target| format!("image://{tools}:{target}"));
     let script = "cat /a/tool; echo changed >/a/tool; ! touch /b/new 2>/dev/null && cat /b/tool";
     for _ in 0..2 {
@@ -106,14 +111,14 @@ fn named_volumes_outlive_tasks_and_image_volumes_do_not() {
 fn fetched_links_cannot_redirect_volumes() {
     let fixture = Fixture::start(&[]);
     let files = fixture.cluster.directory().join("files");
-    fs::create_dir_all(files.join("victim")).expect("created");
-    symlink(files.join("victim"), files.join("link")).expect("linked");
-    fs::write(files.join("app.conf"), "fetched").expect("written");
+    fs::create_dir_all(files.join("victim")).expect("the directory should be created");
+    symlink(files.join("victim"), files.join("link")).expect("the symlink should be created");
+    fs::write(files.join("app.conf"), "fetched").expect("the write should succeed");
     let packed = std::process::Command::new("tar")
         .current_dir(&files)
         .args(["cf", "a.tar", "link", "app.conf"])
         .status();
-    assert!(packed.expect("tar runs").success());
+    assert!(packed.expect("tar should run").success());
     let uri = format!("--uri={}/a.tar", files.display());
 
     assert_eq!(
@@ -123,9 +128,12 @@ fn fetched_links_cannot_redirect_volumes() {
     for volume in ["./link:x", "./link/new:x", "./x:link/new"] {
         let output =
             fixture.cluster.mezzo(&["run", "--user=nobody", &uri, "-v", volume, "--", "true"]);
-        assert_failed(&output.expect("runs"), "cannot mount a volume");
+        assert_failed(&output.expect("the command should run"), "cannot mount a volume");
     }
-    assert_eq!(fs::read_dir(files.join("victim")).expect("exists").count(), 0);
+    assert_eq!(
+        fs::read_dir(files.join("victim")).expect("the directory should be readable").count(),
+        0
+    );
 }
 
 #[tokio::test]
@@ -146,8 +154,9 @@ async fn secrets_are_files_anywhere_in_an_image() {
 async fn persistent_volume_keeps_data_between_tasks_in_an_image() {
     let fixture = Fixture::start(&[]);
     let framework = Framework::new("db", "root").roles(["db".to_owned()]);
-    let (calls, mut events) =
-        Scheduler::connect(fixture.cluster.address(), framework).await.expect("subscribes");
+    let (calls, mut events) = Scheduler::connect(fixture.cluster.address(), framework)
+        .await
+        .expect("the framework should subscribe");
     let disk = reserved(scalar("disk", 64.0), "db", None);
     let data = volume(disk.clone(), "data-1", "data");
     let with_volume = |id, script| {
@@ -162,7 +171,7 @@ async fn persistent_volume_keeps_data_between_tasks_in_an_image() {
         Some(vec![operation::reserve(vec![disk]), operation::create(vec![data.clone()])]);
     let mut finished = 0;
     while finished < 2 {
-        match events.next().await.expect("the subscription lives") {
+        match events.next().await.expect("the subscription should stay open") {
             Event::Offers(offers) => {
                 for offer in offers {
                     let fitting = tasks.last().and_then(|task| OfferCapacity::of(&offer).fit(task));
@@ -171,7 +180,10 @@ async fn persistent_volume_keeps_data_between_tasks_in_an_image() {
                         .map(|task| vec![operation::launch(vec![task])]);
                     let operations = creation.take().or(launch).unwrap_or_default();
                     let soon = Some(std::time::Duration::from_millis(100));
-                    calls.accept(vec![offer.id], operations, soon).await.expect("accepted");
+                    calls
+                        .accept(vec![offer.id], operations, soon)
+                        .await
+                        .expect("ACCEPT should succeed");
                 }
             }
             Event::Update(status) if is_terminal(status.state()) => {
@@ -187,10 +199,10 @@ async fn persistent_volume_keeps_data_between_tasks_in_an_image() {
 #[test]
 fn device_parameter_mounts_only_devices() {
     let fixture = Fixture::start(&[]);
-    let shared = tempfile::tempdir_in("/dev/shm").expect("a directory");
-    symlink("/etc", shared.path().join("link")).expect("linked");
+    let shared = tempfile::tempdir_in("/dev/shm").expect("a temporary directory should be created");
+    symlink("/etc", shared.path().join("link")).expect("the symlink should be created");
     let node = shared.path().join("null");
-    mknod(&node, SFlag::S_IFCHR, Mode::S_IRWXU, makedev(1, 3)).expect("created");
+    mknod(&node, SFlag::S_IFCHR, Mode::S_IRWXU, makedev(1, 3)).expect("mknod should succeed");
     for source in [shared.path().join("link"), node, "/dev/fd/0/x".into(), "/dev/pts".into()] {
         let option = format!("--docker-option=device={}:/loot", source.display());
         fixture.assert_refused(&[&option], "is not a device in /dev");

@@ -37,7 +37,7 @@ pub struct Arena {
 
 impl mezzo_tests_load::Arena for Arena {
     fn open(seed: u64) -> Result<Self> {
-        let directory = tempfile::tempdir().context("cannot make a directory")?;
+        let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
         let seen = directory.path().join("seen");
         let variable = ("MEZZO_FAULT_POINTS_SEEN".to_owned(), seen.display().to_string());
         let cluster =
@@ -215,7 +215,7 @@ impl Arena {
                 break;
             }
             if Instant::now() > end {
-                bail!("left behind:\n  {}", strays.join("\n  "));
+                bail!("the cleanup left these behind:\n  {}", strays.join("\n  "));
             }
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -223,7 +223,7 @@ impl Arena {
         let sandboxes = self.cluster.sandboxes().len();
         ensure!(
             sandboxes <= tally.launched,
-            "{sandboxes} sandboxes for {} launched tasks",
+            "found {sandboxes} sandboxes, but only {} tasks were launched",
             tally.launched
         );
         Ok(tally)

@@ -71,7 +71,10 @@ fn strike(arena: &mut Arena, seed: u64, kills: u32, verbose: bool) -> Result<()>
     }
     let never = arena.never_passed();
     ensure!(never.is_empty(), "fault points that were never reached: {}", never.join(", "));
-    println!("every fault point was passed");
-    println!("no task lost or run twice, no update lost, reordered or contradicted, nothing left");
+    println!("every fault point was reached");
+    println!(
+        "no task was lost or ran twice; no update was lost, reordered or contradicted; \
+         nothing leaked"
+    );
     Ok(())
 }

@@ -38,11 +38,13 @@ pub enum Violation {
     #[error("register {key}: {read} saw a value before {write} began")]
     FromTheFuture { key: String, read: String, write: String },
     #[error(
-        "register {key}: a value was there again after another one: {first}, {last}, and between them {other}"
+        "register {key}: an overwritten value reappeared: {first} and {last} have the same \
+         value, but {other} took effect between them"
     )]
     CameBack { key: String, first: String, last: String, other: String },
     #[error(
-        "register {key}: {again} writes what {write} wrote: a history needs a new value for each write"
+        "register {key}: {again} repeats the value of {write}; each write in a history \
+         needs a new value"
     )]
     WrittenTwice { key: String, write: String, again: String },
 }
@@ -138,7 +140,7 @@ mod tests {
     #[track_caller]
     fn check(operations: &[(Call<u8>, u64, Option<u64>)], expected: &str) {
         match history(operations).check() {
-            Ok(()) => assert_eq!(expected, "", "nothing was found"),
+            Ok(()) => assert_eq!(expected, "", "the checker found no violation"),
             Err(violation) => {
                 let text = violation.to_string();
                 assert!(!expected.is_empty() && text.contains(expected), "{text}");
@@ -160,13 +162,13 @@ mod tests {
     #[test]
     fn rejects_non_linearizable_histories() {
         // A lost write, which looks the same as a stale read.
-        check(&[(Write(1), 1, Some(2)), (Read(0), 3, Some(4))], "there again after another");
+        check(&[(Write(1), 1, Some(2)), (Read(0), 3, Some(4))], "overwritten value reappeared");
         check(&[(Read(7), 1, Some(2))], "never written");
         check(&[(Read(1), 1, Some(2)), (Write(1), 3, Some(4))], "before");
         check(&[(Write(1), 1, Some(9)), (Read(1), 2, Some(3)), (Read(0), 4, Some(5))], "again");
         check(
             &[(Write(1), 1, None), (Read(1), 5, Some(6)), (Read(0), 8, Some(9))],
-            "there again after another",
+            "overwritten value reappeared",
         );
         check(&[(Write(1), 1, Some(2)), (Write(1), 3, Some(4))], "new value");
     }

@@ -76,7 +76,7 @@ impl Journal {
     }
 
     pub fn write(&mut self, entry: &Entry) -> Result<()> {
-        let line = serde_json::to_string(entry).context("cannot encode")? + "\n";
+        let line = serde_json::to_string(entry).context("cannot encode a journal entry")? + "\n";
         self.file.write_all(line.as_bytes()).context("cannot write the journal")
     }
 }
@@ -107,7 +107,9 @@ impl Reader {
         self.offset += whole as u64;
         let lines = text.get(..whole).unwrap_or_default().lines();
         lines
-            .map(|line| serde_json::from_str(line).with_context(|| format!("no entry: {line}")))
+            .map(|line| {
+                serde_json::from_str(line).with_context(|| format!("invalid journal entry: {line}"))
+            })
             .collect()
     }
 }

@@ -27,7 +27,7 @@ pub struct Load {
 impl Load {
     /// Creates `directory` without starting the framework.
     pub fn prepare(directory: PathBuf, masters: &str, seed: u64) -> Result<Self> {
-        std::fs::create_dir(&directory).context("cannot make the load's directory")?;
+        std::fs::create_dir(&directory).context("cannot create the load's directory")?;
         Ok(Load {
             reader: Reader::new(&directory.join("journal")),
             directory,

@@ -123,11 +123,11 @@ impl Verdict {
             let said = history.order_breach().or_else(|| match (history.ending(), kind) {
                 (Some(ending), Some(kind)) => history.ending_breach(kind, ending, begun, struck),
                 (None, _) if over && !history.refused => {
-                    Some("its end was never reported: the task is lost".to_owned())
+                    Some("no terminal update arrived, so the task is lost".to_owned())
                 }
                 _ => None,
             });
-            let twice = (begun > 1).then(|| format!("it ran {begun} times"));
+            let twice = (begun > 1).then(|| format!("the task ran {begun} times"));
             breaches.extend(said.into_iter().chain(twice).map(|breach| {
                 let told: String =
                     history.updates.iter().map(|update| format!("\n      {update:?}")).collect();
@@ -136,7 +136,7 @@ impl Verdict {
             }));
         }
         for id in evidence.seen_before.iter().filter(|id| !self.tasks.contains_key(*id)) {
-            breaches.push(format!("{id} ran and was never launched"));
+            breaches.push(format!("task {id} ran, but the framework never launched it"));
         }
         breaches
     }
@@ -176,7 +176,7 @@ impl History {
                 None => {}
                 Some(uuid) if seen.insert(uuid) => {
                     if last.is_some_and(is_end) {
-                        return Some(format!("{} came after the end", update.state));
+                        return Some(format!("{} arrived after the terminal update", update.state));
                     }
                     if last.is_some_and(|last| self::rank(&last.state) >= rank) {
                         return Some(format!("{} came out of order", update.state));
@@ -227,7 +227,7 @@ impl History {
         };
         if never_ran {
             let ran = begun > 0;
-            return ran.then(|| format!("{} although it ran", ending.state));
+            return ran.then(|| format!("{} was reported, although the task ran", ending.state));
         }
         let failed = ending.state == "TASK_FAILED";
         let by_signal = |signal| failed && ending.signal == Some(signal);
@@ -250,10 +250,10 @@ impl History {
         };
         let must_have_run = fits && kind != Kind::Missing && ending.state != "TASK_KILLED";
         if must_have_run && begun == 0 {
-            return Some(format!("{} although it never ran", ending.state));
+            return Some(format!("{} was reported, although the task never ran", ending.state));
         }
         (!fits && !cut_short && !interrupted)
-            .then(|| format!("{} is not how it ends", ending.state))
+            .then(|| format!("{} is not the expected outcome for this kind of task", ending.state))
     }
 }
 
@@ -342,17 +342,21 @@ mod tests {
         check(std::slice::from_ref(&running), 1, "lost");
         check(&[starting.clone(), finished.clone()], 2, "2 times");
         check(&[running.clone(), starting.clone(), finished.clone()], 1, "out of order");
-        check(&[starting.clone(), finished.clone(), running.clone()], 1, "after the end");
+        check(
+            &[starting.clone(), finished.clone(), running.clone()],
+            1,
+            "after the terminal update",
+        );
         check(&[starting.clone(), finished.clone(), starting.clone()], 1, "came again");
         check(
             &[starting.clone(), running.clone(), update("TASK_FAILED", "3")],
             1,
-            "not how it ends",
+            "not the expected outcome",
         );
         check(&[starting.clone(), finished.clone()], 0, "never ran");
-        check(&[starting.clone(), update("TASK_DROPPED", "3")], 1, "although it ran");
+        check(&[starting.clone(), update("TASK_DROPPED", "3")], 1, "although the task ran");
         check(&[starting.clone(), update("TASK_GONE", "")], 0, "lost");
-        check(&[update("TASK_GONE", "")], 1, "although it ran");
+        check(&[update("TASK_GONE", "")], 1, "although the task ran");
         check(&[update("TASK_UNKNOWN", "")], 0, "lost");
         check(&[running.clone(), update("TASK_STAGING", ""), finished], 1, "contradicts");
         let mut other = running.clone();

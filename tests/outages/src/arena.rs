@@ -54,7 +54,7 @@ pub struct Arena {
 impl mezzo_tests_load::Arena for Arena {
     fn open(seed: u64) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("mezzo-outages-").tempdir();
-        let directory = directory.context("cannot make a directory")?;
+        let directory = directory.context("cannot create a temporary directory")?;
         // Tasks must be able to reach the witness file in this directory.
         std::fs::set_permissions(directory.path(), PermissionsExt::from_mode(0o755))?;
         let network = Arc::new(Network::new(HOSTS)?);
@@ -112,14 +112,14 @@ impl Arena {
         let leader = self.until_led()?;
         let follower = (leader + follower) % MASTERS;
         let (begin, moment) = (Instant::now(), self.registers.now());
-        self.begin(outage, leader, follower).context("the outage cannot begin")?;
+        self.begin(outage, leader, follower).context("cannot inject the outage")?;
         if outage.is_survived() {
             self.wait("a majority to serve", |arena| arena.registers.served_since(moment))?;
             self.served.entry(outage).or_default().push(begin.elapsed());
         }
         std::thread::sleep(Duration::from_millis(lasts_ms).saturating_sub(begin.elapsed()));
         let (end, moment) = (Instant::now(), self.registers.now());
-        self.end(outage, leader, follower).context("the outage cannot end")?;
+        self.end(outage, leader, follower).context("cannot end the outage")?;
         self.wait("the masters to serve again", |arena| arena.registers.served_since(moment))?;
         self.until_healthy()?;
         self.mended.entry(outage).or_default().push(end.elapsed());
@@ -180,15 +180,20 @@ impl Arena {
             led = arena.masters.leader();
             led.is_some()
         })?;
-        let (leader, standing) = led.context("no leader")?;
-        ensure!(standing.term >= self.term, "term {} came after {}", standing.term, self.term);
+        let (leader, standing) = led.context("the masters have no leader")?;
+        ensure!(
+            standing.term >= self.term,
+            "the leader's term {} is lower than the earlier term {}",
+            standing.term,
+            self.term
+        );
         self.term = standing.term;
         Ok(leader)
     }
 
     /// Waits until there is one leader, all agents are connected to it, and a task finishes.
     fn until_healthy(&mut self) -> Result<()> {
-        self.wait("the leader to have all agents", |arena| {
+        self.wait("all agents to connect to the leader", |arena| {
             let led = arena.masters.leader();
             led.is_some_and(|(_, standing)| standing.agents == AGENTS as u64)
         })?;
@@ -238,7 +243,7 @@ impl Arena {
             }
             std::thread::sleep(POLL_INTERVAL);
         }
-        ensure!(strays.is_empty(), "left behind:\n  {}", strays.join("\n  "));
+        ensure!(strays.is_empty(), "the cleanup left these behind:\n  {}", strays.join("\n  "));
         one_leader_a_term(&self.masters.terms())?;
         // Stop the agents, because their reconnections would change the registry.
         self.agents.clear();
@@ -269,7 +274,10 @@ impl Arena {
 fn one_leader_a_term(terms: &[Vec<u64>]) -> Result<()> {
     let mut leaders = BTreeMap::new();
     for (number, terms) in terms.iter().enumerate() {
-        ensure!(terms.is_sorted(), "master {number} went back in time: {terms:?}");
+        ensure!(
+            terms.is_sorted(),
+            "the terms in which master {number} was leader decrease: {terms:?}"
+        );
         for term in terms {
             if let Some(other) = leaders.insert(term, number) {
                 bail!("masters {other} and {number} both began to lead in term {term}");
@@ -286,10 +294,11 @@ mod tests {
 
     #[test]
     fn detects_two_leaders_in_one_term() {
-        one_leader_a_term(&[vec![2, 5], vec![], vec![3, 4]]).expect("fits");
-        one_leader_a_term(&[vec![2, 5], vec![5]]).expect_err("two");
-        one_leader_a_term(&[vec![2, 2]]).expect_err("twice");
-        one_leader_a_term(&[vec![3, 2]]).expect_err("back in time");
-        one_leader_a_term(&[vec![]]).expect_err("nobody");
+        one_leader_a_term(&[vec![2, 5], vec![], vec![3, 4]]).expect("the terms should be accepted");
+        one_leader_a_term(&[vec![2, 5], vec![5]])
+            .expect_err("two leaders in one term should be rejected");
+        one_leader_a_term(&[vec![2, 2]]).expect_err("a repeated term should be rejected");
+        one_leader_a_term(&[vec![3, 2]]).expect_err("a decreasing term should be rejected");
+        one_leader_a_term(&[vec![]]).expect_err("a run without a leader should be rejected");
     }
 }

@@ -73,7 +73,10 @@ fn strike(arena: &mut Arena, seed: u64, count: usize, verbose: bool) -> Result<(
     for (ending, count) in &tally.endings {
         println!("  {count:>6}  {ending}");
     }
-    println!("no task lost or run twice, one leader a term, the same registry at all masters");
+    println!(
+        "no task was lost or ran twice; each term had at most one leader; all masters have \
+         the same registry"
+    );
     Ok(())
 }
 

@@ -95,7 +95,7 @@ impl Masters {
 
     pub fn signal(&self, number: usize, signal: Signal) -> Result<()> {
         let process = self.members[number].process.as_ref();
-        let process = process.with_context(|| format!("master {number} does not run"))?;
+        let process = process.with_context(|| format!("master {number} is not running"))?;
         kill(Pid::from_raw(i32::try_from(process.id())?), signal)
             .with_context(|| format!("cannot send {signal} to master {number}"))
     }
@@ -112,7 +112,7 @@ impl Masters {
     /// Throttles a master's disk.
     pub fn slow_down(&mut self, number: usize, speed: Speed) -> Result<()> {
         let member = &mut self.members[number];
-        let process = member.process.as_ref().context("the master does not run")?;
+        let process = member.process.as_ref().context("the master is not running")?;
         let throttle = Throttle::put(i32::try_from(process.id())?, &member.disk)?;
         throttle.set(speed)?;
         member.throttle = Some(throttle);

@@ -243,7 +243,9 @@ impl Client {
                     let is_sure = body == "No leader elected\n";
                     return Ok(if is_sure { Outcome::Nothing } else { Outcome::Unknown });
                 }
-                answer => bail!("{master} answers {order} with {answer:?}"),
+                answer => {
+                    bail!("master {master} gave an unexpected response to {order}: {answer:?}")
+                }
             }
         }
         self.go_elsewhere();

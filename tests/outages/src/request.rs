@@ -74,9 +74,12 @@ mod tests {
     #[test]
     fn parses_complete_response_and_rejects_truncated() {
         let text = "HTTP/1.1 307 Temporary Redirect\r\nLocation: //10.0.0.1:5050/api/v1\r\ncontent-length: 2\r\n\r\nno";
-        let answer = read(text.as_bytes()).expect("whole");
+        let answer = read(text.as_bytes()).expect("the complete response should parse");
         assert_eq!((answer.code, answer.body.as_str()), (307, "no"));
-        assert_eq!(answer.leader, Some("10.0.0.1:5050".parse().expect("an address")));
+        assert_eq!(
+            answer.leader,
+            Some("10.0.0.1:5050".parse().expect("the address should be valid"))
+        );
         assert_eq!(read(&text.as_bytes()[..text.len() - 1]), None);
         assert_eq!(read(&text.as_bytes()[..20]), None);
     }

@@ -117,7 +117,7 @@ impl World {
         if self.agents[number].full {
             core.handle(now, agent_disk_space(true));
         }
-        self.note(format_args!("agent {number} starts, {} containers", observed.len()));
+        self.note(format_args!("agent {number} starts and finds {} containers", observed.len()));
         let process = Box::new(AgentProcess {
             core,
             outbox: Outbox::default(),
@@ -297,7 +297,7 @@ impl World {
         }
         if process.position > before {
             if std::mem::take(&mut self.agents[number].disk_fails) {
-                self.note(format_args!("agent {number} cannot write"));
+                self.note(format_args!("agent {number} cannot write to its disk"));
                 self.agents[number].process = Some(process);
                 self.kill_agent(number);
                 return self.start_agent_later(number, 500 * MS);
@@ -353,7 +353,7 @@ impl World {
 
     /// Restarts an agent that left the cluster, as a service manager would.
     fn agent_left(&mut self, number: usize) {
-        self.note(format_args!("agent {number} left"));
+        self.note(format_args!("agent {number} left the cluster"));
         self.kill_agent(number);
         self.agents[number].host.clear();
         self.watch.see(&Fact::Leaves { agent: number });
@@ -489,7 +489,7 @@ impl World {
         }
         container.command = Command::Void;
         self.note(format_args!("host {number}: launch of {} failed", short(id)));
-        let message = "no luck".to_owned();
+        let message = "simulated launch failure".to_owned();
         self.agent_input(
             number,
             Input::Container(ContainerEvent::LaunchFailed {

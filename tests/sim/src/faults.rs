@@ -243,7 +243,7 @@ impl World {
 
     /// Ends the faults: restarts all processes and makes them reachable.
     pub(crate) fn heal(&mut self) {
-        self.note(format_args!("the faults are over"));
+        self.note(format_args!("fault injection has ended"));
         self.settling = true;
         self.declines_until = self.now_ns + DECLINES_NS;
         // Sometimes tear down a framework at the end, to check that connected agents learn of it.

@@ -10,7 +10,7 @@ pub fn fresh_seeds(time: Duration) -> impl Iterator<Item = u64> {
     let nanos = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
     // Short enough to retype, and disjoint from the fixed seeds.
     let first = 1_000_000 + (nanos / 1_000_000 % 1_000_000_000) as u64;
-    println!("fresh seeds from {first} on");
+    println!("fresh seeds start at {first}");
     let begin = Instant::now();
     (first..first + MOST).take_while(move |_| begin.elapsed() < time)
 }

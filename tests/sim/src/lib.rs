@@ -40,7 +40,7 @@ mod network;
 mod outbox;
 mod queue;
 /// The master's own registry modules, which simulated masters use to open their stores.
-#[allow(dead_code, reason = "only a part is used here")]
+#[allow(dead_code, reason = "the simulation uses only a part of these modules")]
 #[path = "../../../master/src/registry"]
 mod registry {
     pub(crate) mod keys;

@@ -41,14 +41,14 @@ fn arguments(mut words: impl Iterator<Item = String>) -> Result<Arguments, Strin
                 arguments.tier = match number()? {
                     1 => Tier::Cores,
                     2 => Tier::Masters,
-                    other => return Err(format!("there is no tier {other}")),
+                    other => return Err(format!("unknown tier {other}; must be 1 or 2")),
                 }
             }
             "--seed" => arguments.first = number()?,
             "--count" => arguments.count = number()?,
             "--steps" => arguments.steps = number()?,
             "--trace" => arguments.trace = true,
-            _ => return Err(format!("{word} is unknown")),
+            _ => return Err(format!("unknown argument {word}")),
         }
     }
     Ok(arguments)
@@ -69,7 +69,7 @@ fn conclude(outcome: &Outcome) -> ExitCode {
         }
         None => {
             println!(
-                "seed {}: green; {} lines, hash {:016x}, {} {}, {} s of virtual time",
+                "seed {}: passed; {} lines, hash {:016x}, {} {}, {} s of virtual time",
                 outcome.seed,
                 outcome.trace.lines(),
                 outcome.trace.hash(),
@@ -116,7 +116,7 @@ fn sweep(arguments: &Arguments) -> ExitCode {
     }
     let seconds = begin.elapsed().as_secs_f64();
     println!(
-        "{} seeds green in {seconds:.1} s ({:.1} seeds/s); {} {}, {} lines",
+        "{} seeds passed in {seconds:.1} s ({:.1} seeds/s); {} {}, {} lines",
         arguments.count,
         arguments.count as f64 / seconds,
         work.into_inner(),

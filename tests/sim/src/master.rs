@@ -260,7 +260,7 @@ impl World {
             }
             (Destination::Request(request), _) => {
                 if !process.requests.remove(&request) {
-                    self.watch.fail("answers", format!("request {} answered twice", request.0));
+                    self.watch.fail("answers", format!("request {} was answered twice", request.0));
                 }
             }
         }

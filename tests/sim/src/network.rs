@@ -149,7 +149,11 @@ mod tests {
         assert!(arrivals.is_sorted() && arrivals.iter().all(Option::is_some));
         network.cut(id, End::Master);
         assert!(!network.arrives(id, End::Master) && network.arrives(id, End::Near));
-        assert_eq!(network.close(60, id, End::Near), None, "nobody hears of it");
+        assert_eq!(
+            network.close(60, id, End::Near),
+            None,
+            "the master should not notice the close on a cut link"
+        );
         assert!(network.is_open(id, End::Master));
         assert_eq!(network.close(70, id, End::Master), None);
         assert!(network.get(id).is_none());

@@ -128,7 +128,10 @@ fn settle(world: &mut World) {
         match settled {
             Ok(()) => return,
             Err(failure) if world.now_ns >= end => {
-                world.watch.fail(failure.name, format!("does not settle: {}", failure.detail));
+                world.watch.fail(
+                    failure.name,
+                    format!("the cluster does not converge after the faults: {}", failure.detail),
+                );
                 return;
             }
             Err(_) => {}

@@ -19,9 +19,9 @@ impl World {
         let mut outcome = Ok(());
         for volume in volumes.iter() {
             match agent.host.volumes.get(&place(volume)) {
-                _ if fails => outcome = Err("no luck".to_owned()),
+                _ if fails => outcome = Err("simulated disk failure".to_owned()),
                 Some(0) => {}
-                Some(_) => outcome = Err("somebody's data is in the way".to_owned()),
+                Some(_) => outcome = Err("the volume's directory already contains data".to_owned()),
                 None => {
                     agent.host.volumes.insert(place(volume), 0);
                 }

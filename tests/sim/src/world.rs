@@ -358,7 +358,9 @@ impl World {
         }
         let Some(found) = self.network.get(conn) else { return };
         let (near, master) = (found.near, found.master);
-        self.note(format_args!("{near:?} and master {master}: {conn} is over for {end:?}"));
+        self.note(format_args!(
+            "{end:?} notices that connection {conn} between {near:?} and master {master} is closed"
+        ));
         self.close(conn, end);
         match (end, near) {
             (End::Near, Near::Agent(agent)) => self.link_down(agent, conn),
@@ -379,13 +381,13 @@ impl World {
         let info = identity.and_then(|identity| identity.info.as_ref());
         let Some(id) = info.and_then(|info| info.id.as_ref()).map(AgentId::from) else { return };
         let Some(leader) = self.leader else { return };
-        self.note(format_args!("an operator gives up {id}"));
+        self.note(format_args!("an operator marks agent {id} as gone"));
         self.master_request(leader, |request| Input::MarkAgentGone { request, agent: id });
     }
 
     pub(crate) fn operator_kills(&mut self, framework: FrameworkId, task: TaskId) {
         let Some(leader) = self.leader else { return };
-        self.note(format_args!("an operator kills {framework} {task}"));
+        self.note(format_args!("an operator kills task {task} of framework {framework}"));
         let key = (framework.to_string(), task.to_string());
         self.watch.see(&Fact::OperatorKills { key });
         self.master_request(leader, |request| Input::KillTask {
@@ -409,7 +411,7 @@ impl World {
 
     pub(crate) fn operator_tears_down(&mut self, framework: FrameworkId) {
         let Some(leader) = self.leader else { return };
-        self.note(format_args!("an operator tears {framework} down"));
+        self.note(format_args!("an operator tears down framework {framework}"));
         self.master_request(leader, |request| Input::Teardown {
             request,
             principal: None,

@@ -13,8 +13,10 @@ fn check(tier: Tier, bug: Bug) {
     let mut runs = (0..SEEDS).map(|seed| tier.run(seed, STEPS, false));
     let found = runs.find(|run| run.failure.is_some());
     switch(None);
-    let found = found.unwrap_or_else(|| panic!("{bug:?} is not found within {SEEDS} seeds"));
-    let failure = found.failure.as_ref().expect("it was found by its failure");
+    let found = found.unwrap_or_else(|| {
+        panic!("the simulation did not find the bug {bug:?} within {SEEDS} seeds")
+    });
+    let failure = found.failure.as_ref().expect("the run should have failed");
     println!("{bug:?}: seed {}, `{}`: {}", found.seed, failure.name, failure.detail);
     let sound = tier.run(found.seed, STEPS, false);
     assert_eq!(sound.failure, None, "{}", sound.report().unwrap_or_default());

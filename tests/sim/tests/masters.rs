@@ -28,7 +28,7 @@ fn fixed_seeds_pass() {
 #[test]
 fn fresh_seeds_pass() {
     let count = fresh_seeds(FRESH_TIME).map(green).count();
-    println!("{count} fresh seeds were green");
+    println!("{count} fresh seeds passed");
     assert!(count > 0, "no seed was tried within {FRESH_TIME:?}");
 }
 
@@ -56,16 +56,16 @@ fn runs_cover_expected_faults_and_outcomes() {
     let stories = runs.iter().filter_map(|run| run.trace.all()).collect::<String>();
     let expected = [
         "loses its power, 0 unsynced",
-        "dies in the midst",
+        "crashes during an operation",
         "its disk fails",
-        "has arrived: true",
-        "has arrived: false",
+        "ended, complete: true",
+        "ended, complete: false",
         "asked for Promote",
         "fault: Partition",
         "fault: AllLosePower",
         "fault: DiskFull",
     ];
     for word in expected {
-        assert!(stories.contains(word), "no run tells of {word}");
+        assert!(stories.contains(word), "no trace contains `{word}`");
     }
 }

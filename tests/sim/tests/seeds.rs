@@ -23,7 +23,7 @@ fn fixed_seeds_pass() {
 #[test]
 fn fresh_seeds_pass() {
     let count = fresh_seeds(FRESH_TIME).map(green).count();
-    println!("{count} fresh seeds were green");
+    println!("{count} fresh seeds passed");
     assert!(count > 0, "no seed was tried within {FRESH_TIME:?}");
 }
 
@@ -63,6 +63,6 @@ fn runs_cover_expected_faults_and_outcomes() {
         "fault: MasterDiskFull",
     ];
     for word in expected {
-        assert!(stories.contains(word), "no run tells of {word}");
+        assert!(stories.contains(word), "no trace contains `{word}`");
     }
 }

@@ -63,7 +63,7 @@ pub(super) fn records(data: &[u8]) {
 pub(super) fn messages(data: &[u8]) {
     let checkpoint = Checkpoint::default();
     let recovered = Core::recover(NOW, config(), checkpoint, &BTreeMap::new(), [1, 2]);
-    let mut core = recovered.expect("there is nothing to recover");
+    let mut core = recovered.expect("recovery without records should succeed");
     let mut now = NOW;
     let link = LinkId(1);
     core.handle(now, Input::LinkUp { link });

@@ -9,7 +9,7 @@ pub(super) fn recordio(data: &[u8]) {
     let Some((cut, stream)) = data.split_first() else { return };
     let whole = decode([stream]);
     let cut = decode(stream.chunks(usize::from(*cut) + 1));
-    assert_eq!(whole, cut, "the pieces in which a stream comes make a difference");
+    assert_eq!(whole, cut, "the decoded records depend on how the stream is split into chunks");
     let (records, _) = whole;
     let again: Vec<Bytes> = records.iter().map(|record| encode(record)).collect();
     let (same, end) = decode(again.iter().map(|record| &record[..]));
@@ -26,7 +26,7 @@ fn decode<'a>(pieces: impl IntoIterator<Item = &'a [u8]>) -> Decoded {
         loop {
             match decoder.next_record() {
                 Ok(Some(record)) => {
-                    assert!(record.len() <= LIMIT, "longer than the limit");
+                    assert!(record.len() <= LIMIT, "a decoded record is longer than the limit");
                     records.push(record);
                 }
                 Ok(None) => break,

@@ -10,5 +10,5 @@ pub(super) fn packets(data: &[u8]) {
 
 fn null() -> OwnedFd {
     let file = File::options().read(true).write(true).open("/dev/null");
-    file.expect("/dev/null can always be opened").into()
+    file.expect("/dev/null should open").into()
 }

@@ -45,11 +45,13 @@ pub(super) fn inputs(data: &[u8]) {
     let mut master = self::master(&registry);
     let mut now = NOW;
     // Start with one registered agent and one subscribed framework.
-    let registered = AgentToMaster::decode(seeds::register().as_slice()).expect("a seed");
+    let registered =
+        AgentToMaster::decode(seeds::register().as_slice()).expect("the seed input should decode");
     let (link, stream) = (LinkId(1), StreamId(2));
     master
         .handle(now, Input::AgentMessage { link, principal: None, message: Box::new(registered) });
-    let subscribe = Call::decode(seeds::subscribe().as_slice()).expect("a seed");
+    let subscribe =
+        Call::decode(seeds::subscribe().as_slice()).expect("the seed input should decode");
     let call = Box::new(subscribe);
     master.handle(now, Input::Subscribe { stream, call, principal: None });
     let mut framework = None;

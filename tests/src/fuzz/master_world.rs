@@ -85,7 +85,7 @@ struct Agent {
 
 fn configured() -> Resources {
     let resources = "cpus:8;mem:4096;disk:4096;ports:[31000-31009];cpus(web):2";
-    Resources::parse(resources, "*").expect("valid")
+    Resources::parse(resources, "*").expect("the resources should be valid")
 }
 
 struct World {
@@ -193,7 +193,11 @@ impl World {
         if let Err(violation) = self.master.check_invariants() {
             panic!("{violation}");
         }
-        assert!(self.silent.is_empty(), "neither SUBSCRIBED nor ERROR on {:?}", self.silent);
+        assert!(
+            self.silent.is_empty(),
+            "these streams received neither SUBSCRIBED nor ERROR: {:?}",
+            self.silent
+        );
     }
 
     fn carry_out(&mut self, effect: Effect) {
@@ -202,14 +206,17 @@ impl World {
             Effect::Reply { request, .. } => {
                 assert!(
                     self.waiting.remove(&request),
-                    "{request:?} was answered twice, or never asked"
+                    "{request:?} was answered twice, or was never sent"
                 );
             }
             Effect::Event { stream, event, .. } => {
                 if self.silent.remove(&stream) {
                     let greeting = event.r#type();
                     let good = matches!(greeting, event::Type::Subscribed | event::Type::Error);
-                    assert!(good, "a subscription begins with {greeting:?}");
+                    assert!(
+                        good,
+                        "a subscription begins with {greeting:?} instead of SUBSCRIBED or ERROR"
+                    );
                 }
                 let framework = self.frameworks.iter_mut().find(|f| f.stream == Some(stream));
                 let Some(framework) = framework else { return };
@@ -602,7 +609,7 @@ impl World {
     /// Checks that all pending requests are answered in time and that a new leader can recover.
     fn finish(&mut self) {
         self.pass(Duration::from_secs(60));
-        assert!(self.waiting.is_empty(), "never answered: {:?}", self.waiting);
+        assert!(self.waiting.is_empty(), "these requests were never answered: {:?}", self.waiting);
         self.fail_over();
         self.pass(Duration::from_secs(10_000));
     }
@@ -765,8 +772,8 @@ mod tests {
             }
         }
         let reached = format!(
-            "{accepted} accepted, {updates} updates, {refused} acknowledgements of nothing, states \
-             {states:?}"
+            "{accepted} accepted, {updates} updates, {refused} refused acknowledgements, \
+             states {states:?}"
         );
         println!("{reached}");
         assert!(accepted > 600 && updates > 400 && refused > 50 && states.len() > 12, "{reached}");
@@ -779,7 +786,8 @@ mod tests {
             let tape = Rng::new(seed).bytes(400);
             let bytes =
                 message(".mezzo.v1.scheduler.Call", &Known::default(), &mut Tape::new(&tape));
-            let call: Call = decode_checked(&bytes).expect("what is required is there");
+            let call: Call = decode_checked(&bytes)
+                .expect("the generated message should have all required fields");
             if mezzo_master_core::validation::scheduler_call(&call).is_ok() {
                 kinds.insert(call.r#type().as_str_name());
             }
@@ -789,7 +797,7 @@ mod tests {
         let rare = ["SUBSCRIBE", "UPDATE_FRAMEWORK", "ACKNOWLEDGE", "ACKNOWLEDGE_OPERATION_STATUS"];
         let all = (1..=17).filter_map(|number| call::Type::try_from(number).ok());
         for kind in all.map(|kind| kind.as_str_name()).filter(|kind| !rare.contains(kind)) {
-            assert!(kinds.contains(kind), "{kind} is never made");
+            assert!(kinds.contains(kind), "the generator never produces {kind}");
         }
     }
 }

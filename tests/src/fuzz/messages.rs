@@ -28,7 +28,8 @@ fn check_json<M: JsonMessage + Required + PartialEq + Debug>(data: &[u8]) {
     if let Ok(message) = mapping::from_slice::<M>(data) {
         fixpoint(&message);
         let bytes = message.encode_to_vec();
-        let again: M = decode_checked(&bytes).expect("what JSON could say");
+        let again: M =
+            decode_checked(&bytes).expect("a message parsed from JSON should decode from protobuf");
         assert_eq!(again.encode_to_vec(), bytes);
     }
 }
@@ -41,12 +42,13 @@ pub(super) fn protobuf(data: &[u8]) {
             tasks.extend(operation.launch.iter().flat_map(|launch| &launch.task_infos));
             tasks.extend(operation.launch_group.iter().flat_map(|group| &group.task_group.tasks));
         }
-        let raw = raw::task_infos(&Bytes::copy_from_slice(data)).expect("it was decoded");
+        let raw = raw::task_infos(&Bytes::copy_from_slice(data))
+            .expect("the tasks of a valid call should be extractable");
         // Decoding merges a message that was sent in parts, while the raw scan sees each part separately.
         if raw.len() == tasks.len() {
             for (raw, task) in raw.iter().zip(tasks) {
                 let raw = <mezzo_proto::v1::TaskInfo as prost::Message>::decode(raw.clone());
-                let raw = raw.expect("it was decoded");
+                let raw = raw.expect("the extracted task should decode");
                 assert_eq!(
                     prost::Message::encode_to_vec(&raw),
                     prost::Message::encode_to_vec(task)
@@ -73,12 +75,22 @@ pub(super) fn protobuf_answers(data: &[u8]) {
 
 fn check_bytes<M: JsonMessage + Required + PartialEq + Debug>(data: &[u8]) -> Option<M> {
     let message: M = decode_checked(data).ok()?;
-    assert!(decoded_size::<M>(data).expect("it was decoded") <= MAX_DECODED_BYTES);
+    assert!(
+        decoded_size::<M>(data).expect("a decodable message should have a decoded size")
+            <= MAX_DECODED_BYTES
+    );
     let bytes = message.encode_to_vec();
-    let again = M::decode(bytes.as_slice()).expect("own bytes");
-    assert_eq!(again.encode_to_vec(), bytes, "a second encoding says something else");
+    let again = M::decode(bytes.as_slice()).expect("the re-encoded message should decode");
+    assert_eq!(
+        again.encode_to_vec(),
+        bytes,
+        "decoding and encoding the message again changes its bytes"
+    );
     let text = mapping::to_vec(&message);
-    assert!(!text.contains(&b'\n'), "a newline would end a record of some clients");
+    assert!(
+        !text.contains(&b'\n'),
+        "the JSON contains a newline, which some clients treat as the end of a record"
+    );
     // Mesos' JSON mapping cannot represent NaN.
     if !String::from_utf8_lossy(&text).contains("NaN") {
         fixpoint(&message);

@@ -68,7 +68,7 @@ struct Descriptors {
 static DESCRIPTORS: LazyLock<Descriptors> = LazyLock::new(|| {
     let set = FileDescriptorSet::decode(mezzo_proto::FILE_DESCRIPTOR_SET);
     let mut all = Descriptors { messages: BTreeMap::new(), enums: BTreeMap::new() };
-    for file in set.expect("own descriptors").file {
+    for file in set.expect("the descriptors should decode").file {
         let scope = format!(".{}", file.package());
         file.message_type.iter().for_each(|message| all.add(message, &scope));
         for value in file.enum_type {

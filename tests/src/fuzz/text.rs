@@ -4,8 +4,9 @@ use mezzo_types::{Attributes, Resources};
 pub(super) fn resources(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     let Ok(read) = Resources::parse(&text, "*") else { return };
-    let sent = Resources::from_proto(&read.to_proto()).expect("its own messages");
-    assert_eq!(sent, read, "the messages of {text:?}");
+    let sent = Resources::from_proto(&read.to_proto())
+        .expect("the generated protobuf messages should be valid");
+    assert_eq!(sent, read, "{text:?} changes in a round trip through protobuf");
     // JSON can describe disks and volumes, but the text format cannot.
     let is_text = !text.trim_start().starts_with(['[', '{']);
     let printed = read.to_string();
@@ -18,15 +19,19 @@ pub(super) fn resources(data: &[u8]) {
     }
     assert!(read.contains(&read) && (&read + &read).contains(&read));
     let nothing = read.checked_sub(&read);
-    assert!(nothing.is_some_and(|rest| rest.is_empty()), "{text:?} less itself leaves something");
+    assert!(
+        nothing.is_some_and(|rest| rest.is_empty()),
+        "subtracting {text:?} from itself leaves a remainder"
+    );
 }
 
 /// Checks that parsed attributes round-trip through protobuf and text.
 pub(super) fn attributes(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     let Ok(read) = Attributes::parse(&text) else { return };
-    let sent = Attributes::from_proto(&read.to_proto()).expect("its own messages");
-    assert_eq!(sent, read, "the messages of {text:?}");
+    let sent = Attributes::from_proto(&read.to_proto())
+        .expect("the generated protobuf messages should be valid");
+    assert_eq!(sent, read, "{text:?} changes in a round trip through protobuf");
     if !text.trim_start().starts_with('[') && !read.is_empty() {
         let printed = read.to_string();
         match Attributes::parse(&printed) {

@@ -29,7 +29,7 @@ pub fn burner(cluster: &mut Cluster) -> Result<String> {
     cluster.pass(WATCH)?;
     let after = Process::of(before.pid).filter(|after| after.is_same(&before));
     let wall = begin.elapsed();
-    let after = after.context("the burner ended by itself")?;
+    let after = after.context("the CPU burner task exited unexpectedly")?;
     let used = after.cpu_time().saturating_sub(before.cpu_time()).as_secs_f64();
     let seen = used / wall.as_secs_f64();
     let kill = cluster.mezzo(["kill", "burner"]);
@@ -40,7 +40,7 @@ pub fn burner(cluster: &mut Cluster) -> Result<String> {
     // A busy machine may give the task less than its share, but never more.
     ensure!(
         (SHARE * 0.25..=SHARE * 1.15).contains(&seen),
-        "asked for {SHARE} CPUs, used {seen:.3} over {:.1} s",
+        "the task requested {SHARE} CPUs, but used {seen:.3} over {:.1} s",
         wall.as_secs_f64()
     );
     Ok(format!("asked for {SHARE} CPUs, used {seen:.3} over {:.1} s", wall.as_secs_f64()))
@@ -132,14 +132,16 @@ pub fn batch(cluster: &mut Cluster) -> Result<String> {
     ]);
     let output = cluster.output(run, Duration::from_secs(120))?;
     let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "ended with {}: {}", output.status, said.trim());
+    ensure!(output.status.success(), "the batch failed with {}: {}", output.status, said.trim());
     let summary: Value =
         serde_json::from_slice(&output.stdout).context("the summary is invalid JSON")?;
     let summary = if summary.is_array() { &summary[0] } else { &summary };
     let finished = summary["finished"].as_u64();
-    ensure!(finished == Some(BATCH), "{finished:?} of {BATCH} finished");
-    let seconds = summary["seconds"].as_f64().context("the summary has no seconds")?;
-    let rate = summary["tasks_per_second"].as_f64().context("the summary has no rate")?;
+    ensure!(finished == Some(BATCH), "{finished:?} of {BATCH} tasks finished");
+    let seconds =
+        summary["seconds"].as_f64().context("the batch summary has no field `seconds`")?;
+    let rate =
+        summary["tasks_per_second"].as_f64().context("the batch summary has no task rate")?;
     Ok(format!("{BATCH} finished in {seconds:.2} s, {rate:.0} tasks a second"))
 }
 

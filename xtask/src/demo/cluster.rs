@@ -121,7 +121,7 @@ impl Cluster {
     /// Kills the agent with SIGKILL.
     pub fn kill_agent(&mut self) -> Result<()> {
         let at = self.daemons.iter().position(|(name, _)| *name == "agent");
-        let (_, mut agent) = self.daemons.remove(at.context("no agent runs")?);
+        let (_, mut agent) = self.daemons.remove(at.context("the agent is not running")?);
         agent.kill().context("cannot kill the agent")?;
         agent.wait().context("cannot wait for the agent")?;
         Ok(())
@@ -244,7 +244,7 @@ impl Cluster {
                 break;
             }
             if Instant::now() > end {
-                bail!("these processes do not end: {left:?}");
+                bail!("these processes did not exit in time: {left:?}");
             }
             for pid in left {
                 let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);

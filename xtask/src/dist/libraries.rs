@@ -30,7 +30,10 @@ pub fn bundle(tree: &Tree, binary: &Path) -> Result<()> {
         tree.place(&format!("{DIRECTORY}/{}", name(library)), false, &content)?;
     }
     // Only the path of RocksDB needs patching: RocksDB finds the other libraries in its own directory.
-    let installed = rocksdb.parent().and_then(Path::parent).context("RocksDB has no directory")?;
+    let installed = rocksdb
+        .parent()
+        .and_then(Path::parent)
+        .context("cannot determine the directory of the RocksDB library")?;
     let mut patch = std::process::Command::new(installed.join("bin/patchelf"));
     patch.arg("--replace-needed").arg(rocksdb).arg(format!("/{DIRECTORY}/{}", name(rocksdb)));
     patch.arg(binary);
@@ -72,7 +75,10 @@ pub fn dependencies(staging: &Path, tree: &Tree, binaries: &[PathBuf]) -> Result
     let printed = cargo::read(ask)?;
     let depends = printed.trim().strip_prefix("shlibs:Depends=").map(str::to_owned);
     let depends = depends.context("dpkg-shlibdeps did not say what the binaries depend on")?;
-    ensure!(!depends.is_empty(), "the binaries should depend on the C library at least");
+    ensure!(
+        !depends.is_empty(),
+        "dpkg-shlibdeps found no dependencies, but the binaries need at least the C library"
+    );
     Ok(depends)
 }
 

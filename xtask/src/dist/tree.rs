@@ -67,7 +67,7 @@ impl Tree {
         collect(&self.root, &mut files)?;
         let size = |path: &PathBuf| fs::metadata(path).map(|meta| meta.len().div_ceil(1024));
         let sizes = files.iter().map(size).collect::<std::io::Result<Vec<_>>>();
-        Ok(sizes.context("cannot measure the package")?.into_iter().sum())
+        Ok(sizes.context("cannot compute the installed size of the package")?.into_iter().sum())
     }
 }
 

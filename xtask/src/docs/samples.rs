@@ -37,18 +37,18 @@ pub fn run(binaries: &Path) -> Result<()> {
         in_network_namespace(binaries, || {
             on_dev_cluster(binaries, &commands(&text, heading)?, &[])
         })
-        .with_context(|| format!("{page} does not work"))?;
+        .with_context(|| format!("the commands in {page} failed"))?;
     }
     let (page, heading) = IMAGES;
     let text = read_source(page)?;
     // This may need the network.
     registry::program()?;
     in_network_namespace(binaries, || with_mirror(binaries, &commands(&text, heading)?))
-        .with_context(|| format!("{page} does not work"))?;
+        .with_context(|| format!("the commands in {page} failed"))?;
     let (page, heading) = THREE_MASTERS;
     let text = read_source(page)?;
     in_network_namespace(binaries, || three_masters(binaries, &commands(&text, heading)?))
-        .with_context(|| format!("{page} does not work"))
+        .with_context(|| format!("the commands in {page} failed"))
 }
 
 /// Runs the commands on a cluster that has a registry on loopback as its mirror of Docker Hub.

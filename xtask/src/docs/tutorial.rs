@@ -94,7 +94,11 @@ impl Step<'_> {
     fn check(&self, output: &str) -> Result<()> {
         for expected in self.expected.lines() {
             let found = output.lines().any(|line| matches(expected, line));
-            ensure!(found, "`{}` did not print `{expected}`, but:\n{output}", self.command);
+            ensure!(
+                found,
+                "`{}` did not print `{expected}`; its output was:\n{output}",
+                self.command
+            );
         }
         Ok(())
     }
@@ -193,7 +197,9 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         let _ = kill(Pid::from_raw(self.process.id().cast_signed()), Signal::SIGTERM);
-        if retry(|| self.process.try_wait()?.map(drop).context("still running")).is_err() {
+        if retry(|| self.process.try_wait()?.map(drop).context("the cluster is still running"))
+            .is_err()
+        {
             eprintln!("warning: killing the cluster, which did not stop; its tasks may remain");
             let _ = self.process.kill();
             let _ = self.process.wait();

@@ -61,7 +61,9 @@ impl Manifest {
             "llvm": self.llvm,
             "bpf_linker": self.bpf_linker,
         });
-        let text = serde_json::to_string_pretty(&value).context("cannot write JSON")? + "\n";
+        let text = serde_json::to_string_pretty(&value)
+            .context("cannot encode the manifest as JSON")?
+            + "\n";
         std::fs::write(path(), text).with_context(|| format!("cannot write {MANIFEST}"))
     }
 

@@ -37,8 +37,9 @@ impl Toolchain {
             host::prepare_rustc_with_sources()?;
         }
         let found = find().context(
-            "no rustc has the sources of its library; install Debian's rustc-web and rust-web-src, or \
-             `rustup component add rust-src`, or name a compiler in EBPF_RUSTC",
+            "found no rustc with the standard library's sources; install Debian's rustc-web \
+             and rust-web-src, run `rustup component add rust-src`, or set EBPF_RUSTC to a \
+             suitable compiler",
         )?;
         let major = found.llvm_major();
         if !found.llvm_prefix().join("bin/llvm-config").exists() {

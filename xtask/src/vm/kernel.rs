@@ -78,7 +78,7 @@ fn unpack(root: &Path) -> Result<()> {
     let mut archives = entries.flatten().map(|entry| entry.path());
     let archive = archives
         .find(|path| path.extension().is_some_and(|extension| extension == "deb"))
-        .with_context(|| format!("`apt-get download {package}` left no package"))?;
+        .with_context(|| format!("`apt-get download {package}` did not produce a package file"))?;
     let mut unpack = Command::new("dpkg-deb");
     unpack.arg("--extract").arg(&archive).arg(root);
     cargo::run(unpack)?;

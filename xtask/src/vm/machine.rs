@@ -72,7 +72,7 @@ impl Machine {
         );
         let mut qemu =
             Running(self.qemu(&work, &accelerator).spawn().context("cannot start QEMU")?);
-        let written = qemu.0.stdout.take().context("QEMU has no output")?;
+        let written = qemu.0.stdout.take().context("QEMU's stdout is not piped")?;
         let copier = std::thread::spawn(move || copy(written));
         let ended = until_ended(&mut qemu.0, limit, &interrupted);
         drop(qemu);
@@ -86,9 +86,9 @@ impl Machine {
             Err(_) => {
                 let how = match status.signal() {
                     Some(signal) => format!("QEMU was ended by signal {signal}"),
-                    None => "the machine ended".to_owned(),
+                    None => "the virtual machine shut down".to_owned(),
                 };
-                bail!("{how} before the command did{}", console(path))
+                bail!("{how} before the command finished{}", console(path))
             }
         }
     }
@@ -226,7 +226,7 @@ fn script(line: &str) -> Result<String> {
         writeln!(script, "export {name}={}", quoted(&value))?;
     }
     writeln!(script, "export TMPDIR=/run/disk")?;
-    let directory = std::env::current_dir().context("the current directory is gone")?;
+    let directory = std::env::current_dir().context("cannot determine the current directory")?;
     writeln!(script, "cd {} || exit 1", quoted(&directory.display().to_string()))?;
     writeln!(script, "{line}")?;
     Ok(script)
@@ -248,7 +248,7 @@ pub fn file_server() -> Option<&'static str> {
 /// Serves `/` on a socket.
 fn serve_files(work: &Path) -> Result<Running> {
     let program =
-        file_server().context("there is no virtiofsd; install Debian's qemu-system-common")?;
+        file_server().context("virtiofsd not found; install Debian's qemu-system-common")?;
     let (socket, log) = (work.join("files.socket"), work.join("files.log"));
     let output = File::create(&log).with_context(|| format!("cannot create {log:?}"))?;
     let mut server = Command::new(program);

@@ -69,7 +69,10 @@ pub fn run() -> Result<()> {
     for part in PARTS {
         let key = (part.package.to_owned(), part.target.to_owned());
         let (path, directory) = programs.get(&key).with_context(|| {
-            format!("cargo builds no test program {} of {}", part.target, part.package)
+            format!(
+                "cargo did not build the test binary {} of package {}",
+                part.target, part.package
+            )
         })?;
         check_names(path, part.names)?;
         writeln!(script, "cd {}", quoted(&directory.display().to_string()))?;
@@ -145,7 +148,7 @@ mod tests {
 
     #[test]
     fn parses_both_package_id_formats() {
-        let name = |id| package_name(id).expect("a name");
+        let name = |id| package_name(id).expect("the package id should have a name");
         assert_eq!(name("path+file:///m/agent#mezzo-agent@0.1.0"), "mezzo-agent");
         assert_eq!(name("path+file:///m/xtask#0.1.0"), "xtask");
     }

@@ -16,8 +16,14 @@ pub fn run() -> Result<()> {
     let launch = variable("MESOS_CONTAINERIZER_LAUNCH_INFO")?;
     let launch: Value = serde_json::from_str(&launch).context("invalid launch information")?;
     let mut executor = command(&launch["command"])?;
-    executor.current_dir(launch["working_directory"].as_str().context("no working directory")?);
-    let variables = launch["environment"]["variables"].as_array().context("no environment")?;
+    executor.current_dir(
+        launch["working_directory"]
+            .as_str()
+            .context("the launch information has no working directory")?,
+    );
+    let variables = launch["environment"]["variables"]
+        .as_array()
+        .context("the launch information has no environment")?;
     let pairs =
         variables.iter().filter_map(|pair| pair["name"].as_str().zip(pair["value"].as_str()));
     executor.env_clear().envs(pairs);

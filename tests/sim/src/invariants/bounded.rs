@@ -33,11 +33,16 @@ impl Invariant for Bounded {
                 }
                 self.events += 1;
                 if self.events > PER_SECOND || *waiting > PER_SECOND as usize {
-                    return Err(format!("{} events within a second", self.events));
+                    return Err(format!(
+                        "too many events: {} within one virtual second",
+                        self.events
+                    ));
                 }
             }
             Fact::Waiting { count } if *count > WAITING => {
-                return Err(format!("{count} messages wait for the log"));
+                return Err(format!(
+                    "too many messages are waiting for the log to commit: {count}"
+                ));
             }
             _ => {}
         }
@@ -57,7 +62,9 @@ impl Invariant for Bounded {
         let connected = world.frameworks.iter().filter(|framework| framework.subscribed).count();
         if statistics.frameworks_connected != connected as i64 {
             let counted = statistics.frameworks_connected;
-            return Err(format!("the master has {counted} streams, not {connected}"));
+            return Err(format!(
+                "the master counts {counted} streams, but {connected} are connected"
+            ));
         }
         Ok(())
     }

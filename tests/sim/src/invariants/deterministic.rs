@@ -23,7 +23,9 @@ pub fn same(runs: &[Outcome; 2]) -> Result<(), String> {
     }
     let differs = lines(0).lines().zip(lines(1).lines()).find(|(a, b)| a != b);
     Err(match differs {
-        Some((a, b)) => format!("seed {seed}: `{a}` the first time, `{b}` the second"),
+        Some((a, b)) => format!(
+            "seed {seed} is not deterministic: the first run has `{a}` where the second has `{b}`"
+        ),
         None => format!("seed {seed}: one trace is longer than the other"),
     })
 }

@@ -135,7 +135,7 @@ impl Invariant for NoDoubleOffer {
             let id = process.core.info().and_then(|info| info.id.as_ref());
             let id = id.map(|id| id.value.as_str()).ok_or("an agent is not registered")?;
             let offered = books.offered(id);
-            let total = books.totals.get(id).ok_or("an agent is not known")?;
+            let total = books.totals.get(id).ok_or("the master does not know one of the agents")?;
             let wanted = total.filter(|resource| {
                 world.frameworks.iter().any(|framework| {
                     let may = Resources::from(resource.clone()).eligible_for(framework.role);

@@ -26,14 +26,21 @@ impl Invariant for OneLeader {
         match fact {
             Fact::Leads { term, .. } => {
                 if *term <= self.term {
-                    return Err(format!("a master leads in term {term} after {}", self.term));
+                    return Err(format!(
+                        "a master became leader in term {term}, although term {} was \
+                         already reached",
+                        self.term
+                    ));
                 }
                 self.term = *term;
             }
             Fact::Registered { agent, term } => {
                 let seen = self.seen.entry(*agent).or_default();
                 if *term < *seen {
-                    return Err(format!("agent {agent} follows term {term} after {seen}"));
+                    return Err(format!(
+                        "agent {agent} accepts a master of term {term}, although it has \
+                         seen term {seen}"
+                    ));
                 }
                 *seen = *term;
             }

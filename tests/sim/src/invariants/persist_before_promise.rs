@@ -214,7 +214,9 @@ impl Invariant for PersistBeforePromise {
                     // The launch was queued before the agent left. The container is destroyed next, or is an orphan
                     // after a crash.
                     None if self.leaving.contains(agent) => Ok(()),
-                    None => Err(format!("{key:?} is launched by an agent whose id is not on disk")),
+                    None => {
+                        Err(format!("task {key:?} is launched by an agent whose id is not on disk"))
+                    }
                 }
             }
             _ => Ok(()),

@@ -56,7 +56,7 @@ impl UpdatesInOrder {
             };
             let ended = before.and_then(|before| self.made.get(&before));
             if ended.is_some_and(|before| before.terminal) {
-                return Err(format!("task {:?} has an update after its end", launch.1));
+                return Err(format!("task {:?} has an update after its terminal update", launch.1));
             }
             let terminal = is_terminal(status.state());
             self.made.insert(id, Made { before, terminal });
@@ -69,7 +69,7 @@ impl UpdatesInOrder {
             return Ok(());
         }
         let Some(made) = self.made.get(&id) else {
-            return Err(format!("update {id} of task {task} was made by no agent"));
+            return Err(format!("update {id} of task {task} was not created by any agent"));
         };
         match made.before {
             Some(before) if !self.acknowledged.contains(&before) => {
@@ -121,8 +121,8 @@ impl Invariant for UpdatesInOrder {
                 if !self.acknowledged.contains(&id) && !forsaken {
                     let task = &message.task_id;
                     return Err(format!(
-                        "an agent may forget update {id} of task {task}, which its framework did \
-                         not acknowledge"
+                        "an agent is allowed to forget update {id} of task {task}, which \
+                         the framework did not acknowledge"
                     ));
                 }
             }

@@ -103,7 +103,9 @@ impl VolumesAreSacred {
             Some(found) => Err(format!(
                 "{volume} of host {agent} was written {writes} times, but holds {found} writes"
             )),
-            None => Err(format!("a task uses {volume} of host {agent}, which is not there")),
+            None => {
+                Err(format!("a task uses {volume} on host {agent}, but that volume does not exist"))
+            }
         }
     }
 }

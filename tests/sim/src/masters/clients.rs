@@ -171,7 +171,11 @@ impl Clients {
             }
             // Omit refused writes from the history, so that a read of their value is a violation.
             (Asked::Change, _) | (_, Answer::Refused(_)) => return Ok(()),
-            (asked, answer) => return Err(format!("{member} answers {asked:?} with {answer:?}")),
+            (asked, answer) => {
+                return Err(format!(
+                    "member {member} answers {asked:?} with the wrong kind of answer: {answer:?}"
+                ));
+            }
         };
         self.history.push(ROLES[role], Operation { client: *token, call, invoked, returned });
         Ok(())
@@ -192,7 +196,7 @@ impl Clients {
     /// Describes the oldest unanswered request, if any.
     pub(crate) fn unanswered(&self) -> Option<String> {
         let (token, open) = self.open.first_key_value()?;
-        Some(format!("{} owes an answer to {:?} ({token})", open.member, open.asked))
+        Some(format!("member {} has not answered {:?} (token {token})", open.member, open.asked))
     }
 
     /// Returns true if the request with this token is unanswered.
@@ -242,7 +246,7 @@ impl World {
         let process = self.members.get_mut(&id).and_then(|member| member.process.as_mut());
         for answer in process.map(Process::take_answers).unwrap_or_default() {
             if let Answer::Uncertain(token) = answer {
-                self.note(format_args!("{id} cannot tell what became of {token}"));
+                self.note(format_args!("member {id} does not know the outcome of request {token}"));
             }
             if let Err(detail) = self.clients.answer(id, &answer) {
                 self.watch.fail("answered-once", detail);
@@ -255,7 +259,7 @@ impl World {
         if self.members.get(&id).is_none_or(|member| member.process.is_none()) {
             return;
         }
-        self.note(format_args!("{id} is asked for {change:?}"));
+        self.note(format_args!("member {id} is asked for {change:?}"));
         let token = self.clients.change(id);
         self.act(id, |node, emit| {
             node.drive(emit)?;

@@ -30,7 +30,9 @@ impl Disk {
     pub(crate) fn new(disks: Disks, dir: &Path) -> Self {
         match disks {
             Disks::Faulty | Disks::Sound => Disk::Simulated(simulated::Disk::new(dir)),
-            Disks::Real => Disk::Real(TempDir::new_in(dir).expect("a directory")),
+            Disks::Real => {
+                Disk::Real(TempDir::new_in(dir).expect("a temporary directory should be created"))
+            }
         }
     }
 
@@ -38,7 +40,7 @@ impl Disk {
         let layout = &layout();
         match self {
             Disk::Simulated(disk) => Store::open_simulated(disk, layout),
-            Disk::Real(dir) => Store::open(dir.path(), layout).expect("a store that opens"),
+            Disk::Real(dir) => Store::open(dir.path(), layout).expect("the store should open"),
         }
     }
 

@@ -120,7 +120,7 @@ impl World {
         let Some((of_sender, of_receiver)) = lives.filter(|_| is_read) else {
             return self.queue.push(at, SimEvent::Sent { recipient, is_whole: false });
         };
-        self.note(format_args!("{from} sends its state to {to}"));
+        self.note(format_args!("member {from} sends a snapshot to member {to}"));
         let transfer = Transfer {
             recipient,
             lives: [of_sender, of_receiver],
@@ -164,7 +164,9 @@ impl World {
             return self.queue.push(at, SimEvent::Frame { transfer: number });
         }
         let is_whole = added == Some(true);
-        self.note(format_args!("the state of {from} for {to} has arrived: {is_whole}"));
+        self.note(format_args!(
+            "the snapshot transfer from member {from} to member {to} ended, complete: {is_whole}"
+        ));
         self.queue.push(at, SimEvent::Sent { recipient, is_whole });
         if let Some(spool) = transfer.spool.filter(|_| is_whole) {
             self.act(to, |node, emit| node.restore(spool, emit));

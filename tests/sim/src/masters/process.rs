@@ -72,7 +72,7 @@ impl Process {
         watch: &mut Watch,
     ) -> Result<Self, StartError> {
         let registry_store = RegistryStore::of(store.clone(), NEWEST_FORMAT);
-        let (registry, applied) = registry_store.load().expect("a registry that can be read");
+        let (registry, applied) = registry_store.load().expect("the registry should load");
         watch.has(config.node_id, applied, &registry);
         let node = Node::open(store, config, applied)?;
         let consumer = Consumer {
@@ -191,7 +191,8 @@ impl Consumer {
     fn take(&mut self, event: LogEvent, watch: &mut Watch) -> Result<(), End> {
         match event {
             LogEvent::Committed { index, payload, token, .. } => {
-                let entry = CommandBatch::decode(payload.as_slice()).expect("what was proposed");
+                let entry = CommandBatch::decode(payload.as_slice())
+                    .expect("the committed entry should decode");
                 self.store.apply(index, &entry)?;
                 entry.commands.iter().for_each(|command| self.registry.apply(command));
                 self.applied = index;

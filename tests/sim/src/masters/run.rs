@@ -90,7 +90,7 @@ impl World {
             self.queue.push(self.now_ns, SimEvent::Start { member: *id });
         }
         self.clients_until_ns = self.now_ns + CLIENTS_GO_ON_NS;
-        self.note(format_args!("the faults are over"));
+        self.note(format_args!("fault injection has ended"));
     }
 
     /// Checks that there is one leader and that all members of its group have its state.
@@ -104,7 +104,7 @@ impl World {
         let leaders = Vec::from_iter(self.members.values().filter_map(leading));
         let [(leader, status)] = &leaders[..] else {
             let leaders = leaders.len();
-            return Err(format!("{leaders} masters lead"));
+            return Err(format!("expected one leader, found {leaders}"));
         };
         for id in status.voters.iter().chain(&status.learners) {
             let process = self.members.get(id).and_then(|member| member.process.as_ref());

@@ -139,7 +139,9 @@ impl World {
             trace: Trace::new(keep_trace),
             disks,
             retain_bytes: 0,
-            dir: TempDir::new_in("/dev/shm").or_else(|_| TempDir::new()).expect("a directory"),
+            dir: TempDir::new_in("/dev/shm")
+                .or_else(|_| TempDir::new())
+                .expect("a temporary directory should be created"),
             rng,
         }
     }
@@ -245,7 +247,9 @@ impl World {
         let process = match Process::start(store, &member.config, &mut self.watch) {
             Ok(process) => process,
             Err(error) => {
-                return self.watch.fail("starts-again", format!("{id} cannot start: {error}"));
+                return self
+                    .watch
+                    .fail("starts-again", format!("member {id} cannot start: {error}"));
             }
         };
         member.process = Some(process);
@@ -320,14 +324,16 @@ impl World {
         match end {
             End::Died => {
                 let power = member.dies_with_power;
-                self.note(format_args!("{id} dies in the midst of something"));
+                self.note(format_args!("member {id} crashes during an operation"));
                 self.kill(id, power);
             }
             End::Failed(_) if has_failed => {
-                self.note(format_args!("{id} ends, as its disk fails"));
+                self.note(format_args!("member {id} exits because its disk fails"));
                 self.kill(id, false);
             }
-            End::Failed(why) => self.watch.fail("goes-on", format!("{id} has ended: {why}")),
+            End::Failed(why) => {
+                self.watch.fail("goes-on", format!("member {id} exited unexpectedly: {why}"))
+            }
         }
         self.restart_later(id);
     }
@@ -354,7 +360,7 @@ impl World {
             }
         }
         let how = if power { "loses its power" } else { "dies" };
-        self.note(format_args!("{id} {how}, {kept} unsynced writes are kept"));
+        self.note(format_args!("member {id} {how}, {kept} unsynced writes are kept"));
         self.clients.died(id);
         for other in self.alive() {
             let delay = self.rng.skewed(MS / 10, 100 * MS);

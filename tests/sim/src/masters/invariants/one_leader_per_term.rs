@@ -18,7 +18,7 @@ impl OneLeaderPerTerm {
     pub(crate) fn leads(&mut self, member: u64, term: u64) -> Result<(), String> {
         match *self.leaders.entry(term).or_insert(member) {
             first if first == member => Ok(()),
-            first => Err(format!("in term {term} both {first} and {member} lead")),
+            first => Err(format!("members {first} and {member} are both leader in term {term}")),
         }
     }
 }

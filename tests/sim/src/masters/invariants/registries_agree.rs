@@ -26,9 +26,10 @@ impl RegistriesAgree {
     ) -> Result<(), String> {
         match self.known.get(&index) {
             Some(known) if known == registry => Ok(()),
-            Some(known) => {
-                Err(format!("at entry {index} member {member} has {registry:?}, not {known:?}"))
-            }
+            Some(known) => Err(format!(
+                "at entry {index}, member {member} has the registry {registry:?}, but \
+                 another member had {known:?}"
+            )),
             None => {
                 self.known.insert(index, registry.clone());
                 Ok(())

@@ -27,14 +27,16 @@ use crate::masters::disk::Disk;
 fn directory(world: &World, id: u64) -> &Path {
     match &world.members[&id].disk {
         Disk::Real(directory) => directory.path(),
-        Disk::Simulated(_) => panic!("the disk of {id} is in no directory"),
+        Disk::Simulated(_) => panic!("member {id} has a simulated disk, which has no directory"),
     }
 }
 
 /// Copies the store in `directory` as it would be after a crash that loses the last `lost` bytes of its log.
 fn after_death(directory: &Path, lost: u64) -> Disk {
-    let copy = TempDir::new_in("/dev/shm").or_else(|_| TempDir::new()).expect("a directory");
-    crashed_copy(directory, copy.path(), lost).expect("copies");
+    let copy = TempDir::new_in("/dev/shm")
+        .or_else(|_| TempDir::new())
+        .expect("a temporary directory should be created");
+    crashed_copy(directory, copy.path(), lost).expect("the store should be copied");
     Disk::Real(copy)
 }
 
@@ -60,20 +62,23 @@ fn die_at(world: &World, step: &'static str, nth: u32) -> Left {
 
 /// Waits for the crash and replaces the dead member's store with its crash copy. Returns the member.
 fn wait_for_crash(world: &mut World, left: &Left, step: &str) -> u64 {
-    let expected = format!("somebody dies at {step}");
+    let expected = format!("a member crashes at {step}");
     let count = world.members.len();
     world.run_until(&expected, |world| world.alive().len() < count);
     on_step(None);
     let dead = world.members.values_mut().find(|member| member.process.is_none());
-    let dead = dead.expect("one has died");
-    dead.disk = left.borrow_mut().remove(&dead.id).expect("its store was copied");
+    let dead = dead.expect("a member should have crashed");
+    dead.disk = left
+        .borrow_mut()
+        .remove(&dead.id)
+        .expect("the crashed member's store should have been copied");
     dead.id
 }
 
 /// Starts the third member of [`World::with_one_behind`] and waits until it has installed the snapshot.
 fn take_over(world: &mut World) {
     world.start(3);
-    world.run_until("the state arrives", |world| world.has_caught_up(3));
+    world.run_until("member 3 installs the snapshot", |world| world.has_caught_up(3));
 }
 
 /// Returns the steps that a member passes while it installs a snapshot.
@@ -109,9 +114,10 @@ fn member_catches_up_after_crash_at_any_snapshot_step() {
 fn start_after_loss(world: &mut World, lost: u64) -> Process {
     let disk = after_death(directory(world, 3), lost);
     let config = world.members[&3].config.clone();
-    let process = Process::start(disk.open(), &config, &mut world.watch).expect("starts");
+    let process =
+        Process::start(disk.open(), &config, &mut world.watch).expect("the process should start");
     process.node.check_invariants();
-    world.check("the state is the old one or the new one");
+    world.check("member 3 has either its old state or the snapshot");
     process
 }
 
@@ -129,18 +135,21 @@ fn installs_term_and_vote_atomically_with_snapshot() {
         let process = start_after_loss(&mut world, lost);
         *(if process.node.status().term == term { &mut new } else { &mut old }) += 1;
     }
-    assert!(old > 0 && new > 0, "{old} old, {new} new");
+    assert!(
+        old > 0 && new > 0,
+        "both outcomes should occur: the old state remained {old} times, the new state {new} times"
+    );
 }
 
 #[test]
 fn power_loss_during_snapshot_install_leaves_old_or_new_state() {
     let mut world = World::with_one_behind(Disks::Real);
     take_over(&mut world);
-    let logs = written_logs(directory(&world, 3)).expect("reads");
+    let logs = written_logs(directory(&world, 3)).expect("the write-ahead logs should be readable");
     let length = logs.iter().map(|(_, written)| written).sum::<u64>();
     let lost = (0..length.min(3000)).step_by(61);
     let applied = BTreeSet::from_iter(lost.map(|it| start_after_loss(&mut world, it).applied()));
-    assert!(applied.len() > 1, "both were seen: {applied:?}");
+    assert!(applied.len() > 1, "both the old and the new applied index should occur: {applied:?}");
 }
 
 #[test]
@@ -153,10 +162,11 @@ fn member_catches_up_after_power_loss_in_any_snapshot_write() {
             let mut world = World::with_one_behind(Disks::Faulty);
             let applied = world.applied_at_rest(3);
             world.start(3);
-            let disk = world.members[&3].disk.simulated().expect("simulated").clone();
+            let disk =
+                world.members[&3].disk.simulated().expect("the disk should be simulated").clone();
             disk.die_after(Some(steps));
             let is_dead = |world: &World| !world.alive().contains(&3);
-            world.run_until("the state arrives, or its member dies", |world| {
+            world.run_until("member 3 installs the snapshot or crashes", |world| {
                 world.has_caught_up(3) || is_dead(world)
             });
             disk.die_after(None);
@@ -188,7 +198,7 @@ fn group_survives_crash_at_any_membership_change_step() {
         for nth in [1, 2] {
             let mut world = World::scenario(3, 1000, Disks::Real);
             world.add(4, &[]);
-            world.run_until("it starts", |world| world.alive().contains(&4));
+            world.run_until("the new member starts", |world| world.alive().contains(&4));
             let left = die_at(&world, step, nth);
             world.change(world.leader(), MembershipChange::AddLearner(4));
             let dead = wait_for_crash(&mut world, &left, step);

@@ -47,8 +47,11 @@ fn deposed_leader_does_not_answer_reads() {
     world.run_until("a majority commits", |world| world.clients.unanswered().is_none());
     world.read(leader);
     world.run_ticks(2);
-    assert!(world.leaders().contains(&leader), "it has not heard yet");
-    assert!(world.clients.unanswered().is_some(), "the read waits");
+    assert!(
+        world.leaders().contains(&leader),
+        "the isolated leader should not know yet that it was deposed"
+    );
+    assert!(world.clients.unanswered().is_some(), "the read should still be pending");
     world.settle();
 }
 
@@ -67,6 +70,9 @@ fn proposal_overtaken_by_snapshot_is_uncertain() {
         world.run_for(100 * MS);
     }
     world.settle();
-    let story = world.trace.all().expect("kept");
-    assert!(story.contains(&format!("{leader} cannot tell what became of {token}")), "{story}");
+    let story = world.trace.all().expect("the full trace should be kept");
+    assert!(
+        story.contains(&format!("member {leader} does not know the outcome of request {token}")),
+        "{story}"
+    );
 }

@@ -9,7 +9,7 @@ fn group_grows_from_one_to_three_and_removes_first_member() {
     let mut world = World::scenario(1, 200, Disks::Sound);
     for id in [2, 3] {
         world.add(id, &[]);
-        world.run_until("it starts", |world| world.alive().contains(&id));
+        world.run_until("the new member starts", |world| world.alive().contains(&id));
         assert_eq!(world.status(id).role, Role::Joining);
         world.change(1, MembershipChange::AddLearner(id));
         world.settle();
@@ -25,14 +25,16 @@ fn group_grows_from_one_to_three_and_removes_first_member() {
     assert_eq!(world.leader(), 2);
     world.change(2, MembershipChange::Remove(1));
     world.settle();
-    world.run_until("it is told", |world| world.process(1).is_removed());
+    world.run_until("member 1 learns of its removal", |world| world.process(1).is_removed());
     assert_eq!(world.status(1).role, Role::Removed);
     let term = world.status(1).term;
     world.run_ticks(100);
-    assert_eq!(world.status(1).term, term, "it is quiet");
+    assert_eq!(world.status(1).term, term, "a removed member should not start elections");
     world.kill(1, false);
     world.start(1);
-    world.run_until("it is told again", |world| world.process(1).is_removed());
+    world.run_until("member 1 learns of its removal after a restart", |world| {
+        world.process(1).is_removed()
+    });
 }
 
 /// Sets up a leader that is about to commit its own removal, which the previous leader proposed.
@@ -50,12 +52,15 @@ fn with_a_leader_that_is_taken_out() -> (World, u64) {
     world.isolate(next);
     world.forget_leader(leader, 1);
     world.forget_leader(third, 5);
-    world.run_until("it leads again", |world| world.leaders().contains(&leader));
+    world
+        .run_until("the former leader is elected again", |world| world.leaders().contains(&leader));
     (world, leader)
 }
 
 fn leave(world: &mut World, leader: u64) {
-    world.run_until("it is taken out", |world| world.status(leader).role == Role::Removed);
+    world.run_until("the leader is removed from the group", |world| {
+        world.status(leader).role == Role::Removed
+    });
 }
 
 #[test]
@@ -74,12 +79,12 @@ fn removed_member_answers_pending_proposal() {
 fn removed_member_answers_pending_read() {
     let (mut world, leader) = with_a_leader_that_is_taken_out();
     let token = world.read(leader);
-    assert!(world.clients.is_waiting(token), "it waits for a majority");
+    assert!(world.clients.is_waiting(token), "the read should wait for a majority");
     leave(&mut world, leader);
     world.run_ticks(1);
     assert!(!world.clients.is_waiting(token));
     let token = world.read(leader);
     world.run_ticks(1);
-    assert!(!world.clients.is_waiting(token), "refused at once");
+    assert!(!world.clients.is_waiting(token), "the request should be refused immediately");
     world.settle();
 }

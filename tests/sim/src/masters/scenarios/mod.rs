@@ -41,14 +41,17 @@ impl World {
         self.clients_until_ns = self.now_ns + CLIENTS_WORK_NS;
         (0..CLIENTS).for_each(|_| self.queue.push(self.now_ns, SimEvent::Client));
         settle(self);
-        self.check("all members have the same");
+        self.check("all members have the same state");
         self.clients.judge().unwrap_or_else(|violation| panic!("{violation}"));
     }
 
     fn check(&self, expected: &str) {
         if let Some(failure) = self.watch.failure() {
             let story = Vec::from_iter(self.trace.tail()).join("\n");
-            panic!("{story}\n{expected}: `{}` is broken: {}", failure.name, failure.detail);
+            panic!(
+                "{story}\nwhile expecting that {expected}: invariant `{}` is broken: {}",
+                failure.name, failure.detail
+            );
         }
     }
 
@@ -78,7 +81,9 @@ impl World {
 
     /// Returns the only member that considers itself leader.
     fn leader(&self) -> u64 {
-        let [leader] = self.leaders()[..] else { panic!("one leads, not {:?}", self.leaders()) };
+        let [leader] = self.leaders()[..] else {
+            panic!("expected exactly one leader, found {:?}", self.leaders())
+        };
         leader
     }
 
@@ -99,7 +104,7 @@ impl World {
     /// Writes ten entries in sequence through the leader.
     fn write_ten(&mut self) {
         for _ in 0..10 {
-            self.run_until("a master leads", |world| world.leaders().len() == 1);
+            self.run_until("a master is leader", |world| world.leaders().len() == 1);
             self.write(self.leader());
             self.run_until("a client is answered", |world| world.clients.unanswered().is_none());
         }
@@ -107,10 +112,10 @@ impl World {
 
     fn hand_over(&mut self, from: u64, to: u64) {
         self.act(from, |node, _| {
-            node.transfer_leader(to).expect("a voter that is heard of");
+            node.transfer_leader(to).expect("the target should be an active voter");
             Ok(())
         });
-        self.run_until("the lead is handed over", |world| {
+        self.run_until("the leadership is transferred", |world| {
             world.leaders() == [to] && world.status(to).leading.is_some()
         });
     }
@@ -147,7 +152,7 @@ impl World {
     /// Returns the index of the last applied entry, from the store of a member that is down.
     fn applied_at_rest(&self, id: u64) -> u64 {
         let store = RegistryStore::of(self.members[&id].disk.open(), NEWEST_FORMAT);
-        store.load().expect("a registry that can be read").1
+        store.load().expect("the registry should load").1
     }
 
     /// Returns true if `id` has all entries that the leader has compacted, if necessary from a snapshot.

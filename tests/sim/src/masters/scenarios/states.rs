@@ -8,9 +8,14 @@ use super::*;
 /// Creates a snapshot of `from` for the third member and passes each frame to `take`.
 fn send(world: &World, from: u64, take: &mut dyn FnMut(&[u8]) -> Result<(), StateError>) {
     let recipient = Recipient { to: 3, from, term: world.status(from).term };
-    let families = world.members[&from].config.state.clone().expect("known");
+    let families = world.members[&from]
+        .config
+        .state
+        .clone()
+        .expect("the snapshot's column families should be configured");
     let mut sink = |frame: Vec<u8>| take(&frame);
-    send_state(world.process(from).store(), &families, recipient, &mut sink).expect("arrives");
+    send_state(world.process(from).store(), &families, recipient, &mut sink)
+        .expect("the snapshot should be sent");
 }
 
 /// Returns a group whose third member is isolated and lags behind. Also returns a snapshot that this member has
@@ -23,7 +28,10 @@ pub(super) fn with_an_arrived_state() -> (World, Spool) {
     let leader = world.leader();
     world.isolate(3);
     world.start(3);
-    assert!(world.status(3).term < world.status(leader).term, "it has not heard of the term");
+    assert!(
+        world.status(3).term < world.status(leader).term,
+        "member 3 should not have seen the leader's term"
+    );
     let third = world.process(3);
     let mut spool: Option<Spool> = None;
     send(&world, leader, &mut |frame| match &mut spool {
@@ -33,7 +41,7 @@ pub(super) fn with_an_arrived_state() -> (World, Spool) {
             Ok(())
         }
     });
-    (world, spool.expect("begun"))
+    (world, spool.expect("the transfer should have begun"))
 }
 
 #[test]
@@ -42,12 +50,13 @@ fn dropping_hold_aborts_restore_and_keeps_state() {
     let (registry, applied) = (world.process(3).registry().clone(), world.process(3).applied());
     let mut holds = 0;
     let process = world.members.get_mut(&3).and_then(|member| member.process.as_mut());
-    let outcome = process.expect("lives").node.restore(spool, &mut |effect| {
-        if let Effect::Tell(LogEvent::Restoring { hold }) = effect {
-            holds += 1;
-            drop(hold);
-        }
-    });
+    let outcome =
+        process.expect("the process should be running").node.restore(spool, &mut |effect| {
+            if let Effect::Tell(LogEvent::Restoring { hold }) = effect {
+                holds += 1;
+                drop(hold);
+            }
+        });
     assert!(matches!(outcome, Err(LogError::StateHeld)), "{outcome:?}");
     assert_eq!(holds, 1);
     // The log has stopped. After a restart, the member has its old state and receives the snapshot again.
@@ -60,19 +69,19 @@ fn dropping_hold_aborts_restore_and_keeps_state() {
 #[test]
 fn refused_snapshot_is_retried_with_backoff() {
     let mut world = World::with_one_behind(Disks::Sound);
-    world.members.get_mut(&3).expect("known").config.max_snapshot_bytes = 0;
+    world.members.get_mut(&3).expect("member 3 should exist").config.max_snapshot_bytes = 0;
     world.start(3);
     let begin = world.trace.all().map_or(0, str::len);
     world.run_ticks(300);
-    let story = &world.trace.all().expect("kept")[begin..];
-    let offers = story.lines().filter(|line| line.ends_with("sends its state to 3"));
+    let story = &world.trace.all().expect("the full trace should be kept")[begin..];
+    let offers = story.lines().filter(|line| line.ends_with("sends a snapshot to member 3"));
     let seconds = |line: &str| line.split_whitespace().next()?.parse::<f64>().ok();
     let offers = Vec::from_iter(offers.filter_map(seconds));
     // A heartbeat is due every other tick.
     assert!((4..10).contains(&offers.len()), "{offers:?}");
     let waits = Vec::from_iter(offers.windows(2).map(|pair| pair[1] - pair[0]));
     assert!(waits.is_sorted() && waits.last() > waits.first(), "{waits:?}");
-    world.members.get_mut(&3).expect("known").config.max_snapshot_bytes = u64::MAX;
+    world.members.get_mut(&3).expect("member 3 should exist").config.max_snapshot_bytes = u64::MAX;
     world.kill(3, false);
     world.settle();
 }
@@ -89,14 +98,15 @@ fn rejects_snapshot_of_other_group_or_with_missing_frame() {
     let third = world.process(3);
     let begin =
         |group, frame: &[u8]| Spool::begin(third.store(), third.node.config(), group, frame);
-    let refused =
-        |group, frame: &[u8]| begin(group, frame).map(drop).expect_err("refused").to_string();
+    let refused = |group, frame: &[u8]| {
+        begin(group, frame).map(drop).expect_err("the snapshot should be refused").to_string()
+    };
     let error = refused(Some(GroupId([77; 16])), &frames[0]);
     assert!(error.contains("belongs to group"), "{error}");
     assert!(refused(None, &frames[1]).contains("header"));
     // The final checksum detects a lost or changed frame.
-    let mut spool = begin(None, &frames[0]).expect("begins");
-    let end = frames.last().expect("there is an end");
-    let error = spool.add(end).expect_err("refused").to_string();
+    let mut spool = begin(None, &frames[0]).expect("the transfer should begin");
+    let end = frames.last().expect("the snapshot should have frames");
+    let error = spool.add(end).expect_err("the damaged snapshot should be refused").to_string();
     assert!(error.contains("checksum"), "{error}");
 }
