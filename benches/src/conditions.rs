@@ -2,8 +2,7 @@
 
 use anyhow::{Context, Result};
 
-/// Position of the policy in `/proc/<pid>/stat`, counted from the state, which is field 3 of 52; the
-/// policy is field 41.
+/// Index of the scheduling policy (field 41) in `/proc/<pid>/stat`, counted from the process state (field 3).
 const POLICY: usize = 41 - 3;
 
 #[derive(Clone, Debug)]

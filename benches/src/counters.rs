@@ -50,7 +50,7 @@ pub fn context_switches(pid: i32) -> Result<u64> {
 fn sum_over_threads(pid: i32, file: &str, number: impl Fn(&str) -> Option<u64>) -> Result<u64> {
     let mut sum = 0;
     for thread in threads(pid)? {
-        // A thread may end meanwhile.
+        // The thread may have exited since the directory was listed.
         let text = fs::read_to_string(format!("/proc/{pid}/task/{thread}/{file}"));
         sum += text.ok().and_then(|text| number(&text)).unwrap_or(0);
     }

@@ -62,7 +62,7 @@ impl Simulators {
         std::thread::spawn(move || {
             let mut text = String::new();
             let read = BufReader::new(output).read_line(&mut text).map(|_| text);
-            // The receiver is gone after a timeout.
+            // Sending fails if the caller has timed out and dropped the receiver.
             line.send(read).ok();
         });
         let said = lines.recv_timeout(TIMEOUT);

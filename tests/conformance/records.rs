@@ -121,7 +121,7 @@ fn sample(message: &MessageDescriptor, missing: &BTreeSet<(String, i32)>) -> Dyn
     sample
 }
 
-/// Sets a field, unless another one of the same `oneof` is set.
+/// Sets a field, unless another field of the same `oneof` is already set.
 fn set(message: &mut DynamicMessage, field: &FieldDescriptor, value: Value) {
     let taken = field.containing_oneof().is_some_and(|oneof| {
         oneof.fields().any(|other| other != *field && message.has_field(&other))

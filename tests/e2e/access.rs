@@ -137,7 +137,8 @@ fn master_requires_authentication() {
     assert_eq!(cluster.mezzo(&["ps"]).expect("mezzo should run").status.code(), Some(1));
 }
 
-/// The attack: a principal that has learned the `Mesos-Stream-Id` of another principal removes that principal's framework.
+/// Tests an attack: a principal that has learned another principal's `Mesos-Stream-Id` tries to remove that principal's
+/// framework.
 #[test]
 fn rejects_stream_id_of_another_principal() {
     let keys = Keys::new();
@@ -336,7 +337,7 @@ fn accepts_jwt_instead_of_secret() {
     let (set, token) = (set.display(), token.display());
     let flags = [format!("--jwt-keys={set}")];
     let master_flags = [&flags[..], &["--authenticate-http-readonly=false".to_owned()]].concat();
-    // The agent has a token, too.
+    // The agent authenticates with a token too.
     let agent_flags = [&flags[..], &[format!("--token={token}")]].concat();
     let options = Options { master_flags, agent_flags, ..Options::default() };
     let cluster = Cluster::start(options).expect("the agent's token should be accepted");

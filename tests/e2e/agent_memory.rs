@@ -19,7 +19,7 @@ const MEM: f64 = 1.0;
 /// Limit on the agent's peak memory. About 100 MiB of it are for the tasks of one framework.
 const PEAK_KIB_MAX: u64 = 512 << 10;
 
-/// A task of an executor that never subscribes.
+/// Builds a task for an executor that never subscribes.
 fn task(number: usize, agent: &v1::AgentId) -> v1::TaskInfo {
     let command = v1::CommandInfo { value: Some("exec sleep 1000".into()), ..Default::default() };
     let executor = v1::ExecutorInfo {
@@ -60,7 +60,7 @@ fn peak_kib(pid: i32) -> u64 {
     line.trim().trim_end_matches(" kB").parse().expect("the text should be a number")
 }
 
-/// The attack: large tasks for an executor that never subscribes.
+/// Tests an attack in which a framework sends large tasks for an executor that never subscribes.
 #[tokio::test]
 async fn agent_limits_memory_of_tasks_queued_for_executor() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");

@@ -12,7 +12,7 @@ use crate::framework::{Probe, task};
 /// Size of the small disks, in MiB. New launches need an eighth of it to be free.
 pub(crate) const SMALL: u64 = 96;
 
-/// A task that runs until `go` exists below the cluster's directory.
+/// Returns a task command that runs until the file `go` exists in the cluster's directory.
 pub(crate) fn until_told(cluster: &Cluster) -> String {
     let go = cluster.directory().join("go");
     format!("while [ ! -e {} ]; do sleep 0.05; done; exit 5", go.display())

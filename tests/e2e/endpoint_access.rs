@@ -185,10 +185,10 @@ impl Drop for Fixture {
 #[derive(Clone, Copy)]
 enum Kind {
     Once,
-    /// Wait only for the first record.
+    /// A streaming HTTP response; wait only for its first record.
     Stream,
     Grpc,
-    /// Wait only for the first event.
+    /// A streaming gRPC response; wait only for its first event.
     GrpcStream,
 }
 
@@ -293,8 +293,7 @@ fn orders(fixture: &Fixture) -> Vec<(Type, serde_json::Value)> {
     orders
 }
 
-/// Returns requests for Mesos' legacy endpoints. They change nothing that the v1 calls, which run next, do not also
-/// change.
+/// Returns requests for Mesos' legacy endpoints. They make only changes that the v1 calls, which run next, make too.
 #[expect(deprecated, reason = "old endpoints mean what old calls mean")]
 fn old_orders(
     fixture: &Fixture,

@@ -1,4 +1,4 @@
-//! Everyday commands: looking for a task that waits, failed or has ended, and cleaning up.
+//! Everyday CLI use: inspecting tasks that are waiting, failed or finished, and cleaning up.
 
 use mezzo_tests::{Cluster, Options, output_of};
 use nix::sys::signal::{Signal, kill};
@@ -87,7 +87,7 @@ fn task_names_are_unique_among_live_tasks() {
         mezzo(&cluster, &run);
         let refused = complaint(&cluster, &run);
         assert!(refused.contains("web"), "{refused}");
-        // This also works if an ended task has the same name.
+        // `mezzo kill` also works if a finished task has the same name.
         mezzo(&cluster, &["kill", "web"]);
         let gone = |cluster: &Cluster| (!mezzo(cluster, &["ps"]).contains("web")).then_some(());
         cluster.wait("the task to end", gone).expect("the wait should succeed");

@@ -27,7 +27,7 @@ pub(crate) struct Probe {
     pub(crate) calls: Calls,
     pub(crate) events: Events,
     waiting: Vec<Task>,
-    /// `max_completion_time` by task.
+    /// The `max_completion_time` of each task, by task id.
     limits: BTreeMap<String, Duration>,
     /// All received updates, by task, in order.
     pub(crate) updates: BTreeMap<String, Vec<TaskStatus>>,

@@ -75,7 +75,7 @@ async fn only_owning_task_can_bind_port() {
             (told >= times).then_some(())
         }
     };
-    // TCP and UDP, IPv4 and IPv6.
+    // Expect four refusals: TCP and UDP, each over IPv4 and IPv6.
     cluster.wait("four refused binds to be logged", told(4)).expect("the wait should succeed");
     assert_eq!(probe.end_of("owner"), None);
 

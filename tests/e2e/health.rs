@@ -149,7 +149,8 @@ async fn health_checks_survive_agent_restart() {
     assert_eq!((ending.state(), ending.healthy), (TaskState::TaskKilled, Some(false)));
 }
 
-/// `/health` and `/ready` answer 200 while a file of that name exists, else 503.
+/// Returns the command of a web server. `/health` and `/ready` return 200 while a file of that name exists, and 503
+/// otherwise.
 fn web_server(switches: &str) -> String {
     format!(
         "exec python3 -c \"
@@ -213,7 +214,7 @@ async fn http_checks_report_health_and_readiness() {
 
 #[tokio::test]
 async fn tcp_check_fails_without_listener() {
-    // Servers of concurrent tests listen in the default port range.
+    // Use other ports than the default range, where the servers of concurrent tests listen.
     let resources = "cpus:64;mem:65536;disk:65536;ports:[30900-30999]".to_owned();
     let cluster = Cluster::start(Options { resources, ..Options::default() })
         .expect("the cluster should start");

@@ -21,7 +21,7 @@ impl Answer {
         found.map(|(_, value)| value.as_str())
     }
 
-    /// One chunk of a chunked body.
+    /// Reads one chunk of a chunked body.
     pub(crate) fn chunk(&mut self) -> Vec<u8> {
         let mut line = String::new();
         self.reader.read_line(&mut line).expect("a chunk size should arrive");
@@ -33,7 +33,7 @@ impl Answer {
         chunk
     }
 
-    /// One record, which must be exactly one chunk.
+    /// Reads one RecordIO record, which must be exactly one chunk.
     pub(crate) fn record(&mut self) -> Vec<u8> {
         let chunk = self.chunk();
         let end = chunk

@@ -162,7 +162,7 @@ fn listen(port: &str) -> (Ended, impl Iterator<Item = String>) {
     (impostor, printed.map(|line| line.expect("the line should be readable")))
 }
 
-/// An impostor that received a master's secret could act as a master.
+/// Masters must send nothing to an impostor, because with a master's secret it could act as a master.
 #[test]
 fn masters_send_nothing_to_local_impostor_on_peer_port() {
     let keys = Keys::new();

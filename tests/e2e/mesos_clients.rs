@@ -51,7 +51,7 @@ impl<'a> OldClient<'a> {
         assert_eq!(code, 202, "{kind}: {text}");
     }
 
-    /// Launches a task on an offer, with these resources.
+    /// Launches a task with the given resources on an offer.
     fn launch(&self, offer: &Value, id: &str, cpus: f64) {
         let scalar = |name: &str, value: f64| json!({"name": name, "type": "SCALAR", "scalar": {"value": value}});
         let task = json!({
@@ -66,7 +66,7 @@ impl<'a> OldClient<'a> {
         self.call("ACCEPT", "accept", &accept);
     }
 
-    /// Waits for a state of any task, and acknowledges all updates up to it.
+    /// Waits until any task reports `state`, and acknowledges all updates up to that one.
     fn until(&mut self, state: &str) -> Value {
         loop {
             let event = self.next_of("UPDATE");
@@ -153,7 +153,7 @@ fn legacy_client_sees_same_responses_as_from_mesos() {
     );
 }
 
-/// A client that tries a streaming call accepts only the streaming media type, and must still get 501.
+/// A client that tries a streaming call accepts only the streaming media type. It must still get 501.
 #[test]
 fn unsupported_call_returns_501_regardless_of_accept_header() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");

@@ -19,7 +19,7 @@ fn impatient() -> Options {
     Options { master_flags: flags.map(str::to_owned).to_vec(), ..Options::default() }
 }
 
-/// A task that writes its PID to a file and waits for `go`.
+/// Returns a task command that writes its PID to `file` and waits until the test lets it exit.
 fn waits(file: &Path) -> String {
     let file = file.display();
     format!("echo $$ > {file}.pid; while [ ! -e {file}.go ]; do sleep 0.05; done; exit 5")

@@ -25,7 +25,7 @@ impl Answer {
         self.headers.get(name).map_or("", String::as_str)
     }
 
-    /// The next chunk of a chunked body; empty at its end.
+    /// Reads the next chunk of a chunked body. The chunk is empty at the end of the body.
     fn chunk(&mut self) -> Vec<u8> {
         let mut line = String::new();
         self.reader.read_line(&mut line).expect("a chunk size should arrive");
@@ -101,13 +101,13 @@ fn get(address: &str, path: &str) -> Answer {
     ask(address, "GET", path, &[], b"")
 }
 
-/// A v1 call in JSON.
+/// Sends a v1 call as JSON.
 fn call(address: &str, call: Value) -> Answer {
     let headers = [("Content-Type", "application/json"), ("Accept", "application/json")];
     ask(address, "POST", "/api/v1", &headers, call.to_string().as_bytes())
 }
 
-/// A v1 call in protobuf.
+/// Sends a v1 call as protobuf.
 fn call_protobuf(address: &str, kind: call::Type) -> Response {
     let call = Call { r#type: Some(kind as i32), ..Call::default() };
     let kind = "application/x-protobuf";
@@ -117,7 +117,7 @@ fn call_protobuf(address: &str, kind: call::Type) -> Response {
     Response::decode(&*answer.body()).expect("the response should decode")
 }
 
-/// A cluster on which the task `web` runs.
+/// Starts a cluster and runs the task `web` on it.
 fn cluster() -> Cluster {
     let jsonp = vec!["--jsonp".to_owned()];
     let options = Options { master_flags: jsonp.clone(), agent_flags: jsonp, ..Options::default() };
@@ -276,7 +276,7 @@ fn agent_answers_read_calls() {
     assert_eq!(get(address, "/monitor/statistics").json()[0]["executor_id"], "web");
 }
 
-/// Tasks by id, as a subscriber knows them.
+/// The state that an event subscriber builds from the events: tasks by id.
 #[derive(Default)]
 struct Mirror {
     tasks: BTreeMap<String, TaskState>,

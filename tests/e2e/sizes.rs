@@ -4,7 +4,7 @@ use mezzo_tests::{Cluster, Options};
 
 use crate::http::{JSON, SCHEDULER, request};
 
-/// Larger than an entry of the log.
+/// A size in bytes that exceeds the maximum size of a log entry.
 const HUGE: usize = 17_000_000;
 
 fn subscribe(name: &str, failover_timeout: u32) -> String {
@@ -45,7 +45,7 @@ fn oversized_request_does_not_crash_master() {
 #[test]
 fn lists_disconnected_frameworks_of_maximum_size() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");
-    // Use the maximum size. Each framework's name is listed, in several encodings.
+    // Use a name of nearly the maximum size. The master lists each framework name, in several encodings.
     let name = "n".repeat(65_000);
     for _ in 0..1_010 {
         let body = subscribe(&name, 31_536_000);

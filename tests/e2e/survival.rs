@@ -89,7 +89,7 @@ async fn sigterm_leaves_tasks_running_and_sigusr1_ends_them() {
     assert!(cluster.container_cgroups().is_empty(), "{:?}", cluster.container_cgroups());
 }
 
-/// The agent sets up its cgroups concurrently with its registration.
+/// The agent sets up its cgroups while it registers, so it may be told to leave before the setup is complete.
 #[test]
 fn agent_leaving_right_after_join_removes_cgroups() {
     let mut cluster = Cluster::start(Options::default()).expect("the cluster should start");

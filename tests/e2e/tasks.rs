@@ -216,7 +216,8 @@ async fn cpu_limit_throttles_task() {
     );
 }
 
-/// The attack: a task with a grace period of 2^63 ns outlives its framework, while its resources are offered again.
+/// Tests an attack: a task with a grace period of 2^63 ns tries to outlive its framework while its resources are
+/// offered again.
 #[tokio::test]
 async fn task_with_endless_grace_period_is_accounted_for_until_teardown_ends_it() {
     let resources = "cpus:1;mem:1024;disk:1024".to_owned();

@@ -95,7 +95,7 @@ impl Client {
         self.call(cluster, "ACKNOWLEDGE", "acknowledge", body);
     }
 
-    /// Follows a task to its end.
+    /// Waits for a task's terminal update.
     pub(crate) fn end_of(&mut self, cluster: &Cluster, task: &str) -> Value {
         loop {
             let event = self.until("UPDATE", |e| e["update"]["status"]["task_id"]["value"] == task);
@@ -249,7 +249,7 @@ fn operator_reserves_resources_and_creates_volumes() {
     let (code, message) = operator(&cluster, create);
     assert_eq!(code, 400, "{message}");
     assert!(message.contains("the persistence id 'v-1' is in use"), "{message}");
-    // A framework of the role is offered both.
+    // A framework in the role is offered both the reservation and the volume.
     let mut client = Client::subscribe(&cluster, None);
     client.offer(is_volume);
     // The master may offer the volume before the agent has created its directory.

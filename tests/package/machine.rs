@@ -12,7 +12,7 @@ use tempfile::TempDir;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Runs until it is dropped.
+/// A container that runs systemd. Dropping it stops the container.
 pub struct Machine {
     /// The host PID of the machine's init.
     init: i32,
@@ -46,7 +46,7 @@ impl Machine {
         Ok(machine)
     }
 
-    /// The child of `unshare`, once it has become systemd.
+    /// Returns the PID of the child of `unshare`, once that child has executed systemd.
     fn find_init(&self) -> Option<i32> {
         let outer = self.outer.id();
         let children = std::fs::read_dir("/proc").ok()?.flatten().filter_map(|entry| {

@@ -184,7 +184,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// `mezzo master` with its flags, and the file for its log.
+    /// Returns the `mezzo master` command with its flags, and the path of its log file.
     pub(crate) fn master_command(&self) -> Result<(Command, File)> {
         let port = port_of(&self.address)?;
         let work_dir = self.path("master");
@@ -225,7 +225,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// `mezzo agent` with its flags, and the file for its log.
+    /// Returns the `mezzo agent` command with its flags, and the path of its log file.
     pub(crate) fn agent_command(&self) -> Result<(Command, File)> {
         let port = port_of(&self.agent_address)?;
         let (work_dir, runtime_dir) = (self.path("agent"), self.path("run"));
@@ -292,7 +292,7 @@ impl Cluster {
                 return Ok(());
             }
             for pid in left {
-                // The process may have died with a process killed earlier.
+                // Ignore errors: the process may have exited when an earlier one was killed.
                 let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
             }
             std::thread::sleep(POLL_INTERVAL);
@@ -432,7 +432,7 @@ impl Cluster {
         }
     }
 
-    /// The command of a daemon, and the file for its log.
+    /// Returns the command that starts a daemon, and the path of its log file.
     fn daemon(&self, daemon: &str, flags: &[&str]) -> Result<(Command, File)> {
         let log = File::options().create(true).append(true).open(self.log(daemon));
         let log = log.context("cannot open the log file")?;

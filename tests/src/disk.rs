@@ -74,7 +74,7 @@ impl Disk {
         for size in [1 << 20, 1 << 12, 1] {
             while file.write_all(&vec![7; size]).is_ok() {}
         }
-        // Blocks are only allocated at writeback.
+        // Sync the file, because the file system allocates its blocks only at writeback.
         file.sync_all().context("cannot fill the disk")
     }
 

@@ -9,9 +9,9 @@ use anyhow::{Context, Result, bail};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-/// Timeout for a child process. No process in the tests needs even a fifth of it.
+/// Timeout for a child process, in seconds. It is more than five times what any process in the tests needs.
 const PROCESS_S: u64 = 300;
-/// Timeout for the output of a killed process. Its children may keep the pipe open.
+/// Timeout for reading the output of a killed process, in seconds. Its children may keep the pipe open.
 const REMAINS_S: u64 = 10;
 
 /// Returns a timeout of `seconds`, multiplied by `MEZZO_TEST_TIME_SCALE` on slow machines such as emulators.

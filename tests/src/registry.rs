@@ -15,7 +15,7 @@ use crate::patience::{output, patience};
 
 const BUILD_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/busybox_image.sh");
 
-/// The user `me` with the password `secret`, as bcrypt with the lowest cost.
+/// An htpasswd line for the user `me` with the password `secret`, hashed by bcrypt with the lowest cost.
 const PASSWORDS: &str = "me:$2y$04$L3yibjv.tGOdh/8AJtl80O5OqHmq1qlglP1NmKDEcg4hB5a.oZyO6";
 
 /// A running `docker-registry`. Dropping it ends the process and removes its files.

@@ -25,7 +25,7 @@ const CLIENT_PORT: u16 = 2181;
 const PEER_PORT: u16 = 2888;
 const ELECTION_PORT: u16 = 3888;
 
-/// The unit of ZooKeeper's own timeouts.
+/// ZooKeeper's `tickTime`, the unit of its timeouts, in milliseconds.
 const TICK_MS: u32 = 250;
 
 /// Interval between readiness checks. ZooKeeper has no readiness notification.
@@ -34,7 +34,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Number of ensembles started by this process. Each gets its own IP addresses, which avoids races for free ports.
 static STARTED: AtomicU8 = AtomicU8::new(0);
 
-/// Limits the servers that this process runs at once. Each needs 100 MB, and two CPUs for a second to start.
+/// Limits the number of ZooKeeper servers that this process runs at once. Each server needs 100 MB of memory, and its
+/// start keeps two CPUs busy for a second.
 static SERVER_SLOTS: Semaphore = Semaphore { free: Mutex::new(4), changed: Condvar::new() };
 
 #[derive(Debug)]

@@ -80,7 +80,7 @@ fn is_order(numbers: &'static [u8]) -> impl Fn(&AnnouncerStatus) -> bool {
     move |status| order(status) == Some(numbers.iter().map(|number| address(*number)).collect())
 }
 
-/// Matches if master `number` is the first of `of` masters, with the rest in any order.
+/// Returns a predicate that holds if exactly `of` masters are listed and master `number` is the first.
 fn leads(number: u8, of: usize) -> impl Fn(&AnnouncerStatus) -> bool {
     move |status| {
         order(status).is_some_and(|order| order.len() == of && order[0] == address(number))

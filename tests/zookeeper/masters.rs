@@ -114,7 +114,8 @@ async fn zookeeper_election_picks_next_listed_master() {
     }
 }
 
-/// An attacker who may write to ZooKeeper names another leader, at an address where no process listens.
+/// Tests an attack: someone with write access to ZooKeeper announces a false leader, at an address where no process
+/// listens.
 #[tokio::test(flavor = "multi_thread")]
 async fn agent_ignores_false_leader_in_zookeeper() {
     let ensemble = Ensemble::start(1).expect("ZooKeeper should start");

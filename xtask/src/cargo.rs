@@ -30,7 +30,8 @@ pub fn command<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Command {
     command
 }
 
-/// Returns a [`command`] for programs that run on other machines or are measured: RocksDB is compiled into them.
+/// Returns a [`command`] that compiles RocksDB into the programs, for builds that run on other machines or are
+/// benchmarked.
 pub fn release_command<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Command {
     let mut command = command(arguments);
     command.env("ROCKSDB_COMPILE", "1");

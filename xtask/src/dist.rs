@@ -60,7 +60,7 @@ pub struct Options {
 pub fn run(options: &Options) -> Result<()> {
     host::prepare_to_package()?;
     cargo::run(match options.profile.as_str() {
-        // Same arguments as `cargo xtask test`, so that its build is reused.
+        // Use the same arguments as `cargo xtask test`, so that its build is reused.
         "dev" => cargo::command(["build", "--locked", "--workspace", "--all-targets"]),
         // Build only the binaries, without test-only features.
         profile => cargo::release_command(["build", "--locked", "--profile", profile]),
@@ -140,7 +140,8 @@ fn package(project: &Project, revision: u32, output: &Path) -> Result<PathBuf> {
         completion.args(["completion", shell]);
         tree.place(place, false, cargo::read(completion)?.as_bytes())?;
     }
-    // This must follow the last use of the binary, which then needs libraries that are not installed yet.
+    // Bundle the libraries only after the binary was last run: afterwards it loads them from paths that exist only once
+    // the package is installed.
     for binary in &binaries {
         libraries::bundle(&tree, binary)?;
     }

@@ -186,7 +186,7 @@ fn flags(toolchain: &Toolchain) -> Result<OsString> {
         remap(&registry, "/registry");
     }
     remap(cargo::root(), "/mezzo");
-    // `CARGO_TARGET_DIR` may lie elsewhere.
+    // Remap the target directory separately, because `CARGO_TARGET_DIR` may be outside the repository.
     remap(&cargo::target()?, "/mezzo/target");
     Ok(flags.join(&OsString::from("\u{1f}")))
 }

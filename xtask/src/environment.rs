@@ -21,7 +21,8 @@ pub fn prepare() -> Result<()> {
     let file = cargo::root().join(FILE);
     let is_compiled = is_rocksdb_compiled()?;
     if is_compiled && !file.exists() {
-        // A plain `cargo build` compiled RocksDB without this file. Keep its environment unchanged.
+        // A plain `cargo build` has already compiled RocksDB without this file. Keep the environment unchanged, or
+        // RocksDB would be compiled again.
         return Ok(());
     }
     let mut variables = Vec::new();

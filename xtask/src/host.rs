@@ -310,7 +310,7 @@ pub fn prepare_rustc_with_sources() -> Result<()> {
     prepare(RUSTC_WITH_SOURCES)
 }
 
-/// Installs the LLVM of that rustc.
+/// Installs the LLVM version that Debian's `rustc-web` uses.
 ///
 /// # Errors
 /// As [`prepare_to_build`].

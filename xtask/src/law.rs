@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crate_without_the_lints_is_found() {
+    fn detects_crate_without_workspace_lints() {
         let mut broken = workspace(&[("mezzo-types", &[]), ("mezzo-agent-sys", &[])]);
         for member in broken.members.values_mut() {
             member.takes_workspace_lints = false;

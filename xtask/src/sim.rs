@@ -1,4 +1,4 @@
-//! `cargo xtask sim`: the simulation, by seed.
+//! `cargo xtask sim`: builds the deterministic simulation and runs it for a range of seeds.
 
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-//! `cargo xtask test`: what CI runs.
+//! `cargo xtask test`: runs all checks and tests of CI.
 
 use anyhow::Result;
 

@@ -1,11 +1,11 @@
-//! The allocator's baseline: plain progressive filling with three numbers per agent and one heap of
+//! The allocator's baseline (floor): a minimal DRF allocator with three numbers per agent and one heap of framework
 //! shares. It has no roles, filters, reservations or resource names.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::{Duration, Instant};
 
-/// CPUs, memory, disk.
+/// Amounts of CPUs, memory and disk, in this order.
 type Amounts = [i64; 3];
 
 /// An offer of one agent to one framework.
@@ -15,7 +15,7 @@ struct Offer {
     amounts: Amounts,
 }
 
-/// A cluster of equal agents.
+/// The baseline allocator, for a cluster of identical agents.
 pub struct Floor {
     agents: Vec<Amounts>,
     held: Vec<Amounts>,

@@ -24,7 +24,7 @@ use crate::counters::resident_kib;
 use crate::launch::Sizes;
 use crate::result::{Baseline, Goal, Measurement, Times, median};
 
-/// Goal for the cycle time, as a multiple of the floor.
+/// Goal for the cycle time, as a multiple of the baseline allocator's time.
 const RATIO: f64 = 6.0;
 
 /// Cluster sizes to measure: number of agents, number of frameworks, and the cycle time that Mesos published.

@@ -1,4 +1,4 @@
-//! A master with simulated agents, as processes.
+//! Runs a master process and a process with simulated agents.
 
 use std::time::Duration;
 

@@ -92,7 +92,7 @@ fn exchange(address: &str, request: &str, mut keep: impl FnMut(&[u8])) -> Result
     Ok(Timings { first_byte, whole: begin.elapsed(), bytes })
 }
 
-/// Measures the floor: sending `bytes` between two threads over loopback, after a one-byte request.
+/// Measures the baseline: the time to send `bytes` between two threads over loopback, after a one-byte request.
 pub fn floor(bytes: usize) -> Result<Duration> {
     let listener = TcpListener::bind("127.0.0.1:0").context("cannot listen on a loopback port")?;
     let address =
@@ -131,7 +131,7 @@ pub struct Chunks {
 }
 
 impl Chunks {
-    /// Adds the content in `piece` to `content`.
+    /// Decodes the received bytes in `piece` and appends the chunk data to `content`.
     pub fn take(&mut self, mut piece: &[u8], content: &mut Vec<u8>) -> Result<()> {
         while !piece.is_empty() {
             if self.left > 0 {

@@ -260,8 +260,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Launches the task whose permit was acquired on the oldest offer, with any other due tasks
-    /// that fit.
+    /// Launches one task on the oldest offer, together with any other due tasks that fit. The caller has already
+    /// acquired the first task's permit.
     fn place(&mut self) {
         let Some(offer) = self.offers.pop_front() else { return self.due.add_permits(1) };
         let mut capacity = OfferCapacity::of(&offer);

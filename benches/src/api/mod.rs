@@ -88,27 +88,27 @@ pub fn state(all: &launch::Sizes, report: Report<'_>) -> Result<()> {
     run("state", state::measure(&sizes(all).state), report)
 }
 
-/// `api/watchers`.
+/// Runs the benchmark `api/watchers`.
 pub fn watchers(all: &launch::Sizes, report: Report<'_>) -> Result<()> {
     run("watchers", watchers::measure(&sizes(all).watchers), report)
 }
 
-/// `api/pollers`.
+/// Runs the benchmark `api/pollers`.
 pub fn pollers(all: &launch::Sizes, report: Report<'_>) -> Result<()> {
     run("pollers", pollers::measure(&sizes(all).pollers), report)
 }
 
-/// `api/scale`.
+/// Runs the benchmark `api/scale`.
 pub fn scale(all: &launch::Sizes, report: Report<'_>) -> Result<()> {
     run("scale", scale::measure(&sizes(all).scale), report)
 }
 
-/// `api/secured`.
+/// Runs the benchmark `api/secured`.
 pub fn secured(all: &launch::Sizes, report: Report<'_>) -> Result<()> {
     run("secured", secured::measure(&sizes(all).secured), report)
 }
 
-/// `api/guarded`.
+/// Runs the benchmark `api/guarded`.
 pub fn guarded(all: &launch::Sizes, report: Report<'_>) -> Result<()> {
     run("guarded", guarded::measure(&sizes(all).guarded), report)
 }

@@ -18,7 +18,7 @@ pub struct Size {
     pub agents: u32,
     pub frameworks: usize,
     pub launches_per_second: u32,
-    /// A lower rate that does not saturate the machine. Measured first.
+    /// A lower launch rate that does not saturate the machine. The benchmark measures this rate first.
     pub calm_per_second: u32,
     /// Mean run time of a task. The standard deviation is a third of the mean.
     pub mean_s: f64,
@@ -28,7 +28,7 @@ pub struct Size {
 
 /// Number of frameworks that subscribe under load and run one task each.
 const NEWCOMERS: u32 = 5;
-/// Run time of their task, as in the paper. Short benchmark runs reduce it.
+/// Run time of each new framework's task, as in the Mesos paper. Short benchmark runs reduce it.
 const NEWCOMER_RUNS: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(120);
 const MIB: f64 = 1024.0;

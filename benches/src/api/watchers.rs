@@ -23,7 +23,7 @@ use crate::result::{Goal, Measurement, Times};
 pub struct Size {
     pub agents: u32,
     pub watchers: usize,
-    /// Each update causes one event per watcher.
+    /// Task updates per second. Each update causes one event per watcher.
     pub updates_per_second: u32,
     pub seconds: u32,
 }
@@ -122,7 +122,7 @@ async fn on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measurement>> {
     Ok(rows)
 }
 
-/// Subscribes and reads until it is dropped.
+/// Subscribes to the operator event stream and reads events until this future is dropped.
 async fn watch_events(
     address: String,
     decodes: bool,

@@ -111,7 +111,7 @@ fn switches() -> Result<Box<dyn FnMut() -> Result<()>>> {
     }))
 }
 
-/// Bytes of a request and of its answer.
+/// Size of a request and of its response, in bytes.
 const REQUEST: usize = 512;
 const ANSWER: usize = 4096;
 /// Number of values to sort per request, which takes about 100 us.

@@ -24,7 +24,7 @@ impl Probe {
         let (calls, mut events) = connected.context("cannot subscribe the probe framework")?;
         let (report, offered) = watch::channel(None);
         tokio::spawn(async move {
-            // The subscription lives as long as both of its halves.
+            // Keep `calls` alive: the subscription ends when either `calls` or `events` is dropped.
             let _calls = calls;
             while let Ok(event) = events.next().await {
                 match event {

@@ -53,7 +53,7 @@ impl Tenants {
     }
 }
 
-/// Fills each agent that it is offered.
+/// Runs one framework, which fills each offered agent with tasks.
 async fn live(
     number: usize,
     calls: Calls,

@@ -22,7 +22,7 @@ use tempfile::TempDir;
 use super::{PROGRAM, Round};
 
 const MOUNT_POINT: &str = "/sys/fs/cgroup";
-/// Hierarchies of a v1 or hybrid machine.
+/// The cgroup hierarchies of a machine with cgroup v1 or a hybrid setup.
 const HIERARCHIES: [&str; 6] = ["cpu", "cpuacct", "memory", "pids", "blkio", "unified"];
 /// Limit files of cgroup v1 and v2. Each is written where it exists.
 const LIMITS: [(&str, &str); 5] = [

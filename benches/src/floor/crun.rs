@@ -1,4 +1,4 @@
-//! The rival: `crun run`, with the same namespaces and limits as a Mezzo task.
+//! A baseline for launches: `crun run`, with the same namespaces and limits as a Mezzo task.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};

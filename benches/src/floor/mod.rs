@@ -20,7 +20,7 @@ use anyhow::{Context, Result, bail};
 
 pub use crun::Crun;
 
-/// The program that floors, rival and tasks run.
+/// The program that the baselines and Mezzo's tasks run.
 const PROGRAM: &str = "/usr/bin/true";
 
 /// Timings of one round.

@@ -83,7 +83,7 @@ async fn starts(
         let (_, started) = driver.start(&task).await?;
         driver.update(task.id(), is_terminal).await?;
         let ended = begin.elapsed();
-        // Otherwise the removal of this container would slow down the next start.
+        // Pause, so that the removal of this container does not slow down the next start.
         tokio::time::sleep(CLEANUP_PAUSE).await;
         anyhow::Ok([started, ended].map(|time| time.as_secs_f64() * 1e3))
     };
@@ -144,7 +144,7 @@ async fn pulls(
         agent.remove_unused_images(Vec::new()).await?;
         podman.remove_images()?;
         ensure!(agent.images().await?.is_empty(), "the agent still has images");
-        // Otherwise a pull would wait for earlier writes.
+        // Flush the disk first, so that the pull does not wait for earlier writes.
         nix::unistd::sync();
         let begin = Instant::now();
         agent.pull_image(&image, |_| {}).await?;

@@ -60,7 +60,7 @@ impl Podman {
 
 impl Drop for Podman {
     fn drop(&mut self) {
-        // Each of these may be absent.
+        // Ignore errors: this mount and these cgroups may not exist.
         let _ = nix::mount::umount(&self.directory.path().join("storage/overlay"));
         let hierarchies = std::fs::read_dir("/sys/fs/cgroup").into_iter().flatten().flatten();
         for root in hierarchies.map(|entry| entry.path()).chain(["/sys/fs/cgroup".into()]) {

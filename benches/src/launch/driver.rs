@@ -127,7 +127,7 @@ impl Driver {
         }
     }
 
-    /// Waits for an update of this task that is `wanted`.
+    /// Waits for an update of this task that matches `wanted`.
     pub async fn update(
         &mut self,
         id: &str,

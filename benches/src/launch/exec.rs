@@ -9,7 +9,7 @@ use crate::conditions::Conditions;
 use crate::floor::Floor;
 use crate::result::{Baseline, Goal, Measurement, median};
 
-/// The agent's own measurement of its latest launch.
+/// Name of the agent's metric for the duration of its latest launch.
 const LATEST: &str = "containerizer/launch_ms";
 
 pub(super) async fn measure(

@@ -36,11 +36,11 @@ pub struct Sizes {
     pub batch: usize,
     /// Number of containers that a rival runtime runs for one comparison.
     pub crun: usize,
-    /// Starts of each daemon.
+    /// Number of times that each daemon is started.
     pub starts: usize,
     /// Number of running tasks in the `crowd` measurements.
     pub crowd: usize,
-    /// Number of agent restarts with those tasks running.
+    /// Number of agent restarts while the `crowd` tasks are running.
     pub recoveries: usize,
     /// Duration of the fixed-rate measurements and of the idle agent's measurement, in seconds.
     pub seconds: u32,

@@ -119,7 +119,7 @@ impl Driver {
                         started += 1;
                     }
                 }
-                // Cancel-safe.
+                // `next` is cancel-safe.
                 status = self.next() => if let Some(status) = status? {
                     if status.state() == TaskState::TaskRunning
                         && let Some(begin) = begun.remove(&status.task_id.value)

@@ -37,7 +37,7 @@ const GATHERED: usize = WINDOW / 2;
 /// Number of placement entries in flight, equal to a master's limit.
 const PLACEMENT_WINDOW: usize = 64;
 
-/// Pause between bursts.
+/// Pause between the rounds of the throughput measurement.
 const REST: Duration = Duration::from_millis(500);
 
 struct Size {

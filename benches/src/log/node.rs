@@ -33,7 +33,7 @@ enum Run {
     Many { entries: Entries, begun: Instant, time: Duration, under_way: u64, committed: u64 },
 }
 
-/// Makes the next entry.
+/// A function that generates the next log entry.
 type Entries = Box<dyn FnMut() -> Result<Vec<u8>> + Send>;
 
 type Running = Arc<Mutex<Option<Run>>>;

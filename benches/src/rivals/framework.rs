@@ -38,7 +38,7 @@ impl Framework {
         let framework = Framework { master: master.clone(), id: id.clone(), offers, launched: 0 };
         std::thread::spawn(move || {
             let Err(error) = handle_events(events, &master, &id, &sender);
-            // At the end of a round the receiver is gone.
+            // Sending fails at the end of a round, when the receiver has been dropped.
             let _ = sender.send(Err(error));
         });
         Ok(framework)

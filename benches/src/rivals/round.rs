@@ -19,9 +19,9 @@ const TASK_PAUSE: Duration = Duration::from_millis(100);
 
 /// Names of the processes whose memory does not count.
 const UNCOUNTED: [&str; 5] = [
-    // The tasks.
+    // The tasks' own processes.
     "sleep",
-    // The wrappers around a rival.
+    // The processes that wrap Mesos or Nomad in namespaces.
     "unshare",
     "sh",
     // The substitute for Mesos' executor is this benchmark program, so its size says nothing about Mesos.

@@ -16,7 +16,7 @@ use tonic::{Code, Request, Status, Streaming};
 use super::{Baseline, check_service};
 use crate::framework::{Probe, scalar};
 
-/// A `ConnectRequest` whose call may be anything.
+/// A `ConnectRequest` whose call is raw bytes, so that it can be invalid.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Raw {
     #[prost(uint64, tag = "1")]
@@ -177,7 +177,7 @@ async fn master_logs_and_returns_reason_for_unreadable_agent_message() {
     assert_eq!(cluster.logged(Daemon::Master, "could not read a message of an agent"), 1);
 }
 
-/// Also covers the internal agent service and oversized messages.
+/// Sends garbage on gRPC streams, including the internal agent service, and sends oversized messages.
 #[tokio::test]
 async fn garbage_on_grpc_stream_closes_only_that_stream() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");

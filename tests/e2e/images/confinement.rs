@@ -1,4 +1,4 @@
-//! Root in an image, and the image itself, must not reach the host.
+//! Checks that neither root inside an image nor a malicious image can reach the host.
 
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
@@ -87,7 +87,7 @@ fn links_in_an_image_do_not_lead_to_the_host() {
         0
     );
 
-    // CVE-2024-21626: the runtime's open directories of the host became the working directory.
+    // In CVE-2024-21626, a host directory that the runtime held open could become the container's working directory.
     for number in 3..=20 {
         let directory = format!("--docker-option=workdir=/fd{number}");
         assert_failed(&run(&[&directory], "true"), "cannot enter the working directory");

@@ -22,7 +22,7 @@ const APP: [&str; 7] = [
 ];
 
 #[test]
-fn image_decides_what_the_task_leaves_open() {
+fn image_provides_defaults_for_unset_task_fields() {
     let fixture = Fixture::start(&[]);
     let app = fixture.registry.push_busybox("app", "", &APP).expect("the image should be pushed");
     let run = |more: &[&str]| fixture.mezzo(&[&["run", "--image", &app], more].concat());
@@ -37,7 +37,7 @@ fn image_decides_what_the_task_leaves_open() {
     assert_eq!(id(&[]), "0 0");
     assert_eq!(id(&["--user", "77:88", "--docker-option", "group-add=audio"]), "77 88 29");
     fixture.assert_refused(&["--user", "stranger"], "stranger");
-    // Added to the host id of root in the container, this id would wrap around to the host's root.
+    // This user id, added to the container's id offset, would overflow to the id of the host's root.
     fixture.assert_refused(&["--user", "2415919104"], "2415919104");
     assert_eq!(fixture.shell(&[], "pwd"), "/mnt/mesos/sandbox");
 
@@ -85,7 +85,7 @@ fn docker_parameters_take_effect() {
     fixture.assert_refused(&["--docker-option", "network=bridge"], "no container networks");
 }
 
-/// The fields are those that Marathon 1.10 sets for an app with a Docker container on the host network.
+/// Uses the fields that Marathon 1.10 sets for an app with a Docker container on the host network.
 #[test]
 fn runs_docker_task_of_marathon() {
     let fixture = Fixture::start(&[]);
@@ -159,13 +159,14 @@ async fn health_check_runs_like_its_task_even_after_the_launcher_died() {
     fixture.cluster.kill_agent().expect("the agent should be killed");
     assert!(fixture.cluster.kill_launcher().expect("the launcher should be killed"));
     fixture.cluster.start_agent().expect("the agent should start");
-    // The new launcher does not know the working directory.
+    // The new launcher does not know the working directory of the task, so the check runs in the sandbox.
     let expected = read("stdout").replace("/not/yet", "/mnt/mesos/sandbox");
     probe.until_seen("a check through the new launcher", || read("check") == expected).await;
     assert!(!probe.has("app", TaskState::TaskFailed));
 }
 
-/// Other tools cut the mount options of such an image off after one page (containerd#2153, MESOS-6327).
+/// With this many layers, the overlay's mount options exceed one memory page. Other tools truncated them
+/// (containerd#2153, MESOS-6327).
 #[test]
 fn image_with_many_layers_shows_all_of_them() {
     let fixture = Fixture::start(&[]);

@@ -38,7 +38,7 @@ fn host_paths_must_be_allowed_by_the_agent() {
         fixture.shell(&["-v", &data, "-v", "modules:/srv/data/a/b"], "stat -c %u /srv/data/a"),
         "0"
     );
-    // Without `idmap`, root in the image is just another user.
+    // Without an id-mapped mount, root in the image is an unprivileged user on the host.
     fs::set_permissions(at("config/file"), fs::Permissions::from_mode(0o600))
         .expect("chmod should succeed");
     fixture.shell(&["-v", &config], "! cat /etc/app.conf");
@@ -195,7 +195,8 @@ async fn persistent_volume_keeps_data_between_tasks_in_an_image() {
     }
 }
 
-/// A task can control links below `/dev/shm`, and in the directories that the agent has open (`/dev/fd/N`).
+/// A task can control symlinks below `/dev/shm` and in directories that the agent has open (`/dev/fd/N`), so such paths
+/// must not be mounted as devices.
 #[test]
 fn device_parameter_mounts_only_devices() {
     let fixture = Fixture::start(&[]);

@@ -1,4 +1,4 @@
-//! A history of client operations: [`History`].
+//! The [`History`] of client operations, and its linearizability check.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;

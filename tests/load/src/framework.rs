@@ -26,7 +26,7 @@ pub struct Arguments {
     /// Master addresses, as HOST:PORT,…
     #[arg(long)]
     master: String,
-    /// Directory for the journal and the witness file
+    /// Directory for the journal and the witness file, in which tasks record their start
     #[arg(long)]
     directory: PathBuf,
     /// Seed for the generated tasks

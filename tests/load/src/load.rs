@@ -9,10 +9,10 @@ use anyhow::{Context, Result, ensure};
 use crate::journal::Reader;
 use crate::verdict::{Evidence, Tally, Verdict};
 
-/// Maximum number of unfinished tasks and violations to show. The first are the most useful.
+/// Maximum number of unfinished tasks and violations to show in an error message.
 const SHOWN: usize = 20;
 
-/// A load on a cluster. Dropping it kills the framework.
+/// A task workload on a cluster. Dropping it kills the framework process.
 pub struct Load {
     /// Directory for the files of the framework and its tasks.
     directory: PathBuf,
@@ -132,7 +132,7 @@ impl Load {
         Ok(())
     }
 
-    /// Returns the content of the witness file, which is empty until a task starts.
+    /// Returns the content of the witness file, to which each task appends its id when it starts.
     fn witness(&self) -> String {
         std::fs::read_to_string(self.path("witness")).unwrap_or_default()
     }

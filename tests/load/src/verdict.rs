@@ -1,4 +1,4 @@
-//! Checks the updates that the framework received against the witness file that the tasks wrote.
+//! Checks the updates that the framework received against the witness file, in which each task records its start.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -212,8 +212,8 @@ impl History {
     ) -> Option<String> {
         let reason = ending.reason.as_deref();
         let never_ran = match ending.state.as_str() {
-            // The agent never received the task. Either a new leader reports this, or the framework was disconnected
-            // when it was first reported.
+            // The agent never received the task. TASK_GONE is reported by a new leader, or because the framework was
+            // disconnected when the loss was first reported.
             "TASK_GONE" if self.updates.iter().all(|update| update.uuid.is_none()) => true,
             "TASK_UNKNOWN" if !self.accepted => true,
             "TASK_UNKNOWN" | "TASK_GONE" | "TASK_LOST" | "TASK_UNREACHABLE" => {
@@ -325,7 +325,7 @@ mod tests {
             [("TASK_STARTING", "1"), ("TASK_RUNNING", "2"), ("TASK_FINISHED", "3")]
                 .map(|(state, uuid)| update(state, uuid));
         check(&[starting.clone(), running.clone(), finished.clone()], 1, "");
-        // Duplicate updates, skipped states and interleaved reconciliation answers.
+        // Duplicate updates, skipped states and interleaved reconciliation answers are all allowed.
         check(&[starting.clone(), starting.clone(), finished.clone(), finished.clone()], 1, "");
         check(&[starting.clone(), update("TASK_RUNNING", ""), running, finished], 1, "");
         check(&[starting.clone(), update("TASK_DROPPED", "2")], 0, "");

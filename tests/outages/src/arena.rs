@@ -19,7 +19,7 @@ use crate::registries::Registry;
 use crate::schedule::{Outage, Step};
 
 const AGENTS: usize = 2;
-/// Index of the host for the framework and the registry clients. It follows the hosts of masters and agents.
+/// Index of the host that runs the framework and the registry clients. It comes after the hosts of masters and agents.
 const CLIENTS: usize = MASTERS + AGENTS;
 const HOSTS: usize = CLIENTS + 1;
 

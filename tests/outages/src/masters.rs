@@ -1,4 +1,4 @@
-//! The masters, each on a host and a disk of its own: [`Masters`].
+//! Runs the [`Masters`], each with its own network namespace and disk.
 
 use std::fs::File;
 use std::net::SocketAddr;

@@ -17,10 +17,10 @@ const FAMILIES: [&str; 8] = [
     "registry",
 ];
 
-/// Family, key and value.
+/// A stored record: column family, key and value.
 type Record = (&'static str, Box<[u8]>, Box<[u8]>);
 
-/// A registry, record by record.
+/// All records of one master's registry.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Registry(Vec<Record>);
 

@@ -7,11 +7,11 @@ use crate::cut::Cut;
 /// A temporary failure of the masters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Outage {
-    /// `kill -9` of the leader, which is started again.
+    /// The leader is killed with SIGKILL and restarted.
     LeaderKilled,
-    /// `kill -9` of the leader and one follower.
+    /// The leader and one follower are killed with SIGKILL.
     MajorityKilled,
-    /// SIGSTOP and later SIGCONT. The leader resumes unaware that it was paused.
+    /// The leader is paused with SIGSTOP and later resumed with SIGCONT. It does not know that it was paused.
     LeaderStopped,
     FollowerStopped,
     Cut(Cut),
@@ -71,11 +71,11 @@ pub struct Step {
     pub follower: usize,
 }
 
-/// An endless schedule, round after round.
+/// An endless schedule of outages, generated one round at a time.
 #[derive(Debug)]
 pub struct Schedule {
     random: Random,
-    /// Outages left of this round.
+    /// The outages that remain in the current round.
     left: Vec<Outage>,
 }
 

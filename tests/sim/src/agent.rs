@@ -35,9 +35,9 @@ enum Action {
 /// A machine with its disk; the agent on it may be running or not.
 pub(crate) struct Agent {
     pub(crate) process: Option<Box<AgentProcess>>,
-    /// Counts starts of the process.
+    /// Number of times that the agent process has started.
     pub(crate) starts: u64,
-    /// Counts boots of the machine.
+    /// Number of times that the machine has booted.
     pub(crate) boots: u64,
     pub(crate) store: Store,
     pub(crate) host: Host,
@@ -45,7 +45,7 @@ pub(crate) struct Agent {
     pub(crate) info: v1::AgentInfo,
     /// The agent cannot reach the master before this time.
     pub(crate) cut_until: u64,
-    /// The next write fails.
+    /// If true, the next write to the disk fails.
     pub(crate) disk_fails: bool,
     /// The disk is too full to accept new work.
     pub(crate) full: bool,
@@ -577,7 +577,7 @@ impl World {
         );
     }
 
-    /// Containers of an agent in which a command runs.
+    /// Returns the agent's containers whose command is running.
     pub(crate) fn running(&self, number: usize) -> Vec<ContainerId> {
         let containers: &BTreeMap<_, _> = &self.agents[number].host.containers;
         containers.iter().filter(|(_, c)| c.runs()).map(|(id, _)| id.clone()).collect()

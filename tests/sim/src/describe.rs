@@ -1,4 +1,4 @@
-//! Messages as one short line each, for the trace.
+//! Formats messages as one short line each, for the trace.
 
 use std::fmt::Write as _;
 

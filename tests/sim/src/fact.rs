@@ -45,15 +45,15 @@ pub enum Fact<'a> {
     Ends { agent: usize, container: &'a ContainerId, key: &'a TaskKey, runs: bool },
     /// An agent was told to leave the cluster, or has left and will restart with a new identity.
     Leaves { agent: usize },
-    /// A command began.
+    /// A container's command started.
     Began { agent: usize, container: &'a ContainerId, key: &'a TaskKey, resources: &'a Resources },
-    /// A command ended.
+    /// A container's command ended.
     Ended { agent: usize, container: &'a ContainerId, success: bool },
     /// A container exceeded a limit.
     Limited { agent: usize, container: &'a ContainerId },
     /// A task exceeded its time limit.
     TimeOver { agent: usize, container: &'a ContainerId },
-    /// Every process of the host is gone.
+    /// The host rebooted, which ended all its processes.
     Rebooted { agent: usize },
     /// A framework reads an event.
     Hears { framework: usize, honest: bool, id: Option<&'a FrameworkId>, event: &'a Event },

@@ -14,7 +14,7 @@ use crate::world::{MS, SimEvent, World};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     MasterDies,
-    /// Another master takes over, and the old one does not know yet.
+    /// Another master takes over, and the old leader does not know it yet.
     MasterDeposed,
     LogStalls,
     AgentDies,
@@ -24,7 +24,7 @@ enum Kind {
     /// The agent rejects new work until it has disk space again.
     AgentDiskFull,
     MasterDiskFull,
-    /// The agent restarts with more resources and attributes.
+    /// The agent restarts with more resources and an additional attribute.
     AgentGrows,
     LinkBreaks,
     /// Only one direction of a link goes silent.
@@ -67,7 +67,7 @@ const WEIGHTS: [(Kind, u64); 21] = [
     (Kind::OperatorGivesUp, 1),
 ];
 
-/// Time for which frameworks decline offers after the faults end. Their filters must then expire.
+/// Time for which frameworks keep declining offers after the faults end. Afterwards, their decline filters must expire.
 const DECLINES_NS: u64 = 20_000 * MS;
 
 /// The fault generator of one run.

@@ -1,7 +1,6 @@
-//! Simulated frameworks: their state and their handling of events.
-//!
-//! All frameworks except the lying kind follow Mesos' rules. They acknowledge every update and never reuse a task id.
-//! They reconcile after each subscription, periodically, and implicitly at the end of the run.
+//! Simulated frameworks: their state and their handling of events. All frameworks except `Profile::Lying`, which sends
+//! invalid calls, follow Mesos' rules: they acknowledge every update and never reuse a task id. They reconcile after
+//! each subscription, periodically, and implicitly at the end of the run.
 
 mod acts;
 mod lies;

@@ -8,7 +8,7 @@ const MOST: u64 = 500;
 /// Yields seeds derived from the clock until `time` has passed. Prints the first seed.
 pub fn fresh_seeds(time: Duration) -> impl Iterator<Item = u64> {
     let nanos = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
-    // Short enough to retype, and disjoint from the fixed seeds.
+    // Choose a seed that is short enough to retype and does not overlap the fixed seeds.
     let first = 1_000_000 + (nanos / 1_000_000 % 1_000_000_000) as u64;
     println!("fresh seeds start at {first}");
     let begin = Instant::now();

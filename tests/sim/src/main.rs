@@ -1,4 +1,5 @@
-//! `mezzo-sim`: runs seeds. `cargo xtask sim` builds and starts it; its options are checked there.
+//! `mezzo-sim`: runs the simulation for one or more seeds. `cargo xtask sim` validates the options, and builds and
+//! starts this program.
 
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};

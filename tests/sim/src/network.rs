@@ -1,5 +1,5 @@
-//! Simulated connections. Each delivers messages in order, with its own latency, until it is closed or breaks. A broken
-//! connection drops messages in flight, and both ends notice only after a delay.
+//! Simulated connections. Each connection delivers messages in order, with its own latency, until it is closed or
+//! breaks. A broken connection drops messages in flight, and both ends notice only after a delay.
 
 use std::collections::BTreeMap;
 

@@ -18,7 +18,7 @@ pub struct Trace {
     all: Option<String>,
 }
 
-/// FNV-1a, 64 bits.
+/// The offset basis of the 64-bit FNV-1a hash.
 const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
 const FNV_PRIME: u64 = 0x0100_0000_01b3;
 

@@ -139,7 +139,7 @@ fn calls() -> Vec<Call> {
     ]
 }
 
-/// An encoded SUBSCRIBE.
+/// Returns an encoded SUBSCRIBE call.
 pub(super) fn subscribe() -> Vec<u8> {
     calls().first().map(Message::encode_to_vec).unwrap_or_default()
 }
@@ -339,7 +339,7 @@ pub(super) fn agent_messages() -> Vec<Vec<u8>> {
     ]
 }
 
-/// An encoded registration of a new agent.
+/// Returns the encoded registration of a new agent.
 pub(super) fn register() -> Vec<u8> {
     let agent_info = v1::AgentInfo {
         hostname: "host".to_owned(),
@@ -438,12 +438,12 @@ pub(super) fn master_inputs() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// Random decision tapes of increasing length.
+/// Returns random inputs of increasing length, for the targets that read their input as a sequence of decisions.
 pub(super) fn tapes() -> Vec<Vec<u8>> {
     (1..=24).map(|seed| Rng::new(seed).bytes(400 * seed as usize)).collect()
 }
 
-/// Requests as the launcher's client encodes them; see `agent/launcher/src/wire.rs`.
+/// Returns requests as the launcher's client encodes them; see `agent/launcher/src/wire.rs`.
 pub(super) fn launcher_packets() -> Vec<Vec<u8>> {
     let text = |number: u32, text: &[u8]| {
         let mut out = Vec::new();

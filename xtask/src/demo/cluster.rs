@@ -1,4 +1,4 @@
-//! The master and the agent as processes, and their removal.
+//! Starts the demo's master and agent processes, and cleans up after them.
 
 use std::fs::File;
 use std::io::Read;

@@ -23,7 +23,7 @@ const IMAGES: (&str, &str) = ("docs/images.md", "# Container images");
 /// Commands that select or start a cluster. The runner provides the cluster instead.
 const SKIPPED: [&str; 2] = ["export ", "mezzo dev"];
 
-/// End of the script that starts three masters: on SIGTERM, it stops the daemons as the page describes.
+/// The last lines of the script that starts three masters. On SIGTERM, they stop the daemons as the page describes.
 const STOP_ON_SIGTERM: &str =
     "agent=$!; trap 'kill -USR1 $agent; wait $agent; kill $(jobs -p); wait; exit' TERM; wait";
 
@@ -41,7 +41,7 @@ pub fn run(binaries: &Path) -> Result<()> {
     }
     let (page, heading) = IMAGES;
     let text = read_source(page)?;
-    // This may need the network.
+    // Get the registry program first, because downloading it needs the network.
     registry::program()?;
     in_network_namespace(binaries, || with_mirror(binaries, &commands(&text, heading)?))
         .with_context(|| format!("the commands in {page} failed"))?;

@@ -52,7 +52,7 @@ impl Toolchain {
         Ok(found)
     }
 
-    /// `PATH` with the linker in front.
+    /// Returns `PATH` with the linker's directory prepended.
     pub fn path(&self) -> Result<OsString> {
         let old = std::env::var_os("PATH").unwrap_or_default();
         let first = std::iter::once(self.tools()?.join("bin"));
@@ -69,7 +69,7 @@ impl Toolchain {
         if tools.join("bin/bpf-linker").exists() {
             return Ok(());
         }
-        // Built outside the workspace, whose compiler settings do not suit the linker.
+        // Build the linker outside the workspace, whose compiler settings do not suit it.
         let mut install =
             cargo::command(["install", "bpf-linker", "--locked", "--no-default-features"]);
         install

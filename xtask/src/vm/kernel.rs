@@ -1,4 +1,4 @@
-//! Debian's kernel, from its package.
+//! Downloads and unpacks Debian's kernel package.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

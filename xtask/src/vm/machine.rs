@@ -216,7 +216,7 @@ impl Drop for Running {
     }
 }
 
-/// The script that runs in the machine.
+/// Returns the shell script that runs `line` in the virtual machine.
 fn script(line: &str) -> Result<String> {
     let mut script = String::new();
     let own = std::env::vars().filter(|(name, _)| name.starts_with("MEZZO_"));
@@ -245,7 +245,7 @@ pub fn file_server() -> Option<&'static str> {
     FILE_SERVERS.into_iter().find(|path| Path::new(path).exists())
 }
 
-/// Serves `/` on a socket.
+/// Starts virtiofsd, which shares the host's `/` with the guest through a socket.
 fn serve_files(work: &Path) -> Result<Running> {
     let program =
         file_server().context("virtiofsd not found; install Debian's qemu-system-common")?;

@@ -30,9 +30,9 @@ struct Part {
 }
 
 const PARTS: &[Part] = &[
-    // The eBPF programs.
+    // Tests of the eBPF programs.
     Part { package: "mezzo-agent-accounting", target: "kernel", names: &[] },
-    // Limits, kills and usage where all controllers are in the v2 tree.
+    // Tests of limits, kills and usage, with all controllers in the cgroup v2 hierarchy.
     Part {
         package: "mezzo-agent-containerizer",
         target: "mezzo_agent_containerizer",

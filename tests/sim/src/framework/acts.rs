@@ -98,8 +98,9 @@ impl World {
         }
         self.reconcile(number);
         self.reconcile_operations(number);
-        // Reconcile implicitly too, to cover tasks believed to have ended. A framework that is not partition-aware gets
-        // TASK_LOST for a task whose agent may return, and the update after that return is sent only once.
+        // Also request an implicit reconciliation, to cover tasks that the framework believes to have ended. A
+        // framework that is not partition-aware gets TASK_LOST although the task's agent may return. The update after
+        // that return is sent only once.
         self.call(number, call::Type::Reconcile, |call| {
             call.reconcile = Some(call::Reconcile::default())
         });

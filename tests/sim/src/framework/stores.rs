@@ -90,7 +90,7 @@ impl Framework {
         let mut volume = part((amount / 2.0).ceil());
         volume.disk = Some(Box::new(v1::resource::DiskInfo {
             persistence: Some(v1::resource::disk_info::Persistence {
-                // Use few ids, so that they are reused.
+                // Choose from only a few persistence ids, so that ids are reused.
                 id: format!("{}-{}", self.role, self.rng.between(1, 4)),
                 principal: None,
             }),

@@ -1,7 +1,7 @@
 //! `bounded`: queues, maps, histories and log files have stated limits.
 //!
-//! The simulation checks for growth under faults: messages that wait for the log, events that multiply while no time
-//! passes, and maps that still have entries at the end of a run.
+//! The simulation checks for three kinds of growth under faults: messages that wait for the log, events that multiply
+//! while no time passes, and maps that still have entries at the end of a run.
 
 use super::Invariant;
 use crate::fact::Fact;

@@ -1,4 +1,4 @@
-//! `deterministic`: same inputs, same seed, same outputs, for every core.
+//! `deterministic`: every core produces the same outputs for the same inputs and seed.
 
 use crate::run::Outcome;
 

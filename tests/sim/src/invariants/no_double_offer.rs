@@ -54,8 +54,8 @@ impl Books {
             out += &claim.resources;
         }
         let total = self.totals.get(agent).cloned().unwrap_or_default();
-        // A task may be launched with resources from an operation that then failed. Until the agent rejects the task,
-        // only the quantities must fit, and the offers must contain only resources that exist.
+        // A task may be launched with resources from an operation that then failed. Until the agent rejects that task,
+        // check only that the quantities fit and that the offered resources exist.
         let amounts = total.quantities().contains(&out.quantities());
         if total.contains(&out) || amounts && total.contains(&offered) {
             return Ok(());

@@ -10,7 +10,7 @@ use crate::world::MS;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Dies,
-    /// The process dies just as it emits one of its next effects, such as a message.
+    /// The process crashes while it emits one of its next effects, such as a message.
     DiesSpeaking,
     /// The process, or its whole machine, dies during one of the next writes.
     DiesWriting,
@@ -18,7 +18,7 @@ enum Kind {
     /// All machines lose power at the same time.
     AllLosePower,
     DiskFails,
-    /// Writes block until there is disk space, and so does the log's thread.
+    /// The disk is full. Writes, and with them the log's thread, block until there is space again.
     DiskFull,
     /// The master is blocked for a while, as if its disk or machine were busy.
     Stalls,

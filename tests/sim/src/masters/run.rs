@@ -49,7 +49,7 @@ pub fn run(seed: u64, steps: u64, keep_trace: bool, disks: Disks) -> Outcome {
     }
 }
 
-/// Returns a member's process and status if it is leader and still a voter.
+/// Returns a member's process and status if the member is leader and still a voter.
 fn leading(member: &Member) -> Option<(&Process, Status)> {
     let process = member.process.as_ref()?;
     let status = process.node.status();

@@ -37,7 +37,7 @@ fn group_grows_from_one_to_three_and_removes_first_member() {
     });
 }
 
-/// Sets up a leader that is about to commit its own removal, which the previous leader proposed.
+/// Sets up a leader that is about to commit its own removal. The previous leader proposed that removal.
 fn with_a_leader_that_is_taken_out() -> (World, u64) {
     let mut world = World::scenario(3, 1000, Disks::Sound);
     let leader = world.leader();
