@@ -47,21 +47,24 @@ const FORMAT: u32 = 1;
 /// Failure to open or load the records.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckpointError {
-    #[error("could not open the agent's records in {path}")]
+    #[error("could not open the agent's checkpoint store in {path}")]
     Open {
         path: PathBuf,
         #[source]
         source: OpenError,
     },
-    #[error("{0} is the work directory of a master; give the agent its own with --work-dir")]
+    #[error("{0} is the work directory of a master; choose a different --work-dir for the agent")]
     OfAMaster(PathBuf),
     /// Starting with an empty store would kill tasks that may still be running.
     #[error(
-        "there are sandboxes in {work_dir}, but the agent's records in {path} are missing: restore them from \
-         a backup, or set --work-dir to an empty directory to join as a new agent"
+        "there are sandboxes in {work_dir}, but the agent's checkpoint records in {path} are \
+         missing: restore the records from a backup, or set --work-dir to an empty directory to \
+         join as a new agent"
     )]
     Missing { path: PathBuf, work_dir: PathBuf },
-    #[error("could not read the agent's records; run `mezzo agent repair` to salvage them")]
+    #[error(
+        "could not read the agent's checkpoint records; run `mezzo agent repair` to salvage them"
+    )]
     Read(#[from] ReadError),
     /// This record lists the persistent volumes, so the agent cannot start without it.
     #[error(
@@ -216,7 +219,7 @@ pub(crate) fn name(family: &str, key: &[u8]) -> String {
 }
 
 fn unreadable(checkpoint: &mut Checkpoint, record: &str, error: &prost::DecodeError) {
-    tracing::error!(record, %error, "skipping an unreadable record; its contents are lost");
+    tracing::error!(record, %error, "skipping an unreadable checkpoint record; its contents are lost");
     checkpoint.unreadable += 1;
 }
 

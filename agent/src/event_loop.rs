@@ -62,9 +62,9 @@ pub(crate) enum Outcome {
 /// A fatal error in the event loop.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LoopError {
-    #[error("could not write the agent's records")]
+    #[error("could not write the agent's checkpoint records")]
     Write(#[source] WriteError),
-    #[error("could not sync the agent's records to disk")]
+    #[error("could not sync the agent's checkpoint records to disk")]
     Sync(#[source] WriteError),
     #[error("the containerizer stopped unexpectedly")]
     Containers,
@@ -276,7 +276,7 @@ impl Running {
                 self.agent.launch_times.executed(container);
             }
             ContainerEvent::LaunchFailed { container, stage, message } => {
-                tracing::warn!(%container, %stage, message, "a launch failed");
+                tracing::warn!(%container, %stage, message, "could not launch a container");
                 self.agent.launch_times.forget(container);
             }
             ContainerEvent::Exited { .. } => mezzo_fault_points::hit!("agent.exit.observed"),
@@ -500,7 +500,7 @@ impl Running {
                 self.again = true;
             }
             Effect::RemoveVolumes { volumes, .. } => {
-                tracing::info!(%volumes, "removing destroyed volumes");
+                tracing::info!(%volumes, "removing the data of destroyed persistent volumes");
                 self.agent.volumes.remove(&volumes);
             }
             Effect::View(change) => self.show(change),
@@ -516,7 +516,9 @@ impl Running {
                 crate::checkpoint::marker::set(self.agent.containers.runtime_dir(), agent_id);
                 tracing::info!(agent_id, term, "registered with the master");
             }
-            ViewChange::Registered(None) => tracing::info!("no longer registered with the master"),
+            ViewChange::Registered(None) => {
+                tracing::info!("the agent is no longer registered with the master")
+            }
             ViewChange::TokenKey(secret) => {
                 self.agent.agent_key.replace(AgentKey::new(self.agent.id(), secret));
             }
@@ -548,7 +550,8 @@ impl Running {
         };
         if tokio::time::timeout(LEAVE_TIMEOUT, closed).await.is_err() {
             tracing::warn!(
-                "the master did not confirm that this agent left; it will notice that the agent is missing"
+                "the master did not confirm in time that this agent left the cluster; exiting \
+                 anyway, and the master will detect that the agent is gone"
             );
         }
     }

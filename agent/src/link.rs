@@ -84,7 +84,10 @@ pub(crate) struct LinkHandle {
 
 /// The queue of outgoing messages is full.
 #[derive(Debug, thiserror::Error)]
-#[error("the master is not reading: {OUTGOING_MAX} messages are queued")]
+#[error(
+    "the master is not reading the agent's messages: the send queue is full ({OUTGOING_MAX} \
+     messages)"
+)]
 pub(crate) struct Congested;
 
 impl LinkHandle {
@@ -94,7 +97,8 @@ impl LinkHandle {
                 let framework = of_executor.framework_id.as_str().into();
                 let bytes = of_executor.data.len();
                 let Some(message) = self.memory.hold(&framework, bytes, message) else {
-                    tracing::debug!(framework_id = %framework, "dropping a message of an executor");
+                    tracing::debug!(framework_id = %framework, "dropping a message from an executor to its framework: too much data is \
+                         already queued for the master");
                     return Ok(());
                 };
                 message
@@ -225,7 +229,8 @@ pub(crate) async fn keep(
                     _ if error.leader().is_some() => {
                         tracing::debug!(
                             leader = error.leader(),
-                            "following a redirect to the leader"
+                            "the contacted master is not the leader; following its redirect to \
+                             the leader"
                         );
                     }
                     _ => reports.failed(&error),
@@ -264,7 +269,7 @@ impl Reports {
     fn refused(&mut self, error: &DialError) {
         let error = error.to_string();
         if self.refusal != error {
-            tracing::error!(error, "the master does not let this agent join; trying again");
+            tracing::error!(error, "the master does not let this agent join the cluster; retrying");
             self.refusal = error;
         }
     }
@@ -273,7 +278,11 @@ impl Reports {
     fn distrusted(&mut self, error: &DialError) {
         if !std::mem::replace(&mut self.is_distrust_reported, true) {
             let error = mezzo_telemetry::chain(error).to_string();
-            tracing::error!(error, "refusing to obey a master that no trusted user runs");
+            tracing::error!(
+                error,
+                "refusing to connect to a master on this machine: it runs neither as root nor as \
+                 --master-user"
+            );
         }
     }
 
@@ -304,7 +313,7 @@ enum DialError {
         #[source]
         source: local_masters::DialError,
     },
-    #[error("could not open the stream to {address}: {}", .status.message())]
+    #[error("could not open a gRPC stream to the master at {address}: {}", .status.message())]
     Open { address: Address, status: Box<tonic::Status> },
     #[error("{address} accepted the connection but does not respond")]
     Silent { address: Address },
@@ -377,7 +386,8 @@ async fn successor(
                     let error = mezzo_telemetry::chain(&error).to_string();
                     tracing::warn!(
                         error,
-                        "staying with the leader: the master that ZooKeeper announces does not respond as leader"
+                        "ZooKeeper announces a new leading master, but that master does not \
+                         respond as the leader; staying connected to the current master"
                     );
                 }
                 tokio::time::sleep(SUCCESSOR_PAUSE).await;
@@ -428,7 +438,7 @@ async fn forward(
             },
             // This future persists across iterations. A hung master neither answers nor closes its streams.
             address = &mut successor => {
-                tracing::info!(leader = %address, "another master leads");
+                tracing::info!(leader = %address, "ZooKeeper announced a new leading master; reconnecting to it");
                 leader = Some(address.to_string());
                 break;
             }
@@ -533,7 +543,7 @@ mod tests {
         let mut last = 0;
         for _ in 0..3 {
             let (link, handle) = comes_up(&mut inbox).await;
-            assert!(link.0 > last, "each link has a number of its own");
+            assert!(link.0 > last, "link ids must increase");
             last = link.0;
             handle.send(AgentToMaster::default()).unwrap();
             let Some(LinkEvent::Message { link, .. }) = inbox.recv().await else {

@@ -90,7 +90,7 @@ pub enum AgentError {
         "--gpu-devices and --nvml-library need the isolator 'gpus'; use --isolation={0},gpus, or omit these flags"
     )]
     GpusNotIsolated(String),
-    #[error("could not read --attributes")]
+    #[error("could not parse --attributes")]
     Attributes(#[source] ParseAttributesError),
     #[error("could not use --attributes")]
     AttributeSizes(#[source] AttributeSizeError),
@@ -109,11 +109,16 @@ pub enum AgentError {
         #[source]
         source: io::Error,
     },
-    #[error("could not find the agent records for the existing containers")]
+    #[error(
+        "could not find the checkpoint records of the agent that last used this runtime directory"
+    )]
     Marker(#[source] MarkerError),
-    #[error("could not access the agent's records")]
+    #[error("could not access the agent's checkpoint records")]
     Records(#[source] CheckpointError),
-    #[error("there is no launcher at {0}; build mezzo-launcher, or set its path with --launcher")]
+    #[error(
+        "there is no launcher at {0}; install or build mezzo-launcher, or set its path with \
+         --launcher"
+    )]
     NoLauncher(PathBuf),
     #[error(
         "could not determine the path of this program; set the path of mezzo-launcher with --launcher"
@@ -125,15 +130,19 @@ pub enum AgentError {
     Seed(#[source] io::Error),
     #[error("could not recover the agent's previous state")]
     Recover(#[source] RecoverError),
-    #[error("could not set up file watching; check the limit fs.inotify.max_user_instances")]
+    #[error(
+        "could not create an inotify instance for following sandbox files; check the sysctl \
+         fs.inotify.max_user_instances"
+    )]
     Follow(#[source] io::Error),
     #[error("could not set up the API")]
     Api(#[source] api::RoutesError),
     #[error(
-        "the agent failed; tasks are untouched, and a restart recovers from the last checkpoint"
+        "the agent's event loop failed; tasks keep running, and a restart of the agent recovers \
+         them from the last checkpoint"
     )]
     Loop(#[source] Box<dyn std::error::Error + Send + Sync>),
-    #[error("restarting the agent to reopen its store; tasks keep running")]
+    #[error("restarting the agent to reopen its checkpoint store; tasks keep running")]
     StartAgain(#[source] WriteError),
     #[error("the master banned this agent from the cluster: {0}")]
     Barred(String),
@@ -196,8 +205,9 @@ impl Prepared {
         if let Some(closed) = closed_above(&work_dir) {
             tracing::warn!(
                 closed = %closed.display(),
-                "tasks cannot open files in their sandboxes by absolute paths unless they run as root, because other users may not \
-                 enter a directory above the work directory: choose another --work-dir, or change the directory's mode"
+                "a parent of the work directory is not accessible to other users, so non-root \
+                 tasks cannot open their sandbox files by absolute path; run `chmod o+x` on that \
+                 parent, or choose another --work-dir"
             );
         }
         let access = flags.access.access(&flags.identity, &identity, &work_dir);

@@ -506,7 +506,10 @@ fn metered(executor: &ExecutorView) -> Metered {
         // An executor's readings use the executor id as their task id.
         task: TaskId::new(executor.executor_id.as_str()),
         name: executor.info.name.clone().unwrap_or_default(),
-        #[expect(deprecated, reason = "tools of Mesos still tell executors apart by it")]
+        #[expect(
+            deprecated,
+            reason = "Mesos tools still identify executors by the deprecated `source` field"
+        )]
         source: executor.info.source.clone().unwrap_or_default(),
         role: if executor.role.is_empty() { "*".to_owned() } else { executor.role.clone() },
         container: executor.container.clone(),
@@ -625,7 +628,7 @@ mod tests {
         let view = View::default();
         let drain = || view.apply(ViewChange::Drain(Some((v1::DrainConfig::default(), 5))));
         drain();
-        assert_eq!(view.drain(), None, "it was over at once");
+        assert_eq!(view.drain(), None, "the drain must end at once on an idle agent");
         view.apply(ViewChange::Framework("f".into(), Arc::default()));
         drain();
         put(&view, "f", TaskStage::Running, v1::TaskState::TaskRunning);

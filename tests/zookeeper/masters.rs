@@ -142,7 +142,7 @@ async fn agent_ignores_false_leader_in_zookeeper() {
     let impostor = Announcer::start(at, &nobody, settings(Duration::from_secs(30)));
     impostor.lead();
     let noticed = |cluster: &Cluster| {
-        (cluster.logged(Daemon::Agent, "the master that ZooKeeper announces") > 0).then_some(())
+        (cluster.logged(Daemon::Agent, "does not respond as the leader") > 0).then_some(())
     };
     cluster
         .wait("the agent to log the false announcement", noticed)

@@ -22,7 +22,9 @@ fn hold() -> Result<(), Box<dyn Error>> {
     let [root, pins, range] = arguments.as_slice() else {
         return Err("usage: hold ROOT PINS FIRST-LAST".into());
     };
-    let (first, last) = range.split_once('-').ok_or("a range is FIRST-LAST")?;
+    let (first, last) = range
+        .split_once('-')
+        .ok_or("invalid port range: use FIRST-LAST, for example 31000-32000")?;
     let ranges = vec![(first.parse()?, last.parse()?)];
     let ports = PortRule { policy: PortPolicy::Enforce, ephemeral: false, ranges };
     let grant = Grant { ports, ..Grant::default() };

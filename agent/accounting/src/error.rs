@@ -13,7 +13,7 @@ pub enum OpenError {
         "{path} is not in a bpffs; mount one, for instance with `mount -t bpf bpf /sys/fs/bpf`"
     )]
     NoBpffs { path: PathBuf },
-    #[error("could not use the agent's cgroup {path}")]
+    #[error("could not open the agent's cgroup {path}")]
     Root {
         path: PathBuf,
         #[source]
@@ -22,10 +22,14 @@ pub enum OpenError {
     #[error("{path} is not in a cgroup v2 tree; mount one, for instance at /sys/fs/cgroup/unified")]
     NotUnified { path: PathBuf },
     #[error(
-        "{mount} shows only a part of the cgroup tree; start the agent outside of a cgroup namespace"
+        "the mount at {mount} shows only a part of the cgroup tree; start the agent outside of a \
+         cgroup namespace"
     )]
     PartOfTree { mount: PathBuf },
-    #[error("{path} is the root of the cgroup tree; give the agent a cgroup of its own in it")]
+    #[error(
+        "the agent's cgroup {path} is the root of the cgroup tree; give the agent a cgroup of its \
+         own below the root"
+    )]
     WholeTree { path: PathBuf },
     #[error("could not read this process's capabilities")]
     Capabilities(#[source] io::Error),
@@ -46,11 +50,11 @@ pub enum OpenError {
 #[derive(Debug, thiserror::Error)]
 pub enum AdmitError {
     #[error(
-        "the map '{map}' is full ({capacity} entries); raise --ebpf-capacity, which takes effect after a \
-         reboot or after the agent's pinned maps are removed"
+        "the eBPF map '{map}' is full ({capacity} entries); raise --ebpf-capacity, which takes \
+         effect after a reboot or after the agent's pinned maps are removed"
     )]
     Full { map: &'static str, capacity: u32 },
-    #[error("could not add the task to the map '{map}'")]
+    #[error("could not add the task to the eBPF map '{map}'")]
     Map {
         map: &'static str,
         #[source]
@@ -60,7 +64,7 @@ pub enum AdmitError {
 
 /// Why counters could not be read.
 #[derive(Debug, thiserror::Error)]
-#[error("could not read the map '{map}'")]
+#[error("could not read the eBPF map '{map}'")]
 pub struct ReadError {
     pub map: &'static str,
     #[source]

@@ -54,17 +54,20 @@ impl Feature {
     /// Describes the agent's behaviour without this feature.
     pub fn fallback(self) -> &'static str {
         match self {
-            Feature::Network => "traffic is not counted",
-            Feature::Retransmits => "retransmits are not counted",
+            Feature::Network => "network traffic is not counted",
+            Feature::Retransmits => "TCP retransmissions are not counted",
             Feature::Scheduler => {
-                "CPU time comes from the cgroup controller, delays are not measured"
+                "CPU time is read from the cgroup controller instead, and run-queue delays are \
+                 not measured"
             }
             Feature::Block => "block I/O is not counted",
             Feature::Processes => {
-                "processes are counted by the pids controller, exit statuses come from mezzo-init"
+                "processes are counted by the pids controller instead, and exit statuses come \
+                 from mezzo-init"
             }
             Feature::OomKills => {
-                "out-of-memory kills come from the memory controller and the kernel's log"
+                "out-of-memory kills are detected through the memory controller and the kernel's \
+                 log instead"
             }
             Feature::Ports => "the ports that tasks bind are not checked",
             Feature::Devices => {
@@ -135,7 +138,7 @@ impl State {
         let off = self.features.iter().filter_map(|(feature, status)| match status {
             Status::On => None,
             Status::Off(reason) => Some(format!(
-                "eBPF feature '{feature}' is off because {reason}: {}",
+                "eBPF feature '{feature}' is off because {reason}; as a result, {}",
                 feature.fallback()
             )),
         });

@@ -85,7 +85,7 @@ impl Loaded {
             return Err(match self.types {
                 Some(_) => format!("this kernel has no field {field}"),
                 None => {
-                    "this kernel gives no type information (/sys/kernel/btf/vmlinux)".to_owned()
+                    "this kernel provides no type information (/sys/kernel/btf/vmlinux)".to_owned()
                 }
             });
         }
@@ -121,7 +121,7 @@ impl Loaded {
     /// Loads a program, which runs the kernel's verifier.
     fn load_program(&mut self, program: &Program) -> Result<BorrowedFd<'_>, String> {
         use aya::programs::Program as Kind;
-        let missing = || format!("the object has no program '{}'", program.name);
+        let missing = || format!("the eBPF object has no program '{}'", program.name);
         let kind = self.ebpf.program_mut(program.name).ok_or_else(missing)?;
         let loaded = match (&mut *kind, program.place, &self.btf) {
             (Kind::CgroupSkb(kind), ..) => kind.load(),
@@ -151,6 +151,6 @@ fn refusal(program: &str, error: &ProgramError) -> String {
             let last = log.lines().rev().find(said).unwrap_or("no reason given");
             format!("the kernel rejected program '{program}': {io_error} ({})", last.trim())
         }
-        error => format!("program '{program}' does not load: {error}"),
+        error => format!("could not load program '{program}': {error}"),
     }
 }

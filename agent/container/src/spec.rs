@@ -35,7 +35,10 @@ impl ContainerSpec {
     /// framework's first role is used then.
     pub fn role(&self) -> String {
         let allocated = self.resources.allocation_roles();
-        #[expect(deprecated, reason = "frameworks with one role still name it there")]
+        #[expect(
+            deprecated,
+            reason = "frameworks without MULTI_ROLE still use the deprecated `role` field"
+        )]
         let own = self.framework.roles.first().or(self.framework.role.as_ref());
         let role = allocated.first().map(|role| &**role).or(own.map(String::as_str));
         role.unwrap_or(UNRESERVED_ROLE).to_owned()

@@ -166,7 +166,11 @@ impl Core {
         if self.containers.pid(id).is_some() {
             self.end_owner(now, id, Ending::Unknown);
         } else {
-            self.end_unstarted_owner(now, id, "the launch was aborted");
+            self.end_unstarted_owner(
+                now,
+                id,
+                "the container was destroyed before its command started",
+            );
         }
         self.containers.remove(id, &mut self.output);
         self.finish_departure_if_idle();

@@ -11,11 +11,14 @@ use crate::tasks::TaskKey;
 pub enum Violation {
     #[error("no-task-lost: task {0:?} is live but has no container")]
     NoContainer(TaskKey),
-    #[error("no-task-lost: task {0:?} has ended without a terminal update")]
+    #[error("no-task-lost: task {0:?} has ended without a terminal status update")]
     SilentEnding(TaskKey),
-    #[error("updates-in-order: the newest status of task {0:?} is not the last of its updates")]
+    #[error(
+        "updates-in-order: the latest status of task {0:?} is not the last entry in its queue of \
+         status updates"
+    )]
     NewestUpdate(TaskKey),
-    #[error("updates-in-order: there are updates of task {0:?}, which is not known")]
+    #[error("updates-in-order: status updates are queued for unknown task {0:?}")]
     StrayUpdates(TaskKey),
     #[error("updates-in-order: {0}")]
     Updates(#[from] mezzo_status_updates::Violation),
@@ -29,27 +32,44 @@ pub enum Violation {
         "no-task-lost: task {1:?} has the wrong number of entries in the queue of executor {0:?}"
     )]
     Queue(ExecutorKey, TaskKey),
-    #[error("the timer of executor {0:?} is not set")]
+    #[error("executor {0:?} has a deadline, but no timer is set for it")]
     NoExecutorTimer(ExecutorKey),
-    #[error("no-operation-lost: operation {0} has ended without a terminal update")]
+    #[error("no-operation-lost: operation {0} has ended without a terminal status update")]
     SilentOperation(Uuid16),
-    #[error("no-operation-lost: there are updates of an operation that is not known")]
+    #[error("no-operation-lost: status updates are queued for an unknown operation")]
     StrayOperation,
-    #[error("no-operation-lost: the agent has {0}, which differs from the configured quantities")]
+    #[error(
+        "no-operation-lost: the agent's total resources ({0}) do not add up to the configured \
+         quantities"
+    )]
     Total(String),
-    #[error("no-operation-lost: {0} messages are deferred without a pending operation")]
+    #[error(
+        "no-operation-lost: {0} messages from the master are deferred, but no volume is being \
+         created"
+    )]
     Waiting(usize),
-    #[error("tasks-outlive-us: container {0} has no live owner and is not being destroyed")]
+    #[error(
+        "tasks-outlive-us: container {0} belongs to no live task or executor, but is not being \
+         destroyed"
+    )]
     Orphan(ContainerId),
-    #[error("persist-before-promise: an effect waits for position {0}, which comes later")]
+    #[error(
+        "persist-before-promise: an effect waits for checkpoint write {0}, which is not queued \
+         before the effect"
+    )]
     Position(Position),
-    #[error("bounded: timer {0} matches no deadline")]
+    #[error("bounded: timer {0} is set, but no task or executor has that deadline")]
     StrayTimer(String),
-    #[error("the timer of task {0:?} is not set")]
+    #[error("task {0:?} has a deadline, but no timer is set for it")]
     NoTimer(TaskKey),
-    #[error("bounded: {what} of framework {framework} take {bytes} bytes, not {counted}")]
+    #[error(
+        "bounded: the {what} of framework {framework} use {bytes} bytes, but its memory budget \
+         records {counted}"
+    )]
     Memory { what: &'static str, framework: String, counted: usize, bytes: usize },
-    #[error("framework {framework} counts {counted} tasks and executors but has {tasks}")]
+    #[error(
+        "framework {framework} has {tasks} tasks and executors, but its counter says {counted}"
+    )]
     FrameworkCount { framework: String, counted: usize, tasks: usize },
 }
 

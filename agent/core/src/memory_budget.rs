@@ -67,7 +67,10 @@ mod tests {
         assert_eq!([0, 1, 2, 3, 99].map(|holder| budget.of(&holder)), [400, 400, 333, 250, 10]);
         assert!(budget.taken < 5 * 1000);
         budget.give_back(&0, 400);
-        assert!(!budget.fits(&1, 1), "other holders use less");
+        assert!(
+            !budget.fits(&1, 1),
+            "holder 1 is refused because the other holders use less memory"
+        );
         assert!(budget.fits(&0, 10) && !budget.fits(&0, 11));
     }
 }

@@ -76,7 +76,8 @@ impl Core {
             return Err((OperationState::OperationFailed, shortage.clone()));
         }
         let total = self.operations.total().convert(&operation.conversions()).map_err(|error| {
-            let message = format!("the agent's resources do not allow it: {error}");
+            let message =
+                format!("the operation cannot be applied to the agent's resources: {error}");
             (OperationState::OperationDropped, message)
         })?;
         if let ResourceOperation::Destroy { volumes } = &operation {

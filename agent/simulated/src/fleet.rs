@@ -38,7 +38,7 @@ pub enum FleetError {
     Resources(#[source] ParseResourcesError),
     #[error("invalid --attributes")]
     Attributes(#[source] ParseAttributesError),
-    #[error("could not create an agent")]
+    #[error("could not create a simulated agent")]
     Agent(#[source] RecoverError),
 }
 
@@ -62,7 +62,7 @@ impl Tally {
 
     pub(crate) fn left(&self, reason: Option<&str>) {
         let left = self.left.fetch_add(1, Ordering::Relaxed) + 1;
-        tracing::warn!(left, reason, "an agent left the cluster");
+        tracing::warn!(left, reason, "a simulated agent left the cluster");
     }
 
     /// Logs a connection failure once for the whole fleet.

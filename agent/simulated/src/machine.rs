@@ -93,7 +93,7 @@ impl Machine {
                 Effect::Persist(_) => {}
                 Effect::Send { link, message, .. } => wants.push(Want::Send(link, message)),
                 Effect::CloseLink { link, reason } => {
-                    tracing::debug!(reason, "closing a link");
+                    tracing::debug!(reason, "closing a simulated agent's connection to the master");
                     wants.push(Want::Close(link));
                 }
                 Effect::Launch { spec, .. } => self.launch(now, &spec, wants),
@@ -142,7 +142,9 @@ impl Machine {
             Workload::Executor(_) => None,
         };
         let Some(command) = command else {
-            let message = "a simulated agent runs tasks with a command only".to_owned();
+            let message =
+                "simulated agents do not run executors; launch a task that has a command instead"
+                    .to_owned();
             return self.core.handle(
                 now,
                 Input::Container(ContainerEvent::LaunchFailed {
@@ -312,7 +314,7 @@ mod tests {
     fn a_kill_ends_a_command_at_once() {
         let mut world = World::new();
         let mut wants = world.run("cat");
-        assert!(end_at(&wants).is_none(), "it runs for ever");
+        assert!(end_at(&wants).is_none(), "the command must have no planned end");
         for _ in 0..2 {
             wants = world.acknowledge(&wants);
         }

@@ -430,7 +430,10 @@ mod tests {
         tokio::task::yield_now().await;
         assert_eq!(get("/files/read", "large").await.status(), StatusCode::OK);
         let listed = std::iter::from_fn(|| lists.try_join_next()).count();
-        assert!(listed < 100, "{listed} lists were made before");
+        assert!(
+            listed < 100,
+            "{listed} directory listings finished before the request was answered"
+        );
     }
 
     #[test]

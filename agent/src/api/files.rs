@@ -38,7 +38,7 @@ pub(crate) enum FileError {
     Incomplete(&'static str),
     #[error("path '{path}' must be relative to the sandbox, without '..'")]
     Path { path: String },
-    #[error("frameworks {owners} have a task '{task}': name one of them in framework_id")]
+    #[error("several frameworks ({owners}) have a task '{task}': set framework_id to one of them")]
     Ambiguous { task: TaskId, owners: String },
     #[error("task '{task}' is not known to this agent")]
     NoTask { task: TaskId },

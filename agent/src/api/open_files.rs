@@ -27,7 +27,8 @@ pub(crate) struct OpenFile {
 /// The caller has too many files open.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "too many files are being read: {0} files by callers with your principal; close some of them"
+    "too many files are being read: callers with your principal have {0} sandbox files open on \
+     this agent; finish or cancel some of these reads, then retry"
 )]
 pub(crate) struct TooManyFiles(usize);
 

@@ -158,7 +158,7 @@ fn not_implemented(call: &Call) -> Option<Refusal> {
     let number = call.r#type?;
     let message = match Type::try_from(number) {
         Err(_) => format!("call type {number} is unknown"),
-        #[expect(deprecated, reason = "old clients make these calls")]
+        #[expect(deprecated, reason = "old Mesos clients still make these deprecated calls")]
         Ok(
             kind @ (Type::LaunchNestedContainer
             | Type::WaitNestedContainer

@@ -155,7 +155,10 @@ impl Shown<'_> {
         let mut object = Object::begin(out);
         object.text("id", id);
         object.text("name", info.name.as_deref().unwrap_or_default());
-        #[expect(deprecated, reason = "tools of Mesos still tell executors apart by it")]
+        #[expect(
+            deprecated,
+            reason = "Mesos tools still identify executors by the deprecated `source` field"
+        )]
         object.text("source", info.source.as_deref().unwrap_or_default());
         object.text("container", container);
         object.text("directory", directory);

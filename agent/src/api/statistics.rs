@@ -26,7 +26,8 @@ pub(super) async fn off_the_loop<T: Send + 'static>(
 ) -> Result<T, Refusal> {
     OVERVIEWS.run(work).await.map_err(|_| Refusal {
         code: StatusCode::INTERNAL_SERVER_ERROR,
-        message: "the agent could not measure its tasks; see the agent's log".to_owned(),
+        message: "the agent could not measure the resource usage of its tasks; see the agent's log"
+            .to_owned(),
     })
 }
 

@@ -13,9 +13,10 @@ const NAME: &str = "agent-id";
 /// The records and the runtime directory belong to different agents.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{path} says that agent '{expected}' runs from this runtime directory, but the records in {work_dir} are \
-     {found}. Mount the disk with its records or correct --work-dir. To run a second agent, use another \
-     --runtime-dir and --cgroups-root. To abandon agent '{expected}' and kill its tasks, remove {path}"
+    "{path} says that agent '{expected}' runs from this runtime directory, but the checkpoint \
+     records in {work_dir} are {found}. Mount the disk with its records or correct --work-dir. To \
+     run a second agent, use another --runtime-dir and --cgroups-root. To abandon agent \
+     '{expected}' and kill its tasks, remove {path}"
 )]
 pub struct MarkerError {
     path: PathBuf,
@@ -80,6 +81,6 @@ mod tests {
         let text = check(Some("c-S2")).expect_err("another").to_string();
         assert!(text.contains("those of agent 'c-S2'"), "{text}");
         clear(runtime.path());
-        check(None).expect("it left");
+        check(None).expect("the previous agent has left the cluster");
     }
 }

@@ -106,7 +106,8 @@ impl ImageFlags {
 fn file_path(text: &str) -> Result<PathBuf, String> {
     if text.trim_start().starts_with('{') {
         return Err(
-            "other users could read these credentials; put them into a file and give its path"
+            "inline JSON is not accepted, because other users could read these credentials on the \
+             command line; put the JSON into a file and pass its path"
                 .to_owned(),
         );
     }

@@ -36,7 +36,8 @@ async fn dial_from_reserved_port(master: &str) -> io::Result<TcpStream> {
                     stream.set_nodelay(true)?;
                     tracing::warn!(
                         port,
-                        "all ephemeral ports are in use; connected to the master from a reserved port"
+                        "all ephemeral ports are in use, so the agent connected to the master \
+                         from a privileged source port (512-1023)"
                     );
                     return Ok(stream);
                 }

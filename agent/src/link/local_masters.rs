@@ -39,12 +39,14 @@ pub(crate) enum DialError {
     #[error("the connection attempt failed")]
     Connect(#[source] Box<dyn std::error::Error + Send + Sync>),
     #[error(
-        "the process at {peer} runs as user {user}, not as root, so it may be a task that took the master's port; end it, or \
-         start the agent with --master-user {user} if that user runs your master and no tasks"
+        "the process at {peer} runs as user {user}, not as root, so it may be a task that took \
+         the master's port; stop that process, or start the agent with --master-user {user} if \
+         your master runs as that user and no task does"
     )]
     Untrusted { peer: SocketAddr, user: String },
     #[error(
-        "the process that listens at {peer} has not accepted the connection for {} s",
+        "could not check which user runs the master at {peer}: the process did not accept the \
+         connection within {} s",
         ACCEPT_TIMEOUT.as_secs()
     )]
     NoOwner { peer: SocketAddr },

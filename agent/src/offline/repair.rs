@@ -96,7 +96,8 @@ fn repair_records(
     });
     if report.lost.iter().any(|lost| lost.contains(EXECUTORS)) {
         report.consequences.push(
-            "tasks of lost executors fail (TASK_FAILED), and the agent kills their remaining processes"
+            "tasks whose executor record is lost will fail (TASK_FAILED), and the agent will kill \
+             their remaining processes"
                 .to_owned(),
         );
     }
@@ -113,7 +114,9 @@ fn repair_records(
         found => {
             agent.remove(LAST_LAUNCH);
             if found.is_some() || !tasks.is_empty() {
-                report.lost.push("the position of the last launch".to_owned());
+                report.lost.push(
+                    "the sequence number of the last launch received from the master".to_owned(),
+                );
                 report.consequences.push(
                     "the master may report that lost tasks never ran (TASK_DROPPED)".to_owned(),
                 );

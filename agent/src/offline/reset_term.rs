@@ -14,11 +14,14 @@ use crate::checkpoint::{CheckpointError, Records, add, store_path};
 /// Why the term was not reset. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum ResetTermError {
-    #[error("there are no records of an agent in {0}; name its work directory with --work-dir")]
+    #[error("{0} contains no records of an agent; set --work-dir to the agent's work directory")]
     NoRecords(PathBuf),
-    #[error("could not use the agent's records; stop the agent first")]
+    #[error(
+        "could not open or read the agent's checkpoint records; if the agent is running, stop it \
+         first"
+    )]
     Records(#[from] CheckpointError),
-    #[error("could not write the agent's records")]
+    #[error("could not write the agent's checkpoint records")]
     Write(#[from] WriteError),
 }
 

@@ -36,7 +36,7 @@ fn processor_time_agrees_with_the_controller() {
         }
         ratios.push(ratio);
     }
-    panic!("the witness never agrees with the controller: {ratios:?}");
+    panic!("eBPF's CPU time never agreed with the cgroup controller's; ratios: {ratios:?}");
 }
 
 /// Returns the steal time of all CPUs since boot, with a resolution of 10 ms.
@@ -229,7 +229,7 @@ fn a_grant_is_changed_in_place() {
         |devices: &[Device]| Grant { devices: Devices::Only(devices.to_vec()), ..Grant::default() };
     accounting.admit(task.id, &only(&[device(1), device(2)])).expect("changes");
     accounting.admit(task.id, &only(&[device(2)])).expect("changes");
-    assert_eq!(task.usage(&accounting).counters.execs, 1, "counters go on");
+    assert_eq!(task.usage(&accounting).counters.execs, 1, "the counters must survive the change");
     accounting.remove(task.id).expect("removes");
     assert_eq!(accounting.tasks().expect("reads"), []);
 }

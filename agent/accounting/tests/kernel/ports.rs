@@ -145,7 +145,7 @@ fn drops_connections_to_a_daemon_port_that_the_kernel_chose() {
     eventually("a dropped packet", || {
         (task.usage(&accounting).counters.listen_drops > 1).then_some(())
     });
-    assert!(trying.try_wait().expect("looks").is_none(), "it must not have connected");
+    assert!(trying.try_wait().expect("looks").is_none(), "the client must not have connected");
     trying.kill().expect("kills");
     trying.wait().expect("waits");
 }
@@ -174,7 +174,7 @@ fn nothing_arrives_at_a_listener_that_never_called_bind() {
     eventually("a dropped packet", || {
         (strict.usage(&accounting).counters.listen_drops > 1).then_some(())
     });
-    assert!(trying.try_wait().expect("looks").is_none(), "it must not have connected");
+    assert!(trying.try_wait().expect("looks").is_none(), "the client must not have connected");
     trying.kill().expect("kills");
     trying.wait().expect("waits");
     assert_eq!(lenient.usage(&accounting).counters.listen_drops, 0);

@@ -158,7 +158,7 @@ impl Task {
         let mut output = std::io::BufReader::new(child.stdout.take().expect("a pipe"));
         let mut first = String::new();
         std::io::BufRead::read_line(&mut output, &mut first).expect("reads");
-        assert!(!first.is_empty(), "the program ended at once");
+        assert!(!first.is_empty(), "the program exited without printing a line");
         Served { child, first: first.trim().to_owned(), _output: output }
     }
 

@@ -102,7 +102,11 @@ fn libbpf_run_counts_and_map_values_match_usage() {
     // One run per packet, because the programs see only the traffic of tasks.
     assert_eq!(ran(ProgramAttachType::CgroupInetEgress), DATAGRAMS);
     assert_eq!(ran(ProgramAttachType::CgroupInetIngress), DATAGRAMS);
-    assert_eq!(ran(ProgramAttachType::CgroupInet6Bind), 1, "the receiver's");
+    assert_eq!(
+        ran(ProgramAttachType::CgroupInet6Bind),
+        1,
+        "only the receiver binds an IPv6 socket"
+    );
     assert_eq!(ran(ProgramAttachType::CgroupInet4Bind), 0);
 
     let layout = std::fs::read_dir(rig.options().pins).expect("lists").flatten().next();

@@ -21,12 +21,14 @@ pub enum ExecutorRefusal {
     NotSubscribed,
     /// HTTP 403.
     #[error(
-        "this is the token of an earlier run of the executor, in container '{0}', which has ended"
+        "the executor token is no longer valid: it belongs to an earlier run of the executor, \
+         whose container '{0}' has ended"
     )]
     Earlier(ContainerId),
     /// HTTP 503.
     #[error(
-        "the framework has not acknowledged {} KiB of status updates: keep this update, and send it again with the next SUBSCRIBE",
+        "the agent cannot queue this status update, because the framework has not acknowledged {} \
+         KiB of earlier updates; keep the update, and send it again with the next SUBSCRIBE",
         .bytes >> 10
     )]
     FullBacklog { bytes: usize },
@@ -65,7 +67,8 @@ impl Core {
         match call.r#type() {
             call::Type::Subscribe => {
                 let Some(stream) = stream else {
-                    let refusal = "SUBSCRIBE is the first call of a stream".to_owned();
+                    let refusal =
+                        "SUBSCRIBE is only valid as the first call of a stream".to_owned();
                     return self.answer(request, Err(ExecutorRefusal::BadRequest(refusal)));
                 };
                 // The answer must precede the first event.

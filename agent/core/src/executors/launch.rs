@@ -188,8 +188,8 @@ impl Core {
         self.check_accepting_tasks()?;
         if launch.executor.r#type() == executor_info::Type::Default {
             return Err(launch.invalid(
-                "type is DEFAULT, which this agent does not run; set type to CUSTOM and command to \
-                 that of an executor",
+                "executor type DEFAULT is not supported; set type to CUSTOM, and set command to \
+                 the command that starts your executor",
             ));
         }
         let check = |field: &str, resources: &[v1::Resource]| {
@@ -199,8 +199,8 @@ impl Core {
                 return Ok(());
             };
             let message = format!(
-                "executor '{}': {field} include {unknown}, which the agent does not have: the operation \
-                 that creates it failed or never arrived",
+                "executor '{}': {field} include {unknown}, which the agent does not have: the \
+                 RESERVE or CREATE operation for these resources failed or never arrived",
                 launch.executor.executor_id.value
             );
             Err(Failure::dropped(Reason::ResourcesUnknown, message))
@@ -215,7 +215,8 @@ impl Core {
         let dropped = |message| Err(Failure::dropped(Reason::ExecutorTerminated, message));
         match self.executors.get(key) {
             Some(_) if launch.launch_executor => dropped(
-                "The master requested a new executor, but the executor is already running and will be shut down: launch the task again",
+                "The master requested a new executor, but an executor with the same id is still \
+                 running; the agent shuts that executor down, so launch the task again",
             ),
             Some(executor) if executor.is_terminating() => dropped("The executor is terminating"),
             Some(executor) => Ok(Target::Running { container: executor.container().clone() }),

@@ -56,7 +56,8 @@ impl Core {
     pub(crate) fn rejoin_executor(&mut self, now: Now, key: &ExecutorKey, task: &TaskKey) {
         let Some(container) = self.executors.get(key).map(Executor::container).cloned() else {
             self.statistics.recovery_errors += 1;
-            let message = "The checkpoint record of the task's executor is lost";
+            let message = "The agent could not recover the task after a restart: the checkpoint record of \
+                 its executor is missing";
             return self.fail_task(
                 now,
                 task,

@@ -41,7 +41,9 @@ impl Core {
             if cause == KillCause::Draining {
                 status.reason = Some(Reason::AgentDraining as i32);
             }
-            status.message = Some("Killed before it was handed to its executor".to_owned());
+            status.message = Some(
+                "The task was killed before the agent delivered it to its executor".to_owned(),
+            );
             self.end_task(now, &task, status);
         }
         if self.executors.get(key).is_some_and(Executor::is_unneeded) {

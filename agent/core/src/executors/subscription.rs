@@ -34,7 +34,8 @@ impl Core {
         let received =
             subscribe.unacknowledged_tasks.iter().map(|task| TaskId::from(&task.task_id));
         for task in self.undeliverable_tasks(key, &received.collect()) {
-            let message = "The task did not reach its executor before the connection to it broke";
+            let message = "The task was not delivered: the agent's connection to the executor broke before \
+                 the task arrived";
             self.end_interrupted_launch(now, &task, message);
         }
         if self.executors.get(key).is_some_and(Executor::is_unneeded) {

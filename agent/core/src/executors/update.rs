@@ -64,7 +64,8 @@ impl Core {
             return Err(ExecutorRefusal::FullBacklog { bytes });
         }
         let message = format!(
-            "The agent left out message, data and labels of this update: the framework has not acknowledged {} KiB of earlier updates",
+            "The agent removed the message, data and labels of this status update to save memory: \
+             the framework has not acknowledged {} KiB of earlier updates",
             bytes >> 10
         );
         Ok(v1::TaskStatus { message: Some(message), ..essential_status(&status) })

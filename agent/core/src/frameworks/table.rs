@@ -130,8 +130,9 @@ impl Frameworks {
             return Ok(());
         }
         Err(format!(
-            "the tasks of the framework take {} MiB of the agent's memory, and another {} KiB would exceed the limit: launch the \
-             task again when other tasks have ended or have reached their executors",
+            "the framework's task descriptions already use {} MiB of the agent's memory, and \
+             another {} KiB would exceed the limit; launch the task again when other tasks have \
+             ended or have been delivered to their executors",
             self.memory.of(id) >> 20,
             bytes.div_ceil(1024)
         ))
@@ -150,8 +151,9 @@ impl Frameworks {
             return Ok(());
         }
         Err(format!(
-            "the framework's principal has {own} tasks and executors on the agent, and another {count} would exceed its share: \
-             launch the task again when other tasks have ended and their updates are acknowledged"
+            "the framework's principal already has {own} tasks and executors on this agent, and \
+             {count} more would exceed its share of the agent's task limit; launch the task again \
+             when other tasks have ended and their status updates are acknowledged"
         ))
     }
 

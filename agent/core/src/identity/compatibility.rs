@@ -25,14 +25,15 @@ pub enum RecoverError {
     },
     /// A checkpointed reservation or volume does not fit into the configured resources.
     #[error(
-        "the reservation or volume {kept} needs {wanted}, which is missing from the resources \
-         configured now (remaining after other operations: {left}); restore the old \
-         resources, first destroy the volume or release the reservation, or remove the work directory to join \
-         as a new agent (its tasks and volumes are lost then)"
+        "the checkpointed reservation or volume {kept} needs {wanted}, which is missing from the \
+         resources configured now (left after the other reservations and volumes: {left}). \
+         Restore the old --resources, and destroy the volume or release the reservation before \
+         you reduce them. Or remove the work directory to join as a new agent, which loses all \
+         tasks and volumes"
     )]
     Reservations { kept: String, wanted: String, left: String },
     /// The resources record is invalid. The agent does not guess, because volumes may hold data.
-    #[error("the record of the agent's resources cannot be read: {0}")]
+    #[error("could not read the checkpoint record of the agent's reservations and volumes: {0}")]
     Record(String),
 }
 

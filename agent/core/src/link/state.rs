@@ -115,7 +115,10 @@ impl Link {
     pub(super) fn defer(&mut self, message: MasterToAgent) -> Result<(), &'static str> {
         let Some(connection) = &mut self.connection else { return Ok(()) };
         if connection.deferred.len() >= DEFERRED_MAX {
-            return Err("too many messages arrived while a volume was being created");
+            return Err(
+                "too many messages from the master were queued while the agent was creating a \
+                 persistent volume",
+            );
         }
         connection.deferred.push_back(message);
         Ok(())

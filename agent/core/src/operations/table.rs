@@ -138,7 +138,7 @@ impl Operations {
             changes.push(self.resources_record());
         }
         let queued = self.enqueue(now, &request, status.clone(), output.position().next());
-        debug_assert!(queued, "an operation ends once");
+        debug_assert!(queued, "an operation must get exactly one terminal status update");
         let operation = Operation { request, latest: status };
         changes.extend([identity.last_launch_record(), operation.record()]);
         output.persist_synced(changes);

@@ -27,8 +27,9 @@ impl Core {
             );
         }
         let message = format!(
-            "task '{}' cannot be killed: the agent does not know it; its terminal update was already acknowledged, \
-             or its launch never arrived",
+            "task '{}' cannot be killed: the agent does not know it; either the task has ended \
+             and its terminal status update was acknowledged, or its launch never reached the \
+             agent",
             key.1
         );
         let status =

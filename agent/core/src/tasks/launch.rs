@@ -102,8 +102,8 @@ impl Core {
             .map_err(|error| invalid(&format!("resources: {error}")))?;
         if let Some(unknown) = self.operations.unknown_resources(&resources) {
             let message = format!(
-                "task '{id}' requires {unknown}, which the agent does not have: the operation that \
-                 creates it failed or never arrived"
+                "task '{id}' requires {unknown}, which the agent does not have: the RESERVE or \
+                 CREATE operation for these resources failed or never arrived"
             );
             return Err(Failure::dropped(Reason::ResourcesUnknown, message));
         }

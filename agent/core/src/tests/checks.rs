@@ -246,11 +246,12 @@ fn failures_do_not_count_in_the_grace_period_before_the_first_success() {
 fn reports_check_result_when_it_changes() {
     let (mut world, container) = running(&checked_task(None, Some(readiness())));
     let code = |world: &World| {
-        let status = world.latest("t").check_status.expect("a task with a check has one");
+        let status =
+            world.latest("t").check_status.expect("a task with a check has a check status");
         assert_eq!(status.r#type(), v1::check_info::Type::Command);
-        status.command.expect("of its type").exit_code
+        status.command.expect("the check status has a command result").exit_code
     };
-    assert_eq!(code(&world), None, "nothing is known");
+    assert_eq!(code(&world), None, "the check has no result yet");
     let mut expect = |outcome: CheckOutcome, changed: bool, exit_code: Option<i32>| {
         world.pass(1.0);
         assert_eq!(requested_checks(&mut world), [CheckKind::Check]);
@@ -323,14 +324,17 @@ fn health_state_survives_restart() {
     world.pass(0.0);
     assert_eq!(requested_checks(&mut world), [CheckKind::Health, CheckKind::Check]);
     found(&mut world, &container, CheckKind::Check, CheckOutcome::Exited(7));
-    assert_eq!(reported(&mut world), [], "it is known");
+    assert_eq!(reported(&mut world), [], "an unchanged result must not be reported again");
     found(&mut world, &container, CheckKind::Health, FAIL);
     assert_eq!(reported(&mut world), [(TaskRunning, Some(false), HEALTH)]);
     world.effects.clear();
     world.pass(1.0);
     found(&mut world, &container, CheckKind::Health, FAIL);
     let transcript = world.transcript();
-    assert!(transcript.contains("signal 15"), "the fourth in a row: {transcript}");
+    assert!(
+        transcript.contains("signal 15"),
+        "the fourth failure in a row must kill the task: {transcript}"
+    );
     // The cause of the kill survives a restart too.
     let alive = Observed::Running { pid: 42, start_time_ticks: 4200, limitation: None };
     world.restart(config(), &[(&container, alive)]);

@@ -21,7 +21,7 @@ fn full_disk_rejects_launches_and_keeps_running_tasks() {
         let container = world.running("t");
         world.transcript();
         set_shortage(&mut world, Some(SHORTAGE));
-        assert_eq!(world.transcript(), "", "nothing that runs is touched");
+        assert_eq!(world.transcript(), "", "a full disk must not affect running tasks");
         world.run(&task("u"), framework(capabilities));
         assert_eq!(
             world.transcript(),
@@ -44,7 +44,10 @@ fn full_disk_rejects_launches_and_keeps_running_tasks() {
 
         set_shortage(&mut world, None);
         world.run(&task("v"), framework(capabilities));
-        assert!(world.transcript().contains("launch v as nobody"), "there is room again");
+        assert!(
+            world.transcript().contains("launch v as nobody"),
+            "launches must succeed once the disk has space again"
+        );
     }
 }
 

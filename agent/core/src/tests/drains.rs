@@ -106,7 +106,7 @@ fn drops_launch_during_drain() {
     world.master(master_to_agent::Message::Drain(Drain { config: None, ended: true }));
     assert_eq!(world.records.drain, None);
     world.launched("u");
-    assert!(!world.has_status("u"), "it is launched");
+    assert!(!world.has_status("u"), "the task must be launched");
 }
 
 #[test]
@@ -139,7 +139,7 @@ fn applies_and_checkpoints_framework_update() {
     let record = &world.records.tasks[&("f".to_owned(), "t".to_owned())];
     assert_eq!(record.framework_info.as_ref(), Some(&renamed));
     world.master(update(&renamed));
-    assert_eq!(world.transcript(), "", "nothing is new");
+    assert_eq!(world.transcript(), "", "a repeated framework update must have no effect");
     let unknown = v1::FrameworkInfo { id: None, ..renamed };
     world.master(update(&unknown));
     assert_eq!(world.transcript(), "");

@@ -158,7 +158,11 @@ fn completion_time_skips_task_killing_and_zero_is_unlimited() {
     world.transcript();
     world.pass(0.1);
     assert!(world.transcript().contains("destroy"));
-    assert_eq!(world.latest("u").state(), v1::TaskState::TaskRunning, "nothing of TASK_KILLING");
+    assert_eq!(
+        world.latest("u").state(),
+        v1::TaskState::TaskRunning,
+        "TASK_KILLING must not be reported"
+    );
 }
 
 /// The completion time expires during another kill, which takes precedence.

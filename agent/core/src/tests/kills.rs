@@ -224,7 +224,10 @@ fn agent_killed_while_leaving_destroys_orphans_and_rejoins() {
     let alive = Observed::Running { pid: 42, start_time_ticks: 4200, limitation: None };
     world.restart(super::config(), &[(&container, alive)]);
     assert!(world.records.tasks.is_empty());
-    assert!(world.transcript().contains("destroy"), "the container is nobody's");
+    assert!(
+        world.transcript().contains("destroy"),
+        "the container is an orphan and must be destroyed"
+    );
     // The agent registers when the orphans are gone.
     world.handle(Input::LinkUp { link: LINK });
     assert_eq!(world.transcript(), "");

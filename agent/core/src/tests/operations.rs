@@ -112,7 +112,8 @@ impl World {
 
     fn acknowledge_operation(&mut self, number: u8) {
         let record = self.records.operations[&uuid(number)].clone();
-        let status = record.updates[0].uuid.clone().expect("an agent's update has one");
+        let status =
+            record.updates[0].uuid.clone().expect("an operation update from an agent has a uuid");
         self.master(master_to_agent::Message::AcknowledgeOperation(AcknowledgeOperation {
             framework_id: "f".into(),
             operation_uuid: uuid(number).as_bytes().to_vec().into(),
@@ -169,7 +170,7 @@ fn defers_messages_while_creating_volume() {
         position("launch t") < position("destroy"),
         "the kill came after the launch: {lines:?}"
     );
-    assert!(!world.has_status("t"), "it has not ended");
+    assert!(!world.has_status("t"), "the task must not have ended");
     assert_eq!(
         world.total(),
         "cpus:4; disk:700; disk(dynamic web):200; disk(dynamic web)[volume v]:100"
@@ -246,7 +247,7 @@ fn restart_recovers_total_and_resends_updates() {
         },
         _ => None,
     });
-    let register = register.expect("it registers");
+    let register = register.expect("the agent registers");
     assert_eq!(Resources::from_proto(&register.total_resources).unwrap().to_string(), total);
     assert_eq!(register.operations.len(), 1);
     assert_eq!(register.operations[0].operation_uuid, uuid(3).as_bytes().to_vec());
@@ -265,7 +266,10 @@ fn restart_completes_interrupted_volume_removal() {
     world.with_volume();
     world.apply(3, destroy("v"));
     world.restart(with_disk(), &[]);
-    assert!(world.transcript().contains("remove volumes"), "nobody has acknowledged it");
+    assert!(
+        world.transcript().contains("remove volumes"),
+        "the removal must be repeated while the operation is unacknowledged"
+    );
     // The removal waits for a sync, because the previous run may have died before its own sync.
     world.restart(with_disk(), &[]);
     let lines = world.transcript();
@@ -287,7 +291,11 @@ fn registration_waits_for_volume_creation() {
     world.effects.clear();
     world.handle(Input::LinkDown { link: LINK });
     world.handle(Input::LinkUp { link: LinkId(2) });
-    assert_eq!(world.transcript(), "", "what it would tell may not be true in a moment");
+    assert_eq!(
+        world.transcript(),
+        "",
+        "the agent must not register while its resources are about to change"
+    );
     world.made(2, Ok(()));
     assert!(world.transcript().contains("send register of term 7"));
 }
@@ -309,7 +317,8 @@ fn new_configuration_must_cover_reservations() {
     smaller.info.resources = Resources::parse("cpus:4;disk:250", "*").unwrap().to_proto();
     let checkpoint = world.records.checkpoint();
     let refused = Core::recover(world.now, smaller, checkpoint, &BTreeMap::new(), [9, 9]);
-    let refused = refused.expect_err("250 MB do not hold 300").to_string();
+    let refused =
+        refused.expect_err("a disk of 250 MB cannot hold a reservation of 300 MB").to_string();
     assert!(refused.contains("missing from the resources configured now"), "{refused}");
 }
 

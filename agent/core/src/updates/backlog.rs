@@ -82,7 +82,8 @@ impl Updates {
             return Ok(());
         }
         Err(format!(
-            "the framework has not acknowledged {} KiB of status updates: acknowledge them, and launch the task again",
+            "the agent accepts no new tasks from this framework, because the framework has not \
+             acknowledged {} KiB of status updates; acknowledge them, and launch the task again",
             self.backlog_bytes(framework) >> 10
         ))
     }
@@ -108,7 +109,10 @@ impl Updates {
             status: Some(status.clone()),
         });
         let queued = self.enqueue(now, key, status, after, number);
-        debug_assert!(queued, "updates have unique uuids and never follow a terminal update");
+        debug_assert!(
+            queued,
+            "a status update must have a unique uuid and must not follow a terminal update"
+        );
         record.map(|record| Change::PutUpdate(Box::new(record)))
     }
 

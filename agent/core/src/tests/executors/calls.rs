@@ -53,7 +53,10 @@ fn token_is_valid_only_for_its_container() {
         executor_lines(world).join(" ")
     };
     let refused = answer(&mut world, "earlier".into());
-    assert!(refused.starts_with("answer 9 403: this is the token of an earlier run"), "{refused}");
+    assert!(
+        refused.starts_with("answer 9 403: the executor token is no longer valid"),
+        "{refused}"
+    );
     assert!(answer(&mut world, container).ends_with("answer 9 Accepted"));
 }
 
@@ -161,7 +164,11 @@ fn unknown_task_fields_reach_executor() {
     let launched = launched.unwrap();
     assert!(launched.starts_with(&raw));
     let executor = v1::TaskInfo::decode(launched).unwrap().executor.unwrap();
-    assert_eq!(executor.framework_id.unwrap().value, "f", "as Mesos sees to");
+    assert_eq!(
+        executor.framework_id.unwrap().value,
+        "f",
+        "the agent must fill in the framework id, as Mesos does"
+    );
 }
 
 #[test]

@@ -170,7 +170,7 @@ fn rejects_default_executor_with_advice() {
     let latest = world.latest("t");
     assert_eq!((latest.state(), latest.reason()), (TaskState::TaskError, Reason::TaskInvalid));
     assert!(latest.message().contains("CUSTOM"), "{}", latest.message());
-    assert_eq!(world.exits(), [-1], "the master must not count it");
+    assert_eq!(world.exits(), [-1], "the master must learn that the executor does not exist");
 }
 
 /// Neither its own grace period nor an earlier SHUTDOWN keeps an executor alive without its framework.

@@ -91,7 +91,7 @@ fn additional_task_waits_for_container_resize() {
     assert_eq!(executor_lines(&mut world), ["event 1 LAUNCH u"]);
     // The container shrinks when the task ends.
     world.update("u", TaskState::TaskFinished, 2);
-    assert!(world.transcript().contains("update 2 to cpus:1.1"), "it shrinks");
+    assert!(world.transcript().contains("update 2 to cpus:1.1"), "the container must shrink");
 }
 
 #[test]

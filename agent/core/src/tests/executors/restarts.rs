@@ -160,7 +160,7 @@ fn drops_queued_task_whose_secrets_were_lost() {
         },
         _ => false,
     });
-    assert!(handed_over, "the executor gets it");
+    assert!(handed_over, "the executor must receive the secret");
     // This task is still queued.
     world.run_with(&knowing("v"), false, framework(&[]));
     world.restart(config(), &[(&container, running())]);

@@ -84,7 +84,7 @@ impl ExecutorModel {
                         .extend(event.kill.iter().map(|kill| kill.task_id.value.clone()));
                 }
                 event::Type::Acknowledged => {
-                    let known = event.acknowledged.as_ref().expect("its body");
+                    let known = event.acknowledged.as_ref().expect("ACKNOWLEDGED has a payload");
                     fake_executor.updates.retain(|held| held.uuid.as_ref() != Some(&known.uuid));
                     fake_executor.unacknowledged.remove(&known.task_id.value);
                 }
@@ -160,7 +160,8 @@ impl Scenario {
         let Some(id) = self.some_executor() else { return };
         self.executors.streams += 1;
         let stream = ExecutorStreamId(self.executors.streams);
-        let fake_executor = self.executors.runs.get_mut(&id).expect("it was picked");
+        let fake_executor =
+            self.executors.runs.get_mut(&id).expect("the id was picked from this map");
         fake_executor.stream = Some(stream);
         let tasks = fake_executor.unacknowledged.iter().map(|id| member(id)).collect();
         let updates = fake_executor.updates.iter().cloned().map(|status| call::Update { status });
@@ -183,7 +184,8 @@ impl Scenario {
         let Some(id) = self.some_executor() else { return };
         let choice = self.below(8);
         let uuid = self.executors.uuid();
-        let fake_executor = self.executors.runs.get_mut(&id).expect("it was picked");
+        let fake_executor =
+            self.executors.runs.get_mut(&id).expect("the id was picked from this map");
         let killed =
             fake_executor.to_kill.pop().filter(|task| fake_executor.tasks.contains_key(task));
         let (task, state) = match killed {
