@@ -55,7 +55,8 @@ pub enum CheckpointError {
     },
     #[error("{0} is the work directory of a master; choose a different --work-dir for the agent")]
     OfAMaster(PathBuf),
-    /// Starting with an empty store would kill tasks that may still be running.
+    /// The store is missing, but sandboxes exist. Starting with an empty store would kill tasks that may still be
+    /// running.
     #[error(
         "there are sandboxes in {work_dir}, but the agent's checkpoint records in {path} are \
          missing: restore the records from a backup, or set --work-dir to an empty directory to \
@@ -66,7 +67,7 @@ pub enum CheckpointError {
         "could not read the agent's checkpoint records; run `mezzo agent repair` to salvage them"
     )]
     Read(#[from] ReadError),
-    /// This record lists the persistent volumes, so the agent cannot start without it.
+    /// The record that lists the persistent volumes is unreadable. The agent cannot start without it.
     #[error(
         "could not read the record of the agent's reservations and volumes; run `mezzo agent repair` to \
          salvage the records"
@@ -203,7 +204,7 @@ impl Records {
         self.store.write_synced_then(batch, done)
     }
 
-    /// Returns the shortage if the disk is too full to accept new work.
+    /// Returns a description of the disk space shortage if the disk is too full to accept new work.
     pub(crate) fn shortage(&self) -> Option<Shortage> {
         self.store.check_disk_space().err()
     }
@@ -223,7 +224,7 @@ fn unreadable(checkpoint: &mut Checkpoint, record: &str, error: &prost::DecodeEr
     checkpoint.unreadable += 1;
 }
 
-/// Adds a change of the core to a batch.
+/// Adds a checkpoint change from the core to a write batch.
 pub(crate) fn add(batch: &mut Batch, change: Change) {
     match change {
         Change::PutIdentity(identity) => batch.add_put(AGENT, IDENTITY, identity.encode_to_vec()),

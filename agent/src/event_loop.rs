@@ -70,7 +70,7 @@ pub(crate) enum LoopError {
     Containers,
 }
 
-/// Everything that the loop works with.
+/// The components that the event loop owns: the core, and everything that carries out its effects.
 #[derive(Debug)]
 pub(crate) struct Agent {
     pub(crate) core: Core,
@@ -369,7 +369,7 @@ impl Running {
                     &record.executor_id.as_str().into(),
                     &record.container_id.as_str().into(),
                 );
-                // Ids that are invalid as file names are reported by the launch.
+                // Ignore the error for ids that are not valid file names; the launch fails later and reports it.
                 if let Ok(places) = places {
                     record.sandbox = places.sandbox.to_string_lossy().into_owned();
                     record.cgroup = places.cgroup;
@@ -489,7 +489,8 @@ impl Running {
                     self.again = true;
                 }
             }
-            // Done inline: it takes only a few calls to the store's file system, and later effects depend on it.
+            // Create the volumes synchronously: it takes only a few file system calls, and later effects depend on the
+            // result.
             Effect::MakeVolumes { operation, volumes, .. } => {
                 let outcome = self.agent.volumes.make(&volumes);
                 if let Err(error) = &outcome {
@@ -562,7 +563,7 @@ fn is_pong(effect: &Effect) -> bool {
     matches!(effect, Effect::Send { message, .. } if matches!(message.message, Some(Pong(_))))
 }
 
-/// The position that an effect waits for.
+/// Returns the position of the checkpoint write that must be durable before the effect is carried out.
 fn required_position(effect: &Effect) -> Position {
     match effect {
         Effect::Send { after, .. }

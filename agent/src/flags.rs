@@ -474,7 +474,8 @@ impl Flags {
             Some(AclsFlag::Authorizer(socket)) => Some(socket.clone()),
             _ => None,
         };
-        // A recreated socket is a new file, so hide its directory instead.
+        // Hide the directory of a plugin's socket. Hiding only the socket would stop working when the plugin recreates
+        // it.
         let of_plugin = |socket: PathBuf| socket.parent().map(Path::to_owned).unwrap_or_default();
         let paths = paths
             .map(|path| plugin_socket(&path).map_or(path, of_plugin))

@@ -97,7 +97,7 @@ impl LinkHandle {
                 let framework = of_executor.framework_id.as_str().into();
                 let bytes = of_executor.data.len();
                 let Some(message) = self.memory.hold(&framework, bytes, message) else {
-                    tracing::debug!(framework_id = %framework, "dropping a message from an executor to its framework: too much data is \
+                    tracing::debug!(framework_id = %framework, "dropping an executor's message to its framework: too much data is \
                          already queued for the master");
                     return Ok(());
                 };
@@ -202,7 +202,8 @@ pub(crate) async fn keep(
                 continue;
             }
         };
-        // Deny the master's port to tasks before connecting, so that no task from this master can bind the port.
+        // Deny the master's port to tasks before connecting, so that the rule is in place before this master can launch
+        // a task.
         local.protect(&address).await;
         match open(&masters, &local, &address).await {
             Ok((handle, stream)) => {
@@ -240,7 +241,7 @@ pub(crate) async fn keep(
     }
 }
 
-/// Returns whether the master leads, but refuses this agent.
+/// Returns whether the status means that the leading master refuses this agent.
 fn is_refusal(status: &tonic::Status) -> bool {
     matches!(status.code(), tonic::Code::PermissionDenied | tonic::Code::Unauthenticated)
 }
@@ -366,7 +367,7 @@ async fn open(
     Ok((LinkHandle { outgoing, memory, _closed: close }, Stream { incoming, closed }))
 }
 
-/// The loop is gone.
+/// The event loop has stopped.
 struct LoopGone;
 
 /// Waits until ZooKeeper announces another leader and that master accepts a stream. The announcement alone may be
@@ -436,7 +437,8 @@ async fn forward(
                     break;
                 }
             },
-            // This future persists across iterations. A hung master neither answers nor closes its streams.
+            // Cancel-safe: the same future is polled in each iteration. This branch is needed because a hung master
+            // neither responds nor closes its streams.
             address = &mut successor => {
                 tracing::info!(leader = %address, "ZooKeeper announced a new leading master; reconnecting to it");
                 leader = Some(address.to_string());

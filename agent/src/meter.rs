@@ -22,7 +22,7 @@ pub(crate) struct Metered {
     pub(crate) framework: FrameworkId,
     pub(crate) task: TaskId,
     pub(crate) name: String,
-    /// `ExecutorInfo.source`, by which tools of Mesos tell executors apart.
+    /// `ExecutorInfo.source`, which Mesos tools use to identify executors.
     pub(crate) source: String,
     pub(crate) role: String,
     pub(crate) container: ContainerId,

@@ -98,7 +98,7 @@ pub(crate) fn register_containers(metrics: &Metrics, destroy_errors: Counter, fe
         let Fetches { succeeded, failed } = &fetches;
         readings.counter("containerizer/fetcher/task_fetches_succeeded", succeeded.get());
         readings.counter("containerizer/fetcher/task_fetches_failed", failed.get());
-        // There is no cache: every task fetches for itself.
+        // The size of the fetcher cache is not measured, so these Mesos gauges are always zero.
         readings.gauge("containerizer/fetcher/cache_size_total_bytes", 0.0);
         readings.gauge("containerizer/fetcher/cache_size_used_bytes", 0.0);
     });

@@ -165,7 +165,7 @@ pub async fn run(
     ready: impl FnOnce(SocketAddr),
     shutdown: impl Future<Output = Shutdown> + Send + 'static,
 ) -> Result<(), AgentError> {
-    // Do this first: it saves the original limit, which containers get.
+    // Raise the open file limit first: this also saves the original limit, which containers inherit.
     raise_open_files();
     let prepared = Prepared::new(&flags).await?;
     let with_containers = prepared.recover_containers(&flags).await?;
@@ -216,7 +216,7 @@ impl Prepared {
             .map_err(AgentError::Master)?;
         let runtime_dir = directory(&flags.runtime_dir, "runtime directory", "--runtime-dir")?;
         let launcher = launcher(flags.launcher.as_deref())?;
-        // Discovery is slow if a driver has to wake up.
+        // GPU discovery is slow if the driver has to initialize first.
         let gpus = Isolators::with_gpus(&flags.isolation).then(|| {
             let options = flags.gpus();
             task::spawn_blocking(move || gpus::discover(&options))
@@ -296,7 +296,7 @@ impl Prepared {
             executors: flags.executors(self.access.tokens.clone()),
             secrets: Secrets::new(flags.secrets.as_deref()),
             hidden: own_files.into_iter().chain(flags.secret_paths()).collect(),
-            // The agent has raised its own limit for its connections; tasks get the original limit.
+            // The agent has raised its own open file limit for its connections; tasks get the original limit.
             open_files: mezzo_http_server::open_files_at_start(),
             volume_roots: VolumeRoot::all(&self.work_dir, &resources),
             images: flags.images.config(&self.work_dir),
@@ -352,7 +352,7 @@ fn core_config(flags: &Flags, info: v1::AgentInfo, boot_id: &str, ip: &str) -> C
         executor_registration_timeout: flags.executor_registration_timeout,
         executor_reregistration_timeout: flags.executor_reregistration_timeout,
         executor_shutdown_grace: flags.executor_shutdown_grace_period,
-        // Frameworks infer an agent's features from its Mesos version.
+        // Report a Mesos version, because frameworks infer an agent's features from it.
         ..Config::new(info, MESOS_VERSION, boot_id, ip)
     }
 }
@@ -525,7 +525,7 @@ fn launcher(named: Option<&Path>) -> Result<PathBuf, AgentError> {
     }
 }
 
-/// Returns the address of the tasks' ports: `ip`, or loopback if `ip` is unspecified.
+/// Returns the IP address at which tasks are reachable: `ip`, or loopback if `ip` is unspecified.
 fn reachable_ip(ip: IpAddr) -> IpAddr {
     match ip {
         IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(std::net::Ipv4Addr::LOCALHOST),

@@ -48,7 +48,7 @@ pub(crate) struct View {
 struct State {
     agent: Option<Box<v1::AgentInfo>>,
     registered: Option<u64>,
-    /// Cleared once the agent has no frameworks or operations left.
+    /// The active drain and its start time. Cleared once the agent has no frameworks or operations left.
     drain: Option<(v1::DrainConfig, i64)>,
     frameworks: BTreeMap<FrameworkId, Arc<v1::FrameworkInfo>>,
     completed_frameworks: VecDeque<Arc<v1::FrameworkInfo>>,
@@ -147,7 +147,7 @@ impl View {
         match change {
             ViewChange::Agent(info) => state.agent = Some(info),
             ViewChange::Registered(term) => state.registered = term,
-            // A secret, which readers must not see.
+            // The token key is a secret, so it is not stored in the view.
             ViewChange::TokenKey(_) => {}
             ViewChange::Drain(drain) => state.drain = drain,
             ViewChange::Framework(id, info) => {
@@ -444,7 +444,7 @@ impl Entry {
         }
     }
 
-    /// A command task is its own executor.
+    /// Returns the executor id. For a command task, this is the task id.
     fn executor_id(&self) -> ExecutorId {
         let own = || ExecutorId::new(self.task.task_id.as_str());
         self.task.executor_id.clone().unwrap_or_else(own)
@@ -498,7 +498,7 @@ impl Entry {
     }
 }
 
-/// The container of an executor and its tasks.
+/// Describes an executor's container for the meter. The usage includes the executor's tasks.
 fn metered(executor: &ExecutorView) -> Metered {
     let cpus = executor.resources.cpus().to_f64();
     Metered {

@@ -11,7 +11,7 @@ use crate::pins::Pins;
 
 const MAP: &str = "ABOUT";
 
-/// Reads the previous agent's record, if it wrote any.
+/// Reads the [`About`] record that the previous agent stored, if there is one.
 pub(crate) fn read(pins: &Pins) -> Option<About> {
     let map = BpfMap::open(&pins.map(MAP)).ok()?;
     let bytes = map.get(0u32.as_bytes()).ok()??;

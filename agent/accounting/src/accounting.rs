@@ -40,7 +40,7 @@ pub struct Options {
     pub delays: bool,
     /// Ports of daemons on this machine; see [`Accounting::refuse_to_all`].
     pub daemon_ports: Vec<u16>,
-    /// The programs.
+    /// The compiled eBPF programs to load.
     pub object: Object,
     /// Path of the kernel's type information (BTF).
     pub kernel_types: PathBuf,
@@ -71,7 +71,7 @@ pub struct Accounting {
     state: State,
     /// Each task's keys in the device map, which cannot be queried by task.
     devices: Mutex<HashMap<u64, Vec<DeviceKey>>>,
-    /// Held while the set of daemons' ports is read and written back.
+    /// Lock that serializes read-modify-write updates of the map of daemon ports.
     daemon_ports: Mutex<()>,
 }
 
@@ -99,7 +99,7 @@ impl Accounting {
         let elsewhere =
             before.is_some_and(|before| (before.root, before.level) != (root.id, root.level));
         if elsewhere {
-            // The earlier root cgroup is gone, and all its tasks with it.
+            // The cgroup that the previous agent used no longer exists, so none of its tasks do. Discard its pins.
             pins.clear()?;
         }
         let load = || {
@@ -151,8 +151,8 @@ impl Accounting {
         let (devices, daemon_ports) = (Mutex::new(devices), Mutex::default());
         let accounting = Accounting { pins, maps, state, devices, daemon_ports };
         if running.is_empty() {
-            // Clear ports that daemons may no longer use. While tasks run, the ports stay denied, because a master that
-            // is currently down may still need its port.
+            // No task is running, so reset the set of denied daemon ports; it may contain ports that no daemon uses any
+            // more. While tasks run, the set is kept, because a master that is currently down may still need its port.
             accounting.maps.set_daemon_ports(&PortSet::EMPTY).map_err(OpenError::Admit)?;
         }
         accounting.refuse_to_all(&options.daemon_ports).map_err(OpenError::Admit)?;

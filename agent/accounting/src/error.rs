@@ -62,7 +62,7 @@ pub enum AdmitError {
     },
 }
 
-/// Why counters could not be read.
+/// Failure to read counters from an eBPF map.
 #[derive(Debug, thiserror::Error)]
 #[error("could not read the eBPF map '{map}'")]
 pub struct ReadError {

@@ -30,7 +30,8 @@ pub enum Denial {
     Bind,
     /// `bind` to port 0. The event has the port that the kernel chose.
     BindEphemeral,
-    /// `listen` without `bind`; the kernel had not chosen a port yet. The call succeeds, but nothing arrives.
+    /// `listen` without `bind`; the kernel had not chosen a port yet. The call succeeds, but incoming connections are
+    /// dropped.
     Listen,
 }
 
@@ -40,7 +41,7 @@ pub enum EventKind {
         how: Denial,
         transport: Transport,
         ipv6: bool,
-        /// 0 for [`Denial::Listen`].
+        /// The denied port; 0 for [`Denial::Listen`].
         port: u16,
         /// True if the attempt was blocked, false if it was only observed.
         enforced: bool,

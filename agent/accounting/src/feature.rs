@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ffi::CStr;
 use std::fmt;
 
-/// A feature that is available or not on a host, independently of other features.
+/// An eBPF feature. A host can support each feature independently of the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Feature {
     /// Bytes and packets, by family and protocol; round-trip times.
@@ -114,10 +114,11 @@ pub enum TakeOver {
     Fresh,
     /// The same programs were attached and were kept. Counters continue.
     Reused,
-    /// The attached programs were incomplete or from another object, and were replaced. Counters continue.
+    /// The attached programs were incomplete or came from a different eBPF object, so they were replaced. Counters keep
+    /// their values.
     Replaced,
-    /// The old state had another map layout or root cgroup. It was replaced without a gap for running tasks. Counters
-    /// restart at zero.
+    /// The pinned state had a different map layout or root cgroup, so it was replaced. Running tasks stayed restricted
+    /// throughout, but their counters restart at zero.
     Renewed,
 }
 
@@ -149,7 +150,7 @@ impl State {
 /// A program's attach point.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum AttachPoint {
-    /// The agent's cgroup; the number is `BPF_CGROUP_…`.
+    /// The agent's cgroup, with the attach type (`BPF_CGROUP_…`).
     Cgroup(u32),
     /// A BTF-typed tracepoint.
     Typed(&'static str),
@@ -162,7 +163,7 @@ pub(crate) struct Program {
     /// The program's function name in `agent-ebpf`.
     pub name: &'static str,
     pub place: AttachPoint,
-    /// The offset variables that the program requires.
+    /// Names of the global variables with kernel field offsets that the program needs.
     pub needs: &'static [&'static str],
 }
 

@@ -10,7 +10,7 @@ pub enum PortPolicy {
     Off,
     /// Allow the bind, but count and report it.
     Observe,
-    /// Also fail the bind with EPERM, and drop packets to listeners that never called `bind`.
+    /// Count and report the bind, and fail it with EPERM. Also drop packets to listeners that never called `bind`.
     Enforce,
 }
 

@@ -30,7 +30,7 @@ impl TaskId {
 pub struct Root {
     pub directory: File,
     pub id: u64,
-    /// Depth of its children in the v2 tree; the tree's own root has depth 0.
+    /// Depth of the task cgroups (the children of this cgroup) in the v2 tree, whose root has depth 0.
     pub level: u32,
 }
 
@@ -56,7 +56,7 @@ impl Root {
             top = parent;
             level += 1;
         }
-        // Every cgroup but the tree's own root has this file.
+        // Every cgroup except the root of the tree has the file `cgroup.type`.
         if top.join("cgroup.type").exists() {
             return Err(OpenError::PartOfTree { mount: top.to_owned() });
         }

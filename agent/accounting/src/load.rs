@@ -64,7 +64,8 @@ impl Loaded {
         let mut failures = BTreeMap::new();
         for program in &PROGRAMS {
             if let Err(reason) = self.attach_one(program, root, pins) {
-                // Detach the earlier version too: it may still work, but its behaviour is unknown.
+                // The new program could not be attached. Detach its earlier version too, because that version's
+                // behaviour is unknown.
                 let _ = pins.drop_link(program.name);
                 failures.insert(program.name, reason);
             }
@@ -73,7 +74,8 @@ impl Loaded {
     }
 
     fn attach_one(&mut self, program: &Program, root: &Root, pins: &Pins) -> Result<(), String> {
-        // Check this first: a different tracepoint signature is the root cause if fields are missing too.
+        // Check the tracepoint's signature before the field offsets. If both are wrong, the signature is the more
+        // useful reason to report.
         if let (AttachPoint::Raw(name, Some((index, structure))), Some(types)) =
             (program.place, &self.types)
             && let Ok(name) = name.to_str()
@@ -103,7 +105,8 @@ impl Loaded {
                 bpf_link_cgroup(fd, root.directory.as_fd(), attach_type)
             }
             AttachPoint::Typed(_) | AttachPoint::Raw(..) => {
-                // Tracepoint links cannot be updated. Accept a short gap, because two links would count twice.
+                // A tracepoint link cannot be updated in place. Drop the old link first and accept a short gap, because
+                // two links would count every event twice.
                 pins.drop_link(program.name).map_err(failed)?;
                 if program.name == "sched_switch" {
                     maps::forget_running(pins).map_err(failed)?;

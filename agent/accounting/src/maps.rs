@@ -1,4 +1,4 @@
-//! The pinned maps, opened.
+//! Access to the pinned eBPF maps.
 
 use std::time::Duration;
 

@@ -20,7 +20,7 @@ impl Object {
         Self::of(Cow::Borrowed(bytes))
     }
 
-    /// Wraps another object, which must have the same maps.
+    /// Wraps an eBPF object other than the embedded object. It must define the same maps.
     pub fn new(bytes: Vec<u8>) -> Self {
         Self::of(Cow::Owned(bytes))
     }
@@ -34,7 +34,7 @@ impl Object {
         &self.bytes
     }
 
-    /// SHA-256. Objects with different digests are different versions.
+    /// Returns the SHA-256 digest, which identifies the version of the object.
     pub fn digest(&self) -> [u8; 32] {
         self.digest
     }

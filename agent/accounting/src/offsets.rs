@@ -29,8 +29,9 @@ const FIELDS: &[(&str, &str)] = &[
     ("MM_COUNTS", "mm_struct.rss_stat.count"),
 ];
 
-/// Global variables that hold an array's element size, with candidate paths; the first array wins. The RSS counters
-/// were a struct with an array before Linux 6.2, and are an array of structs since.
+/// Global variables that hold an array's element size, each with candidate field paths. The first path that names an
+/// array is used. Two paths are needed because the RSS counters changed in Linux 6.2 from a struct with an array to an
+/// array of structs.
 const STRIDES: &[(&str, [&str; 2])] =
     &[("MM_COUNT_STRIDE", ["mm_struct.rss_stat", "mm_struct.rss_stat.count"])];
 

@@ -21,7 +21,7 @@ pub(crate) struct Pins {
 }
 
 impl Pins {
-    /// Makes the directories.
+    /// Opens the pin directory below `parent`, and creates it if it is missing.
     pub fn open(parent: &Path) -> Result<Self, OpenError> {
         if !host::is_bpffs(parent) {
             return Err(OpenError::NoBpffs { path: parent.to_owned() });
@@ -92,8 +92,8 @@ impl Pins {
         fs::remove_dir(&self.parent).map_err(failed("remove", &self.parent))
     }
 
-    /// Removes another agent's pins if all its cgroup links report a deleted cgroup. Removes nothing if the current
-    /// layout has no such links.
+    /// Removes another agent's pins if the cgroup that its programs were attached to has been deleted. Does nothing if
+    /// that agent has no cgroup links in the current map layout.
     pub fn remove_orphan(parent: &Path) -> Result<(), OpenError> {
         let directory = parent.join(format!("v{LAYOUT}"));
         let pins = Pins { parent: parent.to_owned(), directory };

@@ -38,7 +38,7 @@ pub enum Probe {
         https: bool,
         ipv6: bool,
         port: u16,
-        /// Begins with a slash.
+        /// Path of the request; begins with a slash.
         path: String,
     },
     /// Connect over the loopback interface.
@@ -48,15 +48,15 @@ pub enum Probe {
 /// The result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CheckOutcome {
-    /// The command ended by itself with this code, 0 to 255.
+    /// The command exited with this code, 0 to 255.
     Exited(i32),
     /// The HTTP status code.
     Answered(u16),
     /// `true` if the TCP connection was established.
     Connected(bool),
-    /// The probe timed out, was killed by a signal or got no response. Counts against the task.
+    /// The probe timed out, was killed by a signal or got no response. Counts as a failure of the check.
     Failed(String),
-    /// The agent could not run the probe. Does not count against the task.
+    /// The agent could not run the probe. Does not count as a failure of the check.
     Unavailable(String),
 }
 

@@ -8,13 +8,14 @@ use mezzo_proto::v1::task_status::Reason;
 pub enum Ending {
     /// The status as wait(2) returns it.
     Status(i32),
-    /// The status was lost: the container's init was killed before it could write the status down.
+    /// The exit status is unknown, because the container's init was killed before it could record the status.
     Unknown,
 }
 
 impl Ending {
-    /// Interprets the wait status of a container. If `recorded`, init wrote the status to the exit file, and it is the
-    /// command's own. Otherwise it is the status of init, which applies to the command only if a signal killed both.
+    /// Interprets the wait status of a container. If `recorded` is set, `status` is the command's own status, which
+    /// init wrote to the exit file. Otherwise `status` is the status of init. That status describes the command only if
+    /// init was killed by a signal, so any other status yields `Unknown`.
     pub fn from_wait_status(status: i32, recorded: bool) -> Ending {
         let signal = status & 0x7f;
         let was_killed = signal != 0 && signal != 0x7f;
@@ -22,7 +23,7 @@ impl Ending {
     }
 }
 
-/// A breach of a limit, which ends the container.
+/// A resource limit that the container exceeded, which ends the container.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Limitation {
     pub reason: Reason,

@@ -7,14 +7,20 @@ use mezzo_types::ContainerId;
 
 use crate::{CheckKind, CheckOutcome, Ending, Limitation};
 
-/// An event of one container. The order is: `Pulling` and `Pulled` if it has images, then `Started` or `LaunchFailed`, then `Limited` if a limit was breached, then
-/// `Exited` if the command started. `Destroyed` answers each destroy request and is the last event. A container is
-/// destroyed only on request, even after an exit, a failed launch or a breach.
+/// An event of one container. Events arrive in this order:
+///
+/// 1. `Pulling` and `Pulled`, if the container has images.
+/// 2. `Started` or `LaunchFailed`.
+/// 3. `Limited`, if the container exceeded a limit.
+/// 4. `Exited`, if the command started.
+/// 5. `Destroyed`, in response to each destroy request.
+///
+/// A container is destroyed only on request, even after an exit, a failed launch or an exceeded limit.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ContainerEvent {
     /// The launch waits for an image. `progress` is a sentence for the framework. Repeated at growing intervals.
     Pulling { container: ContainerId, progress: String },
-    /// All images are available. `image` is the root file system, unless only volumes are images.
+    /// All images are available. `image` is the image of the root file system; `None` if only volumes use images.
     Pulled { container: ContainerId, image: Option<ResolvedImage> },
     /// The command was executed. `pid` is the container's first process, its init. With the boot id, `pid` and `start_time_ticks`
     /// (field 22 of `/proc/PID/stat`) name it uniquely.
@@ -24,13 +30,13 @@ pub enum ContainerEvent {
     /// Result of a resource update; `grant` is the sequence number of that update. Sent for each update while the container
     /// lives.
     Updated { container: ContainerId, grant: u64, result: Result<(), String> },
-    /// The container breached a limit and must be destroyed.
+    /// The container exceeded a resource limit and must be destroyed.
     Limited { container: ContainerId, limitation: Limitation },
     /// The result of a check. Answers each check unless the container ended meanwhile.
     Checked { container: ContainerId, kind: CheckKind, outcome: CheckOutcome },
-    /// The command ended. Processes that it left may still run.
+    /// The command ended. Its child processes may still be running.
     Exited { container: ContainerId, ending: Ending },
-    /// No process and no control group is left; sandbox and exit file stay.
+    /// The container's processes and cgroups are gone. Its sandbox and its exit file are kept.
     Destroyed { container: ContainerId },
 }
 
@@ -39,7 +45,7 @@ pub enum ContainerEvent {
 pub enum LaunchStage {
     /// Interpreting the task's command, environment, user and limits.
     Task,
-    /// Pulling its images.
+    /// Pulling the task's images.
     Image,
     Sandbox,
     /// Fetching the task's URIs.

@@ -9,7 +9,7 @@ pub const HOST_ID_OF_ROOT: u32 = 0x7000_0000;
 /// Number of ids that a container can use.
 pub const MAPPED_IDS: u32 = 0x0ff0_0000;
 
-/// Number of host ids above the mapped ids that own user namespaces.
+/// Number of host ids that are reserved as owners of user namespaces. They lie directly above the mapped ids.
 const NAMESPACE_OWNERS: u32 = 0x000e_0000;
 
 /// Returns the host id that owns the user namespace with this serial number. No process has such an id.

@@ -21,7 +21,7 @@ pub struct ProcessSpec {
     /// The whole environment as `NAME=value`; nothing is inherited.
     #[prost(bytes = "vec", repeated, tag = "4")]
     pub environment: Vec<Vec<u8>>,
-    /// User id on the host, also with a user namespace. The same holds for the groups.
+    /// User id as the host sees it, even if the container has a user namespace. `gid` and `groups` are host ids too.
     #[prost(uint32, tag = "5")]
     pub uid: u32,
     #[prost(uint32, tag = "6")]
@@ -51,8 +51,9 @@ pub struct ProcessSpec {
     /// Seccomp filter as classic BPF instructions in native byte order; empty for no filter.
     #[prost(bytes = "vec", tag = "15")]
     pub system_calls: Vec<u8>,
-    /// Lets the launcher install capabilities and filter once, in a zygote, for all containers that share them. The filter must
-    /// allow every system call that the launcher needs to set up a container.
+    /// Lets the launcher fork the container from a zygote: a template process in which the capabilities and the seccomp
+    /// filter are already installed. The filter must allow every system call that the launcher needs to set up a
+    /// container.
     #[prost(bool, tag = "16")]
     pub use_zygote: bool,
     /// Bit set of features that the launcher must support. The launcher's client derives it from the other fields.
@@ -61,22 +62,23 @@ pub struct ProcessSpec {
     /// Value for `/proc/PID/oom_score_adj`, 0 to 1000.
     #[prost(uint32, tag = "18")]
     pub oom_score_adj: u32,
-    /// Text to write to a cgroup file just before the command starts, so that this limit does not slow down the setup. Unless
-    /// the text is empty, the open file accompanies the request.
+    /// A limit that the launcher writes to a cgroup file just before the command starts, so that the limit does not
+    /// slow down the setup. If the value is not empty, the file's descriptor is passed with the request.
     #[prost(bytes = "vec", tag = "19")]
     pub late_limit: Vec<u8>,
-    /// Stops the process when its namespaces and mounts are ready, until the agent lets it continue. A socket for this exchange
-    /// accompanies the request.
+    /// Stops the process when its namespaces and mounts are ready, until the agent lets it continue. A socket for this
+    /// handshake is passed with the request.
     #[prost(bool, tag = "20")]
     pub pause: bool,
     /// Replaces the host's file system, so the paths of `confinement` do not apply. Needs a mount namespace.
     #[prost(message, optional, tag = "21")]
     pub rootfs: Option<Rootfs>,
-    /// Mounted in this order. Needs a mount namespace.
+    /// Volumes to mount, in this order. Needs a mount namespace.
     #[prost(message, repeated, tag = "22")]
     pub mounts: Vec<Mount>,
-    /// Runs the command in a user namespace with the map of [`host_id`](crate::host_id). The open namespace accompanies the
-    /// request. The other namespaces belong to the host, so capabilities in the container give no control over them.
+    /// Runs the command in a user namespace with the id mapping of [`host_id`](crate::host_id). The namespace's
+    /// descriptor is passed with the request. The container's other namespaces are owned by the host's user namespace,
+    /// so capabilities in the container give no control over them.
     #[prost(bool, tag = "23")]
     pub user_namespace: bool,
     /// Gives the container a network with only a loopback interface.

@@ -59,11 +59,11 @@ pub struct Mount {
 /// path is in the sandbox.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum MountSource {
-    /// A path whose files keep their owners on the host. A missing directory in the sandbox is created.
+    /// A bind mount without id mapping. A missing source directory in the sandbox is created.
     #[prost(bytes, tag = "3")]
     Path(Vec<u8>),
-    /// A path whose owners have the same ids in the container as on the host, if its file system supports that. Root in the
-    /// container can then use the files of the host's root.
+    /// An id-mapped bind mount, if the file system supports that: files have the same owner ids in the container as on
+    /// the host. Root in the container can then use the files of the host's root.
     #[prost(bytes, tag = "4")]
     IdMappedPath(Vec<u8>),
     /// The path of a device node. Devices cannot be opened through any other mount.

@@ -13,7 +13,7 @@ pub struct ContainerSpec {
     pub agent_id: AgentId,
     pub framework_id: FrameworkId,
     pub framework: Arc<v1::FrameworkInfo>,
-    /// The task's id for a command task, which is its own executor.
+    /// Id of the executor. A command task has no separate executor, so its task id is used.
     pub executor_id: ExecutorId,
     pub workload: Workload,
     /// Name of the user to run as.

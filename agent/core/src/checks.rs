@@ -50,7 +50,8 @@ pub(crate) struct Checks {
     healthy: Option<bool>,
     /// Latest result of the general check, reported or not.
     check_status: Option<v1::CheckStatusInfo>,
-    /// The check whose result was not reported because too many updates were pending.
+    /// The check whose latest result still has to be reported. Reporting was postponed because the task had too many
+    /// unacknowledged updates.
     postponed: Option<CheckKind>,
 }
 
@@ -61,8 +62,8 @@ pub(crate) enum Finding {
 }
 
 impl Checks {
-    /// Schedules the checks of a command that has run for `elapsed`; returns `None` if it has no checks. `latest` and `failures`
-    /// carry results over a restart of the agent.
+    /// Schedules the checks of a command that has run for `elapsed`. Returns `None` if the task has no checks. After an
+    /// agent restart, `latest` and `failures` restore the earlier results.
     pub(crate) fn new(
         now: Now,
         info: &v1::TaskInfo,
@@ -180,7 +181,8 @@ impl Checks {
         Finding::Report { message: None, kill: false }
     }
 
-    /// Returns `latest` with the current results. Postpones the update if too many updates are `pending`.
+    /// Returns a copy of the status `latest` with the current check results. If too many updates are `pending`,
+    /// postpones the update and returns `None`.
     pub(crate) fn update(
         &mut self,
         now: Now,
@@ -212,7 +214,8 @@ impl Checks {
     }
 }
 
-/// The start of a command, relative to now. It may precede the origin of the monotonic clock.
+/// The start time of a command, stored as the time elapsed until `now`. A monotonic timestamp would not work, because
+/// the command may have started before this agent process.
 #[derive(Clone, Copy, Debug)]
 struct Started {
     now: Now,

@@ -32,7 +32,7 @@ pub struct Config {
     /// Default time that an executor has to exit after SHUTDOWN.
     pub executor_shutdown_grace: Duration,
     pub backoff: Backoff,
-    /// Permitted changes since the agent joined the cluster.
+    /// Configuration changes that are allowed after the agent has joined the cluster.
     pub reconfiguration_policy: ReconfigurationPolicy,
     /// The agent listens on any free port (`--port=0`), so a different port is not a reconfiguration.
     pub any_port: bool,

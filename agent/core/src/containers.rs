@@ -64,7 +64,7 @@ impl Core {
                 .get(key)
                 .map(|task| task.spec().resources_for_record())
                 .unwrap_or_default(),
-            // Record a shared volume once, however many tasks use it.
+            // Use the executor's summed resources, so that a volume that several tasks share is recorded only once.
             Owner::Executor(key) => {
                 self.executor_resources(key).iter().map(Resource::to_proto).collect()
             }
@@ -162,7 +162,7 @@ impl Core {
             self.orphans.remove(id, &mut self.output);
             return self.register_if_ready();
         }
-        // No further event will arrive, so an owner that is still live must end now.
+        // The container sends no events after `Destroyed`, so end its task or executor now if that is still live.
         if self.containers.pid(id).is_some() {
             self.end_owner(now, id, Ending::Unknown);
         } else {

@@ -1,4 +1,4 @@
-//! [`Core`]: the parts of the state, and how inputs and timers reach them.
+//! [`Core`]: the agent's state, and the dispatch of inputs and timers to its components.
 
 use mezzo_proto::v1;
 use mezzo_types::{IdSource, Now, Resources};
@@ -22,8 +22,8 @@ use crate::updates::Updates;
 
 /// The agent's state machine. [`Core::recover`] creates it, also at the first start.
 ///
-/// Each part owns its fields, with the indexes and timers over them. The methods of `Core`, which are in the modules of the
-/// parts, coordinate between them.
+/// Each component (tasks, executors, containers, …) owns its data, indexes and timers. The methods of `Core` coordinate
+/// the components, and are defined in the components' modules.
 #[derive(Debug)]
 pub struct Core {
     pub(crate) config: Config,
@@ -39,7 +39,7 @@ pub struct Core {
     pub(crate) operations: Operations,
     pub(crate) drain: DrainState,
     pub(crate) departure: Departure,
-    /// Message with which launches and operations are rejected while the disk is full.
+    /// Set while the disk is full: the error message for rejecting launches and operations.
     pub(crate) shortage: Option<String>,
     pub(crate) ids: IdSource,
     pub(crate) statistics: Statistics,
@@ -139,8 +139,8 @@ impl Core {
 
     /// Removes the view changes from the pending effects and returns them.
     ///
-    /// Call this after [`Self::recover`]. The recovered view follows from the checkpoint and the host, so readers need not wait
-    /// until the writes of the recovery are durable.
+    /// Call this after [`Self::recover`]. The recovered view is derived from the checkpoint and the host's containers,
+    /// so the API can show it before the writes of the recovery are durable.
     pub fn take_views(&mut self) -> Vec<ViewChange> {
         self.output.take_views()
     }

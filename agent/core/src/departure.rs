@@ -13,7 +13,7 @@ pub(crate) use self::state::Departure;
 use crate::core::Core;
 
 impl Core {
-    /// Begins to leave. `refusal` is the master's message if the master shut the agent down.
+    /// Starts leaving the cluster. `refusal` is the master's message if the master shut the agent down.
     pub(crate) fn leave(&mut self, now: Now, refusal: Option<String>) {
         if self.departure.has_begun() {
             return;
@@ -28,7 +28,7 @@ impl Core {
         self.end_all_tasks(now);
     }
 
-    /// Leaves when all tasks have ended. Until then the agent stays registered and rejects new tasks.
+    /// Ends all tasks, then leaves the cluster. Until then the agent stays registered and rejects new tasks.
     pub(crate) fn end_tasks_and_leave(&mut self, now: Now) {
         if !self.departure.has_begun() {
             self.departure.begin_ending_tasks();

@@ -1,7 +1,8 @@
-//! Large descriptions of tasks, executors and frameworks, which are checkpointed apart from their state.
+//! Large descriptions (`TaskInfo`, `ExecutorInfo`, `FrameworkInfo`), which are checkpointed in separate records.
 //!
-//! The record of a task or an executor is rewritten with every change of state. A small description is part of that record. A
-//! large description is written once, in the same batch as the first record that needs it, and the record holds a summary.
+//! The record of a task or an executor is rewritten with every change of state. A small description is stored inline in
+//! that record. A large description is written only once, in the same batch as the first record that needs it. The task
+//! or executor record then holds only a summary.
 
 mod summary;
 
@@ -22,7 +23,7 @@ use crate::tasks::TaskKey;
 /// Maximum size of a description inside a task or executor record. Ordinary descriptions fit, and so need no second record.
 pub(crate) const INLINE_BYTES_MAX: usize = 16 << 10;
 
-/// The subject of a [`DescriptionRecord`].
+/// The framework, task or executor that a [`DescriptionRecord`] describes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DescriptionKey {
     Framework(FrameworkId),
@@ -71,7 +72,8 @@ struct StoredFramework {
 
 #[derive(Debug)]
 struct StoredTask {
-    /// Size of the stored description. A task's description changes only by losing its data.
+    /// Size of the stored description. It suffices to detect a change, because a task's description changes only when
+    /// its `data` field is dropped.
     bytes: usize,
     summary: Bytes,
 }
@@ -176,8 +178,9 @@ impl Descriptions {
         }
     }
 
-    /// Like [`Self::store_framework`], for a task. The description of a task that is `newly_queued` for its executor stays
-    /// inline. Otherwise an agent that was downgraded meanwhile would deliver the summary in place of the task.
+    /// Like [`Self::store_framework`], for a task. If the task is `newly_queued` for its executor, its description
+    /// stays inline. An older release reads only the task record, so after a downgrade it would otherwise send the
+    /// summary to the executor instead of the real task.
     pub(crate) fn store_task(
         &mut self,
         key: &TaskKey,
@@ -230,7 +233,8 @@ impl Descriptions {
         Some(Change::DeleteDescription(DescriptionKey::Executor(framework, id)))
     }
 
-    /// Removes the descriptions whose subject does not exist, and returns their deletions.
+    /// Removes the descriptions of frameworks, tasks and executors that no longer exist. Returns the changes that
+    /// delete their records.
     pub(crate) fn remove_unused(&mut self, exists: impl Fn(DescriptionKey) -> bool) -> Vec<Change> {
         let mut deletions = Vec::new();
         let mut keep = |key: DescriptionKey| {

@@ -1,7 +1,7 @@
 //! Draining: the agent kills every task and rejects new tasks.
 //!
-//! A drain lasts until the master ends it, or confirms a registration without repeating it. The drain is checkpointed, so it
-//! continues if the agent restarts while no master leads.
+//! A drain ends when the master cancels it, or when the agent re-registers and the master does not resend the drain
+//! request. The drain is checkpointed, so it continues if the agent restarts while no master leads.
 
 mod state;
 

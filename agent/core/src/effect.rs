@@ -18,8 +18,10 @@ use crate::executors::{ExecutorPhase, ExecutorRefusal};
 use crate::input::{ExecutorStreamId, LinkId, RequestId};
 use crate::tasks::memory_of_task;
 
-/// An action for the shell. The shell carries out effects in order. An effect with `after` waits until that position is durable,
-/// and holds back later effects with `after`; a container is therefore launched before it is signalled.
+/// An action for the shell, the I/O layer around the core. The shell carries out effects in order.
+///
+/// An effect with an `after` field waits until the checkpoint write at that position is durable. Later effects with
+/// `after` wait behind it, so that, for example, a container is launched before it is signalled.
 #[derive(Clone, Debug)]
 pub enum Effect {
     /// Writes to the checkpoint. The nth write has position n.
@@ -88,8 +90,8 @@ pub enum Effect {
         volumes: Resources,
         after: Position,
     },
-    /// Moves the directories of destroyed volumes away at once, and deletes them in the background. A missing directory was
-    /// moved earlier.
+    /// Renames the directories of destroyed volumes at once, and deletes them in the background. A missing directory is
+    /// not an error: it was removed earlier.
     RemoveVolumes {
         volumes: Resources,
         after: Position,
@@ -179,7 +181,8 @@ pub enum ViewChange {
     Agent(Box<v1::AgentInfo>),
     /// The term of the master that the agent is registered with.
     Registered(Option<u64>),
-    /// Key of the tokens that this master issues to the agent's callers; empty if the master issues no tokens.
+    /// The key with which the master signs tokens for callers of this agent's API; empty if the master issues no
+    /// tokens.
     TokenKey(Bytes),
     /// The configuration and the start time of the drain; `None` when the drain ends.
     Drain(Option<(v1::DrainConfig, i64)>),
@@ -199,7 +202,7 @@ pub enum ViewChange {
     OperationGone(Uuid16),
 }
 
-/// An executor as the API shows it. Command tasks have no executor.
+/// An executor as the API shows it. Command tasks have no `ExecutorView`.
 #[derive(Clone, Debug)]
 pub struct ExecutorView {
     pub framework_id: FrameworkId,
@@ -237,6 +240,6 @@ pub struct TaskView {
 pub enum TaskStage {
     Launching,
     Running,
-    /// The terminal update waits for its acknowledgement.
+    /// The task has ended, and its terminal update is not acknowledged yet.
     Ended,
 }

@@ -22,8 +22,9 @@ impl Core {
         {
             return;
         }
-        // Records of undelivered tasks can be large, and a framework can change at any rate. If the agent recovers an outdated
-        // description from such a record, the master sends the current description again.
+        // Skip undelivered tasks: their records can be large, and a framework can update its description arbitrarily
+        // often. If the agent later recovers an outdated description from such a record, the master resends the current
+        // description.
         let mut changes = Vec::new();
         for key in self.tasks.keys_where(|key, task| key.0 == id && !task.is_undelivered()) {
             self.record_task(&key, &mut changes);
@@ -63,7 +64,8 @@ impl Core {
         self.descriptions.remove_framework(id)
     }
 
-    /// Reports the end of a removed framework. A disconnected master learns it from the next registration.
+    /// Tells the master that all tasks and executors of a removed framework have ended. If the agent is disconnected,
+    /// the master learns this from the next registration.
     fn send_framework_ended(&mut self, id: &FrameworkId) {
         let Some(link) = self.link.registered_id() else { return };
         let ended = FrameworkEnded { framework_id: id.to_string() };

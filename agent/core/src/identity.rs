@@ -21,14 +21,14 @@ pub(crate) struct Identity {
     last_launch: LaunchPosition,
 }
 
-/// The relation between this run of the agent and the run that wrote the checkpoint.
+/// How the agent starts, compared with the previous run that wrote the checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Startup {
     /// The agent joins under a new id. Any task records are left over from an earlier membership.
     NewAgent,
-    /// The agent keeps its id, but no process has survived.
+    /// The host rebooted: the agent keeps its id, but no container has survived.
     Reboot,
-    /// The agent keeps its id, and its containers may still run.
+    /// Only the agent process restarted: the agent keeps its id, and its containers may still run.
     Restart,
 }
 
@@ -86,7 +86,7 @@ impl Identity {
         }
     }
 
-    /// Checks that a confirmation comes from a current leader and is meant for this agent.
+    /// Checks that the master's `Registered` message has a current term and names this agent's id.
     pub(crate) fn verify(&self, message: &Registered) -> Result<(), String> {
         let (term, highest) = (message.term, self.highest_term);
         if term < highest {
@@ -103,7 +103,7 @@ impl Identity {
         }
     }
 
-    /// Adopts the id and the term of a verified confirmation.
+    /// Adopts the agent id and the term of a `Registered` message that passed [`Self::verify`].
     pub(crate) fn confirm(&mut self, message: &Registered, output: &mut Output) {
         if message.term > self.highest_term || self.id().is_none() {
             self.highest_term = message.term;
@@ -163,7 +163,7 @@ fn keeps_id(config: &Config, record: &AgentIdentity) -> Result<bool, RecoverErro
     }
     match compatibility::check(config.reconfiguration_policy, old, &new) {
         Ok(()) => Ok(true),
-        // A repaired identity holds only the id.
+        // An identity that `mezzo agent repair` reconstructed has only the id, so there is no configuration to compare.
         Err(_) if old.hostname.is_empty() => Ok(true),
         // No task survives a reboot. As in Mesos, the host joins as a new agent and the old agent becomes unreachable.
         Err(_) if record.boot_id != config.boot_id => Ok(false),

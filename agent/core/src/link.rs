@@ -108,7 +108,8 @@ impl Core {
             Some(Message::Ping(_)) => {
                 self.output.send_after(id, agent_to_master::Message::Pong(Pong {}), Position::NONE);
             }
-            // A newer master sends an unknown message only if an older agent may ignore it.
+            // Ignore an unknown message type. A newer master sends such a message only if older agents may safely
+            // ignore it.
             None => {}
         }
     }
@@ -137,15 +138,16 @@ impl Core {
         is_new
     }
 
-    /// Skips a malformed launch or operation, and closes the link. The next registration shows the master that the message
-    /// arrived without effect, so the master ends the task or operation.
+    /// Skips a malformed launch or operation, and closes the link. The next registration does not list the task or
+    /// operation, so the master ends it.
     pub(crate) fn skip_malformed(&mut self, link: LinkId, reason: &str) {
         self.output.persist(vec![self.identity.last_launch_record()]);
         self.close_link(link, reason);
     }
 }
 
-/// Returns whether a message is independent of earlier operations. A launch, for example, may need the new volume.
+/// Returns whether a message may be handled while an earlier operation is still creating volumes. A launch may not, for
+/// example, because it may need the new volume.
 fn may_overtake_operation(message: &MasterToAgent) -> bool {
     use master_to_agent::Message;
     matches!(

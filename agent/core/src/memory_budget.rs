@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-/// Memory that several holders share. When the budget is exhausted, only holders below an equal share get more. The largest
-/// holders are therefore refused first, and a new holder always finds memory.
+/// A memory budget that several holders, such as frameworks, share. Once the budget is used up, only holders that have
+/// less than an equal share get more. The largest holders are therefore refused first, and a new holder always gets
+/// memory.
 ///
-/// The total can exceed the limit: a hundred greedy holders use about four times as much.
+/// The limit is soft: a hundred holders that each take all they can get use about four times the limit.
 #[derive(Debug)]
 pub struct MemoryBudget<K> {
     max: usize,

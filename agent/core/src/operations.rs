@@ -69,7 +69,7 @@ impl Core {
         let operation = ResourceOperation::from_proto(info)
             .map_err(|fault| (OperationState::OperationError, fault.to_string()))?
             .unallocated();
-        // Destroying a volume frees disk space.
+        // A full disk rejects every operation except DESTROY, which frees disk space.
         if let Some(shortage) = &self.shortage
             && !matches!(operation, ResourceOperation::Destroy { .. })
         {

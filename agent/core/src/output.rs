@@ -88,7 +88,7 @@ impl Output {
         views
     }
 
-    /// Checks that no effect waits for a write that is queued behind it.
+    /// Checks that no effect waits for a checkpoint write that comes later in the queue.
     pub(crate) fn check_invariants(&self) -> Result<(), Violation> {
         let persists = |effect: &&Effect| matches!(effect, Effect::Persist(_));
         let ahead = self.effects.iter().filter(persists).count() as u64;

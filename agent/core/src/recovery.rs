@@ -2,9 +2,10 @@
 //!
 //! `tasks::recovery` and `executors::recovery` list the outcomes after a restart of the agent.
 //!
-//! After a reboot no process has survived, and unsynced records may be older than the updates that the master received. The agent
-//! resends checkpointed terminal updates and silently forgets all other tasks. The master misses these tasks in the registration
-//! and ends them itself. If the configuration has also changed incompatibly, the host joins as a new agent.
+//! After a reboot no process has survived, and unsynced records may be older than the updates that the master received.
+//! The agent resends checkpointed terminal updates and silently forgets all other tasks. The master sees that these
+//! tasks are missing from the registration, and ends them itself. If the configuration has also changed incompatibly,
+//! the host joins as a new agent.
 
 use std::collections::BTreeMap;
 
@@ -98,7 +99,8 @@ impl Core {
         Ok(core)
     }
 
-    /// Deletes the updates and descriptions whose subjects were dropped, by this recovery or by an earlier release.
+    /// Deletes the update and description records of tasks, executors and frameworks that no longer exist. This
+    /// recovery or an earlier release may have dropped them.
     fn delete_unused_records(&mut self, updates: UpdateRecords) {
         let mut deletions = updates.into_deletions();
         deletions.extend(self.descriptions.remove_unused(|key| match key {

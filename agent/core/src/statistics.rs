@@ -40,7 +40,7 @@ pub struct Statistics {
     /// Finished health checks, and the failures among them.
     pub health_checks: u64,
     pub health_checks_failed: u64,
-    /// Finished general checks, and the runs among them without a result.
+    /// Finished general checks, and how many of them produced no result.
     pub checks: u64,
     pub checks_failed: u64,
     /// Checks of either kind that the agent could not run.

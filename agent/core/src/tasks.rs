@@ -97,7 +97,7 @@ impl Core {
         }
     }
 
-    /// Reports a terminal status. An abandoned task is forgotten instead.
+    /// Reports a task's terminal status. If the task's framework was removed, forgets the task without a report.
     pub(crate) fn end_task(&mut self, now: Now, key: &TaskKey, status: v1::TaskStatus) {
         if self.tasks.get(key).is_some_and(Task::is_abandoned) {
             self.forget_task(key);

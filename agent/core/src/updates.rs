@@ -54,7 +54,7 @@ impl Core {
         if is_terminal(status.state()) {
             former_executor = task.executor_key(key);
             *self.statistics.tasks_ended.entry(status.state()).or_default() += 1;
-            // A command task is its own executor.
+            // A command task counts as its own executor in this statistic.
             self.statistics.executors_ended += u64::from(former_executor.is_none());
         }
         if self.add_update(now, key, uuid, status, &mut changes) {
@@ -67,7 +67,8 @@ impl Core {
         }
     }
 
-    /// Applies a status to its task, and queues it behind the next write. Returns whether the task record needs rewriting.
+    /// Applies a status to its task, and queues the update to be sent once the next checkpoint write is durable.
+    /// Returns whether the task record needs rewriting.
     fn add_update(
         &mut self,
         now: Now,
@@ -119,7 +120,8 @@ impl Core {
             Acknowledged::Duplicate => {}
             Acknowledged::Advanced => {
                 let in_task_record = changes.is_empty();
-                // The task record keeps the latest status after its acknowledgement.
+                // Rewrite the task record if it holds the acknowledged update, or if no update is left. In the second
+                // case the record must preserve the task's latest status.
                 if in_task_record || self.updates.pending(&key).next().is_none() {
                     self.record_task(&key, &mut changes);
                 }

@@ -29,7 +29,7 @@ const MESSAGES_PER_ROUND: usize = 256;
 const RETRY_FIRST: Duration = Duration::from_millis(50);
 const RETRY_LONGEST: Duration = Duration::from_secs(2);
 
-/// Position of an agent among those of its connection.
+/// Index of an agent among the agents that share a connection.
 type Index = u32;
 
 /// One connection and the agents that share it.
@@ -45,7 +45,7 @@ pub(crate) struct Carrier {
     timers: BTreeSet<(u64, Index, Alarm)>,
     /// Random source for backoff jitter.
     jitter: IdSource,
-    /// Reused buffer.
+    /// Buffer for the requests of a machine, reused to avoid allocations.
     wants: Vec<Want>,
 }
 
@@ -56,7 +56,8 @@ struct Agent {
     links: u64,
     /// Current reconnect backoff.
     wait: Duration,
-    /// Deadline of the core's timer, if set. May be early, but never late.
+    /// Time at which the core's timer is scheduled, if any. It may be earlier than the core's deadline, but never
+    /// later.
     alarm: Option<u64>,
     /// Time of registration; `None` while unregistered.
     registered: Option<u64>,
@@ -89,7 +90,7 @@ struct Incoming {
     agent: Index,
     link: LinkId,
     ended: Ended,
-    /// `None` once it has ended.
+    /// `None` once the stream has ended.
     stream: Option<Streaming<MasterToAgent>>,
 }
 
@@ -187,7 +188,7 @@ impl Carrier {
         }
     }
 
-    /// Opens streams, some at a time.
+    /// Opens the streams of waiting agents, at most `DIALS_MAX` at a time.
     fn dial(&mut self) {
         let Some((route, client)) = self.route.client() else { return };
         while self.dialling.len() < DIALS_MAX
@@ -293,7 +294,7 @@ impl Carrier {
                         carried.link = None;
                     }
                 }
-                // The stream then reports its end, which triggers a reconnect.
+                // Dropping the sender ends the stream. The stream then reports its end, which triggers a reconnect.
                 Want::Close(link) => drop(carried.link.take_if(|(own, _)| *own == link)),
                 Want::EndAt(due, container) => {
                     self.timers.insert((due, agent, Alarm::End(container)));

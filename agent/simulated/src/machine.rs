@@ -26,12 +26,12 @@ pub(crate) struct Machine {
     next_pid: i32,
 }
 
-/// A request or notification from a machine to its carrier.
+/// A request or notification from a simulated agent to the carrier, the async task that drives its connection.
 #[derive(Debug)]
 pub(crate) enum Want {
     Send(LinkId, Box<AgentToMaster>),
     Close(LinkId),
-    /// Call `ends` with the container at this time.
+    /// Asks the carrier to call `Machine::ends` for this container at this monotonic time.
     EndAt(u64, ContainerId),
     /// The agent became registered or unregistered.
     Registered(bool),
@@ -125,7 +125,7 @@ impl Machine {
                     wants.push(Want::Registered(term.is_some()));
                 }
                 Effect::View(_) => {}
-                // No executor is ever started here.
+                // Simulated agents never start executors, so these effects need no action.
                 Effect::Update { .. }
                 | Effect::ExecutorAnswer { .. }
                 | Effect::ExecutorEvent { .. }

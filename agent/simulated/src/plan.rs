@@ -46,7 +46,7 @@ impl Plan {
         plan
     }
 
-    /// Applies one simple command, and returns whether the next command is reached.
+    /// Adds one simple command to the plan. Returns whether the shell would go on to the next command.
     fn step(&mut self, program: &str, argument: Option<&str>) -> bool {
         match (program, argument) {
             ("sleep", Some(seconds)) => {

@@ -27,7 +27,7 @@ use super::virtual_path::{Named, SandboxPath};
 /// Limits concurrent directory listings, which may have thousands of entries.
 static LISTS: HeavyWork = HeavyWork::new();
 
-/// Largest piece of a file in one answer: 16 pages (Mesos, `src/files/files.cpp`).
+/// Maximum number of bytes of a file in one response: 16 pages (Mesos, `src/files/files.cpp`).
 const PIECE_BYTES: u64 = 16 * 4096;
 
 impl From<Refused> for Refusal {
@@ -115,7 +115,7 @@ impl Files {
     }
 }
 
-/// Returns the outcome of work on another thread.
+/// Unwraps the result of a blocking task, and converts its errors to an HTTP refusal.
 fn finished<T>(done: Result<Result<T, Refused>, JoinError>) -> Result<T, Refusal> {
     done.unwrap_or_else(|error| Err(io::Error::other(error).into())).map_err(Refusal::from)
 }
@@ -208,7 +208,7 @@ async fn download(
     });
     let (source, span) = opened.await?;
     let source = Arc::new(source);
-    // Each chunk is read when the connection takes it, so that a slow peer takes no memory.
+    // Read each chunk only when the connection is ready for it, so that nothing is buffered for a slow client.
     let chunks = futures::stream::try_unfold((span.held, open), move |(position, open)| {
         let source = Arc::clone(&source);
         let read = move || {

@@ -1,4 +1,5 @@
-//! The executor API over gRPC: the same calls, on one stream, each with an answer.
+//! The executor API over gRPC. It has the same calls as the HTTP API, on one bidirectional stream; each call gets a
+//! result.
 
 use std::pin::Pin;
 
@@ -37,7 +38,7 @@ impl Api {
         Api { context }
     }
 
-    /// Opens a stream: events and answers one way, calls the other.
+    /// Opens a bidirectional stream: the executor sends calls, and receives events and call results.
     pub(super) async fn connect(
         &self,
         request: Request<Streaming<ConnectRequest>>,
@@ -64,7 +65,7 @@ impl Api {
         let subscription = subscribed
             .map_err(|gone| Status::unavailable(gone.to_string()))?
             .map_err(|refusal| match refusal {
-                // Retrying cannot succeed.
+                // The token belongs to an earlier run of the executor, so use a code that clients do not retry.
                 ExecutorRefusal::Earlier(_) => Status::permission_denied(refusal.to_string()),
                 _ => Status::failed_precondition(refusal.to_string()),
             })?;

@@ -52,7 +52,7 @@ fn refused(refusal: ExecutorRefusal) -> Refusal {
     Refusal { code, message: refusal.to_string() }
 }
 
-/// The answer to SUBSCRIBE: events as RecordIO, each record one chunk, until either side closes.
+/// Builds the streaming response to SUBSCRIBE: events in RecordIO, one record per HTTP chunk, until either side closes.
 fn stream(subscription: Subscription, encoding: Encoding) -> Response {
     let records = executor::events(subscription).map(move |event| {
         Ok::<Bytes, std::convert::Infallible>(recordio::encode(&executor::encode(&event, encoding)))

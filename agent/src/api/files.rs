@@ -1,7 +1,7 @@
 //! Reads sandbox files for API callers while tasks write to them.
 //!
 //! A task may be hostile, so the kernel confines path resolution to the sandbox, and only regular files are read.
-//! Followers are woken by inotify and by the task's end; nothing is polled.
+//! Callers that follow a file (like `tail -f`) are woken by inotify and by the task's end; nothing is polled.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -25,10 +25,11 @@ use super::open_files::{OpenFile, OpenFiles, TooManyFiles};
 use super::source::Source;
 use crate::view::{Located, View};
 
-/// Bytes per message: large enough to be cheap, small enough to be prompt.
+/// Bytes of a file per message: large enough to keep the overhead low, small enough to keep the latency low.
 pub(super) const CHUNK_BYTES: usize = 64 * 1024;
 
-/// Minimum size of a hole to skip. While a task appends, the kernel can report freshly written data as a small hole.
+/// Minimum size of a hole in a sparse file that reads skip. While a task appends, the kernel can report freshly written
+/// data as a small hole.
 const HOLE_BYTES_MIN: u64 = 64 << 20;
 
 /// Failure to read a sandbox file.
@@ -153,7 +154,7 @@ impl Files {
             position: from.clamp(begin, span.end.max(begin)),
             base,
             skips_holes: positions,
-            // Only followers get data that is appended during the read.
+            // Without `follow`, stop at the file's current end, even if the task appends more during the read.
             until: if request.follow { u64::MAX } else { span.end },
             followed,
             is_over: false,
@@ -179,8 +180,8 @@ impl Files {
         self.find_run(&located.framework, executor, Some(container)).ok_or_else(no_sandbox)
     }
 
-    /// Finds the directory of a run, or of the latest run. Looks under the current agent id first, then under earlier
-    /// ids.
+    /// Finds the sandbox directory of an executor's run (one container), or of its latest run. Looks under the current
+    /// agent id first, then under earlier ids.
     pub(super) fn find_run(
         &self,
         framework: &FrameworkId,
@@ -212,13 +213,13 @@ impl Files {
     }
 }
 
-/// Opens the directory of a run.
+/// Opens the sandbox directory of an executor's run.
 pub(super) fn open_run(path: &Path) -> Result<OwnedFd, Refused> {
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     Ok(open(path, flags, Mode::empty())?)
 }
 
-/// A file that is being read. Each chunk is read when it is asked for, so that a slow caller takes no memory.
+/// A file that is being read. Each chunk is read on demand, so that nothing is buffered for a slow caller.
 #[derive(Debug)]
 pub(crate) struct Reader {
     path: String,
@@ -241,7 +242,7 @@ struct Followed {
 }
 
 impl Reader {
-    /// Returns the next chunk. Waits for one if the file is followed.
+    /// Returns the next chunk. When following the file, waits until more data is written.
     pub(super) async fn next(&mut self) -> Option<Result<FileChunk, FileError>> {
         if self.is_over {
             return None;

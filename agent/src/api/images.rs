@@ -30,8 +30,8 @@ pub(super) async fn list(images: &Images, caller: &Caller) -> Result<ListImagesR
     Ok(ListImagesResponse { images: summaries.into_iter().map(stored).collect() })
 }
 
-/// Starts a pull, which asks the registry even if the name is known. The last report has the digest. Dropping the receiver
-/// cancels the pull.
+/// Starts pulling an image, and returns a receiver of progress reports. The registry is contacted even if the image is
+/// already stored. The last report has the digest. Dropping the receiver cancels the pull.
 pub(super) fn pull(
     images: &Images,
     caller: &Caller,
@@ -55,7 +55,7 @@ pub(super) fn pull(
         let report = async {
             while updates.changed().await.is_ok() {
                 let message = describe_pull(&reference, &updates.borrow_and_update());
-                // A slow caller misses reports.
+                // Drop this progress report if the caller is not keeping up.
                 let _ = reports.try_send(Ok(PullImageProgress { message, digest: String::new() }));
                 tokio::time::sleep(PROGRESS_INTERVAL).await;
             }
@@ -70,7 +70,7 @@ pub(super) fn pull(
             let message = format!("Pulled image {}", image.reference());
             PullImageProgress { message, digest: image.digest().to_owned() }
         });
-        // The caller may have left meanwhile.
+        // Ignore a failed send: the caller may have disconnected.
         let _ = reports.send(audit(audited, last)).await;
     });
     Ok(receiver)

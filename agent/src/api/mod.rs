@@ -41,7 +41,8 @@ use crate::view::View;
 /// Largest body of a request, in bytes. No call of the agent's API is large.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
 
-/// Largest call of an executor, in bytes: SUBSCRIBE names every task that it holds, with its data.
+/// Maximum size of an executor's call, in bytes. SUBSCRIBE can be large, because it lists all unacknowledged tasks with
+/// their data.
 pub(crate) const MAX_EXECUTOR_BYTES: usize = 64 * 1024 * 1024;
 
 /// The Mesos release whose v1 API is served. Mesos clients use it to detect features.

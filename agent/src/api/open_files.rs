@@ -1,15 +1,15 @@
 //! Limits the number of files that API callers have open.
 //!
 //! Reading or following a sandbox file keeps it open, and one connection can request a thousand files. The agent needs
-//! its descriptors for containers, so callers share an eighth of them. When those are used up, only callers with less
-//! than an equal share get more.
+//! its descriptors for containers, so callers share an eighth of them. Once that share is used up, only principals that
+//! hold less than an equal share may open more files.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use mezzo_access::Caller;
 use mezzo_agent_core::MemoryBudget;
 
-/// Divisors of the descriptor limit: the share of all callers, and the share of one principal.
+/// All callers together may use 1/`PART` of the agent's file descriptors, and one principal 1/`PART_OF_ONE`.
 const PART: u64 = 8;
 const PART_OF_ONE: u64 = 16;
 

@@ -38,8 +38,8 @@ async fn answer(context: Context, request: Request) -> Result<Response, Refusal>
     let encoding = Encoding::of_body(&parts.headers)?;
     let (call, _charge): (Call, _) =
         encoding.read_call(&context, &parts.headers, body, MAX_MESSAGE_BYTES).await?;
-    // Check this before the `Accept` header, as Mesos does. The caller of an unimplemented streaming call accepts
-    // only a stream, and would otherwise get an error about the encoding.
+    // Reject unimplemented calls before checking the `Accept` header, as Mesos does. The caller of an unimplemented
+    // streaming call accepts only a stream, and would otherwise get a misleading error about the encoding.
     if let Some(refusal) = not_implemented(&call) {
         return Err(refusal);
     }

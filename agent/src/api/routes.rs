@@ -48,7 +48,7 @@ const READ_ONLY: [&str; 11] = [
 #[error("could not set up gRPC reflection")]
 pub struct RoutesError(#[from] tonic_reflection::server::Error);
 
-/// The whole API of an agent.
+/// Builds the router for all of the agent's HTTP and gRPC endpoints.
 pub(crate) async fn router(context: Context) -> Result<axum::Router, RoutesError> {
     let reflection = tonic_reflection::server::Builder::configure()
         .register_encoded_file_descriptor_set(mezzo_proto::FILE_DESCRIPTOR_SET)
@@ -84,7 +84,7 @@ async fn dispatch(State(context): State<Context>, request: Request) -> Response 
         "/metrics" => {
             let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
             let metrics = context.metrics.clone();
-            // Rendering measures all tasks, which blocks.
+            // Rendering the metrics reads the cgroup files of all tasks, so run it on a blocking thread.
             match off_the_loop(move || metrics.render_prometheus()).await {
                 Ok(text) => ([(header::CONTENT_TYPE, kind)], text).into_response(),
                 Err(refusal) => refusal.into_response(),
@@ -127,7 +127,7 @@ fn health(context: &Context) -> Response {
     (StatusCode::OK, body).into_response()
 }
 
-/// Every flag that is set, by name.
+/// Returns the body of `/flags`: the name and value of every flag that is set.
 fn flags(context: &Context) -> String {
     let flags = context
         .flags

@@ -58,7 +58,8 @@ impl Source {
         Ok((position, Bytes::from(buffer)))
     }
 
-    /// Returns the position of the first byte from `position` on that was written, or the end of the file.
+    /// Skips a hole in a sparse file: returns the position of the first data at or after `position`, or the end of the
+    /// file.
     pub(super) fn next_written(&self, position: u64) -> io::Result<u64> {
         match self {
             Source::File(file) => Ok(first_data(file, position)?.max(position)),

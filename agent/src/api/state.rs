@@ -203,7 +203,7 @@ mod tests {
         }]
     }
 
-    /// A view with a framework.
+    /// Returns a view that contains one framework.
     fn view() -> View {
         let view = View::default();
         let id = Some(v1::FrameworkId { value: "f".into() });
@@ -212,7 +212,7 @@ mod tests {
         view
     }
 
-    /// A task of an executor, or a command task.
+    /// Adds a task to the view; without `executor` it is a command task.
     fn put_task(view: &View, id: &str, executor: Option<&str>, value: f64, waiting: bool) {
         let info = v1::TaskInfo {
             name: id.into(),
@@ -234,7 +234,7 @@ mod tests {
         })));
     }
 
-    /// An executor whose type its framework left out.
+    /// Adds an executor without a `type` to the view.
     fn put_executor(view: &View, id: &str, value: f64) {
         let info = v1::ExecutorInfo {
             executor_id: v1::ExecutorId { value: id.into() },

@@ -44,12 +44,12 @@ fn seen(context: &Context, caller: &Caller, mut readings: Readings) -> Readings 
     readings
 }
 
-/// A command task is its own executor.
+/// Returns the executor id of a reading. For a command task, this is the task id.
 fn executor(reading: &Reading) -> v1::ExecutorId {
     v1::ExecutorId { value: reading.of.task.to_string() }
 }
 
-/// GET_CONTAINERS.
+/// Answers the operator call GET_CONTAINERS.
 pub(super) async fn containers(
     context: &Context,
     caller: &Caller,
@@ -176,7 +176,7 @@ pub(super) async fn containers_json(
     })
 }
 
-/// `/monitor/statistics`.
+/// Answers `/monitor/statistics`.
 pub(super) async fn statistics_json(
     context: &Context,
     caller: &Caller,

@@ -37,7 +37,7 @@ pub(crate) enum ExecutorMessage {
         /// The new event stream, for SUBSCRIBE only.
         stream: Option<(ExecutorStreamId, mpsc::Sender<Waiting<ExecutorEvent>>)>,
     },
-    /// The connection of a stream ended.
+    /// The executor's connection for this event stream closed.
     Gone(ExecutorStreamId),
 }
 
@@ -54,7 +54,7 @@ pub(crate) struct ExecutorHandle {
 }
 
 impl ExecutorHandle {
-    /// A handle, and the loop's end of its channel.
+    /// Creates a handle, and the receiver from which the event loop reads its messages.
     pub(crate) fn new() -> (Self, mpsc::Receiver<ExecutorMessage>) {
         let (inbox, messages) = mpsc::channel(CALLS_MAX);
         (ExecutorHandle { inbox, next_stream: Arc::new(AtomicU64::new(1)) }, messages)
@@ -78,7 +78,8 @@ impl ExecutorHandle {
         debug_assert!(call.r#type() == call::Type::Subscribe);
         let stream = ExecutorStreamId(self.next_stream.fetch_add(1, Ordering::Relaxed));
         let (sender, events) = mpsc::channel(STREAM_EVENTS_MAX);
-        // Created before sending, so that its `Drop` reports the stream's end even if this future is cancelled.
+        // Create the subscription before sending, so that its `Drop` reports the stream's end even if this future is
+        // cancelled.
         let subscription = Subscription { stream, events, inbox: self.inbox.clone() };
         let answer = self.send(call, container, Some((stream, sender))).await?;
         Ok(answer.map(|_| subscription))
@@ -172,7 +173,7 @@ impl Executors {
     pub(crate) fn send(&mut self, stream: ExecutorStreamId, event: ExecutorEvent) -> bool {
         let Some((framework, events)) = self.streams.get(&stream) else { return true };
         let sent = match self.memory.hold(framework, event.bytes(), event) {
-            // A closed stream reports its end to the loop separately.
+            // Ignore a closed stream here: the loop learns about it through `ExecutorMessage::Gone`.
             Some(event) => {
                 !matches!(events.try_send(event), Err(mpsc::error::TrySendError::Full(_)))
             }

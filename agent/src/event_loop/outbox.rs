@@ -46,7 +46,7 @@ impl<E> Outbox<E> {
         self.syncing.front().map_or(self.written, |(before, _)| *before)
     }
 
-    /// The next effect that may be carried out.
+    /// Removes and returns the next effect if the write that it depends on is durable.
     pub(crate) fn release(&mut self) -> Option<E> {
         let (after, _) = self.waiting.front()?;
         if *after > self.durable() {

@@ -16,7 +16,7 @@ pub(crate) struct Waiting<T> {
     _memory: Option<Counted>,
 }
 
-/// Gives the memory back on drop.
+/// Returns the message's bytes to the budget when dropped.
 #[derive(Debug)]
 struct Counted {
     memory: WaitingMemory,

@@ -94,7 +94,7 @@ pub(crate) struct Access {
     pub(crate) authenticator: Option<Authenticator>,
     pub(crate) acceptor: Option<Acceptor>,
     pub(crate) tokens: Option<ExecutorTokens>,
-    /// Replaced at each registration.
+    /// The key that verifies tokens issued by the master. It is replaced at each registration.
     pub(crate) agent_key: OwnAgentKey,
 }
 
@@ -146,7 +146,7 @@ impl AccessFlags {
         let authenticator = can_know.then(|| Authenticator::new(known, None, realm_of));
         let plaintext = match self.allow_plaintext {
             true => Plaintext::Everybody,
-            // Third-party executors do not use TLS.
+            // Third-party executors do not use TLS, so accept plaintext connections from this machine.
             false => Plaintext::Local,
         };
         let acceptor = acceptor.map(|acceptor| acceptor.allowing(plaintext));

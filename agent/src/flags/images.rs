@@ -102,7 +102,7 @@ impl ImageFlags {
     }
 }
 
-/// Accepts `file://` before the path, as Mesos does, but not the content of the file.
+/// Parses the path of a credentials file. Accepts a `file://` prefix, as Mesos does, but rejects inline JSON.
 fn file_path(text: &str) -> Result<PathBuf, String> {
     if text.trim_start().starts_with('{') {
         return Err(

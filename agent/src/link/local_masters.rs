@@ -70,7 +70,7 @@ impl LocalMasters {
         LocalMasters { accounts, trusted, known: Arc::default() }
     }
 
-    /// Denies the ports of all masters on this machine to tasks, as far as the detector knows their addresses.
+    /// Denies tasks the ports of all masters on this machine whose addresses the detector knows.
     pub(crate) async fn protect_all(&self, detector: &Detector) {
         // Ignore errors from ZooKeeper or the address file here. The search for the leader reports them, and protects each
         // master that it finds.
@@ -107,7 +107,8 @@ impl LocalMasters {
             .map_err(|error| DialError::Connect(error.into()))?;
         self.check(&stream).await?;
         let mut stream = Some(TokioIo::new(stream));
-        // A channel would reconnect without this check, so the connector yields only one connection.
+        // A tonic channel would reconnect without checking the socket's owner again, so the connector yields only this
+        // one connection.
         let only = service_fn(move |_| {
             let stream = stream.take().ok_or(std::io::ErrorKind::NotConnected);
             std::future::ready(stream.map_err(std::io::Error::from))

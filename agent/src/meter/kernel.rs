@@ -138,7 +138,7 @@ fn block(counters: &Counters) -> blkio::Statistics {
     blkio::Statistics { throttling: vec![throttling], ..blkio::Statistics::default() }
 }
 
-/// Converts a refusal to its API message. Returns `None` for other events.
+/// Converts a denied port or device access to its API message. Returns `None` for other events.
 pub(super) fn denial(refusal: &Refusal) -> Option<told::Denial> {
     let (enforced, what) = match refusal.what {
         EventKind::PortDenied { how, transport, ipv6, port, enforced } => {

@@ -106,7 +106,8 @@ const UNREPORTED: Name = name!("unreported_denials");
 
 const RUN_QUEUE_DELAY: Name = name!("run_queue_delay_seconds");
 
-/// Number of kernel buckets merged into one. This halves the output; each bound is four times the previous bound.
+/// Number of adjacent kernel histogram buckets that are merged into one Prometheus bucket. This halves the output; each
+/// bound is four times the previous bound.
 const BUCKETS_IN_ONE: usize = 2;
 
 /// Adds the metrics of the features that are on.

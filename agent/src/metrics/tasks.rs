@@ -15,7 +15,7 @@ pub(crate) fn register(metrics: &Metrics, meter: Meter) {
         for reading in &readings.tasks {
             let labels = Labels::new([
                 ("framework", reading.of.framework.as_str()),
-                // A command task is its own executor.
+                // A command task has no separate executor, so its task id is the executor id.
                 ("executor", reading.of.task.as_str()),
                 ("task", reading.of.task.as_str()),
                 ("role", &reading.of.role),

@@ -39,7 +39,8 @@ pub fn reset_term(work_dir: &Path) -> Result<u64, ResetTermError> {
     let seen = std::mem::take(&mut identity.highest_term);
     let mut batch = Batch::new();
     add(&mut batch, Change::PutIdentity(Box::new(identity)));
-    // Launches older than the last launch are ignored, so the impostor's position would block the real master.
+    // Reset the position of the last launch too. The agent ignores launches with an older position, so the impostor's
+    // high term would block all launches of the real master.
     add(&mut batch, Change::PutLastLaunch(LaunchPosition::default()));
     records.store().write_and_sync(batch)?;
     Ok(seen)
@@ -65,7 +66,7 @@ mod tests {
         add(&mut batch, Change::PutLastLaunch(position));
         let records = Records::open(work.path()).expect("opens");
         records.store().write_and_sync(batch).expect("writes");
-        // The agent runs.
+        // The store is locked, as it is while the agent runs.
         assert!(matches!(reset_term(work.path()), Err(ResetTermError::Records(_))));
         drop(records);
 

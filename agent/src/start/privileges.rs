@@ -37,7 +37,8 @@ pub fn give_up_privileges() -> Result<(), PrivilegesError> {
     if !nix::unistd::geteuid().is_root() {
         return Ok(());
     }
-    // Install the filter first, because that needs a capability. An agent that re-executed itself already has it.
+    // Install the seccomp filter before dropping capabilities, because installing it needs a capability. An agent that
+    // re-executed itself already has the filter.
     if !filters_system_calls() {
         let filter = Filter::of_agent()?;
         filter_system_calls(filter.program()).map_err(PrivilegesError::SystemCalls)?;

@@ -58,7 +58,7 @@ impl View {
 impl State {
     /// Returns the user that an executor runs or ran as.
     fn user_of(&self, framework: &FrameworkId, executor: &ExecutorId) -> Option<String> {
-        // The newest first: an id may have been used before.
+        // Search the newest entries first, because an executor id can be reused.
         let executors = self.executors.values().chain(self.completed_executors.iter().rev());
         let mut executors = executors.filter(|one| one.framework_id == *framework);
         let tasks = self.tasks.values().chain(self.completed.iter().rev());

@@ -7,8 +7,8 @@ use mezzo_agent_accounting::{Access, Device, Devices, Flow, Grant, PortPolicy, U
 
 use crate::rig::{Rig, eventually, ports, python, succeeded, time_scale};
 
-/// The values must agree within 1 %. Steal time in a virtual machine can spoil a measurement (docs/ebpf.md), so the
-/// test retries; a systematic error fails every attempt.
+/// The CPU times from eBPF and from the cgroup controller must agree within 1 %. Steal time in a virtual machine can
+/// spoil a measurement (docs/ebpf.md), so the test retries; a systematic error fails every attempt.
 #[test]
 fn processor_time_agrees_with_the_controller() {
     const ATTEMPTS: usize = 40;

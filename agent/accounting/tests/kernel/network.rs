@@ -54,7 +54,7 @@ fn datagrams_on_loopback_are_counted_to_the_byte_for_both_sides() {
     assert_eq!(own.1.ipv4, sent.ipv4);
 }
 
-/// A network namespace, kept by a process that does nothing.
+/// A network namespace that an idle process keeps alive.
 struct Namespace(Child);
 
 impl Namespace {
@@ -131,7 +131,7 @@ fn a_stream_over_a_veth_pair_is_counted_to_the_byte() {
     std::io::BufRead::read_line(&mut output, &mut line).expect("reads");
     assert_eq!(line.trim(), BYTES.to_string());
 
-    // Each packet has 20 bytes of IP and 32 of TCP with its time stamps; the first one of each side has 8 more.
+    // Each packet has a 20-byte IP header and a 32-byte TCP header with timestamps. Each side's SYN has 8 more bytes.
     let (sent, received) = (client.usage(&accounting), server.usage(&accounting));
     let (out, into) = (sent.counters.ipv4.tcp_out, received.counters.ipv4.tcp_in);
     let payload = |flow: mezzo_agent_accounting::Flow| flow.bytes - 52 * flow.packets - 8;

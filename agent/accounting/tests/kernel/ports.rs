@@ -100,7 +100,7 @@ fn daemon_ports_are_refused_under_every_policy() {
         ("unlisted", mezzo_agent_accounting::Grant::default()),
         ("off", ports(PortPolicy::Off, false, &[])),
         ("observe", ports(PortPolicy::Observe, true, &[])),
-        // Denied even if the port is among the task's resources.
+        // A daemon's port is denied even if it is among the task's resources.
         ("enforce", ports(PortPolicy::Enforce, true, &[(31890, 31892)])),
     ];
     for (name, grant) in &grants {
@@ -125,8 +125,8 @@ fn daemon_ports_are_refused_under_every_policy() {
     assert_eq!(bind(&later, &["31890", "31891", "31892"]), [ALL_FINE, ALL_REFUSED, ALL_FINE]);
 }
 
-/// The kernel chooses the port of a socket that listens without `bind`, and a task can narrow the choice to one port
-/// (`IP_LOCAL_PORT_RANGE`). No hook refuses that, but no client gets through.
+/// When a socket listens without `bind`, the kernel chooses its port, and a task can narrow that choice to a daemon's
+/// port with `IP_LOCAL_PORT_RANGE`. No eBPF hook can refuse the `listen`, so incoming connections must be dropped.
 #[test]
 fn drops_connections_to_a_daemon_port_that_the_kernel_chose() {
     const LISTEN: &str = "import socket, struct\n\

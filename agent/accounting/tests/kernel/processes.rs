@@ -7,7 +7,7 @@ use mezzo_agent_accounting::{Event, EventKind, Events};
 
 use crate::rig::{Rig, Task, eventually, python};
 
-/// The interpreter's name, as the kernel keeps it.
+/// Returns the command name that the kernel reports for the Python interpreter.
 fn command() -> String {
     let name = Path::new(python()).file_name().expect("a name").to_string_lossy().into_owned();
     name.chars().take(15).collect()

@@ -99,7 +99,8 @@ fn libbpf_run_counts_and_map_values_match_usage() {
         let how = format!("{how:?}");
         after[&how] - before[&how]
     };
-    // One run per packet, because the programs see only the traffic of tasks.
+    // Each program runs once per packet of the task, because it is attached to the agent's cgroup and sees no other
+    // traffic.
     assert_eq!(ran(ProgramAttachType::CgroupInetEgress), DATAGRAMS);
     assert_eq!(ran(ProgramAttachType::CgroupInetIngress), DATAGRAMS);
     assert_eq!(

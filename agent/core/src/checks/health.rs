@@ -39,8 +39,8 @@ impl Health {
     ) -> Health {
         let grace = check.grace_period_seconds();
         Health {
-            // A task that was reported unhealthy is past its grace period, so an earlier success is irrelevant. The failure
-            // count ensures that its next success is reported.
+            // After a restart, treat any reported health as "has passed": a task that was reported unhealthy is past
+            // its grace period anyway. `failures` is at least 1 for such a task, so that its next success is reported.
             passed: reported.is_some(),
             failures: if reported == Some(false) { failures.max(1) } else { 0 },
             limit: check.consecutive_failures().max(1),

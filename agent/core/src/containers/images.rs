@@ -11,7 +11,8 @@ use crate::core::Core;
 use crate::tasks::TaskKey;
 
 impl Core {
-    /// Shows the progress of a pull to the framework. An executor's time to subscribe does not run meanwhile.
+    /// Reports the progress of an image pull to the framework. An executor's registration timeout is suspended during
+    /// the pull.
     pub(super) fn container_pulling(&mut self, now: Now, id: &ContainerId, progress: &str) {
         match self.live_owner(id) {
             Some(Owner::Task(key)) => self.report_progress(now, &key, progress),
@@ -33,7 +34,8 @@ impl Core {
         }
     }
 
-    /// Skips the report while an earlier update is unacknowledged, so that reports cannot pile up.
+    /// Reports the progress of an image pull as a status update. Skips the report while an earlier update is
+    /// unacknowledged, so that reports cannot pile up.
     fn report_progress(&mut self, now: Now, key: &TaskKey, progress: &str) {
         let is_waiting = self.tasks.get(key).is_some_and(|task| !task.is_being_killed());
         if is_waiting && self.updates.pending(key).next().is_none() {

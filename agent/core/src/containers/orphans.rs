@@ -21,7 +21,7 @@ impl Orphans {
         output.when_durable(|after| Effect::Destroy { container: id.clone(), after });
     }
 
-    /// Forgets a destroyed orphan, and lets the shell forget it too.
+    /// Forgets a destroyed orphan. Also emits the deletion of its record, which makes the containerizer drop its state.
     pub(super) fn remove(&mut self, id: &ContainerId, output: &mut Output) {
         self.0.remove(id);
         output.persist(vec![Change::DeleteContainer(id.clone())]);

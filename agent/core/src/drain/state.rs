@@ -1,4 +1,4 @@
-//! [`DrainState`]: the drain in force, kept in step with its record and its view.
+//! [`DrainState`]: the active drain. Every change also updates the checkpoint and the API's view.
 
 use std::time::Duration;
 

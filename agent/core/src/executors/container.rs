@@ -12,7 +12,7 @@ use crate::effect::{Change, Effect, ViewChange};
 use crate::tasks::Failure;
 
 impl Core {
-    /// Stops the time that a new executor has to subscribe, until its images are pulled.
+    /// Suspends a new executor's registration timeout until its images are pulled.
     pub(crate) fn suspend_registration_timeout(&mut self, key: &ExecutorKey) {
         self.executors.update(key, Executor::start_pulling);
     }
@@ -98,7 +98,8 @@ impl Core {
         }
     }
 
-    /// Notifies the master without retries, as Mesos does. The next registration lists the remaining executors.
+    /// Tells the master that an executor exited. As in Mesos, the message is not retried; if it is lost, the master
+    /// sees in the next registration that the executor is gone.
     pub(super) fn send_executor_exited(&mut self, key: &ExecutorKey, ending: Ending) {
         let Some(link) = self.link.registered_id() else { return };
         let wait_status = match ending {

@@ -48,7 +48,7 @@ pub(crate) struct Executor {
     stream: Option<ExecutorStreamId>,
     /// Monotonic deadline for subscribing or for exiting.
     due_ns: Option<u64>,
-    /// The container waits for its images, so the time to subscribe does not run.
+    /// The container's images are being pulled, so the registration timeout is suspended.
     pulling: bool,
     /// The live tasks with their resources, including the queued tasks.
     tasks: BTreeMap<TaskId, Resources>,
@@ -85,7 +85,8 @@ impl Executor {
         }
     }
 
-    /// Creates an executor whose container is launched with the resources of its `first` tasks. [`Self::adopt`] adds them.
+    /// Creates an executor whose container is launched with the resources of its `first` tasks. The caller must still
+    /// add each task with [`Self::adopt`].
     pub(super) fn with_tasks(
         info: Arc<v1::ExecutorInfo>,
         role: String,
@@ -175,7 +176,8 @@ impl Executor {
         self.phase == ExecutorPhase::Subscribed && self.stream.is_some()
     }
 
-    /// Returns whether all tasks ended before any was delivered. Such an executor might wait forever.
+    /// Returns whether all of the executor's tasks ended before any was delivered. Such an executor might wait forever
+    /// for a task.
     pub(super) fn is_unneeded(&self) -> bool {
         !self.used && self.tasks.is_empty()
     }
@@ -216,7 +218,7 @@ impl Executor {
         self.due_ns = None;
     }
 
-    /// Stops the time that a new executor has to subscribe.
+    /// Suspends the registration timeout while the executor's images are pulled.
     pub(super) fn start_pulling(&mut self) {
         if self.phase == ExecutorPhase::Registering {
             self.pulling = true;
@@ -224,7 +226,7 @@ impl Executor {
         }
     }
 
-    /// Gives a new executor its full time to subscribe.
+    /// Restarts the registration timeout from the beginning, once the images are pulled.
     pub(super) fn finish_pulling(&mut self, now: Now, config: &Config) {
         self.pulling = false;
         if self.phase == ExecutorPhase::Registering {
@@ -323,7 +325,7 @@ impl Executor {
     }
 }
 
-/// The cause with which the tasks of an exited executor end.
+/// The reason why an executor exited. It determines the terminal status of the executor's tasks.
 pub(super) enum ExitCause {
     Limitation(Limitation),
     Failure(Failure),

@@ -247,8 +247,9 @@ impl Core {
         if !launch.launch_executor {
             return;
         }
-        // The master accounts for the new executor until it hears of an exit. As in Mesos, a running executor with the same id is
-        // shut down, because the master cannot tell the two apart.
+        // The master counts the new executor's resources as used until it is told that the executor exited, so report
+        // an exit. If an executor with the same id is running, shut it down as Mesos does, because the master cannot
+        // tell the two apart.
         if self.executors.contains(key) {
             self.shut_down_executor(now, key);
         } else {

@@ -11,8 +11,9 @@ pub(crate) struct Batch {
     pub(super) group: bool,
 }
 
-/// The undelivered tasks of an executor. Each waits for a resize of the container. Resizes are numbered from 1, and effects
-/// call that number `grant`. Number 0 is the size at the container's launch.
+/// The undelivered tasks of an executor. Each task waits until the container has been resized to include its resources.
+/// Resizes are numbered from 1; the number is the `grant` field of effects and events. Number 0 stands for the
+/// container's initial size.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     /// Batches in the order of their arrival, each with the resize that adds its resources.
@@ -32,7 +33,7 @@ impl Queue {
         self.batches.iter().map(|(batch, _)| batch)
     }
 
-    /// Queues a batch behind the next resize.
+    /// Queues a batch for delivery after the container's next resize.
     pub(super) fn push(&mut self, batch: Batch) {
         self.batches.push_back((batch, self.requested + 1));
     }
@@ -57,7 +58,8 @@ impl Queue {
         self.requested += 1;
     }
 
-    /// Returns the number of the resize to run now. Requests that arrive during a resize are merged into the next resize.
+    /// Starts the requested resize and returns its sequence number. Requests that arrive during a resize are merged
+    /// into the next resize.
     pub(super) fn begin_resize(&mut self) -> Option<u64> {
         if self.resizing || self.confirmed >= self.requested {
             return None;

@@ -126,7 +126,7 @@ impl Core {
             return self.shut_down_executor(now, key);
         }
         self.executors.update(key, |executor| executor.start_timeout(now, &self.config));
-        // The restart may have interrupted a resize. Queued tasks wait until it is repeated.
+        // The restart may have interrupted a resize, so repeat it. Queued tasks wait until the resize is done.
         self.resize_executor(key);
     }
 }

@@ -21,7 +21,7 @@ impl Core {
         cause: KillCause,
     ) {
         if self.executors.get(key).is_none_or(Executor::is_terminating) {
-            // The task ends with its executor.
+            // The executor is terminating, and the task will end with it.
             return;
         }
         if self.tasks.get(task).is_some_and(Task::is_undelivered) {
@@ -58,8 +58,8 @@ impl Core {
         }
     }
 
-    /// Shuts executors down because their framework was removed or the agent is leaving. The agent's default grace period is the
-    /// maximum, even for a shutdown in progress.
+    /// Shuts executors down because their framework was removed or the agent is leaving. Their grace period is capped
+    /// at the agent's default, even if a shutdown is already in progress.
     pub(crate) fn shut_down_executors(&mut self, now: Now, include: impl Fn(&ExecutorKey) -> bool) {
         let latest_ns = now.plus(self.config.executor_shutdown_grace);
         for key in self.executors.keys().into_iter().filter(include) {

@@ -23,7 +23,7 @@ impl Core {
         self.executors.update(key, |executor| executor.connect(stream, &mut self.output));
         let Some(executor) = self.executors.get(key) else { return };
         if executor.is_terminating() || self.departure.has_begun() {
-            // The grace period keeps running.
+            // The executor is terminating or the agent is leaving: send SHUTDOWN without restarting the grace period.
             return self.send_event(key, event::Type::Shutdown, |_| {});
         }
         if executor.must_subscribe() {
@@ -65,7 +65,8 @@ impl Core {
         self.publish_executor(key);
     }
 
-    /// Returns the tasks that were lost in transit, and the queued batches whose secrets were lost in a restart of the agent.
+    /// Returns the tasks that can no longer be delivered: tasks that were sent but are not among those the executor
+    /// `received`, and queued batches whose secrets were lost in an agent restart.
     fn undeliverable_tasks(&self, key: &ExecutorKey, received: &BTreeSet<TaskId>) -> Vec<TaskKey> {
         let Some(executor) = self.executors.get(key) else { return Vec::new() };
         let unconfirmed = |task: &Task| !task.is_undelivered() && task.latest().is_none();
@@ -92,7 +93,7 @@ impl Core {
             tasks.extend(self.update_task(task, Task::deliver));
             self.record_task(task, &mut changes);
         }
-        // The checkpoint precedes the event, so that a restarted agent never delivers a task twice.
+        // Checkpoint the delivery before sending the event, so that a restarted agent never delivers a task twice.
         self.output.persist(changes);
         for task in &keys {
             self.publish_task(task);

@@ -94,8 +94,8 @@ impl Core {
         }
     }
 
-    /// Handles the unacknowledged updates of a SUBSCRIBE. Updates up to a task's latest status were accepted before, even if the
-    /// agent no longer remembers their uuids.
+    /// Handles the unacknowledged updates that an executor resends in SUBSCRIBE. Updates up to and including a task's
+    /// latest status are duplicates, even if the agent no longer remembers their uuids.
     pub(super) fn replay_updates(
         &mut self,
         now: Now,

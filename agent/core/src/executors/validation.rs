@@ -50,7 +50,8 @@ pub(super) fn update(status: &v1::TaskStatus, executor: &ExecutorId) -> Result<(
             "Received Call from executor {executor} with invalid source, expecting 'SOURCE_EXECUTOR'"
         ));
     }
-    // Mesos refuses only TASK_STAGING. The other two states would hide a running task's resources from operators.
+    // Mesos refuses only TASK_STAGING. Mezzo refuses two more states, in which the operator API would not count the
+    // resources of a task that is still running.
     let state = status.state();
     if matches!(state, TaskState::TaskStaging | TaskState::TaskUnreachable | TaskState::TaskUnknown)
     {

@@ -20,8 +20,8 @@ use crate::tasks::Tasks;
 const ALL_BYTES_MAX: usize = 192 << 20;
 /// Memory limit for the tasks and executors of a single framework.
 const FRAMEWORK_BYTES_MAX: usize = 96 << 20;
-/// Maximum number of tasks and executors, including ended tasks with unacknowledged updates. A registration lists each of them,
-/// and each task then resends an update.
+/// Maximum number of tasks and executors, including ended tasks with unacknowledged updates. The limit bounds the size
+/// of a registration, and the number of updates that are resent after it.
 const MEMBERS_MAX: usize = 16_000;
 
 #[derive(Debug)]
@@ -138,8 +138,8 @@ impl Frameworks {
         ))
     }
 
-    /// Checks that a framework may add `count` tasks and executors. A principal may have only as many as remain free, so that
-    /// other principals can still launch tasks.
+    /// Checks that a framework may add `count` tasks and executors. The total of its principal must not exceed the
+    /// number of slots that are currently free, so that other principals can still launch tasks.
     pub(crate) fn check_count(&self, info: &v1::FrameworkInfo, count: usize) -> Result<(), String> {
         let free = MEMBERS_MAX.saturating_sub(self.members);
         if self.members + count <= free {

@@ -20,7 +20,7 @@ pub enum RecoverError {
         field: String,
         was: String,
         is: String,
-        /// Text before the message's last remedy: just "or", or a further remedy that ends in "or".
+        /// Text that precedes the last remedy in the message: "or ", or an additional remedy followed by ", or ".
         or: &'static str,
     },
     /// A checkpointed reservation or volume does not fit into the configured resources.
@@ -48,7 +48,8 @@ pub(crate) fn reapply(
     let mut total = read(configured)?;
     let Some(record) = record else { return Ok(total) };
     for kept in read(&record.total)?.filter(Resource::is_made_by_operation).iter() {
-        // A configuration in JSON may name a volume, too.
+        // The volume may already be part of the configured resources, because `--resources` in JSON can declare
+        // volumes.
         if total.contains_resource(kept) {
             continue;
         }

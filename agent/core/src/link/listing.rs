@@ -1,9 +1,10 @@
-//! Lists of tasks, executors, operations and frameworks for the master.
+//! The lists of tasks, executors, operations and frameworks in a registration.
 //!
-//! An agent whose registration the master cannot accept stays out of the cluster, and frameworks choose most of the content of a
-//! registration. The agent therefore applies the master's limits itself. If the full lists exceed a limit, every entry starts with
-//! minimal detail and gets more detail while the limits allow it. The smallest entries go first, so a framework with large
-//! entries loses only its own detail.
+//! The master rejects a registration that exceeds its size limits, which would lock the agent out of the cluster.
+//! Frameworks control most of the content, so the agent enforces these limits itself.
+//!
+//! If the full lists are too large, every entry starts at minimal detail and gets more detail while the limits allow
+//! it. Small entries get their detail first, so a framework with large entries affects only itself.
 
 mod entry;
 mod size;
@@ -16,7 +17,8 @@ use self::size::Size;
 
 /// Maximum size of the lists at [`Detail::Brief`]. The limit on the number of tasks keeps minimal entries below this size.
 const BRIEF_BYTES_MAX: usize = 32 << 20;
-/// Maximum size that full descriptions add. Both limits together leave 16 of the master's 64 MiB for the agent's resources.
+/// Maximum number of bytes that full descriptions may add to the lists. The master accepts 64 MiB, so this limit and
+/// `BRIEF_BYTES_MAX` leave 16 MiB for the agent's resources.
 const FULL_BYTES_MAX: usize = 16 << 20;
 
 /// Returns a registration that contains only the lists of the entries.

@@ -10,7 +10,8 @@ use crate::input::LinkId;
 impl Core {
     /// Registers over a new link, unless the agent's resources are about to change.
     pub(crate) fn register_if_ready(&mut self) {
-        // A new agent offers all resources of its host, so the containers of its predecessor must be gone first.
+        // A new agent offers all resources of its host, so it registers only after the previous agent's containers are
+        // destroyed.
         let awaits_orphans = self.identity.id().is_none() && !self.orphans.is_empty();
         if awaits_orphans || self.operations.is_creating_volumes() {
             return;
@@ -20,7 +21,8 @@ impl Core {
         self.send_register(id, digest);
     }
 
-    /// Returns `None` if the master needs the full list: a digest cannot show which tasks have ended or are abandoned.
+    /// Returns a digest of the tasks, which replaces the task list in a registration. Returns `None` if the master
+    /// needs the full list: a digest cannot show which tasks have ended or are abandoned.
     fn task_digest(&self) -> Option<TaskDigest> {
         if self.tasks.iter().any(|(_, task)| task.has_ended() || task.is_abandoned()) {
             return None;

@@ -22,7 +22,7 @@ const DEFERRED_MAX: usize = 4096;
 #[derive(Debug, Default)]
 pub(crate) struct Link {
     connection: Option<Connection>,
-    /// The last master accepted a digest in place of the task list. This flag is not checkpointed.
+    /// The last master accepted a digest of the tasks in place of the task list. This flag is not checkpointed.
     takes_digests: bool,
 }
 
@@ -36,7 +36,8 @@ struct Connection {
     timeout: Duration,
     /// Monotonic time of the latest message.
     last_message_ns: u64,
-    /// Monotonic time of the next check for silence. Messages do not move this deadline.
+    /// Monotonic time at which to check next whether the master has timed out. Incoming messages do not move this
+    /// deadline.
     due_ns: Option<u64>,
     /// Messages that wait for a volume operation, in the order of their arrival.
     deferred: VecDeque<MasterToAgent>,
@@ -133,7 +134,8 @@ impl Link {
         self.connection.as_ref()?.due_ns
     }
 
-    /// Returns the link and its timeout if the master was silent for that long. Otherwise schedules the next check.
+    /// Returns the link and its timeout if no message arrived from the master within that timeout. Otherwise schedules
+    /// the next check.
     pub(super) fn check_silence(&mut self, now: Now) -> Option<(LinkId, Duration)> {
         let connection = self.connection.as_mut()?;
         let due_ns = Now { mono_ns: connection.last_message_ns, ..now }.plus(connection.timeout);

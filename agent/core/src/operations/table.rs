@@ -180,7 +180,7 @@ impl Operations {
         self.updates.push(now, request.uuid, Update { uuid, terminal: true, body }).is_ok()
     }
 
-    /// Forgets an operation whose only update is acknowledged. Returns `None` for a wrong uuid.
+    /// Forgets an operation once its status update is acknowledged. Returns `None` if the uuid does not match.
     pub(super) fn acknowledge(
         &mut self,
         now: Now,

@@ -34,7 +34,7 @@ impl Core {
         );
         let status =
             self.failure_status(now, &key, &Failure::dropped(Reason::ExecutorTerminated, message));
-        // If this answer is lost, the framework repeats the kill.
+        // This status update is not retried: if it is lost, the framework repeats the kill.
         self.send_status_once(&key, status, Position::NONE);
     }
 
@@ -79,8 +79,8 @@ impl Core {
         self.send_sigterm(key);
     }
 
-    /// Kills a task whose framework was removed or whose agent is leaving. No client can see such a task or kill it again, so the
-    /// agent's default grace period is the maximum.
+    /// Kills a task whose framework was removed or whose agent is leaving. No client can see such a task or kill it
+    /// again, so its grace period is capped at the agent's default.
     pub(crate) fn kill_abandoned(&mut self, now: Now, key: &TaskKey) {
         let grace = self.kill_grace(key).min(self.config.kill_grace);
         self.kill_task(now, key, Some(grace), KillCause::Requested);

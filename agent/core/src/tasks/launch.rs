@@ -127,7 +127,8 @@ impl Core {
         }
     }
 
-    /// Checks that `count` new tasks and executors with a total size of `bytes`, and their updates, fit into the framework's share.
+    /// Checks the framework's limits before a launch: `count` new tasks and executors of `bytes` in total, and their
+    /// status updates, must fit.
     pub(crate) fn check_capacity(
         &self,
         framework: &FrameworkId,
@@ -159,8 +160,9 @@ impl Core {
         if may_stay && self.updates.check_capacity(&key.0).is_ok() {
             return self.report(now, key, status, changes);
         }
-        // A framework that never acknowledges could pile up rejections without limit. If this update is lost, the master ends the
-        // task when the agent registers without it.
+        // Send this rejection once without storing it. Otherwise a framework that never acknowledges could pile up
+        // rejections without limit. If the update is lost, the master ends the task at the next registration, which
+        // does not list it.
         changes.extend(self.remove_task(key));
         self.output.persist(changes);
         self.send_status_once(key, status, self.output.position());

@@ -36,7 +36,7 @@ impl Core {
         startup: Startup,
         observed: &BTreeMap<ContainerId, Observed>,
     ) {
-        // Earlier releases stored statuses of any depth.
+        // Earlier releases did not limit the nesting of container ids in statuses, so apply the limit now.
         record.updates.iter_mut().chain(&mut record.latest).for_each(limit_nesting);
         let task = Task::from_record(now, &record, &self.containers);
         let framework = record.framework_info.unwrap_or_default();
@@ -66,7 +66,7 @@ impl Core {
         if let Some(executor) = task.executor_key(&key) {
             self.rejoin_executor(now, &executor, &key);
         } else if let Some(container) = task.container().cloned() {
-            // The container's own record may be lost.
+            // Add the container here too, because its own record may be lost.
             self.containers.add(container.clone(), Owner::Task(key.clone()));
             let found = observed.get(&container).cloned().unwrap_or(Observed::NotStarted);
             self.resume_command(now, &key, &container, found);

@@ -51,7 +51,8 @@ impl TaskSpec {
         let Some(redacted) = info.without_secrets() else {
             return TaskSpec { info: Arc::new(info), raw, with_secrets: None, bytes };
         };
-        // The task cannot be delivered after a restart, so its record needs no data either.
+        // Secrets are never checkpointed, so this task cannot be delivered after a restart. Its record therefore does
+        // not need the `data` either.
         let mut spec = Self::encode(without_data(&redacted).unwrap_or(redacted));
         spec.with_secrets = Some(TaskForExecutor { raw, info: Arc::new(info) });
         spec.bytes += bytes;
@@ -127,7 +128,8 @@ impl TaskSpec {
             .map_or_else(|| self.raw.clone(), |info| info.encode_to_vec().into())
     }
 
-    /// Returns the resources for the container's record, which must not grow with the description.
+    /// Returns the task's resources for the container's record. The resources of a large description are merged, so
+    /// that the record stays small.
     pub(crate) fn resources_for_record(&self) -> Vec<v1::Resource> {
         if self.raw.len() > INLINE_BYTES_MAX {
             merged_resources(&self.info.resources)
@@ -137,7 +139,8 @@ impl TaskSpec {
     }
 }
 
-/// Returns the memory of a task that was decoded from `raw`. Both forms share the task's data.
+/// Returns the memory that a task takes in decoded and encoded (`raw`) form together. The two forms share the `data`
+/// field.
 pub(crate) fn memory_of_task(info: &v1::TaskInfo, raw: &Bytes) -> usize {
     let shared = info.data.as_ref().map_or(0, Bytes::len);
     let decoded = decoded_size::<v1::TaskInfo>(raw).unwrap_or(raw.len());

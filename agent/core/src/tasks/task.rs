@@ -52,7 +52,7 @@ pub(crate) struct Task {
 #[derive(Clone, Debug)]
 pub(crate) struct Assignment {
     pub(crate) executor: ExecutorId,
-    /// Position of the launch that brought the task.
+    /// Position (term and sequence number) of the master's launch message that contained the task.
     pub(crate) position: LaunchPosition,
     /// The tasks of that launch form a task group.
     pub(crate) group: bool,

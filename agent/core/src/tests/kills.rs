@@ -237,7 +237,8 @@ fn agent_killed_while_leaving_destroys_orphans_and_rejoins() {
     assert!(world.core.info().is_some_and(|info| info.id.is_none()));
 }
 
-/// The first Ctrl-C makes `mezzo dev` leave this way. A second Ctrl-C kills it while a task ignores SIGTERM.
+/// In `mezzo dev`, the first Ctrl-C makes the agent end its tasks and leave. A second Ctrl-C kills the agent while a
+/// task still ignores SIGTERM.
 #[test]
 fn agent_killed_while_ending_tasks_recovers_them() {
     let mut world = World::registered();
@@ -276,7 +277,8 @@ fn disconnected_agent_still_leaves() {
     assert!(world.transcript().contains("left None"));
 }
 
-/// Neither a kill policy nor an earlier kill with an unlimited grace period lets a task outlive its framework.
+/// Once its framework is removed, a task gets only the default grace period, even if its kill policy or an earlier kill
+/// allows more.
 #[test]
 fn framework_removal_caps_task_grace_period() {
     let for_ever =

@@ -49,7 +49,7 @@ fn reregistration_lists_tasks_and_resends_updates() {
     );
 }
 
-/// The agent falls back to the list once a task has ended, or when the master asks.
+/// The agent sends the full task list instead of the digest once a task has ended, or when the master asks for it.
 #[test]
 fn reregistration_uses_digest_if_master_accepts_it() {
     let mut world = World::registered();

@@ -1,4 +1,5 @@
-//! A core with a model of its shell around it: records, links, and effects as one line of text each.
+//! Test harness: a core with a simulated shell, which keeps the checkpoint records and the links, and formats each
+//! effect as one line of text.
 
 mod checks;
 mod disk_space;

@@ -275,7 +275,7 @@ fn restart_completes_interrupted_volume_removal() {
     let lines = world.transcript();
     assert!(lines.starts_with("persist synced total"), "{lines}");
     assert!(lines.contains("remove volumes disk(dynamic web)[volume v]:100 after 1"), "{lines}");
-    // A later volume with the same name is left alone.
+    // A new volume that reuses the name must not be removed.
     world.register(LINK, TERM);
     world.apply(4, create("v"));
     world.made(4, Ok(()));

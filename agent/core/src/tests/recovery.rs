@@ -112,7 +112,7 @@ fn recovers_container_without_record_through_its_task() {
     assert!(world.records.tasks.is_empty() && world.records.containers.is_empty());
 }
 
-/// The reverse case: no task record names the container.
+/// The container has a record, but no task record names it.
 #[test]
 fn destroys_container_whose_task_record_is_lost() {
     let task_lost = |world: &mut World| {

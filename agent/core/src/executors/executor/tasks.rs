@@ -34,12 +34,13 @@ impl Executor {
         &self.resources
     }
 
-    /// Queues tasks behind the next resize. [`Self::adopt`] adds them.
+    /// Queues tasks for delivery after the container's next resize. The caller must also add each task with
+    /// [`Self::adopt`].
     pub(crate) fn enqueue(&mut self, batch: Batch) {
         self.queue.push(batch);
     }
 
-    /// Adds a new or recovered task. After a recovery, [`Self::rebuild_queue`] follows when all tasks are recovered.
+    /// Adds a new or recovered task. During recovery, call [`Self::rebuild_queue`] after all tasks have been added.
     pub(crate) fn adopt(&mut self, id: TaskId, resources: &[v1::Resource]) {
         // The resources were validated at the launch.
         let resources = Resources::from_proto(resources).unwrap_or_default();
@@ -70,7 +71,8 @@ impl Executor {
         true
     }
 
-    /// Removes the next batch if the executor is ready and its container has the batch's resources.
+    /// Removes and returns the next batch of tasks, if the executor is ready and its container has been resized for
+    /// them.
     pub(crate) fn next_delivery(&mut self) -> Option<Batch> {
         if !self.is_ready() {
             return None;
@@ -84,7 +86,8 @@ impl Executor {
         self.queue.request_resize();
     }
 
-    /// Returns the number of the resize to run now, unless a resize is in progress or none was requested.
+    /// Starts the requested resize and returns its sequence number. Returns `None` if a resize is in progress or none
+    /// was requested.
     pub(crate) fn begin_resize(&mut self) -> Option<u64> {
         self.queue.begin_resize()
     }

@@ -53,7 +53,8 @@ impl Entry<'_> {
                 0
             }
             Entry::Framework(info) => {
-                // A shortened FrameworkInfo would be worse than none, because a master that has lost its registry stores it.
+                // List a FrameworkInfo completely or not at all. A master that has lost its registry would store a
+                // shortened copy as the real description.
                 register.frameworks.extend((detail != Detail::Minimal).then(|| info.clone()));
                 0
             }
@@ -61,7 +62,7 @@ impl Entry<'_> {
     }
 }
 
-/// Returns the entry of a task and the number of its ranges.
+/// Returns the entry of a task, and the number of ranges (such as port ranges) in its resources.
 fn listed_task(key: &TaskKey, task: &Task, detail: Detail) -> (AgentTask, usize) {
     let framework_id = key.0.to_string();
     let (mut info, latest) = match detail {
@@ -105,7 +106,8 @@ fn listed_executor(info: &v1::ExecutorInfo, detail: Detail) -> v1::ExecutorInfo 
     }
 }
 
-/// Returns the entry of an operation. The master has the request, and gets the whole status with the next update.
+/// Returns the entry of an operation. It can be shortened, because the master already has the request and gets the full
+/// status with the next update.
 fn listed_operation(operation: &AgentOperation, detail: Detail) -> AgentOperation {
     if detail == Detail::Full {
         return operation.clone();

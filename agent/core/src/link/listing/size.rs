@@ -4,7 +4,7 @@ use mezzo_proto::decoded_size;
 use mezzo_proto::internal::v1::{AgentToMaster, Register};
 use prost::{Message, encoding};
 
-/// The master accepts a message of 64 MiB that takes 256 MiB when decoded.
+/// Ratio of the master's limits on a message: 256 MiB in memory after decoding, to 64 MiB on the wire.
 const DECODED_BYTES_PER_BYTE: usize = 4;
 /// The master's limit on the port ranges of executors and unknown tasks. The agent cannot tell which tasks the master knows.
 const RANGES_MAX: usize = 5000;
@@ -19,7 +19,7 @@ const REGISTER: u32 = 1;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Size {
-    /// The encoded length, or the equivalent of the decoded size if that is larger.
+    /// The encoded length, or the decoded size divided by `DECODED_BYTES_PER_BYTE`, whichever is larger.
     pub(super) bytes: usize,
     ranges: usize,
     frameworks: usize,
@@ -35,7 +35,8 @@ impl Size {
         {
             return None;
         }
-        // Check the whole message as the master does, because the limit on nesting counts from its top.
+        // Check the lists inside the enclosing message, as the master does, because nesting depth is counted from the
+        // outermost message.
         let mut message = Vec::new();
         encoding::message::encode(REGISTER, lists, &mut message);
         let decoded = decoded_size::<AgentToMaster>(&message).ok()?;

@@ -22,8 +22,7 @@ pub(crate) enum KillCause {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Kill {
-    /// Time of the first kill request. After a restart of the agent, the monotonic time is zero if the request is older
-    /// than this process.
+    /// Time of the first kill request. If the request was made before the agent restarted, its monotonic part is zero.
     pub(super) requested: Now,
     pub(super) grace: Duration,
     /// The grace period that overrides the task's kill policy in the executor's KILL event.
@@ -70,7 +69,7 @@ impl Task {
         }
     }
 
-    /// Notes a kill that the executor carries out. The executor also times the grace period.
+    /// Records a kill that is delegated to the task's executor. The executor also enforces the grace period.
     pub(crate) fn delegate_kill(&mut self, now: Now, grace: Option<Duration>, cause: KillCause) {
         let kill = self.kill.get_or_insert(Kill {
             requested: now,
@@ -91,7 +90,8 @@ impl Task {
         Some(event::Kill { task_id: self.info().task_id.clone(), kill_policy })
     }
 
-    /// Makes a requested kill part of the drain, as Mesos does. Returns whether there was such a kill.
+    /// If a requested kill is in progress, changes its cause to the drain, as Mesos does. Returns whether there was
+    /// such a kill.
     pub(crate) fn attribute_kill_to_drain(&mut self) -> bool {
         let Some(kill) = self.kill.as_mut().filter(|kill| kill.cause == KillCause::Requested)
         else {

@@ -29,7 +29,7 @@ pub(super) fn written(world: &World) -> usize {
     persisted.flatten().map(bytes).sum()
 }
 
-/// Acknowledges every update that arrives. Returns their uuids' first bytes.
+/// Acknowledges every update that arrives. Returns the first byte of each update's uuid.
 fn acknowledge_all(world: &mut World) -> Vec<u8> {
     let mut arrived = Vec::new();
     while let Some(sent) = world.effects.iter().filter_map(update).next_back() {

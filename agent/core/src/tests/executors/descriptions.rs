@@ -116,7 +116,7 @@ fn task_runs_on_with_summary_if_description_is_lost() {
 
 #[test]
 fn recovery_deletes_stale_descriptions() {
-    // After a downgrade, another task took the same id.
+    // While the agent was downgraded, another task reused the task id.
     let (mut world, container) = start(&large_task(), framework(&[]));
     world.records.tasks.values_mut().for_each(|record| record.summarized = false);
     world.restart(config(), &[(&container, RUNS)]);

@@ -173,7 +173,8 @@ fn rejects_default_executor_with_advice() {
     assert_eq!(world.exits(), [-1], "the master must learn that the executor does not exist");
 }
 
-/// Neither its own grace period nor an earlier SHUTDOWN keeps an executor alive without its framework.
+/// Once its framework is removed, an executor gets only the default grace period, even if it has a longer one or is
+/// already shutting down.
 #[test]
 fn framework_removal_caps_executor_grace_period() {
     for shut_down_before in [false, true] {

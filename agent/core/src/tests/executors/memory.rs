@@ -149,7 +149,8 @@ fn acknowledged_status_is_shortened() {
     assert_eq!(world.latest("t").state(), TaskState::TaskRunning);
 }
 
-/// The attack: thousands of small tasks for one executor. Each launch used to add up and checkpoint the resources of all.
+/// The attack: thousands of small tasks for one executor. A launch must not add up and checkpoint the resources of all
+/// the executor's tasks.
 #[test]
 fn cost_of_launch_does_not_grow_with_executors_tasks() {
     let mut world = World::registered();

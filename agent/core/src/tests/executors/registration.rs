@@ -160,8 +160,8 @@ fn registers_despite_statuses_that_grow_when_decoded() {
     assert_eq!(world.accepted_registration().tasks.len(), 4600);
 }
 
-/// The attack: many frameworks, each with a large description and many roles. The master accepts 1000 unknown frameworks with
-/// 20,000 roles, and a removed framework is unknown.
+/// The attack: many frameworks, each with a large description and many roles. A registration may list at most 1000
+/// frameworks that the master does not know, with 20,000 roles in total. Removed frameworks count as unknown.
 #[test]
 fn registers_despite_many_large_frameworks() {
     for (name_bytes, roles) in [(63_000, 0), (1, 0), (1, 100)] {
@@ -197,7 +197,8 @@ fn registers_despite_repeated_port_ranges() {
     assert_eq!(register.executors[0].executor_info.as_ref().unwrap().resources, [ports]);
 }
 
-/// The attack: so many tasks that their ids alone fill the registration, or their updates the queue to the master.
+/// The attack: so many tasks that their ids alone overflow the registration, or that their updates overflow the send
+/// queue to the master.
 #[test]
 fn limits_number_of_tasks_per_principal() {
     let of = |principal: &str, id: &str| v1::FrameworkInfo {

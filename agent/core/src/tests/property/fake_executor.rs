@@ -95,7 +95,7 @@ impl ExecutorModel {
         None
     }
 
-    /// Breaks the connection of a run.
+    /// Breaks the connection of the executor in this container.
     pub(super) fn cut(&mut self, container: &ContainerId) -> Option<ExecutorStreamId> {
         self.runs.get_mut(container)?.stream.take()
     }
