@@ -539,7 +539,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_link_that_ends_is_dialled_again() {
+    async fn reconnects_after_link_closes() {
         let address = serve(DisconnectingMaster).await;
         let (mut inbox, keeping) = keep_linked(&address);
         let mut last = 0;
@@ -559,7 +559,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_leader_that_a_refusal_names_is_dialled_at_once() {
+    async fn follows_redirect_to_leader_without_backoff() {
         let leader = serve(DisconnectingMaster).await;
         let knows = serve(Follower(Some(leader))).await;
         let (mut inbox, _keeping) = keep_linked(&knows);

@@ -234,7 +234,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_are_in_mesos_units() {
+    fn statistics_are_in_mesos_units() {
         let of = Metered {
             framework: "f".into(),
             task: "t".into(),

@@ -243,7 +243,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_program_belongs_to_a_feature_and_the_other_way_round() {
+    fn programs_and_features_list_each_other() {
         let of_features = || Feature::ALL.iter().flat_map(|feature| feature.programs());
         for name in of_features() {
             assert!(PROGRAMS.iter().any(|program| program.name == *name), "{name}");

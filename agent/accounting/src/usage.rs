@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn copies_are_added_up() {
+    fn sums_per_cpu_copies() {
         let one = Counters { oom_kills: 1, read_bytes: 10, ..Counters::default() };
         let two = Counters { oom_kills: 2, forks: 5, ..Counters::default() };
         let both = [one, two];

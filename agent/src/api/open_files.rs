@@ -67,7 +67,7 @@ mod tests {
 
     /// Regression test: 21,000 followers of one file kept an agent from starting tasks.
     #[test]
-    fn a_caller_with_many_files_leaves_descriptors_to_others() {
+    fn limits_open_files_per_principal() {
         let files = OpenFiles::new(1600);
         let caller =
             |name: &str| Caller::new(Some(mezzo_access::Principal(name.into())), Arc::default());

@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_that_vanish_are_noticed() {
+    fn rejects_runtime_directory_of_another_agent() {
         let runtime = tempfile::tempdir().expect("a directory");
         let check = |id| check(runtime.path(), Path::new("/w"), id);
         check(None).expect("a first start");

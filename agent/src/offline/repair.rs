@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sound_store_is_left_alone() {
+    fn does_not_change_undamaged_store() {
         let work = tempfile::tempdir().expect("a directory");
         assert!(matches!(repair(work.path(), true), Err(SalvageError::Nothing { .. })));
         fill(work.path(), Batch::new().put(TASKS, &b"f\0t"[..], task("t", "1").encode_to_vec()));

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn small_machines_keep_half() {
+    fn small_machines_offer_half_of_their_capacity() {
         assert_eq!(spare(8192, 1024), 7168);
         assert_eq!(spare(2048, 1024), 1024);
         assert_eq!(spare(1000, 1024), 500);
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn gpus_are_detected_where_they_are_isolated() {
+    fn detects_gpus_only_with_gpu_isolator() {
         let with = |given: &str, gpus| {
             let given = format!("cpus:1;mem:64;disk:10;ports:[1-2]{given}");
             let all = resources(Some(&given), "*", Path::new("/"), gpus);

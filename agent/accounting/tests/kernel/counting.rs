@@ -47,7 +47,7 @@ fn stolen_ns() -> f64 {
 }
 
 #[test]
-fn waits_for_a_processor_are_measured_one_by_one() {
+fn histogram_counts_each_run_queue_delay() {
     let rig = Rig::new("delay");
     let accounting = rig.open();
     let task = rig.counted(&accounting, "task");
@@ -106,7 +106,7 @@ fn direct_io_is_counted_to_the_byte() {
 
 /// Runs 10,000 tasks in batches. Each sends one datagram, and the totals must add up.
 #[test]
-fn nothing_is_left_of_many_short_tasks() {
+fn short_tasks_leave_no_map_entries() {
     const TASKS: u64 = 500;
     const DATAGRAM: u64 = 20 + 8 + 10;
     // Slow machines run one round, because all rounds take many minutes on an emulated CPU.
@@ -188,7 +188,7 @@ fn admits_every_task_of_a_burst() {
 }
 
 #[test]
-fn nothing_is_left_of_tasks_that_were_granted_everything() {
+fn removal_deletes_port_and_device_grants() {
     const TASKS: u64 = 50;
     let rig = Rig::new("short");
     let accounting = rig.open();

@@ -38,7 +38,7 @@ fn reports_missing_requirements() {
 }
 
 #[test]
-fn without_type_information_ports_and_devices_are_guarded_all_the_same() {
+fn enforces_ports_and_devices_without_btf() {
     let rig = Rig::new("untyped");
     let mut options = rig.options();
     options.kernel_types = rig.directory.path().join("none");
@@ -61,7 +61,7 @@ fn without_type_information_ports_and_devices_are_guarded_all_the_same() {
 }
 
 #[test]
-fn a_full_map_refuses_the_task_and_keeps_nothing_of_it() {
+fn full_map_rejects_task_without_leaving_entries() {
     let rig = Rig::new("full");
     let mut options = rig.options();
     options.capacity = 2;

@@ -120,7 +120,7 @@ fn enforces_while_owner_is_stopped_killed_and_replaced() {
 }
 
 #[test]
-fn programs_are_replaced_without_a_gap_and_counters_go_on() {
+fn replacing_programs_keeps_enforcement_and_counters() {
     let rig = Rig::new("replace");
     let grant = ports(PortPolicy::Enforce, false, &[]);
     let first = rig.open();
