@@ -17,7 +17,7 @@ pub fn device(ctx: DeviceContext) -> i32 {
         return ALLOW;
     }
     let Some(state) = TASKS.get_ptr(task) else { return ALLOW };
-    // SAFETY: a value of a map; the context, which the verifier checks.
+    // SAFETY: the pointers refer to a map value and to the program's context, which the verifier checks.
     let (wanted, device_kind, major, minor) = unsafe {
         if (*state).guard_devices != 1 {
             return ALLOW;

@@ -12,9 +12,9 @@ use mezzo_agent_ebpf_common::{
 /// Default capacity; the loader can override it.
 const TASKS_MAX: u32 = 4096;
 const DEVICES_MAX: u32 = 65_536;
-/// Reports of denials are dropped, and counted, when the agent does not fetch them in time. Power of two.
+/// Size of the ring buffer for denials; a power of two. Events that do not fit are dropped and counted.
 const DENIALS_BYTES: u32 = 256 * 1024;
-/// The ends of containers and out-of-memory kills have a buffer that no flood of denials can fill. Power of two.
+/// Size of the ring buffer for exits and OOM kills; a power of two. It is separate so that denials cannot fill it.
 const ENDINGS_BYTES: u32 = 256 * 1024;
 
 #[map]

@@ -7,7 +7,7 @@ use mezzo_agent_ebpf_common::{Event, kind};
 use crate::kernel::{MM_COUNT_STRIDE, MM_COUNTS, MM_TOTAL, Pointer, TASK_COMM, TASK_MM, TASK_TGID};
 use crate::{report, scope};
 
-/// Order of the counters of a process' pages.
+/// Indexes into a process's RSS counters.
 const FILE: u64 = 0;
 const ANONYMOUS: u64 = 1;
 const SHARED: u64 = 3;

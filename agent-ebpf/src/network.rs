@@ -1,4 +1,4 @@
-//! Packets of a task's sockets, and the listeners that never called `bind`.
+//! Counts the packets of a task's sockets, and blocks listeners that never called `bind`.
 
 use aya_ebpf::bindings::{__sk_buff, bpf_sock};
 use aya_ebpf::helpers::generated::{bpf_sk_fullsock, bpf_tcp_sock};
@@ -93,7 +93,7 @@ unsafe fn may_receive(task: u64, counters: *mut Counters, protocol: u32, port: u
         return false;
     }
     let Some(ports) = PORTS.get_ptr(task) else { return true };
-    // SAFETY: a value of a map, as is `counters`.
+    // SAFETY: this pointer and `counters` refer to map values.
     unsafe {
         if (*ports).policy == policy::OFF || (*ports).ephemeral == 1 || (*ports).allows(port) {
             return true;
@@ -125,7 +125,7 @@ unsafe fn sample_round_trip(packet: *mut __sk_buff, counters: *mut Counters) {
         if connection.is_null() {
             return;
         }
-        // The kernel keeps eight times the smoothed time; 0 before the first measurement.
+        // The kernel stores the smoothed round-trip time multiplied by 8; it is 0 before the first measurement.
         let eightfold_us = (*connection).srtt_us;
         if eightfold_us != 0 {
             scope::add(&raw mut (*counters).tcp_rtt_sum_us, u64::from(eightfold_us >> 3));

@@ -42,7 +42,7 @@ pub fn post_bind6(ctx: SockContext) -> i32 {
 
 #[inline(always)]
 fn bind(ctx: &SockAddrContext) -> i32 {
-    // SAFETY: the context, which the verifier checks.
+    // SAFETY: the pointer refers to the program's context, which the verifier checks.
     let (port, protocol, family) = unsafe {
         let address = &*ctx.sock_addr;
         (address.user_port as u16, address.protocol, address.family)
@@ -70,7 +70,7 @@ fn bind(ctx: &SockAddrContext) -> i32 {
 
 #[inline(always)]
 fn post_bind(ctx: &SockContext) -> i32 {
-    // SAFETY: the context, which the verifier checks.
+    // SAFETY: the pointer refers to the program's context, which the verifier checks.
     let (port, protocol, family) = unsafe {
         let socket = &*ctx.sock;
         (socket.src_port as u16, socket.protocol, socket.family)

@@ -11,7 +11,7 @@ use crate::kernel::{
 use crate::maps::TASKS;
 use crate::{report, scope};
 
-/// All threads of the process end, with the code that the group has.
+/// Kernel flag: all threads of the process are exiting, with the exit code of the thread group.
 const SIGNAL_GROUP_EXIT: u32 = 4;
 
 /// `(struct task_struct *parent, struct task_struct *child)`

@@ -23,7 +23,7 @@ pub fn current_command() -> [u8; 16] {
 
 #[inline(always)]
 pub fn now() -> u64 {
-    // SAFETY: no arguments.
+    // SAFETY: the helper takes no arguments.
     unsafe { bpf_ktime_get_ns() }
 }
 

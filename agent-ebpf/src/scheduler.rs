@@ -19,7 +19,7 @@ pub fn sched_switch(ctx: BtfTracePointContext) -> i32 {
     let Some(running) = RUNNING.get_ptr_mut(0) else { return 0 };
     // SAFETY: the value is this processor's alone, and interrupts are off while threads are switched.
     let running = unsafe { &mut *running };
-    // SAFETY: no arguments.
+    // SAFETY: the helper takes no arguments.
     let now = unsafe { bpf_ktime_get_ns() };
     let task = scope::of_current();
     if running.thread == ctx.arg::<u64>(1)

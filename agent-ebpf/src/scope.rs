@@ -20,7 +20,7 @@ pub static LEVEL: Global<u32> = Global::new(0);
 /// Returns the task id of the current process, or 0 if it has no cgroup at that depth.
 #[inline(always)]
 pub fn of_current() -> u64 {
-    // SAFETY: takes a number.
+    // SAFETY: the helper takes only an integer.
     unsafe { bpf_get_current_ancestor_cgroup_id(LEVEL.load() as i32) }
 }
 
@@ -31,13 +31,13 @@ pub fn of_packet(packet: *mut __sk_buff) -> u64 {
     unsafe { bpf_skb_ancestor_cgroup_id(packet, LEVEL.load() as i32) }
 }
 
-/// The task that made a `struct sock`.
+/// Returns the id of the task that created a `struct sock`.
 #[inline(always)]
 pub fn of_socket(socket: Pointer) -> Option<u64> {
     of_cgroup(socket.follow(SOCK_CGROUP.load())?)
 }
 
-/// The task that a `struct task_struct` is in.
+/// Returns the id of the task that a thread (`struct task_struct`) belongs to.
 #[inline(always)]
 pub fn of_thread(thread: Pointer) -> Option<u64> {
     of_cgroup(thread.follow(TASK_CGROUPS.load())?.follow(CSS_SET_CGROUP.load())?)
@@ -79,7 +79,7 @@ pub unsafe fn add(counter: *mut u64, amount: u64) {
         );
     }
     #[cfg(not(target_arch = "bpf"))]
-    // SAFETY: guaranteed by the caller. Only lints are ever built for another target.
+    // SAFETY: guaranteed by the caller. This branch for non-BPF targets is compiled only for linting.
     unsafe {
         *counter += amount;
     }

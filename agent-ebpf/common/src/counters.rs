@@ -11,7 +11,7 @@ pub struct Flow {
     pub packets: u64,
 }
 
-/// Traffic of one family, by protocol of the socket and direction.
+/// Traffic of one address family (IPv4 or IPv6), by protocol and direction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(C)]
 #[cfg_attr(feature = "bytes", derive(zerocopy::FromBytes, zerocopy::IntoBytes))]
@@ -50,18 +50,18 @@ pub struct Counters {
     pub read_operations: u64,
     pub written_bytes: u64,
     pub write_operations: u64,
-    /// New processes, threads not counted.
+    /// Number of new processes; threads are not counted.
     pub forks: u64,
-    /// New programs.
+    /// Number of `exec` calls.
     pub execs: u64,
-    /// Ended processes, threads not counted.
+    /// Number of processes that exited; threads are not counted.
     pub exits: u64,
     pub oom_kills: u64,
     /// Refused `bind` calls; under `observe`, those that `enforce` would have refused.
     pub port_denials: u64,
     /// Connection attempts that were dropped because the listener's port is not allocated to the task.
     pub listen_drops: u64,
-    /// Datagrams received on ports that are not the task's: sockets that the kernel bound by itself.
+    /// Datagrams received on ports not allocated to the task, by sockets that the kernel bound implicitly.
     pub udp_unassigned: u64,
     /// Refused `open` and `mknod` calls on devices.
     pub device_denials: u64,
@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn buckets_double() {
+    fn delay_bucket_bounds_double() {
         assert_eq!(delay_bucket(0), 0);
         assert_eq!(delay_bucket(1023), 0);
         assert_eq!(delay_bucket(1024), 1);

@@ -32,6 +32,6 @@ pub struct DeviceKey {
     pub major: u32,
     /// A minor number, or [`ANY_MINOR`].
     pub minor: u32,
-    /// Zero.
+    /// Padding; always zero.
     pub reserved: u32,
 }

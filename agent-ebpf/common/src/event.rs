@@ -15,11 +15,11 @@ pub mod kind {
 
 /// The operation that was denied a port.
 pub mod denial {
-    /// By `bind` with this port.
+    /// The task called `bind` with an explicit port.
     pub const BIND: u64 = 1;
-    /// By `bind` without a port: the kernel chose this one.
+    /// The task called `bind` with port 0, and the kernel chose the reported port.
     pub const BIND_EPHEMERAL: u64 = 2;
-    /// By `listen` on a socket that was never bound; the kernel had not chosen a port yet.
+    /// The task called `listen` on an unbound socket; the kernel had not chosen a port yet.
     pub const LISTEN: u64 = 3;
 }
 
@@ -37,7 +37,7 @@ pub struct Event {
     pub kind: u32,
     /// Pid in the host's namespace.
     pub process: u32,
-    /// Name of its program, padded with zeros.
+    /// Command name of the process, padded with zeros.
     pub command: [u8; 16],
     /// 1 if the operation was blocked, 0 if it was only observed.
     pub enforced: u64,

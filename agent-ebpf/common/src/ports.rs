@@ -26,7 +26,7 @@ impl PortSet {
 
     #[inline(always)]
     pub fn contains(&self, port: u16) -> bool {
-        // The index comes from a number of 16 bits, so that the verifier sees that it is in range.
+        // Derive the index from a 16-bit number, so that the verifier can prove that it is in range.
         let word = usize::from(port >> 6);
         self.words[word] >> (port & 63) & 1 == 1
     }
@@ -44,7 +44,7 @@ impl PortSet {
 pub struct Ports {
     /// One of [`policy`].
     pub policy: u32,
-    /// 1: `bind` without a port, and `listen` without `bind`, may get whichever port the kernel chooses.
+    /// 1 if the task may use ephemeral ports: `bind` to port 0, or `listen` without `bind`.
     pub ephemeral: u32,
     /// The ports that the task was granted.
     pub allowed: PortSet,

@@ -17,7 +17,7 @@ pub const UNKNOWN_PROCESS: u32 = u32::MAX;
 pub struct Task {
     /// Host pid of the first process that called `exec`; 0 before that, or [`UNKNOWN_PROCESS`].
     pub first_process: u32,
-    /// 1: only the devices in the map may be used.
+    /// 1 if the task may use only the devices in the device map.
     pub guard_devices: u32,
     /// Rate limiter for denial reports: the theoretical arrival time of the generic cell rate algorithm, in
     /// `CLOCK_MONOTONIC` nanoseconds.
@@ -32,7 +32,7 @@ pub struct Task {
 pub struct About {
     /// SHA-256 of the object that the programs came from; zeros while they are being replaced.
     pub object: [u8; 32],
-    /// Id of the cgroup that they are attached to.
+    /// Id of the cgroup that the programs are attached to.
     pub root: u64,
     /// [`LAYOUT`](crate::LAYOUT).
     pub layout: u32,
@@ -46,9 +46,9 @@ pub struct About {
 #[cfg_attr(feature = "bytes", derive(zerocopy::FromBytes, zerocopy::IntoBytes))]
 #[cfg_attr(feature = "bytes", derive(zerocopy::Immutable, zerocopy::KnownLayout))]
 pub struct Settings {
-    /// 1: run-queue delays are also kept as histograms.
+    /// 1 if run-queue delays are also recorded as histograms.
     pub delays: u32,
-    /// Zero.
+    /// Padding; always zero.
     pub reserved: u32,
 }
 
