@@ -54,7 +54,7 @@ fn main() {
     let status = compiler.arg("-o").arg(&output).arg(&source).status();
     match status {
         Ok(status) if status.success() => {}
-        Ok(status) => panic!("{compiler:?} ended with {status}"),
+        Ok(status) => panic!("could not compile mezzo-init: {compiler:?} ended with {status}"),
         Err(error) => panic!("cannot run {compiler:?}: {error}"),
     }
 }

@@ -185,7 +185,7 @@ async fn task_opens_only_default_and_allowed_devices() {
     let said = cluster.mezzo(&["logs", "--stderr", "opens"]).expect("mezzo should run");
     assert_eq!(status.state(), TaskState::TaskFinished, "{status:?} {said:?}");
     let told = |cluster: &Cluster| {
-        (cluster.logged(Daemon::Agent, "a task was refused a device") >= 2).then_some(())
+        (cluster.logged(Daemon::Agent, "a task was denied access to a device") >= 2).then_some(())
     };
     cluster.wait("the refused devices to be logged", told).expect("the wait should succeed");
 }

@@ -109,7 +109,7 @@ pub enum StartError {
         #[source]
         source: io::Error,
     },
-    #[error("could not manage the sandboxes in {path}")]
+    #[error("could not start log rotation and garbage collection for the sandboxes in {path}")]
     Sandboxes {
         path: PathBuf,
         #[source]
@@ -124,12 +124,13 @@ pub enum StartError {
     #[error("could not set up the isolators")]
     Isolation(#[source] IsolationError),
     #[error(
-        "could not recover the isolation of running containers; tasks are untouched, start the agent again"
+        "could not recover the isolation of running containers; their tasks keep running; start \
+         the agent again"
     )]
     Recover(#[source] IsolatorError),
     #[error("could not start or reach mezzo-launcher")]
     Launcher(#[source] SpawnError),
-    #[error("could not read this boot's id")]
+    #[error("could not read the kernel's boot id")]
     BootId(#[source] io::Error),
     #[error("could not list the containers of mezzo-launcher")]
     List(#[source] ClientError),

@@ -26,20 +26,23 @@ impl Shared {
             match self.cgroups.guard_devices() {
                 Ok(true) => {
                     tracing::warn!(
-                        "device access is restricted by cgroup v1's controller: denials are neither counted nor reported"
+                        "eBPF cannot restrict device access, so the cgroup v1 devices controller \
+                         is used; denied accesses are neither counted nor reported"
                     );
                     DeviceGuard::Controller
                 }
                 Ok(false) => {
                     tracing::warn!(
-                        "device access is not restricted: there is no eBPF, and no devices controller of cgroup v1 either"
+                        "device access of tasks is not restricted: neither eBPF nor the cgroup v1 \
+                         devices controller is available"
                     );
                     DeviceGuard::Unguarded
                 }
                 Err(error) => {
                     tracing::warn!(
                         error = chain(&error),
-                        "device access is not restricted: there is no eBPF, and cgroup v1's controller cannot be used"
+                        "device access of tasks is not restricted: eBPF is unavailable, and the \
+                         cgroup v1 devices controller could not be set up"
                     );
                     DeviceGuard::Unguarded
                 }

@@ -145,7 +145,12 @@ impl Containerizer {
         };
         match ContainerTask::new(&self.shared, id.clone(), paths.sandbox) {
             Some(task) => self.spawn(task.launch(spec)),
-            None => fail(LaunchStage::Task, format!("container '{id}' exists already")),
+            None => fail(
+                LaunchStage::Task,
+                format!(
+                    "could not launch container '{id}': a container with this id already exists"
+                ),
+            ),
         }
     }
 
@@ -162,7 +167,11 @@ impl Containerizer {
         let update =
             Update { framework: framework.clone(), executor: executor.clone(), resources, grant };
         if !self.shared.mailboxes.send(container.as_str(), Message::Update(Box::new(update))) {
-            tracing::debug!(%container, grant, "could not update an unknown container");
+            tracing::debug!(
+                %container, grant,
+                "could not update the resources of a container: the agent does not know the \
+                 container"
+            );
         }
     }
 
@@ -170,7 +179,10 @@ impl Containerizer {
     /// passed on, and would hit the container's init.
     pub fn signal(&self, container: &ContainerId, signal: i32) {
         if !self.shared.mailboxes.send(container.as_str(), Message::Signal(signal)) {
-            tracing::debug!(%container, signal, "no such container to signal");
+            tracing::debug!(
+                %container, signal,
+                "could not send a signal to a container: the agent does not know the container"
+            );
         }
     }
 
@@ -204,14 +216,20 @@ impl Containerizer {
             if let Err(e) = fs::remove_file(&path)
                 && e.kind() != io::ErrorKind::NotFound
             {
-                tracing::warn!(path = %path.display(), error = %e, "could not remove an exit file");
+                tracing::warn!(
+                    path = %path.display(), error = %e,
+                    "could not remove the exit status file of a container"
+                );
             }
             mezzo_fault_points::hit!("agent.forget.launcher");
             if let Some(client) = shared.link.existing()
                 && let Err(e) = client.forget(id.as_str())
             {
                 // This is expected if an earlier launcher started the container.
-                tracing::debug!(container = %id, error = chain(&e), "the launcher could not forget a container");
+                tracing::debug!(
+                    container = %id, error = chain(&e),
+                    "the launcher could not remove a destroyed container from its list"
+                );
             }
         });
     }
@@ -263,9 +281,13 @@ impl Containerizer {
             (
                 Feature::Ports,
                 grant.ports.policy == PortPolicy::Off,
-                "--ports-policy is off, or --isolation has no ports",
+                "--ports-policy is off, or --isolation does not include 'ports'",
             ),
-            (Feature::Devices, grant.devices == Devices::Unguarded, "--isolation has no devices"),
+            (
+                Feature::Devices,
+                grant.devices == Devices::Unguarded,
+                "--isolation does not include 'devices'",
+            ),
         ];
         for (feature, unasked, reason) in unasked {
             let status = features.entry(feature).or_insert(Status::On);

@@ -82,7 +82,10 @@ impl LaunchError {
 
 impl From<JoinError> for LaunchError {
     fn from(error: JoinError) -> Self {
-        LaunchError { stage: LaunchStage::Task, message: format!("the agent failed: {error}") }
+        LaunchError {
+            stage: LaunchStage::Task,
+            message: format!("internal error of the agent during the launch: {error}"),
+        }
     }
 }
 

@@ -66,7 +66,8 @@ impl LauncherLink {
         {
             tracing::warn!(
                 error = chain(&error),
-                "could not reserve the agent's port: other users can listen on it while the agent is down"
+                "could not reserve the agent's port: other users could listen on that port while \
+                 the agent is down"
             );
         }
         *current = Some(connection);

@@ -114,7 +114,10 @@ pub(crate) fn recorded_ending(exit_file: &Path) -> Ending {
         Ok(None) => Ending::Unknown,
         Err(e) => {
             if e.kind() != io::ErrorKind::NotFound {
-                tracing::warn!(path = %exit_file.display(), error = %e, "could not read an exit file");
+                tracing::warn!(
+                    path = %exit_file.display(), error = %e,
+                    "could not read the exit status file of a container"
+                );
             }
             Ending::Unknown
         }

@@ -36,7 +36,7 @@ pub(crate) const NETWORK_FILES: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/et
 /// Failure to prepare the images of a container.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ProvisionError {
-    #[error("could not record that the container uses its images")]
+    #[error("could not protect the container's images from garbage collection")]
     Lease(#[from] StoreError),
     #[error("could not create {path}")]
     Create {
@@ -166,7 +166,8 @@ impl Provisioner {
             tracing::warn!(
                 container = %id,
                 error = chain(&error),
-                "could not remove a writable layer; the next start of the agent tries again"
+                "could not remove the writable image layer of a container; the agent tries again \
+                 at its next start"
             );
         }
     }

@@ -193,8 +193,8 @@ fn observe_without_launcher(
     Ok(match (process, recorded_ending(&exit_file)) {
         // The exit file is created just before the request to the launcher.
         (None, Ending::Unknown) if exit_file.exists() => {
-            let message = "the agent and its launcher ended while they started the command, \
-                           which may have run; try again";
+            let message = "the agent and its launcher both exited while starting the command, so it \
+                 is unknown whether the command ran; launch the task again";
             Observed::Failed { message: message.to_owned() }
         }
         (None, Ending::Unknown) => Observed::NotStarted,
@@ -238,7 +238,10 @@ fn remove_stale_exit_files(shared: &Shared, known: &BTreeSet<&str>) {
     let entries = match fs::read_dir(&dir) {
         Ok(entries) => entries,
         Err(e) => {
-            tracing::warn!(path = %dir.display(), error = %e, "could not look for stale exit files");
+            tracing::warn!(
+                path = %dir.display(), error = %e,
+                "could not list the exit status files of old containers"
+            );
             return;
         }
     };
@@ -250,7 +253,10 @@ fn remove_stale_exit_files(shared: &Shared, known: &BTreeSet<&str>) {
         if let Err(e) = fs::remove_file(entry.path())
             && e.kind() != io::ErrorKind::NotFound
         {
-            tracing::warn!(path = %entry.path().display(), error = %e, "could not remove a stale exit file");
+            tracing::warn!(
+                path = %entry.path().display(), error = %e,
+                "could not remove the exit status file of an old container"
+            );
         }
     }
 }

@@ -94,7 +94,7 @@ pub enum SandboxError {
         #[source]
         source: io::Error,
     },
-    #[error("could not point {path} to the newest run")]
+    #[error("could not point the symbolic link {path} to the newest sandbox")]
     Link {
         path: PathBuf,
         #[source]

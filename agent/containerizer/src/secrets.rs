@@ -30,7 +30,10 @@ pub enum SecretError {
     Withheld,
     #[error("secret '{name}' is referenced, but this agent was started without --secrets")]
     NoStore { name: String },
-    #[error("could not read secret '{name}' from --secrets, for role '{role}' or from all/")]
+    #[error(
+        "could not read secret '{name}' from the --secrets directory, under role '{role}' or \
+         under all/"
+    )]
     Read {
         name: String,
         role: String,
@@ -160,7 +163,9 @@ fn read_beneath(directory: &Path, name: &Path) -> io::Result<Vec<u8>> {
         .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_MAGICLINKS);
     let file = File::from(openat2(File::open(directory)?, name, how)?);
     if !file.metadata()?.is_file() {
-        return Err(io::Error::other("not a regular file; set or correct the reference's `key`"));
+        return Err(io::Error::other(
+            "the secret is not a regular file; set or correct `key` in the secret's reference",
+        ));
     }
     let mut data = Vec::new();
     file.take(MAX_BYTES + 1).read_to_end(&mut data)?;

@@ -103,7 +103,7 @@ impl Shared {
             layout = ?facts.layout(),
             isolation = isolators.names().join(","),
             root = config.cgroups_root,
-            "containers are ready"
+            "the containerizer is ready"
         );
         let images = Images::new(config.images.clone());
         Ok(Shared {

@@ -50,7 +50,10 @@ const LOST_AND_FOUND: &str = "lost+found";
 pub enum VolumeError {
     #[error("{volume} is not a persistent volume on a disk of the agent")]
     NoVolume { volume: String },
-    #[error("the {kind} disk of {volume} has no 'root'; name it in --resources")]
+    #[error(
+        "the {kind} disk of volume {volume} has no 'root' directory; set it in the agent's \
+         --resources"
+    )]
     NoRoot { volume: String, kind: &'static str },
     #[error("role '{role}' is too long for a directory name: the limit is {NAME_MAX} bytes")]
     LongRole { role: String },
@@ -59,13 +62,13 @@ pub enum VolumeError {
          again"
     )]
     Occupied { path: PathBuf },
-    #[error("could not create {path}: {source}")]
+    #[error("could not create the persistent volume {path}: {source}")]
     Make {
         path: PathBuf,
         #[source]
         source: io::Error,
     },
-    #[error("could not move {path} away: {source}")]
+    #[error("could not move the destroyed volume {path} aside for deletion: {source}")]
     Move {
         path: PathBuf,
         #[source]

@@ -27,19 +27,22 @@ const IN_MEMFD: u8 = 1;
 /// Failure to receive or decode a packet. The connection must be closed afterwards.
 #[derive(Debug, thiserror::Error)]
 pub enum ReceiveError {
-    #[error("could not receive a packet")]
+    #[error("could not receive a packet on the launcher's socket")]
     Socket(#[source] io::Error),
-    #[error("the packet has more than {PACKET_BUFFER} bytes or too many descriptors")]
+    #[error(
+        "a packet on the launcher's socket has more than {PACKET_BUFFER} bytes or too many file \
+         descriptors"
+    )]
     Truncated,
-    #[error("the packet has the unknown type {0}")]
+    #[error("a packet on the launcher's socket has the unknown type {0}")]
     Form(u8),
-    #[error("the file that holds the message is not a sealed memfd")]
+    #[error("a large launcher message was passed in a file that is not a sealed memfd")]
     Unsealed,
-    #[error("could not read a message from its memfd")]
+    #[error("could not read a launcher message from its memfd")]
     Memfd(#[source] io::Error),
-    #[error("the message has {0} bytes, but the limit is {MAX_MESSAGE}")]
+    #[error("a launcher message has {0} bytes, but the limit is {MAX_MESSAGE}")]
     TooLarge(u64),
-    #[error("could not decode a message")]
+    #[error("could not decode a launcher message")]
     Decode(#[source] prost::DecodeError),
 }
 
@@ -56,7 +59,7 @@ pub fn send_message(
     if length > MAX_MESSAGE {
         return Err(io::Error::new(
             io::ErrorKind::InvalidInput,
-            format!("the message has {length} bytes, {MAX_MESSAGE} are allowed"),
+            format!("a launcher message has {length} bytes, but the limit is {MAX_MESSAGE}"),
         ));
     }
     if length <= MAX_INLINE {

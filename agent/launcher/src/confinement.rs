@@ -43,17 +43,23 @@ pub(crate) struct ConfinementPlan {
 impl ConfinementPlan {
     pub fn new(spec: &Confinement) -> Result<Self, String> {
         let path = |bytes: &Vec<u8>| match bytes.first() {
-            Some(b'/') => text("a path of the confinement", bytes.clone()),
+            Some(b'/') => text("the confinement path", bytes.clone()),
             _ => Err(format!("{:?} is not an absolute path", String::from_utf8_lossy(bytes))),
         };
         if path_below(&spec.sandboxes, &spec.sandbox).is_none_or(<[u8]>::is_empty) {
-            return Err("the sandbox is outside the sandbox directory".to_owned());
+            return Err(
+                "the container's sandbox is not below the directory that holds all sandboxes"
+                    .to_owned(),
+            );
         }
         let is_hidden =
             |volume: &Vec<u8>| spec.hidden.iter().any(|top| path_below(top, volume).is_some());
         if let Some(volume) = spec.volumes.iter().find(|volume| !is_hidden(volume)) {
             let volume = String::from_utf8_lossy(volume);
-            return Err(format!("the volume {volume:?} is not in a hidden directory"));
+            return Err(format!(
+                "the volume {volume:?} cannot be made visible: it is not below any directory that \
+                 is hidden from the container"
+            ));
         }
         Ok(Self {
             read_only: spec.read_only.iter().map(path).collect::<Result<_, _>>()?,

@@ -65,7 +65,9 @@ impl Connection {
         }
         self.waiting_bytes += packet.len();
         if self.waiting_bytes > MAX_WAITING {
-            return Err(Lost(format!("more than {MAX_WAITING} bytes wait to be read")));
+            return Err(Lost(format!(
+                "the client reads too slowly: more than {MAX_WAITING} bytes are queued for it"
+            )));
         }
         self.waiting.push_back(packet);
         Ok(())
@@ -123,6 +125,6 @@ mod tests {
         assert!(!connection.is_waiting());
         assert_eq!(connection.waiting_bytes, 0);
         let Lost(reason) = (0..).find_map(|n| connection.send(packet(n)).err()).expect("lost");
-        assert!(reason.contains("wait to be read"), "{reason}");
+        assert!(reason.contains("reads too slowly"), "{reason}");
     }
 }

@@ -41,24 +41,24 @@ pub struct ServerConfig {
 /// A fatal error of the daemon.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    #[error("could not lock {path:?}")]
+    #[error("could not lock the launcher's lock file {path:?}")]
     Lock { path: PathBuf, source: io::Error },
     #[error("could not listen at {path:?}: another launcher is running")]
     Locked { path: PathBuf },
     #[error("could not listen at {path:?}")]
     Listen { path: PathBuf, source: io::Error },
-    #[error("could not open the log {path:?}")]
+    #[error("could not open the launcher's log file {path:?}")]
     Log { path: PathBuf, source: io::Error },
-    #[error("could not join the cgroup of {path:?}")]
+    #[error("could not move the launcher into the cgroup of {path:?}")]
     Cgroup { path: PathBuf, source: io::Error },
     #[error("could not copy mezzo-init into a memfd")]
     Init(#[source] io::Error),
-    #[error("could not become a daemon")]
+    #[error("could not set up the launcher as a daemon")]
     Daemon(#[source] io::Error),
-    #[error("could not wait for events")]
+    #[error("the launcher's event loop failed")]
     Events(#[source] io::Error),
     /// The launcher could not continue after an in-place upgrade.
-    #[error("could not resume after an upgrade: {reason}")]
+    #[error("the launcher could not resume after an in-place upgrade: {reason}")]
     Resume { reason: String, source: io::Error },
 }
 
@@ -133,7 +133,7 @@ pub fn resume(config: ResumeConfig) -> Result<(), ServeError> {
     let mut inherited = inherited_descriptors().map_err(wrap)?;
     name_process().and_then(|()| hide_memory()).map_err(wrap)?;
     default_signals();
-    let missing = || wrap(io::Error::other("the descriptor is not open"));
+    let missing = || wrap(io::Error::other("the file descriptor that --resume names is not open"));
     let state = inherited.remove(&config.state).map(File::from).ok_or_else(missing)?;
     let bytes = read_all(&state).map_err(wrap)?;
     let taken = init()

@@ -177,20 +177,26 @@ impl EnterPlan {
         }
         if call.output.contains(&b'/') {
             let output = String::from_utf8_lossy(&call.output);
-            return Err(format!("the output {output:?} must be in the working directory"));
+            return Err(format!(
+                "the output file {output:?} must be in the working directory; use a name without \
+                 '/'"
+            ));
         }
         let count = descriptors.len();
         let allowed = ENTER_DESCRIPTORS..=ENTER_DESCRIPTORS + MAX_CGROUPS;
         if !allowed.contains(&count) {
             return Err(format!(
-                "{count} descriptors came with the command, {} to {} are needed",
+                "the request to run a command in a container has {count} file descriptors, but {} \
+                 to {} are needed",
                 allowed.start(),
                 allowed.end()
             ));
         }
         let cgroup_procs = descriptors.split_off(ENTER_DESCRIPTORS);
         let fixed = <[OwnedFd; ENTER_DESCRIPTORS]>::try_from(descriptors);
-        let [pidfd, stdin, report] = fixed.map_err(|_| "descriptors are missing".to_owned())?;
+        let [pidfd, stdin, report] = fixed.map_err(|_| {
+            "the request to run a command in a container has too few file descriptors".to_owned()
+        })?;
         let mut arguments = vec![CHECK_NAME.to_owned(), text("the program", call.program)?];
         arguments.extend(texts("an argument", call.arguments)?);
         Ok(EnterPlan {

@@ -32,7 +32,10 @@ pub fn read_exit_file(file: &File) -> io::Result<Option<i32>> {
     };
     let text = String::from_utf8_lossy(&bytes[..end]);
     text.parse().map(Some).map_err(|error| {
-        io::Error::new(io::ErrorKind::InvalidData, format!("exit file holds {text:?}: {error}"))
+        io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!("the exit status file contains {text:?}, which is not a wait status: {error}"),
+        )
     })
 }
 

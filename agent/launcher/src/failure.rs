@@ -138,7 +138,8 @@ impl fmt::Display for Failure {
             Step::SharedMemory => f.write_str("mount /dev/shm"),
             Step::Pause => f.write_str("wait for the agent to isolate the container"),
             Step::Image => f.write_str(
-                "mount the image, which needs Linux 5.19 and a work directory on ext4, XFS or Btrfs",
+                "mount the image (this needs Linux 5.19 or later, and a work directory on ext4, \
+                 XFS or Btrfs)",
             ),
             Step::Rootfs => f.write_str("set up the root file system"),
             Step::Volume => f.write_str("mount a volume (see the task's stderr)"),

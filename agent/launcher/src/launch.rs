@@ -80,21 +80,26 @@ fn check_spec(spec: &ProcessSpec) -> Result<(), String> {
     }
     check_ids(spec.uid, spec.gid, &spec.groups)?;
     if spec.pid_namespace && !spec.mount_namespace {
-        return Err("a pid namespace needs a mount namespace for its /proc".to_owned());
+        return Err(
+            "a container with a PID namespace also needs a mount namespace, to mount its own /proc"
+                .to_owned(),
+        );
     }
     if let Some(name) = &spec.hostname {
         if !spec.uts_namespace {
-            return Err("a host name needs a uts namespace".to_owned());
+            return Err("a container with its own host name needs a UTS namespace".to_owned());
         }
         if name.is_empty() || name.len() > MAX_HOSTNAME {
             return Err(format!("host name {name:?} must have 1 to {MAX_HOSTNAME} bytes"));
         }
     }
     if !spec.mount_namespace && (spec.confinement.is_some() || !spec.secrets.is_empty()) {
-        return Err("confinement and secrets need a mount namespace".to_owned());
+        return Err(
+            "a container with confinement or secret files needs a mount namespace".to_owned()
+        );
     }
     if !spec.mount_namespace && (spec.rootfs.is_some() || !spec.mounts.is_empty()) {
-        return Err("images and volumes need a mount namespace".to_owned());
+        return Err("a container with an image or volumes needs a mount namespace".to_owned());
     }
     if spec.rootfs.as_ref().is_some_and(|rootfs| !rootfs.working_directory.starts_with(b"/")) {
         return Err("the working directory in an image must be absolute".to_owned());
@@ -106,16 +111,16 @@ fn check_spec(spec: &ProcessSpec) -> Result<(), String> {
 fn check_exit_file(exit_file: &OwnedFd) -> Result<(), String> {
     let mode = fcntl(exit_file, FcntlArg::F_GETFL).map(OFlag::from_bits_retain);
     if mode.map(|flags| flags & OFlag::O_ACCMODE) != Ok(OFlag::O_RDWR) {
-        return Err("the exit file must be open for reading and writing".to_owned());
+        return Err("the exit status file must be open for reading and writing".to_owned());
     }
     // The event loop reads this file when the container ends, and must not block.
     let status =
-        fstat(exit_file).map_err(|errno| format!("cannot examine the exit file: {errno}"))?;
+        fstat(exit_file).map_err(|errno| format!("cannot stat the exit status file: {errno}"))?;
     if SFlag::from_bits_retain(status.st_mode) & SFlag::S_IFMT != SFlag::S_IFREG {
-        return Err("the exit file must be a regular file".to_owned());
+        return Err("the exit status file must be a regular file".to_owned());
     }
     if usize::try_from(status.st_size).unwrap_or(0) < EXIT_RECORD_SIZE {
-        return Err(format!("the exit file must have {EXIT_RECORD_SIZE} bytes or more"));
+        return Err(format!("the exit status file must have {EXIT_RECORD_SIZE} bytes or more"));
     }
     Ok(())
 }
@@ -125,7 +130,10 @@ pub(crate) fn check_ids(uid: u32, gid: u32, groups: &[u32]) -> Result<(), String
         return Err(format!("{} is not a valid user or group id", u32::MAX));
     }
     if groups.len() > MAX_GROUPS {
-        return Err(format!("{} groups, {MAX_GROUPS} allowed", groups.len()));
+        return Err(format!(
+            "the user has {} supplementary groups, but the limit is {MAX_GROUPS}",
+            groups.len()
+        ));
     }
     Ok(())
 }
@@ -196,7 +204,7 @@ mod tests {
         check(|call| call.uid = u32::MAX, "not a valid user or group id");
         check(|call| call.groups = vec![u32::MAX], "not a valid user or group id");
         check(|call| call.mount_namespace = false, "mount namespace");
-        check(|call| call.hostname = Some("h".into()), "uts namespace");
+        check(|call| call.hostname = Some("h".into()), "UTS namespace");
         check(|call| call.environment = vec![b"A".to_vec()], "entry \"A\" is not");
         check(|call| call.environment = vec![b"=A".to_vec()], "entry \"=A\" is not");
         check(|call| call.program = b"a\0b".to_vec(), "zero byte at 1");

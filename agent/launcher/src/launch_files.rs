@@ -62,7 +62,7 @@ impl LaunchFiles<OwnedFd> {
                 })
             }
             _ => Err(format!(
-                "{count} descriptors came with the launch, {REQUIRED} to {} are needed",
+                "the launch request has {count} file descriptors, but {REQUIRED} to {} are needed",
                 REQUIRED + MAX_CGROUPS
             )),
         }

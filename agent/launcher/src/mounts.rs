@@ -34,7 +34,10 @@ pub(crate) struct Owners {
 /// Validates the mounts of a request. The error is a message for the client.
 pub(crate) fn check(mounts: &[Mount], has_rootfs: bool) -> Result<(), String> {
     if mounts.len() > MOUNTS_MAX {
-        return Err(format!("{} mounts, {MOUNTS_MAX} allowed", mounts.len()));
+        return Err(format!(
+            "the container has {} mounts, but the limit is {MOUNTS_MAX}",
+            mounts.len()
+        ));
     }
     for Mount { target, source, .. } in mounts {
         let target = path(target);
@@ -42,7 +45,9 @@ pub(crate) fn check(mounts: &[Mount], has_rootfs: bool) -> Result<(), String> {
             return Err(format!("the mount at {target:?} has no source"));
         }
         if target.is_absolute() && !has_rootfs {
-            return Err(format!("the mount at {target:?} needs a root file system"));
+            return Err(format!(
+                "the mount at the absolute path {target:?} needs a container with an image"
+            ));
         }
     }
     Ok(())

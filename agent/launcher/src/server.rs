@@ -171,7 +171,10 @@ impl Server {
         let result = self.event_loop();
         // The lock is still held, so this cannot remove a successor's socket.
         if let Err(error) = std::fs::remove_file(&self.endpoint.socket) {
-            log_line(format_args!("cannot remove {:?}: {error}", self.endpoint.socket));
+            log_line(format_args!(
+                "cannot remove the launcher's socket {:?}: {error}",
+                self.endpoint.socket
+            ));
         }
         result
     }
@@ -351,7 +354,10 @@ impl Server {
                     done
                 }
                 live => {
-                    let message = format!("{live} containers run; kill them first");
+                    let message = format!(
+                        "the launcher cannot shut down while {live} containers are running; kill \
+                         them first"
+                    );
                     Answer::from((RefusalCode::Running, message))
                 }
             },
@@ -409,21 +415,21 @@ impl Server {
         if held as u64 + RESERVED_FILES >= files {
             let live = self.table.live();
             let message = format!(
-                "{live} containers run, and the launcher may have no more than {files} files open; \
-                 raise the limit of open files (LimitNOFILE) and restart the launcher"
+                "the launcher has reached its limit of {files} open files with {live} running \
+                 containers; raise the limit of open files (LimitNOFILE) and restart the launcher"
             );
             return Answer::from((RefusalCode::Full, message));
         }
         let (reader, writer) = match pipe2(OFlag::O_CLOEXEC | OFlag::O_NONBLOCK) {
             Ok(ends) => ends,
-            Err(errno) => return failed(errno, "make a pipe".to_owned()),
+            Err(errno) => return failed(errno, "create the container's status pipe".to_owned()),
         };
         let token = self.next_token();
         // Register the pipe with epoll before the fork, so that nothing can fail once the process exists.
         if let Err(errno) =
             self.watch.epoll.add(&reader, EpollEvent::new(EpollFlags::EPOLLIN, token))
         {
-            return failed(errno, "watch a pipe".to_owned());
+            return failed(errno, "add the container's status pipe to epoll".to_owned());
         }
         mezzo_fault_points::hit!("launcher.launch.forking");
         let pid = match self.start(&plan, bounds, writer.as_fd()) {
@@ -471,7 +477,8 @@ impl Server {
                 Some(Err(ZygoteError::Failed(errno))) => return Err(cannot(errno)),
                 Some(Err(ZygoteError::Unknown)) => {
                     self.zygote = None;
-                    let message = "the zygote exited or timed out while creating the container";
+                    let message = "mezzo-zygote, the launcher's process that forks containers, \
+                         exited or timed out while creating the container";
                     return Err((RefusalCode::Uncertain, message.to_owned()).into());
                 }
                 Some(Err(ZygoteError::Gone)) => self.zygote = None,
@@ -571,7 +578,7 @@ impl Server {
     /// hold a copy.
     fn unwatch(&self, fd: BorrowedFd<'_>) {
         if let Err(errno) = self.watch.epoll.delete(fd) {
-            log_line(format_args!("cannot stop watching a descriptor: {errno}"));
+            log_line(format_args!("cannot remove a file descriptor from epoll: {errno}"));
         }
     }
 }

@@ -48,7 +48,10 @@ fn address(path: &Path) -> io::Result<(UnixAddr, Option<File>)> {
         return Ok((UnixAddr::new(path)?, None));
     }
     let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
-        return Err(io::Error::new(io::ErrorKind::InvalidInput, "the path names no file"));
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidInput,
+            "the socket path does not end in a file name",
+        ));
     };
     let flags = OFlag::O_PATH | OFlag::O_DIRECTORY;
     let directory = OpenOptions::new().read(true).custom_flags(flags.bits()).open(parent)?;

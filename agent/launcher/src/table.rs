@@ -64,8 +64,10 @@ impl Table {
     /// Checks that the id is unused and the table is not full.
     pub fn check_new(&self, id: &str) -> Result<(), (RefusalCode, String)> {
         if let Some(entry) = self.entries.get(id) {
-            let state = if entry.live.is_some() { "running" } else { "not yet forgotten" };
-            let message = format!("container {id:?} exists and is {state}; ids are used once");
+            let state =
+                if entry.live.is_some() { "running" } else { "still listed after its exit" };
+            let message =
+                format!("container {id:?} exists and is {state}; container ids cannot be reused");
             return Err((RefusalCode::Exists, message));
         }
         if self.by_pid.len() >= MAX_LIVE {
@@ -108,7 +110,10 @@ impl Table {
         self.live_pid(id)?;
         let live = self.entries.get(id).and_then(|entry| entry.live.as_ref());
         live.and_then(|live| live.context.as_ref()).ok_or_else(|| {
-            let message = format!("this launcher does not remember the launch of container {id:?}");
+            let message = format!(
+                "this launcher has not kept the user and environment of container {id:?}, so it \
+                 cannot run a command with them"
+            );
             (RefusalCode::Unknown, message)
         })
     }

@@ -31,9 +31,15 @@ pub enum UpgradeError {
     Compare { path: PathBuf, source: io::Error },
     #[error("could not run {path:?}")]
     Run { path: PathBuf, source: io::Error },
-    #[error("{path:?} did not report its state formats: {message}")]
+    #[error(
+        "the new launcher binary {path:?} did not report the state formats that it supports \
+         (--formats): {message}"
+    )]
     Unfit { path: PathBuf, message: String },
-    #[error("{path:?} cannot replace the running launcher, whose state has format {format}")]
+    #[error(
+        "{path:?} cannot replace the running launcher in place: it does not support the launcher's \
+         state format {format}"
+    )]
     Format { path: PathBuf, format: u32 },
     #[error("could not upgrade the launcher")]
     Upgrade(#[source] ClientError),

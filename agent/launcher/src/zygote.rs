@@ -88,7 +88,9 @@ impl Zygote {
         let zygote = Zygote { bounds, process, socket };
         match zygote.answer() {
             Some(_) => Ok(zygote),
-            None => Err(io::Error::other("the zygote could not apply its restrictions")),
+            None => Err(io::Error::other(
+                "mezzo-zygote could not drop its capabilities or install its seccomp filter",
+            )),
         }
     }
 

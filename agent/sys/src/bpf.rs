@@ -383,7 +383,7 @@ fn possible_processors() -> io::Result<usize> {
     let text = std::fs::read_to_string("/sys/devices/system/cpu/possible")?;
     last_number(&text)
         .map(|last| last + 1)
-        .ok_or_else(|| io::Error::other("malformed list of CPUs"))
+        .ok_or_else(|| io::Error::other("could not parse the kernel's list of possible CPUs"))
 }
 
 /// Returns the last number of a list such as `0-3,8-11`.

@@ -36,7 +36,11 @@ pub fn with_file_access<T: Send>(
             Ok(work())
         };
         let thread = thread::Builder::new().spawn_scoped(scope, as_user)?;
-        thread.join().unwrap_or_else(|_| Err(io::Error::other("a thread panicked")))
+        thread.join().unwrap_or_else(|_| {
+            Err(io::Error::other(
+                "the thread that accesses files with a user's permissions panicked",
+            ))
+        })
     })
 }
 

@@ -80,7 +80,10 @@ pub(crate) fn copy_process(
     child: impl FnOnce() -> i32,
 ) -> io::Result<i32> {
     if !NAMESPACE_FLAGS.contains(namespaces) {
-        return Err(io::Error::other(format!("cannot fork with the flags {namespaces:?}")));
+        return Err(io::Error::other(format!(
+            "cannot fork with the flags {namespaces:?}: only the supported namespace flags are \
+             allowed"
+        )));
     }
     let parent = match parent {
         Parent::This => 0,

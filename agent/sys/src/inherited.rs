@@ -18,7 +18,9 @@ static TAKEN: AtomicBool = AtomicBool::new(false);
 /// project always set.
 pub fn inherited_descriptors() -> io::Result<BTreeMap<RawFd, OwnedFd>> {
     if TAKEN.swap(true, Ordering::AcqRel) {
-        return Err(io::Error::other("the inherited descriptors have been taken already"));
+        return Err(io::Error::other(
+            "the inherited file descriptors can be taken only once, and were taken already",
+        ));
     }
     let mut found = BTreeMap::new();
     for entry in fs::read_dir("/proc/self/fd")? {

@@ -138,6 +138,10 @@ pub fn in_mount_namespace<T: Send>(
             }
             work()
         })?;
-        done.join().unwrap_or_else(|_| Err(io::Error::other("the namespace thread panicked")))
+        done.join().unwrap_or_else(|_| {
+            Err(io::Error::other(
+                "the thread that entered the container's mount namespace panicked",
+            ))
+        })
     })
 }

@@ -25,7 +25,11 @@ pub fn tcp_socket_beside(pidfd: BorrowedFd<'_>, ipv6: bool) -> io::Result<OwnedF
             // SAFETY: `socket` has just created this descriptor, so it has no other owner.
             Ok(unsafe { OwnedFd::from_raw_fd(number) })
         })?;
-        socket.join().unwrap_or_else(|_| Err(io::Error::other("the namespace thread panicked")))
+        socket.join().unwrap_or_else(|_| {
+            Err(io::Error::other(
+                "the thread that entered the container's network namespace panicked",
+            ))
+        })
     })
 }
 

@@ -37,7 +37,10 @@ pub fn send_packet(
     if descriptors.len() > MAX_DESCRIPTORS {
         return Err(io::Error::new(
             io::ErrorKind::InvalidInput,
-            format!("{} descriptors in one packet, {MAX_DESCRIPTORS} allowed", descriptors.len()),
+            format!(
+                "cannot send {} file descriptors in one packet; the limit is {MAX_DESCRIPTORS}",
+                descriptors.len()
+            ),
         ));
     }
     let mut control = [0u64; CONTROL_WORDS];

@@ -50,13 +50,13 @@ enum Stage {
 /// Failure to set up accounting and enforcement for a container.
 #[derive(Debug, thiserror::Error)]
 pub enum AdmitFailed {
-    #[error("the container has no directory in the cgroup v2 tree")]
+    #[error("could not find the container's cgroup v2 directory, which eBPF accounting needs")]
     NoCgroup(#[source] Option<io::Error>),
     #[error("could not add the container to eBPF accounting")]
     Admit(#[source] AdmitError),
     #[error(
-        "cannot enforce the container's ports as --ports-policy=enforce requires: {0}; fix that, or use \
-         --ports-policy=observe"
+        "could not restrict the container to its allocated ports, which --ports-policy=enforce \
+         requires: {0}; fix that, or use --ports-policy=observe"
     )]
     Unguarded(String),
 }
@@ -85,10 +85,11 @@ impl Accounts {
             ..Options::new(root, pins)
         });
         let stage = if !options.enabled {
-            Stage::Absent("it is switched off with --ebpf=off".to_owned())
+            Stage::Absent("eBPF is disabled with --ebpf=off".to_owned())
         } else if settings.is_none() {
             Stage::Absent(
-                "this machine has no cgroup v2 tree; mount one, for instance at /sys/fs/cgroup/unified"
+                "this machine has no cgroup v2 hierarchy; mount cgroup2, for example at \
+                 /sys/fs/cgroup/unified"
                     .to_owned(),
             )
         } else {
@@ -123,7 +124,8 @@ impl Accounts {
                 } else {
                     tracing::warn!(
                         containers = there.len(),
-                        "eBPF programs of an earlier agent stay attached for running containers"
+                        "eBPF is off, but the programs of the agent's previous run stay attached, \
+                         because containers are still running"
                     );
                 }
                 return;
@@ -216,7 +218,7 @@ impl Accounts {
                     execs = counters.execs,
                     port_denials = counters.port_denials,
                     device_denials = counters.device_denials,
-                    "final counters"
+                    "removed a container from eBPF accounting; these are its final counters"
                 );
             }
             Err(error) => {
@@ -327,7 +329,9 @@ impl Accounts {
     pub(crate) fn discard(&self) {
         let Some(settings) = &self.shared.settings else { return };
         if self.wait().is_some() {
-            self.shared.settle(Err("the agent has left".to_owned()));
+            self.shared.settle(Err(
+                "the agent has left the cluster and detached its eBPF programs".to_owned(),
+            ));
             self.stop();
         }
         if let Err(error) = mezzo_agent_accounting::discard(&settings.pins) {

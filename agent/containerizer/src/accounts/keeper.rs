@@ -44,12 +44,17 @@ pub(super) fn start(shared: Arc<Shared>, running: Running) {
     // Created before the thread starts, so that the stop signal can be sent right away.
     match EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK) {
         Ok(wake) => drop(shared.end.wake.set(wake)),
-        Err(errno) => return absent(&shared, format!("could not create an eventfd: {errno}")),
+        Err(errno) => {
+            return absent(
+                &shared,
+                format!("could not create the eventfd that stops the eBPF event thread: {errno}"),
+            );
+        }
     }
     let thread = std::thread::Builder::new().name("mezzo-accounts".to_owned());
     let keeper = Arc::clone(&shared);
     if let Err(error) = thread.spawn(move || keep(&keeper, &running)) {
-        absent(&shared, format!("could not start a thread: {error}"));
+        absent(&shared, format!("could not start the eBPF event thread: {error}"));
     }
 }
 
@@ -82,18 +87,18 @@ fn absent(shared: &Shared, reason: String) {
 
 fn open(shared: &Shared, running: &Running) -> Result<Accounting, String> {
     let Some(settings) = &shared.settings else {
-        return Err("there is no cgroup v2 tree".to_owned());
+        return Err("this machine has no cgroup v2 hierarchy".to_owned());
     };
     if let Err(error) = ensure_bpffs(&shared.options.bpffs) {
         // `Accounting::open` reports what is missing and how to fix it.
-        tracing::debug!(%error, "could not mount a bpffs");
+        tracing::debug!(%error, "could not mount the BPF file system (bpffs)");
     }
     let describe = |error: OpenError| chain(&error).to_string();
     let orphans = shared.options.agents();
     if let Err(error) = discard_orphans(&orphans, &settings.pins) {
         tracing::warn!(
             error = describe(error),
-            "could not detach eBPF programs of a removed agent"
+            "could not detach the eBPF programs that a removed agent left behind"
         );
     }
     let accounting = Accounting::open(settings, running).map_err(describe)?;
@@ -111,7 +116,10 @@ fn listen(shared: &Shared) {
         events.descriptors().map(|fd| fd.try_clone_to_owned())
     };
     let [Ok(endings), Ok(refusals)] = descriptors else {
-        tracing::warn!("out of file descriptors; eBPF denials are counted but not logged");
+        tracing::warn!(
+            "the agent ran out of file descriptors; ports and devices that eBPF denies to tasks \
+             are counted but not logged"
+        );
         return;
     };
     loop {
@@ -121,7 +129,11 @@ fn listen(shared: &Shared) {
         match poll(&mut polled, PollTimeout::NONE) {
             Ok(_) | Err(Errno::EINTR) => {}
             Err(errno) => {
-                tracing::warn!(%errno, "could not poll eBPF events; denials are counted but no longer logged");
+                tracing::warn!(
+                    %errno,
+                    "could not poll for eBPF events; ports and devices that eBPF denies to tasks \
+                     are counted but no longer logged"
+                );
                 return;
             }
         }
@@ -157,7 +169,7 @@ fn log_refusal(holder: &Holder, event: &Event) {
         ),
         EventKind::DeviceDenied(device) => tracing::warn!(
             %framework, %task, %container, process, command, ?device,
-            "a task was refused a device"
+            "a task was denied access to a device that it is not allowed to use"
         ),
         _ => {}
     }
@@ -169,7 +181,7 @@ fn log_oom_kill(holder: &Holder, event: &Event) {
     if let EventKind::OomKill { anonymous, file, shared, total } = event.what {
         tracing::info!(
             %framework, %task, %container, process, command, anonymous, file, shared, total,
-            "the kernel killed a process: out of memory"
+            "the kernel's out-of-memory killer killed a process of a task"
         );
     }
 }

@@ -18,14 +18,15 @@ pub enum CgroupError {
     )]
     BadName { id: String },
     #[error(
-        "controller '{controller}' is not available in any mounted cgroup hierarchy; mount it, or leave its isolator out of --isolation"
+        "cgroup controller '{controller}' is not available in any mounted cgroup hierarchy; mount \
+         it, or leave its isolator out of --isolation"
     )]
     MissingController { controller: Controller },
     #[error(
         "cgroup root {path} is in use by another agent; stop it, or give this agent another --cgroups-root"
     )]
     RootInUse { path: PathBuf },
-    #[error("could not enable controllers '{controllers}' in {path}")]
+    #[error("could not enable the cgroup controllers '{controllers}' in {path}")]
     Enable {
         controllers: String,
         path: PathBuf,
@@ -38,44 +39,50 @@ pub enum CgroupError {
         #[source]
         source: io::Error,
     },
-    #[error("cgroup {path} exists already; the cgroup of a container is used once and must be new")]
+    #[error(
+        "cgroup {path} already exists; each container needs a new cgroup, so a container id cannot \
+         be reused"
+    )]
     NotFresh { path: PathBuf },
-    #[error("could not read {path}")]
+    #[error("could not read the cgroup file {path}")]
     Read {
         path: PathBuf,
         #[source]
         source: io::Error,
     },
-    #[error("expected a number in {path}, found '{text}'")]
+    #[error("expected a number in the cgroup file {path}, found '{text}'")]
     Malformed { path: PathBuf, text: String },
-    #[error("could not write '{value}' to {path}")]
+    #[error("could not write '{value}' to the cgroup file {path}")]
     Write {
         path: PathBuf,
         value: String,
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    #[error("limit was not applied: wrote '{wanted}' to {path}, but read back '{found}'")]
+    #[error(
+        "the kernel did not apply a cgroup limit: wrote '{wanted}' to {path}, but read back \
+         '{found}'"
+    )]
     NotApplied { path: PathBuf, wanted: String, found: String },
-    #[error("could not open {path} to add processes")]
+    #[error("could not open {path} to add processes to the cgroup")]
     OpenProcs {
         path: PathBuf,
         #[source]
         source: io::Error,
     },
-    #[error("could not kill the processes in {path}")]
+    #[error("could not kill the processes in cgroup {path}")]
     Kill {
         path: PathBuf,
         #[source]
         source: io::Error,
     },
-    #[error("could not watch {path}")]
+    #[error("could not watch {path} for cgroup events")]
     Watch {
         path: PathBuf,
         #[source]
         source: io::Error,
     },
-    #[error("processes {pids:?} in {path} are still running {waited_ms} ms after SIGKILL")]
+    #[error("processes {pids:?} in cgroup {path} are still running {waited_ms} ms after SIGKILL")]
     StillPopulated { path: PathBuf, pids: Vec<i32>, waited_ms: u64 },
     #[error("could not remove cgroup {path}")]
     Remove {

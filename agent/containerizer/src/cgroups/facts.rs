@@ -85,7 +85,7 @@ pub struct Facts {
 
 #[derive(Debug, thiserror::Error)]
 pub enum FactsError {
-    #[error("could not read {path}")]
+    #[error("could not read {path} to detect the cgroup layout")]
     Read {
         path: PathBuf,
         #[source]

@@ -55,7 +55,11 @@ pub(super) fn pids(text: &str) -> Vec<i32> {
 }
 
 /// Registers a descriptor with the tokio runtime.
-#[expect(deprecated, reason = "its successor is unsafe; an owned `File` is what makes it sound")]
+#[expect(
+    deprecated,
+    reason = "the replacement of this function is unsafe; the call is sound because the descriptor is \
+         owned"
+)]
 pub(crate) fn watch(file: impl Into<OwnedFd>, interest: Interest) -> io::Result<AsyncFd<File>> {
     AsyncFd::with_interest(File::from(file.into()), interest)
 }

@@ -80,7 +80,10 @@ fn enter(
     let procs = match &target.cgroup {
         Some(cgroup) => cgroup.procs_files().map_err(|error| failed(&error))?,
         None => {
-            return Err(StartError::Agent("the task's control groups are not known".to_owned()));
+            return Err(StartError::Agent(
+                "could not run the check in the task's cgroups: the agent did not find them"
+                    .to_owned(),
+            ));
         }
     };
     let client = launcher()
@@ -148,7 +151,9 @@ async fn outcome(socket: OwnedFd) -> io::Result<CheckOutcome> {
             Some(CheckReport::Ended(status)) => return Ok(ended(status)),
         }
     }
-    Ok(CheckOutcome::Failed("the command was killed".to_owned()))
+    Ok(CheckOutcome::Failed(
+        "the check command was killed before its exit status was reported".to_owned(),
+    ))
 }
 
 fn ended(status: i32) -> CheckOutcome {

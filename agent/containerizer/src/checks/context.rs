@@ -47,7 +47,11 @@ pub(super) fn run_as(target: &Target) -> io::Result<RunAs> {
 fn owner(sandbox: &Path) -> io::Result<User> {
     let uid = fs::symlink_metadata(sandbox)?.uid();
     let user = nix::unistd::User::from_uid(uid.into())?;
-    let user = user.ok_or_else(|| io::Error::other(format!("user {uid} has no name")))?;
+    let user = user.ok_or_else(|| {
+        io::Error::other(format!(
+            "user id {uid}, the owner of the task's sandbox, is not in the host's user database"
+        ))
+    })?;
     User::find(&user.name).map_err(io::Error::other)
 }
 

@@ -57,7 +57,7 @@ pub(super) async fn run_probe(
             None => return CheckOutcome::Answered(answer.status.as_u16()),
         }
     }
-    CheckOutcome::Failed(format!("more than {REDIRECTS_MAX} redirects"))
+    CheckOutcome::Failed(format!("the HTTP check was redirected more than {REDIRECTS_MAX} times"))
 }
 
 fn is_redirect(status: StatusCode) -> bool {
@@ -69,18 +69,20 @@ async fn ask(target: &Target, url: &LocalUrl) -> Result<ResponseHead, CheckOutco
     let stream = stream.map_err(|failed| match failed {
         network::Failed::Unavailable(why) => CheckOutcome::Unavailable(why),
         network::Failed::Refused(error) => {
-            CheckOutcome::Failed(format!("no connection to port {}: {error}", url.port))
+            CheckOutcome::Failed(format!("could not connect to port {}: {error}", url.port))
         }
     })?;
     let address = network::address(url.ipv6, url.port);
     let got = if url.https {
         let stream = tls::wrap(stream, address.ip()).await;
-        let stream = stream.map_err(|error| CheckOutcome::Failed(format!("TLS: {error}")))?;
+        let stream = stream.map_err(|error| {
+            CheckOutcome::Failed(format!("the TLS handshake with the task failed: {error}"))
+        })?;
         get(stream, &address.to_string(), &url.path).await
     } else {
         get(stream, &address.to_string(), &url.path).await
     };
-    got.map_err(|error| CheckOutcome::Failed(format!("no answer: {error}")))
+    got.map_err(|error| CheckOutcome::Failed(format!("no valid HTTP response: {error}")))
 }
 
 /// Sends one request on a new connection. The response body is not read.

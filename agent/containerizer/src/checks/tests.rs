@@ -150,7 +150,10 @@ async fn reports_status_and_follows_only_local_redirects() {
         assert_eq!(outcome, CheckOutcome::Answered(status), "{path}");
     }
     let outcome = run_probe(&task, http(port, "/round")).await;
-    assert_eq!(outcome, CheckOutcome::Failed("more than 10 redirects".to_owned()));
+    assert_eq!(
+        outcome,
+        CheckOutcome::Failed("the HTTP check was redirected more than 10 times".to_owned())
+    );
 }
 
 #[tokio::test]
@@ -162,10 +165,10 @@ async fn fails_without_valid_http_response() {
         other => panic!("{other:?}"),
     };
     let why = failed(run_probe(&task, http(port, "/")).await);
-    assert!(why.starts_with("no answer: "), "{why}");
+    assert!(why.starts_with("no valid HTTP response: "), "{why}");
     let port = server(|_| "HTTP/1.1 200 OK\r\n".to_owned() + &"X: y\r\n".repeat(100_000)).await;
     let why = failed(run_probe(&task, http(port, "/")).await);
-    assert!(why.starts_with("no answer: "), "{why}");
+    assert!(why.starts_with("no valid HTTP response: "), "{why}");
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let port = listener.local_addr().expect("address").port();
     // The kernel accepts the connection, but no response follows.
@@ -173,7 +176,7 @@ async fn fails_without_valid_http_response() {
     assert_eq!(why, "timed out after 0.2 s (timeout_seconds)");
     drop(listener);
     let why = failed(run_probe(&task, http(port, "/")).await);
-    assert!(why.starts_with(&format!("no connection to port {port}: ")), "{why}");
+    assert!(why.starts_with(&format!("could not connect to port {port}: ")), "{why}");
 }
 
 #[tokio::test]

@@ -113,7 +113,7 @@ fn unpack_tar(content: impl Read, tree: &Tree, context: &Context<'_>) -> Result<
         }
     }
     if entries == 0 {
-        return Err(FetchFault::BadArchive("it is empty or not a tar archive".into()));
+        return Err(FetchFault::BadArchive("the file is empty or not a tar archive".into()));
     }
     Ok(())
 }

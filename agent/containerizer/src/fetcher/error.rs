@@ -20,7 +20,8 @@ pub enum FetchFault {
     #[error("the URI is empty")]
     EmptyUri,
     #[error(
-        "the path is relative; give an absolute path, or a URI that begins with file://, http:// or https://"
+        "the URI is a relative path; give an absolute path, or a URI that begins with file://, \
+         http:// or https://"
     )]
     RelativePath,
     #[error(
@@ -38,25 +39,27 @@ pub enum FetchFault {
     #[error("`output_file` is `{name}`, which {rule}; give a relative path inside the sandbox")]
     OutputFile { name: String, rule: &'static str },
 
-    #[error("could not open it: {0}")]
+    #[error("could not open the file: {0}")]
     OpenSource(io::Error),
-    #[error("user id {uid} may not read it")]
+    #[error("the task's user (uid {uid}) has no permission to read the file")]
     NotReadable { uid: u32 },
-    #[error("it is not a regular file")]
+    #[error("the path is not a regular file")]
     NotAFile,
-    #[error("it is on procfs, whose files cannot be fetched; read it in the task itself")]
+    #[error("files on procfs (/proc) cannot be fetched; read the file in the task itself")]
     Procfs,
     #[error(
-        "its path has too many symbolic links, or a procfs link such as /proc/self/fd/0; use the resolved path"
+        "the path has too many symbolic links, or a procfs link such as /proc/self/fd/0; use the \
+         resolved path"
     )]
     Links,
     #[error(
-        "it is among the agent's own files, or in the sandbox or volume of a task; copy it to another directory and fetch it from there"
+        "the file is among the agent's own files, or in the sandbox or volume of a task; copy it \
+         to another directory and fetch it from there"
     )]
     Hidden,
-    #[error("could not read it: {0}")]
+    #[error("could not read the file: {0}")]
     ReadSource(io::Error),
-    #[error("could not use the agent's cache: {0}")]
+    #[error("could not use the agent's fetcher cache: {0}")]
     Cache(String),
 
     #[error("the server answered with status {status}{}", reason(.status))]
@@ -66,20 +69,23 @@ pub enum FetchFault {
     #[error("the server sent nothing for {seconds} seconds")]
     Stalled { seconds: u64 },
     #[error(
-        "the server sent {received} bytes in {seconds} seconds, and downloads slower than {minimum} bytes per second are ended; use a faster server"
+        "the server sent {received} bytes in {seconds} seconds, and downloads slower than \
+         {minimum} bytes per second are aborted; use a faster server"
     )]
     TooSlow { received: u64, seconds: u64, minimum: u64 },
-    #[error("the host was not found")]
+    #[error("the server's host name could not be resolved")]
     HostNotFound,
     #[error("the server redirected more than {limit} times")]
     Redirects { limit: u32 },
-    #[error("the request failed: {0}")]
+    #[error("the HTTP request failed: {0}")]
     Request(String),
     #[error("the download was interrupted after {bytes} bytes: {error}")]
     BrokeOff { bytes: u64, error: String },
-    #[error("it is larger than the limit of {limit} bytes")]
+    #[error("the file is larger than the limit of {limit} bytes")]
     TooLarge { limit: u64 },
-    #[error("its {algorithm} is {actual}, not {expected}; the content has changed or is damaged")]
+    #[error(
+        "the file's {algorithm} is {actual}, not {expected}; the content has changed or is damaged"
+    )]
     Mismatch { algorithm: &'static str, expected: String, actual: String },
 
     #[error("could not {step} `{path}` in the sandbox: {source}")]

@@ -61,7 +61,7 @@ mod tests {
         let refused = pace.count(20 * SECOND, 1).expect_err("too slow").to_string();
         assert_eq!(
             refused,
-            "the server sent 4 bytes in 60 seconds, and downloads slower than 1024 bytes per second are ended; use a faster server"
+            "the server sent 4 bytes in 60 seconds, and downloads slower than 1024 bytes per second are aborted; use a faster server"
         );
     }
 

@@ -171,7 +171,7 @@ mod tests {
             fault.to_string()
         };
         assert_eq!(say(" "), "the URI is empty");
-        assert!(say("a/b").starts_with("the path is relative; give an absolute path"));
+        assert!(say("a/b").starts_with("the URI is a relative path; give an absolute path"));
         assert_eq!(
             say("hdfs://x/y"),
             "the scheme `hdfs` is not supported; use an absolute path, file://, http:// or https://"

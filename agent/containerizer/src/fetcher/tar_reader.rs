@@ -85,7 +85,7 @@ impl<R: Read> TarReader<R> {
                 _ => return self.entry(&header, kind, size, extensions).map(Some),
             }
         }
-        let reason = format!("an entry has more than {EXTENSIONS_MAX} headers");
+        let reason = format!("a tar entry has more than {EXTENSIONS_MAX} headers");
         Err(FetchFault::BadArchive(reason))
     }
 
@@ -143,7 +143,9 @@ impl<R: Read> TarReader<R> {
             match self.reader.read(&mut block[filled..]).map_err(unreadable)? {
                 0 if filled == 0 => return Ok(None),
                 0 => {
-                    return Err(FetchFault::BadArchive("it ends in the middle of a header".into()));
+                    return Err(FetchFault::BadArchive(
+                        "the archive ends in the middle of a tar header".into(),
+                    ));
                 }
                 length => filled += length,
             }
@@ -159,7 +161,7 @@ impl<R: Read> TarReader<R> {
         let actual = sum(0..148) + 8 * u32::from(b' ') + sum(156..BLOCK);
         match header.cksum() {
             Ok(expected) if expected == actual => Ok(Some(header)),
-            _ => Err(FetchFault::BadArchive("a header does not match its checksum".into())),
+            _ => Err(FetchFault::BadArchive("a tar header does not match its checksum".into())),
         }
     }
 
@@ -180,7 +182,9 @@ impl<R: Read> TarReader<R> {
         self.padding_left = size.wrapping_neg() % BLOCK as u64;
         match size.checked_add(self.padding_left) {
             Some(_) => Ok(()),
-            None => Err(FetchFault::BadArchive(format!("it has an entry of {size} bytes"))),
+            None => Err(FetchFault::BadArchive(format!(
+                "a tar entry has an impossible size of {size} bytes"
+            ))),
         }
     }
 
@@ -189,7 +193,7 @@ impl<R: Read> TarReader<R> {
         let skipped =
             io::copy(&mut (&mut self.reader).take(rest), &mut io::sink()).map_err(unreadable)?;
         if skipped < rest {
-            return Err(FetchFault::BadArchive("it ends in the middle of a file".into()));
+            return Err(FetchFault::BadArchive("the archive ends in the middle of a file".into()));
         }
         (self.content_left, self.padding_left) = (0, 0);
         Ok(())
@@ -198,7 +202,9 @@ impl<R: Read> TarReader<R> {
 
 fn check_metadata(size: u64) -> Result<(), FetchFault> {
     if size > METADATA_MAX {
-        return Err(FetchFault::BadArchive(format!("it has a header of {size} bytes")));
+        return Err(FetchFault::BadArchive(format!(
+            "a tar header of {size} bytes exceeds the limit of {METADATA_MAX} bytes"
+        )));
     }
     Ok(())
 }
@@ -214,7 +220,7 @@ impl<R: Read> Read for TarReader<R> {
         if read == 0 {
             return Err(io::Error::new(
                 io::ErrorKind::UnexpectedEof,
-                "it ends in the middle of a file",
+                "the archive ends in the middle of a file",
             ));
         }
         self.content_left -= read as u64;
@@ -236,7 +242,7 @@ impl Extensions {
                 b"linkpath" => self.link = Some(value.to_vec()),
                 b"size" => {
                     let size = number().ok_or_else(|| {
-                        FetchFault::BadArchive("an entry's size is not a number".into())
+                        FetchFault::BadArchive("the size of a tar entry is not a number".into())
                     })?;
                     self.size = Some(size);
                 }

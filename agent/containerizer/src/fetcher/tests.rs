@@ -140,13 +140,13 @@ fn explains_why_local_file_cannot_be_fetched() {
     let place = Fixture::new();
     assert_eq!(
         place.fetch(uri("/nonexistent/x")).unwrap_err().to_string(),
-        "failed to fetch `/nonexistent/x`: could not open it: No such file or directory (os error 2)"
+        "failed to fetch `/nonexistent/x`: could not open the file: No such file or directory (os error 2)"
     );
-    assert_eq!(place.refuse(uri("/dev/null")), "it is not a regular file");
-    assert_eq!(place.refuse(uri("/etc")), "it is not a regular file");
+    assert_eq!(place.refuse(uri("/dev/null")), "the path is not a regular file");
+    assert_eq!(place.refuse(uri("/etc")), "the path is not a regular file");
     let small = Fixture::with(Limits { fetched_bytes: 4, ..Limits::default() });
     let five = small.source("five", b"12345");
-    assert_eq!(small.refuse(uri(&five)), "it is larger than the limit of 4 bytes");
+    assert_eq!(small.refuse(uri(&five)), "the file is larger than the limit of 4 bytes");
 }
 
 #[test]
@@ -195,7 +195,9 @@ fn verifies_checksums() {
     let wrong = "0".repeat(64);
     assert_eq!(
         place.refuse(uri(&format!("{file}#sha256={wrong}"))),
-        format!("its SHA-256 is {sha256}, not {wrong}; the content has changed or is damaged")
+        format!(
+            "the file's SHA-256 is {sha256}, not {wrong}; the content has changed or is damaged"
+        )
     );
 }
 
@@ -305,7 +307,7 @@ fn reports_stalled_interrupted_and_refused_downloads() {
     let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let refused = place.refuse(uri(&format!("http://{closed}/x")));
     assert!(
-        refused.starts_with("the request failed: ") && refused.contains("refused"),
+        refused.starts_with("the HTTP request failed: ") && refused.contains("refused"),
         "{refused}"
     );
 }
@@ -359,7 +361,9 @@ fn files_belong_to_the_task_and_are_read_with_its_permissions() {
         assert_eq!((metadata.uid(), metadata.gid()), (TASK.uid, TASK.gid), "{name}");
     }
     place.fetch_as(&closed, FileAccess { uid: 0, gid: 0, groups: &[] }).unwrap();
-    let sentence = format!("failed to fetch `{closed}`: user id 12345 may not read it");
+    let sentence = format!(
+        "failed to fetch `{closed}`: the task's user (uid 12345) has no permission to read the file"
+    );
     assert_eq!(place.fetch_as(&closed, TASK).unwrap_err().to_string(), sentence);
     std::os::unix::fs::chown(&closed, None, Some(12_347)).unwrap();
     place.fetch_as(&closed, FileAccess { groups: &[12_347], ..TASK }).unwrap();
@@ -474,7 +478,7 @@ fn rejects_special_files_without_opening_them() {
     let pipe = place.directory.path().join("pipe");
     nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
     for path in [pipe.to_str().unwrap(), "/dev/null", "/dev", "/dev/full"] {
-        assert_eq!(place.refuse(uri(path)), "it is not a regular file", "{path}");
+        assert_eq!(place.refuse(uri(path)), "the path is not a regular file", "{path}");
     }
 }
 

@@ -63,7 +63,7 @@ impl Tree {
             .map_err(|errno| fault("set the permissions of", path, errno))?;
         if let Some(modified) = modified {
             file.set_modified(modified).map_err(|source| FetchFault::Sandbox {
-                step: "set the time of",
+                step: "set the modification time of",
                 path: path.display().to_string(),
                 source,
             })?;
@@ -103,7 +103,7 @@ impl Tree {
         let (parent, name) = self.parent(path)?;
         remove(&parent, name, path)?;
         symlinkat(OsStr::from_bytes(target), &parent, name)
-            .map_err(|errno| fault("make the link", path, errno))?;
+            .map_err(|errno| fault("create the symbolic link", path, errno))?;
         self.set_owner(&parent, name, path)
     }
 
@@ -115,7 +115,7 @@ impl Tree {
             remove(&parent, name, path)?;
         }
         linkat(&from_parent, from_name, &parent, name, AtFlags::empty())
-            .map_err(|errno| fault("make the link", path, errno))
+            .map_err(|errno| fault("create the hard link", path, errno))
     }
 
     /// Opens or creates the parent directory of `path`, and returns it with the last component.
@@ -153,7 +153,7 @@ impl Tree {
     }
 
     fn make(&self, parent: &OwnedFd, name: &OsStr, path: &Path) -> Result<OwnedFd, FetchFault> {
-        let failed = |errno| fault("make the directory", path, errno);
+        let failed = |errno| fault("create the directory", path, errno);
         mkdirat(parent, name, Mode::from_bits_truncate(0o755)).map_err(failed)?;
         self.set_owner(parent, name, path)?;
         self.enter(parent, Path::new(name)).map_err(failed)

@@ -38,7 +38,7 @@ impl<R: Read> Read for Limited<R> {
         if let Some(left) = self.left.get() {
             let Some(rest) = left.checked_sub(read as u64) else {
                 return Err(io::Error::other(format!(
-                    "its list of entries has more than {} MiB",
+                    "the zip archive's list of entries takes more than {} MiB",
                     self.bytes_max >> 20
                 )));
             };

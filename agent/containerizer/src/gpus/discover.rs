@@ -39,7 +39,7 @@ pub fn discover(options: &GpuOptions) -> Result<Inventory, DiscoverError> {
         return Ok(inventory);
     }
     let library = options.nvml_library.as_ref();
-    tracing::debug!("asking NVML for GPUs");
+    tracing::debug!("querying the NVIDIA Management Library (NVML) for GPUs");
     match nvml::ask(library.map(|path| path.as_os_str()), Path::new("/dev")) {
         Answer::Found(inventory) => {
             tracing::info!(gpus = inventory.len(), "detected GPUs with NVML");
@@ -48,14 +48,18 @@ pub fn discover(options: &GpuOptions) -> Result<Inventory, DiscoverError> {
         Answer::Absent => match library {
             Some(path) => Err(DiscoverError::NoLibrary(path.clone())),
             None => {
-                tracing::info!("no GPUs: NVML is not installed, and --gpu-devices is not set");
+                tracing::info!(
+                    "no GPUs detected: the NVIDIA Management Library (NVML) is not installed, and \
+                     --gpu-devices is not set"
+                );
                 Ok(Inventory::default())
             }
         },
         Answer::Failed(error) => {
             tracing::warn!(
                 error = crate::chain(&error),
-                "no GPUs: NVML failed; check that the driver is loaded and matches the library's version"
+                "no GPUs detected: the NVIDIA Management Library (NVML) failed; check that the \
+                 driver is loaded and matches the library's version"
             );
             Ok(Inventory::default())
         }

@@ -45,7 +45,7 @@ impl Gpus {
         let new = assignments.of(container).is_empty();
         let gpus = assignments.assign(container, wanted)?;
         if new && !gpus.is_empty() {
-            tracing::info!(%container, gpus = gpus.join(","), "GPUs assigned");
+            tracing::info!(%container, gpus = gpus.join(","), "assigned GPUs to a container");
         }
         Ok(gpus)
     }
@@ -71,7 +71,10 @@ impl Gpus {
             if let Some(gpu) = self.find(id) {
                 gpus.push(gpu.id.clone());
             } else {
-                tracing::warn!(%container, id, "a container is assigned a GPU that no longer exists");
+                tracing::warn!(
+                    %container, id,
+                    "a recovered container was assigned a GPU that this machine no longer has"
+                );
                 gpus.push(id.clone());
             }
         }
@@ -98,7 +101,11 @@ impl Gpus {
                 return;
             }
             let gpus = self.of(container).join(",");
-            tracing::info!(%container, gpus, "waiting for a GPU whose previous container is being destroyed");
+            tracing::info!(
+                %container, gpus,
+                "a launch is waiting for a GPU until the GPU's previous container has been \
+                 destroyed"
+            );
             changed.await;
         }
     }

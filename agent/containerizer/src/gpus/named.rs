@@ -16,7 +16,7 @@ pub enum NamedError {
         "could not use a GPU's device node; correct the path, or load the driver that creates the node"
     )]
     Node(#[source] NodeError),
-    #[error("{path} is the same device as another entry; list each GPU once")]
+    #[error("{path} is the same device as another entry of --gpu-devices; list each GPU once")]
     Twice { path: PathBuf },
 }
 

@@ -34,7 +34,10 @@ pub(super) fn ask(path: Option<&OsStr>, nodes: &Path) -> Answer {
         Ok(gpus) => {
             let (inventory, twice) = Inventory::new(gpus);
             for gpu in twice {
-                tracing::warn!(id = gpu.id, path = %gpu.path.display(), "NVML reports a GPU twice");
+                tracing::warn!(
+                    id = gpu.id, path = %gpu.path.display(),
+                    "NVML reported the same GPU twice; ignoring the duplicate"
+                );
             }
             Answer::Found(inventory)
         }
@@ -47,7 +50,11 @@ fn list(path: &OsStr, nodes: &Path) -> Result<Vec<Gpu>, NvmlError> {
     let library = Nvml::builder().lib_path(path).init()?;
     let count = library.device_count()?;
     if count > GPUS_MAX {
-        tracing::warn!(count, used = GPUS_MAX, "NVML reports more GPUs than are supported");
+        tracing::warn!(
+            count,
+            used = GPUS_MAX,
+            "NVML reported more GPUs than the agent supports; ignoring the excess GPUs"
+        );
     }
     let mut gpus = Vec::new();
     for index in 0..count.min(GPUS_MAX) {

@@ -29,7 +29,7 @@ pub enum AllowedDevicesError {
     },
     #[error("--allowed-devices: {path} is not a device")]
     NoDevice { path: PathBuf },
-    #[error("--allowed-devices names a device that cannot be allowed")]
+    #[error("--allowed-devices lists a device with unsupported device numbers")]
     Node(#[source] NodeError),
 }
 

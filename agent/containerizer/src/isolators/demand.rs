@@ -38,8 +38,8 @@ pub enum DemandError {
     #[error("'gpus' is {0}, but must be a whole number")]
     FractionOfGpu(Scalar),
     #[error(
-        "the task asks for {wanted} GPUs but has {assigned}: this agent's other GPUs are in use; try again or use \
-         another agent"
+        "the task asks for {wanted} GPUs but was assigned {assigned}: this agent's other GPUs are \
+         in use; try again or use another agent"
     )]
     TooFewGpus { wanted: usize, assigned: usize },
     #[error("limit '{name}' is {value}, less than the {request} that the task asks for")]

@@ -137,5 +137,8 @@ impl Isolators {
 }
 
 fn log_unchecked_limit(container: &ContainerId, error: &IsolatorError) {
-    tracing::warn!(%container, error = chain(error), "could not check a limit of a container");
+    tracing::warn!(
+        %container, error = chain(error),
+        "could not check whether a container has exceeded a resource limit"
+    );
 }

@@ -34,11 +34,13 @@ pub struct Profiles {
 /// Failure to load a seccomp profile.
 #[derive(Debug, thiserror::Error)]
 pub enum SeccompError {
-    #[error("profile '{0}' was requested, but the agent has no --seccomp-config-dir")]
+    #[error("seccomp profile '{0}' was requested, but the agent has no --seccomp-config-dir")]
     NoDirectory(String),
-    #[error("'{0}' is not a valid file name")]
+    #[error(
+        "invalid seccomp profile name '{0}': must be the name of a file in --seccomp-config-dir"
+    )]
     Name(String),
-    #[error("could not read {}", path.display())]
+    #[error("could not read the seccomp profile {}", path.display())]
     Read {
         path: PathBuf,
         #[source]

@@ -129,7 +129,7 @@ fn rejects_fractional_or_missing_gpus() {
     assert_eq!(with(2.0, &["a", "b"]), Ok(2));
     let refused = with(2.0, &[]).expect_err("too few");
     assert!(
-        refused.starts_with("the task asks for 2 GPUs but has 0: this agent's other"),
+        refused.starts_with("the task asks for 2 GPUs but was assigned 0: this agent's other"),
         "{refused}"
     );
 }

@@ -139,7 +139,7 @@ async fn a_gpu_is_waited_for_until_its_last_container_is_gone() {
     assert_eq!(assign(&f, &early), None);
     f.containers.launch(early);
     let ContainerEvent::LaunchFailed { message, .. } = f.event().await else { panic!("fails") };
-    assert!(message.starts_with("the task asks for 1 GPUs but has 0"), "{message}");
+    assert!(message.starts_with("the task asks for 1 GPUs but was assigned 0"), "{message}");
     f.containers.destroy(&"early".into());
     f.destroyed("early").await;
 
@@ -231,9 +231,9 @@ async fn refuses_to_fetch_files_of_other_tasks_and_of_the_agent() {
     f.containers.launch(spec("victim", "echo secret; sleep 1000"));
     let (pid, _) = f.started().await;
     let cases = [
-        (f.sandbox("victim").join("stdout"), "it is among the agent's own files"),
-        (f.home.path().join("run/exits/victim"), "it is among the agent's own files"),
-        (format!("/proc/{pid}/environ").into(), "it is on procfs"),
+        (f.sandbox("victim").join("stdout"), "the file is among the agent's own files"),
+        (f.home.path().join("run/exits/victim"), "the file is among the agent's own files"),
+        (format!("/proc/{pid}/environ").into(), "files on procfs"),
     ];
     for (number, (path, reason)) in cases.iter().enumerate() {
         let id = format!("thief-{number}");

@@ -119,7 +119,7 @@ async fn reports_failed_update() {
     let ContainerEvent::Updated { grant: 7, result: Err(message), .. } = f.event().await else {
         panic!("there is no GPU")
     };
-    assert!(message.contains("asks for 1 GPUs but has 0"), "{message}");
+    assert!(message.contains("asks for 1 GPUs but was assigned 0"), "{message}");
     f.containers.destroy(&"e1".into());
     assert_eq!(f.exited().await, Ending::Status(9));
     f.destroyed("e1").await;

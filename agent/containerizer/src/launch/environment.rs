@@ -24,10 +24,11 @@ const MAX_PORT_VARIABLES: usize = 512;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum EnvironmentError {
     #[error(
-        "environment variable '{name}' is a SECRET, which only the command's own environment may have"
+        "environment variable '{name}' has the type SECRET, which is allowed only in the \
+         environment of the task's or executor's own command"
     )]
     Secret { name: String },
-    #[error("environment variable '{name}' has no value")]
+    #[error("could not resolve the secret of environment variable '{name}'")]
     Unresolved {
         name: String,
         #[source]
@@ -35,20 +36,20 @@ pub(crate) enum EnvironmentError {
     },
     #[error("environment variable '{name}' has no value")]
     NoValue { name: String },
-    #[error("environment variable '{name}' is of an unknown type; it must be VALUE")]
+    #[error("environment variable '{name}' has an unknown type; set its type to VALUE")]
     UnknownType { name: String },
     #[error("environment variable name '{name}' must not be empty or contain '=' or a zero byte")]
     BadName { name: String },
     #[error("environment variable '{name}' holds a zero byte")]
     ZeroByte { name: String },
     #[error(
-        "environment variable '{name}' has {bytes} bytes with its name, and the kernel takes at most {VARIABLE_BYTES_MAX}; put the \
-         value into a file of the sandbox"
+        "environment variable '{name}' has {bytes} bytes including its name, but the kernel allows \
+         at most {VARIABLE_BYTES_MAX}; put the value into a file in the sandbox"
     )]
     LongVariable { name: String, bytes: usize },
     #[error(
-        "the environment has {bytes} bytes, and the kernel takes at most {limit} on this machine; the longest variable is '{name}' \
-         with {longest} bytes"
+        "the task's environment has {bytes} bytes, but the kernel allows at most {limit} on this \
+         machine; the longest variable is '{name}' with {longest} bytes"
     )]
     LongEnvironment { bytes: usize, limit: usize, name: String, longest: usize },
     #[error(
@@ -333,7 +334,9 @@ mod tests {
     #[test]
     fn bad_variables_are_named() {
         let refused = |v| of(vec![v], &[]).expect_err("must be refused").to_string();
-        assert!(refused(variable("S", Some(Type::Secret), None)).contains("'S' is a SECRET"));
+        assert!(
+            refused(variable("S", Some(Type::Secret), None)).contains("'S' has the type SECRET")
+        );
         assert_eq!(refused(variable("N", None, None)), "environment variable 'N' has no value");
         assert!(refused(variable("A=B", None, Some(""))).contains("'A=B'"));
         assert!(refused(variable("Z", None, Some("\0"))).contains("'Z' holds a zero byte"));

@@ -17,7 +17,7 @@ use crate::volumes::{self, PersistentVolume};
 
 /// A volume that cannot be mounted.
 #[derive(Debug, thiserror::Error)]
-#[error("could not provide the volume at '{target}'")]
+#[error("could not set up the volume at '{target}'")]
 pub(super) struct MountError {
     target: String,
     #[source]
@@ -120,7 +120,7 @@ impl Sources<'_> {
     }
 
     fn image(&self, image: Option<(usize, &Image)>) -> Result<MountSource, BoxError> {
-        let (number, image) = image.ok_or("its image was not pulled")?;
+        let (number, image) = image.ok_or("the volume's image was not pulled")?;
         let id = &self.spec.container_id;
         Ok(MountSource::Overlay(
             self.shared.provisioner.volume_overlay(id, number, image, self.owner)?,

@@ -109,7 +109,7 @@ pub fn describe_pull(reference: &Reference, progress: &Progress) -> String {
     let megabytes = |bytes: &u64| bytes.div_ceil(1 << 20);
     let state = match &progress.retrying_because {
         Some(cause) => format!("{cause}; trying again"),
-        None if *total_layers == 0 => "waiting for its manifest".to_owned(),
+        None if *total_layers == 0 => "waiting for the image manifest".to_owned(),
         None => format!(
             "{} of {} MB downloaded, {unpacked_layers} of {total_layers} layers unpacked",
             megabytes(downloaded_bytes),

@@ -25,7 +25,10 @@ pub(super) enum SecretFileError {
         #[source]
         source: SecretError,
     },
-    #[error("the secret at '{path}' exceeds the total limit of {ALL_BYTES} bytes")]
+    #[error(
+        "the secret at '{path}' exceeds the total limit of {ALL_BYTES} bytes for a container's \
+         secret files; use fewer or smaller secrets"
+    )]
     Many { path: String },
     #[error("could not link the secret at '{path}' in the sandbox")]
     Link {

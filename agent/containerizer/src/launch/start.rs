@@ -99,7 +99,10 @@ fn request(
     let path = shared.exit_path(&container.id);
     let exit_file = create_exit_file(&path).map_err(|error| LaunchError {
         stage: LaunchStage::Isolate,
-        message: format!("could not create exit file {}: {error}", path.display()),
+        message: format!(
+            "could not create the container's exit status file {}: {error}",
+            path.display()
+        ),
     })?;
     mezzo_fault_points::hit!("agent.launch.exit_file");
     let files = LaunchFiles {

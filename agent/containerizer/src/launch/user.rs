@@ -25,15 +25,19 @@ pub enum UserError {
     #[error("the task has no user; set user in its CommandInfo, or in the FrameworkInfo")]
     Empty,
     #[error(
-        "user '{name}' does not exist on this agent; create it there, or name another one in CommandInfo.user or FrameworkInfo.user"
+        "user '{name}' does not exist on this agent; create it there, or set another user in \
+         CommandInfo.user or FrameworkInfo.user"
     )]
     Unknown { name: String },
     #[error(
-        "user '{name}' runs the master on this agent's machine, so no task may run as it; name another one in \
-         CommandInfo.user or FrameworkInfo.user"
+        "user '{name}' runs the master on this agent's machine, so no task may run as this user; \
+         set another user in CommandInfo.user or FrameworkInfo.user"
     )]
     RunsMaster { name: String },
-    #[error("user '{name}' has the user id 0; use the name root, which the masters must allow")]
+    #[error(
+        "user '{name}' has the user id 0; to run a task as root, use the name root, which the \
+         masters must allow with --root-submissions"
+    )]
     OtherRoot { name: String },
     #[error("user '{name}' could not be looked up")]
     Lookup {

@@ -16,7 +16,10 @@ use crate::{blocking, chain, retry};
 pub(super) async fn destroy(shared: &Arc<Shared>, id: &ContainerId) {
     let steps = remove(Arc::clone(shared), id.clone());
     if let Err(error) = blocking::run_limited(steps, || shared.destroy_permits.acquire()).await {
-        tracing::error!(container = %id, %error, "could not destroy a container");
+        tracing::error!(
+            container = %id, %error,
+            "could not destroy a container: the cleanup panicked, or the agent is stopping"
+        );
     }
     shared.containers.remove(id);
     if shared.provisioner.knows(id) {
@@ -36,7 +39,7 @@ async fn remove(shared: Arc<Shared>, id: ContainerId) {
         tracing::error!(
             container = %id,
             error = chain(&*error),
-            "could not destroy a container; the next start of the agent tries again"
+            "could not destroy a container; the agent tries again at its next start"
         );
     }
     shared.accounts.remove(&id);
@@ -73,7 +76,10 @@ async fn empty(cgroup: &ContainerCgroup, count_error: &impl Fn()) -> Result<(), 
         match cgroup.kill_and_wait().await {
             Err(error @ CgroupError::StillPopulated { .. }) => {
                 count_error();
-                tracing::warn!(container = cgroup.id(), %error, "processes of a container survive SIGKILL");
+                tracing::warn!(
+                    container = cgroup.id(), %error,
+                    "processes of a container are still running after SIGKILL; killing them again"
+                );
             }
             result => return result,
         }

@@ -36,7 +36,10 @@ impl ContainerTask {
         if let Some(output) = self.last_output.take()
             && let Ok(Err(error)) = task::spawn_blocking(|| output.flush_to_logs()).await
         {
-            tracing::warn!(container = %self.id, %error, "the last output of a container is lost");
+            tracing::warn!(
+                container = %self.id, %error,
+                "could not write the last output of a killed container to its log files"
+            );
         }
         self.enter(State::Ended);
         self.exit = ExitWatch::none();
@@ -75,7 +78,10 @@ impl ContainerTask {
         }
         while self.may_be_running() {
             if let Some(Err(error)) = self.container().map(|container| container.cgroup.kill()) {
-                tracing::warn!(container = %self.id, error = chain(&error), "could not kill a container");
+                tracing::warn!(
+                    container = %self.id, error = chain(&error),
+                    "could not kill the processes in a container's cgroup"
+                );
             }
             // The first process may not have joined the cgroup yet.
             match self.state {
@@ -102,7 +108,10 @@ impl ContainerTask {
         let kill = move || shared.link.existing().map(|client| client.kill(id.as_str()));
         if let Ok(Some(Err(error))) = task::spawn_blocking(kill).await {
             // The process may have ended meanwhile; then its report follows.
-            tracing::debug!(container = %self.id, error = chain(&error), "the launcher did not kill a container");
+            tracing::debug!(
+                container = %self.id, error = chain(&error),
+                "the request to the launcher to kill a container failed"
+            );
         }
     }
 }

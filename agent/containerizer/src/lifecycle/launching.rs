@@ -87,7 +87,7 @@ impl ContainerTask {
 
     pub(super) async fn failed(&mut self, LaunchError { stage, message }: LaunchError) {
         self.enter(State::NotStarted);
-        tracing::info!(container = %self.id, %stage, message, "a launch failed");
+        tracing::info!(container = %self.id, %stage, message, "could not launch a container");
         self.shared
             .emit(ContainerEvent::LaunchFailed { container: self.id.clone(), stage, message })
             .await;
@@ -102,8 +102,10 @@ impl ContainerTask {
         }
         match self.recorded_ending() {
             Ending::Unknown => {
-                let message = "mezzo-launcher was killed while it started the container; try again"
-                    .to_owned();
+                let message =
+                    "mezzo-launcher was killed while it was starting the container; launch the \
+                     task again"
+                        .to_owned();
                 self.failed(LaunchError { stage: LaunchStage::Launch, message }).await;
             }
             ending => self.exited(ending).await,

@@ -140,7 +140,10 @@ fn push(mailbox: &mpsc::Sender<Message>, message: Message) -> bool {
         Ok(()) => true,
         Err(mpsc::error::TrySendError::Closed(_)) => false,
         Err(mpsc::error::TrySendError::Full(message)) => {
-            tracing::error!(?message, "the mailbox of a container is full");
+            tracing::error!(
+                ?message,
+                "dropped a message to a container's supervisor: its queue is full"
+            );
             true
         }
     }

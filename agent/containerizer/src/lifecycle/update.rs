@@ -34,7 +34,10 @@ impl Update {
 
     /// Mounts new volumes and sets the new limits. Blocks for a moment, and waits if an isolator waits.
     pub(super) async fn apply(self, shared: Arc<Shared>, id: ContainerId) -> Result<(), BoxError> {
-        let container = shared.containers.get(&id).ok_or("the container has no cgroup")?;
+        let container = shared
+            .containers
+            .get(&id)
+            .ok_or("the container's cgroup has not been created, or was already removed")?;
         if container.has_image() {
             // The task controls all paths in its image, so nothing is mounted there after the launch.
             if !container.demand.resources.contains(&self.resources.persistent_volumes()) {

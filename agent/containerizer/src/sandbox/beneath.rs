@@ -21,17 +21,17 @@ pub(crate) const ENTRIES_MAX: usize = 20_000;
 pub enum Refused {
     #[error("no such file or directory")]
     Missing,
-    #[error("it leads out of the sandbox")]
+    #[error("the path leads out of the sandbox")]
     Outside,
-    #[error("it is {0}, and only regular files are read")]
+    #[error("the path is {0}, and only regular files can be read")]
     Kind(&'static str),
-    #[error("it is a hard link to a file of another user")]
+    #[error("the file is a hard link to a file of another user")]
     Foreign,
-    #[error("it is not a directory")]
+    #[error("the path is not a directory")]
     NoDirectory,
     #[error("the directory has more than {ENTRIES_MAX} entries, too many to list")]
     TooMany,
-    #[error("I/O error")]
+    #[error("could not access the file or directory")]
     Failed(#[source] io::Error),
 }
 
@@ -178,12 +178,12 @@ mod tests {
         }
         let said = |path: &str| open_beneath(&directory, path).expect_err(path).to_string();
         for path in ["absolute", "up", "magic/etc/passwd", "/etc/passwd", "../secret"] {
-            assert_eq!(said(path), "it leads out of the sandbox", "{path}");
+            assert_eq!(said(path), "the path leads out of the sandbox", "{path}");
         }
-        assert_eq!(said("pipe"), "it is a pipe, and only regular files are read");
-        assert_eq!(said("null"), "it is a device, and only regular files are read");
-        assert_eq!(said("deep"), "it is a directory, and only regular files are read");
-        assert_eq!(said("hard"), "it is a hard link to a file of another user");
+        assert_eq!(said("pipe"), "the path is a pipe, and only regular files can be read");
+        assert_eq!(said("null"), "the path is a device, and only regular files can be read");
+        assert_eq!(said("deep"), "the path is a directory, and only regular files can be read");
+        assert_eq!(said("hard"), "the file is a hard link to a file of another user");
         assert_eq!(said("none"), "no such file or directory");
 
         let names = |path: &str| {

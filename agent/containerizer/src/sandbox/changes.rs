@@ -23,7 +23,8 @@ pub(super) struct Notices {
 impl Notices {
     #[expect(
         deprecated,
-        reason = "its successor is unsafe; an owned descriptor is what makes it sound"
+        reason = "the replacement of this function is unsafe; the call is sound because the \
+             descriptor is owned"
     )]
     pub(super) fn open() -> io::Result<Notices> {
         let inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;

@@ -152,7 +152,7 @@ impl Collector {
         let left = fs::read_dir(&self.removing_dir).into_iter().flatten().flatten();
         let left = left.filter_map(|entry| entry.file_name().into_string().ok());
         self.state().stuck.extend(left);
-        tracing::debug!(found, "looked for sandboxes of ended runs");
+        tracing::debug!(found, "scanned the work directory for old sandboxes to garbage-collect");
         self.changed.notify_one();
     }
 

@@ -205,7 +205,7 @@ impl Log {
         };
         if !facts.is_file() || !made {
             return Err(io::Error::other(format!(
-                "'{name}' is not the file that the agent created"
+                "the log file '{name}' was replaced; it is not the file that the agent created"
             )));
         }
         Ok(Log { directory, inode: facts.ino(), file, name: name.to_owned(), locks })
@@ -347,7 +347,9 @@ impl Log {
             // `io::copy` copies inside the kernel, and shares blocks if the file system supports that.
             let copied = io::copy(&mut (&self.file).take(to.saturating_sub(from)), &mut draft)?;
             if copied == 0 || copied < to.saturating_sub(from) {
-                return Err(io::Error::other("the file was truncated while it was being copied"));
+                return Err(io::Error::other(
+                    "the log file was truncated while it was being rotated",
+                ));
             }
             from = first_data(&self.file, to)?;
         }

@@ -88,11 +88,13 @@ impl Rotation {
         match method {
             None => tracing::warn!(
                 work_dir = %work_dir.display(),
-                "the output of tasks is not rotated: the file system of the work directory can neither collapse \
-                 a range nor punch a hole (ext4, XFS, btrfs and tmpfs can)"
+                "task logs are not rotated: the file system of the work directory lacks support \
+                 for fallocate(2) hole punching or for extended attributes; use ext4, XFS, btrfs \
+                 or tmpfs"
             ),
             Some(Method { collapse: false, .. }) => tracing::info!(
-                "rotated output leaves a hole at the head of the file: the file system cannot collapse ranges"
+                "log rotation leaves a sparse hole at the start of each task log, because the file \
+                 system does not support FALLOC_FL_COLLAPSE_RANGE"
             ),
             Some(_) => {}
         }
@@ -118,7 +120,12 @@ impl Rotation {
         for (name, output) in OUTPUTS.into_iter().zip(outputs) {
             match nix::sys::stat::fstat(output) {
                 Ok(facts) => rotator.take(container, sandbox, name, facts.st_ino),
-                Err(error) => tracing::warn!(%container, name, %error, "output is not rotated"),
+                Err(error) => {
+                    tracing::warn!(
+                        %container, name, %error,
+                        "could not inspect a task's log file; the file will not be rotated"
+                    );
+                }
             }
         }
     }
@@ -136,7 +143,13 @@ impl Rotation {
                 Ok(inode) => rotator.take(container, sandbox, name, inode),
                 // The launch failed before it created the output files.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => tracing::warn!(%container, name, %error, "output is not rotated"),
+                Err(error) => {
+                    tracing::warn!(
+                        %container, name, %error,
+                        "could not resume the rotation of a task's log file; the file will not be \
+                         rotated"
+                    );
+                }
             }
         }
     }
@@ -245,7 +258,10 @@ impl Rotator {
                 Ok(log) => log,
                 Err(error) => {
                     // The task removed or replaced the file, so there is no name left to watch.
-                    watched.warn_once(&error, "output is not rotated");
+                    watched.warn_once(
+                        &error,
+                        "could not open a task's log file; the file is no longer rotated",
+                    );
                     continue;
                 }
             };
@@ -264,7 +280,8 @@ impl Rotator {
                 Err(error) => {
                     watched.warn_once(
                         &error,
-                        "no more files can be watched (fs.inotify.max_user_watches)",
+                        "could not watch a task's log file with inotify, polling it instead; check \
+                         fs.inotify.max_user_watches",
                     );
                     self.state().due.insert(key);
                 }
@@ -287,13 +304,13 @@ impl Rotator {
         let again = match rotated.await.map_err(io::Error::other).and_then(|rotated| rotated) {
             Ok(times) => {
                 watched.failed.store(false, Ordering::Release);
-                tracing::debug!(container = %watched.container, times, "output was rotated");
+                tracing::debug!(container = %watched.container, times, "rotated a task's log file");
                 times > 0
             }
             Err(error) => {
                 watched.warn_once(
                     &error,
-                    "output could not be rotated; will retry after the next write",
+                    "could not rotate a task's log file; will retry after the next write",
                 );
                 false
             }

@@ -46,7 +46,7 @@ pub enum ProfileError {
         #[source]
         source: SeccompError,
     },
-    #[error("libseccomp rejected the profile")]
+    #[error("libseccomp rejected the seccomp profile")]
     Seccomp(#[from] SeccompError),
     #[error("could not export the seccomp filter")]
     Io(#[from] io::Error),

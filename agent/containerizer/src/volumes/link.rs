@@ -26,7 +26,7 @@ pub(crate) enum LinkError {
     VolumeLocation(#[from] VolumeError),
     #[error("the container path '{path}' of a volume {rule}")]
     Path { path: String, rule: &'static str },
-    #[error("the persistent volume {path} cannot be used")]
+    #[error("could not give the task's user access to the persistent volume {path}")]
     Volume {
         path: PathBuf,
         #[source]

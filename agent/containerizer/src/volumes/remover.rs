@@ -30,7 +30,11 @@ impl Remover {
             }
         };
         if let Err(error) = std::thread::Builder::new().name("volumes".to_owned()).spawn(work) {
-            tracing::error!(%error, "destroyed volumes are not deleted until the next start");
+            tracing::error!(
+                %error,
+                "could not start the thread that deletes destroyed volumes; their data stays until \
+                 the agent's next start"
+            );
         }
         Remover { orders, stop }
     }

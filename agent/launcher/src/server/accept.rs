@@ -41,7 +41,9 @@ impl Server {
                     continue;
                 }
                 Err(error) => {
-                    self.log_limited(format_args!("cannot accept a connection for now: {error}"));
+                    self.log_limited(format_args!(
+                        "cannot accept a connection, will retry shortly: {error}"
+                    ));
                     return self.pause();
                 }
             };
@@ -53,15 +55,18 @@ impl Server {
     fn admit(&mut self, socket: OwnedFd) {
         let peer = getsockopt(&socket, PeerCredentials).map(|peer| peer.uid());
         if peer != Ok(geteuid().as_raw()) {
-            let refused =
-                format_args!("refused a connection of user {peer:?}: not the launcher's user");
+            let refused = format_args!(
+                "refused a connection of user {peer:?}: only the launcher's own user may connect"
+            );
             return self.log_limited(refused);
         }
         let connection = |source: &&Source| matches!(source, Source::Connection(_));
         let connections = self.sources.values().filter(connection).count();
         if connections >= MAX_CONNECTIONS {
             if !self.evict_idle() {
-                let refused = format_args!("refused a connection: {MAX_CONNECTIONS} are in use");
+                let refused = format_args!(
+                    "refused a connection: the limit of {MAX_CONNECTIONS} connections is reached"
+                );
                 return self.log_limited(refused);
             }
             self.log_limited(format_args!(
@@ -73,7 +78,9 @@ impl Server {
             Ok(()) => {
                 self.sources.insert(token, Source::Connection(Connection::new(socket)));
             }
-            Err(errno) => self.log_limited(format_args!("cannot watch a connection: {errno}")),
+            Err(errno) => {
+                self.log_limited(format_args!("cannot add a new connection to epoll: {errno}"));
+            }
         }
     }
 

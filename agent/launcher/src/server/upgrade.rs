@@ -51,7 +51,9 @@ impl Server {
     ) -> Answer {
         let refuse = |message: &str| Answer::from((RefusalCode::Invalid, message.to_owned()));
         let [program] = descriptors.as_slice() else {
-            return refuse("an upgrade needs exactly one descriptor: the new binary");
+            return refuse(
+                "an upgrade request must carry exactly one file descriptor, that of the new binary",
+            );
         };
         if self.ending {
             return refuse("the launcher is shutting down");
@@ -153,7 +155,8 @@ impl Server {
         if !formats.contains(&envelope.format) {
             let format = envelope.format;
             return Err(format!(
-                "the state has format {format}, this binary supports {} to {}",
+                "the saved launcher state has format {format}, but this binary supports only \
+                 formats {} to {}",
                 formats.start(),
                 formats.end()
             ));
@@ -177,7 +180,9 @@ impl Server {
                     "rolled back with {} live containers: {reason}",
                     self.table.live()
                 ));
-                let message = format!("resume in the new launcher: {reason}");
+                let message = format!(
+                    "the new launcher binary could not resume from the saved state: {reason}"
+                );
                 let code = RefusalCode::Failed.into();
                 let refused = Refused { sequence, code, errno: 0, message, unsupported: 0 };
                 self.send(token, Body::Refused(refused));
@@ -194,11 +199,15 @@ impl Server {
         inherited: &mut Inherited,
     ) -> Result<Server, String> {
         let live = state.live.iter().map(|live| container_of(live.record.clone()));
-        let live =
-            live.collect::<Option<Vec<_>>>().ok_or("a live container has an unknown state")?;
+        let live = live.collect::<Option<Vec<_>>>().ok_or(
+            "the saved launcher state has a running container in a state that this binary does not \
+             know",
+        )?;
         let ended = state.ended.iter().cloned().map(container_of);
-        let ended =
-            ended.collect::<Option<Vec<_>>>().ok_or("an ended container has an unknown state")?;
+        let ended = ended.collect::<Option<Vec<_>>>().ok_or(
+            "the saved launcher state has an ended container in a state that this binary does not \
+             know",
+        )?;
 
         let connections = state.connections.iter().map(|peer| peer.socket);
         let pipes = state.live.iter().filter_map(|live| live.status_pipe);
@@ -208,12 +217,16 @@ impl Server {
             watched.iter().copied().chain(others).chain([state.listener, state.lock]).collect();
         named.sort_unstable();
         if named.windows(2).any(|pair| pair[0] == pair[1]) {
-            return Err("the state names a descriptor twice".to_owned());
+            return Err("the saved launcher state lists a file descriptor twice".to_owned());
         }
         if let Some(number) = named.iter().find(|number| !inherited.contains_key(*number)) {
-            return Err(format!("descriptor {number} of the state is not open"));
+            return Err(format!(
+                "file descriptor {number}, which the saved launcher state lists, is not open"
+            ));
         }
-        let cannot_watch = |error: io::Error| format!("cannot watch descriptors: {error}");
+        let cannot_watch = |error: io::Error| {
+            format!("cannot add the inherited file descriptors to epoll: {error}")
+        };
         let watch = Watch::new(inherited[&state.listener].as_fd()).map_err(cannot_watch)?;
         for (token, number) in (FIRST_SOURCE..).zip(&watched) {
             // If packets are queued, the first send attempt adds EPOLLOUT.
@@ -224,7 +237,9 @@ impl Server {
 
         // Nothing fails from here on: all descriptors are open and distinct.
         let mut take = |number: RawFd| {
-            inherited.remove(&number).ok_or_else(|| format!("descriptor {number} is gone"))
+            inherited.remove(&number).ok_or_else(|| {
+                format!("file descriptor {number} was not inherited from the previous binary")
+            })
         };
         let endpoint = Endpoint {
             socket,
@@ -288,7 +303,11 @@ pub(crate) fn roll_back(
 ) -> io::Result<Infallible> {
     let envelope = Envelope::decode(state).map_err(io::Error::other)?;
     let program = inherited.get(&envelope.program);
-    let program = program.ok_or_else(|| io::Error::other("the previous binary is not open"))?;
+    let program = program.ok_or_else(|| {
+        io::Error::other(
+            "cannot roll back: the file descriptor of the previous launcher binary is not open",
+        )
+    })?;
     let arguments = arguments(socket, memfd.as_fd(), Some(reason))?;
     let kept: Vec<BorrowedFd<'_>> =
         inherited.values().map(AsFd::as_fd).chain([memfd.as_fd()]).collect();

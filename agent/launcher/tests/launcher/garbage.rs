@@ -185,7 +185,7 @@ fn oversized_or_truncated_packet_closes_connection() {
         let memfd = sealed_memfd(c"crowd", &message).expect("memfd");
         send_packet(peer.as_fd(), &[1], &[memfd.as_fd()], true).expect("sent");
         let refused = answer(&peer).expect("an answer");
-        assert!(String::from_utf8_lossy(&refused).contains("descriptors came with the launch"));
+        assert!(String::from_utf8_lossy(&refused).contains("the launch request has"));
     }
     // A refusal does not repeat all of a request.
     let peer = raw_connection(socket);
@@ -205,7 +205,7 @@ fn a_client_that_reads_nothing_is_dropped() {
     let lost = (0..100_000).find_map(|_| send_packet(peer.as_fd(), &question, &[], true).err());
     let lost = lost.expect("it is dropped").kind();
     assert!(matches!(lost, ErrorKind::BrokenPipe | ErrorKind::ConnectionReset), "{lost}");
-    assert_eq!(log_lines(&fixture, "bytes wait to be read"), 1);
+    assert_eq!(log_lines(&fixture, "reads too slowly"), 1);
     check_unharmed(&fixture, launcher, &before);
 }
 
@@ -287,7 +287,7 @@ fn without_descriptors_connections_wait_and_are_served_later() {
         assert_eq!(fixture.state("c"), Some(ContainerState::Running));
     }
     await_rest(launcher);
-    assert_eq!(log_lines(&fixture, "cannot accept a connection for now"), 1);
+    assert_eq!(log_lines(&fixture, "cannot accept a connection, will retry"), 1);
     // Failing to receive a descriptor closes that connection, which frees a descriptor.
     let unlucky = busy.pop().expect("one");
     send_packet(unlucky.as_fd(), &packet(&LIST), &[null_file().as_fd()], true).expect("sent");
@@ -322,7 +322,7 @@ fn refuses_launch_beyond_open_file_limit() {
     assert!(number >= 4, "{number}");
     match refused {
         ClientError::Refused { code: RefusalCode::Full, message, .. } => {
-            assert!(message.contains("no more than 100 files open"), "{message}");
+            assert!(message.contains("limit of 100 open files"), "{message}");
         }
         other => panic!("should be refused in words: {other:?}"),
     }

@@ -142,7 +142,7 @@ fn refuses_invalid_requests_with_message() {
     check(client.kill("nobody"), RefusalCode::Unknown, "\"nobody\"");
     check(client.signal("c", 99), RefusalCode::Invalid, "signal 99");
     check(client.forget("c"), RefusalCode::Running, "has not ended");
-    check(client.shutdown(), RefusalCode::Running, "1 containers run");
+    check(client.shutdown(), RefusalCode::Running, "1 containers are running");
     let null = File::open("/dev/null").expect("/dev/null");
     let spec = || fixture.container("c", &["true"]).spec;
     let mut files = mezzo_agent_launcher::LaunchFiles {
@@ -154,7 +154,7 @@ fn refuses_invalid_requests_with_message() {
         pause: None,
         user_namespace: None,
     };
-    check(client.launch(spec(), &files).map(drop), RefusalCode::Invalid, "exit file");
+    check(client.launch(spec(), &files).map(drop), RefusalCode::Invalid, "exit status file");
     let exit_file = tempfile::tempfile().expect("file");
     exit_file.set_len(16).expect("length");
     files.exit_file = exit_file.as_fd();

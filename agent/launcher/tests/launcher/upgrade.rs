@@ -221,7 +221,10 @@ fn incompatible_binary_rolls_back() {
         let program = File::open(&incompatible).expect("open");
         match fixture.client().upgrade(program.as_fd()) {
             Err(ClientError::Refused { code: RefusalCode::Failed, message, .. }) => {
-                assert!(message.contains("format 1, this binary supports 2 to 2"), "{message}");
+                assert!(
+                    message.contains("format 1, but this binary supports only formats 2 to 2"),
+                    "{message}"
+                );
             }
             other => panic!("it cannot: {other:?}"),
         }

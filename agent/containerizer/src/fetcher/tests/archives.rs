@@ -281,10 +281,14 @@ fn bombs_are_stopped_at_the_limits() {
         (
             "c.tar",
             header.as_bytes().to_vec(),
-            "the archive cannot be read: it has a header of 2147483648 bytes",
+            "the archive cannot be read: a tar header of 2147483648 bytes exceeds the limit of 1048576 bytes",
         ),
-        ("d.tar", global, "the archive cannot be read: it has a header of 2147483648 bytes"),
-        ("e.tar", headers, "the archive cannot be read: an entry has more than 16 headers"),
+        (
+            "d.tar",
+            global,
+            "the archive cannot be read: a tar header of 2147483648 bytes exceeds the limit of 1048576 bytes",
+        ),
+        ("e.tar", headers, "the archive cannot be read: a tar entry has more than 16 headers"),
     ];
     for (name, bytes, sentence) in cases {
         let place = Fixture::with(limits);
@@ -301,15 +305,15 @@ fn damaged_archives_are_refused() {
         (
             "a.tar",
             b"no archive at all".to_vec(),
-            "the archive cannot be read: it ends in the middle of a header",
+            "the archive cannot be read: the archive ends in the middle of a tar header",
         ),
-        ("b.tar", flipped, "the archive cannot be read: a header does not match its checksum"),
+        ("b.tar", flipped, "the archive cannot be read: a tar header does not match its checksum"),
         (
             "c.tar",
             tar[..3 * 512 + 1].to_vec(),
-            "the archive cannot be read: it ends in the middle of a file",
+            "the archive cannot be read: the archive ends in the middle of a file",
         ),
-        ("d.tar", Vec::new(), "the archive cannot be read: it is empty or not a tar archive"),
+        ("d.tar", Vec::new(), "the archive cannot be read: the file is empty or not a tar archive"),
     ];
     for (name, bytes, sentence) in cases {
         let place = Fixture::new();
