@@ -43,7 +43,7 @@ fn main() {
         "relocation-model=static",
         "link-arg=-nostartfiles",
         "link-arg=-static",
-        // One small segment for headers, text and constants: fewer pages per process.
+        // Put headers, text and constants into one small segment, so that each process maps fewer pages.
         "link-arg=-Wl,-z,noseparate-code,-z,norelro,-z,noexecstack,--build-id=none",
     ] {
         compiler.args(["-C", option]);

@@ -21,8 +21,8 @@ use crate::{ExecutorSettings, IMAGES};
 pub struct ContainerizerConfig {
     /// Absolute path of the directory that contains the sandboxes.
     pub work_dir: PathBuf,
-    /// Absolute path for exit files and the launcher's socket and log. They are valid for one boot, so `/run/mezzo/…`
-    /// is a good choice.
+    /// Absolute path of the directory for the exit status files of containers and the launcher's socket and log. These
+    /// files are valid for one boot, so `/run/mezzo/…` is a good choice.
     pub runtime_dir: PathBuf,
     /// The `mezzo-launcher` program.
     pub launcher: PathBuf,
@@ -30,12 +30,13 @@ pub struct ContainerizerConfig {
     pub open_files: Option<(u64, u64)>,
     /// Name of the agent's cgroup in each hierarchy (`--cgroups-root`). Agents must not share it.
     pub cgroups_root: String,
-    /// `--isolation`.
+    /// Comma-separated list of isolators (`--isolation`).
     pub isolation: String,
     pub isolation_options: IsolationOptions,
     /// Settings for eBPF accounting and enforcement.
     pub accounts: AccountsOptions,
-    /// User that runs the master on this machine. No container runs as this user, who can take over the master.
+    /// Id of the user that runs the master on this machine. No container may run as this user, because the container
+    /// could take over the master.
     pub master_user: Option<u32>,
     /// Retention of sandboxes and their logs.
     pub sandboxes: SandboxOptions,
@@ -48,14 +49,14 @@ pub struct ContainerizerConfig {
     pub executors: ExecutorSettings,
     /// Source of the secrets that tasks refer to.
     pub secrets: Secrets,
-    /// Files and directories that confined tasks do not see, such as the agent's records and keys. Absolute.
+    /// Absolute paths of files and directories that confined tasks do not see, such as the agent's records and keys.
     pub hidden: Vec<PathBuf>,
     /// Directories of persistent volumes. A confined task sees only its own volumes there.
     pub volume_roots: Vec<VolumeRoot>,
     /// The image store and its registries.
     pub images: ImagesConfig,
     pub allowed_host_paths: AllowedHostPaths,
-    /// `--allow-privileged`.
+    /// Allow privileged containers (`--allow-privileged`).
     pub allow_privileged: bool,
 }
 

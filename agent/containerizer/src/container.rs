@@ -1,4 +1,4 @@
-//! Containers as isolators see them.
+//! The [`Container`] type that is passed to isolators, and the table of all containers.
 
 use std::collections::HashMap;
 use std::io;

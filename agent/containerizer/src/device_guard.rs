@@ -10,7 +10,7 @@ use crate::shared::Shared;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DeviceGuard {
     Ebpf,
-    /// cgroup v1's controller, where eBPF does not work.
+    /// The devices controller of cgroup v1, used where eBPF does not work.
     Controller,
     /// No enforcement: only file permissions apply.
     Unguarded,

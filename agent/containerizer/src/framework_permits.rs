@@ -40,7 +40,7 @@ mod tests {
 
     use super::*;
 
-    /// The attack: a framework takes all slots with checks that never end.
+    /// Guards against a framework that takes all slots with checks that never end.
     #[tokio::test]
     async fn framework_with_endless_checks_delays_only_itself() {
         let places = FrameworkPermits::new(2);

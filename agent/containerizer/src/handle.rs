@@ -1,4 +1,4 @@
-//! The handle that the agent holds.
+//! [`Containerizer`], through which the agent launches, updates and destroys containers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -39,8 +39,8 @@ pub struct Containerizer {
 }
 
 impl Containerizer {
-    /// Probes the host, locks the cgroup root, and connects to or starts the launcher. Containers wait while `events`
-    /// is full. Call [`recover`](Self::recover) next.
+    /// Probes the host, locks the cgroup root, and connects to or starts the launcher. Container supervisors wait while
+    /// the `events` channel is full. Call [`recover`](Self::recover) next.
     pub async fn start(
         config: ContainerizerConfig,
         events: mpsc::Sender<ContainerEvent>,
@@ -133,7 +133,7 @@ impl Containerizer {
         (found.id, found.observed)
     }
 
-    /// Starts a container. All outcomes are events.
+    /// Starts a container. Success and failure are both reported as a [`ContainerEvent`].
     pub fn launch(&self, spec: ContainerSpec) {
         let id = spec.container_id.clone();
         let fail = |stage, message| {
@@ -175,8 +175,8 @@ impl Containerizer {
         }
     }
 
-    /// Sends a signal to the container's command, at once or as soon as it runs. For SIGKILL use [`destroy`](Self::destroy): it cannot be
-    /// passed on, and would hit the container's init.
+    /// Sends a signal to the container's command, immediately or as soon as the command runs. For SIGKILL use
+    /// [`destroy`](Self::destroy), because the container's init cannot forward that signal and would be killed itself.
     pub fn signal(&self, container: &ContainerId, signal: i32) {
         if !self.shared.mailboxes.send(container.as_str(), Message::Signal(signal)) {
             tracing::debug!(
@@ -209,7 +209,7 @@ impl Containerizer {
         // The cleanup is not awaited: nothing depends on it, and the next start of the agent would clean up too.
         task::spawn_blocking(move || {
             if Path::new(id.as_str()).file_name() != Some(id.as_str().as_ref()) {
-                return; // no container of ours has such an id
+                return; // No container can have this invalid id.
             }
             mezzo_fault_points::hit!("agent.forget.exit_file");
             let path = shared.exit_path(&id);
@@ -247,12 +247,12 @@ impl Containerizer {
     }
 
     /// Starts eBPF accounting and enforcement with this agent's settings. Call it after [`recover`](Self::recover) once
-    /// startup is certain, so that a failed start changes nothing.
+    /// the agent's startup can no longer fail, so that a failed startup leaves the eBPF state unchanged.
     pub fn account(&self) {
         let mut recovered =
             self.shared.recovered_accounts.lock().unwrap_or_else(PoisonError::into_inner);
         self.shared.accounts.begin(std::mem::take(&mut recovered));
-        // Detect and log the mechanism now instead of at the first launch.
+        // Detect and log the mechanism that restricts devices now, instead of at the first launch.
         self.find_device_guard();
     }
 
@@ -267,7 +267,7 @@ impl Containerizer {
         })
     }
 
-    /// Returns the eBPF accounts.
+    /// Returns the handle to eBPF accounting.
     pub fn accounts(&self) -> &Accounts {
         &self.shared.accounts
     }
@@ -298,7 +298,7 @@ impl Containerizer {
         features
     }
 
-    /// Waits until the accounts are open. Returns the reason if port enforcement is required but unavailable.
+    /// Waits until eBPF accounting is open. Returns the reason if port enforcement is required but unavailable.
     pub async fn unguarded(&self) -> Option<String> {
         let plan = self.shared.isolators.prepare(&Demand::default());
         let demanded = plan.is_ok_and(|plan| plan.grant.ports.policy == PortPolicy::Enforce);
@@ -357,7 +357,8 @@ impl Containerizer {
     /// Stops supervision, shuts down the launcher and removes the agent's empty cgroups. If containers are still
     /// running, they and the launcher stay.
     pub async fn stop_and_clean_up(&self) {
-        // Detection may still be running just after startup, and would leave its cgroup behind.
+        // Just after startup, the detection of the device control mechanism may still be running. Wait for it, or it
+        // would leave its cgroup behind.
         if let Some(found) = self.find_device_guard() {
             let _ = found.await;
         }
@@ -393,12 +394,12 @@ impl Containerizer {
     }
 }
 
-/// Removes unused images whenever the disk is too full. The kernel has no event for that.
+/// Periodically removes unused images if the disk is too full. Polls, because the kernel has no event for disk usage.
 async fn collect_images(images: Images, interval: Duration) {
     loop {
         tokio::time::sleep(interval).await;
         let images = images.clone();
-        // The store logs its failures.
+        // Ignore the result: the image store logs its own failures.
         let _ = task::spawn_blocking(move || images.collect()).await;
     }
 }

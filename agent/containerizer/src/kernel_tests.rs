@@ -59,13 +59,13 @@ fn launcher() -> PathBuf {
         .clone()
 }
 
-/// An agent's containers in directories and a cgroup root of this test's own.
+/// A containerizer with temporary directories and a cgroup root that only this test uses.
 struct Fixture {
     root: Root,
     home: tempfile::TempDir,
     containers: Containerizer,
     events: mpsc::Receiver<ContainerEvent>,
-    /// Isolators of the test, which stay across restarts.
+    /// Additional isolators of the test, which are kept across simulated restarts.
     additional: Vec<Arc<dyn Isolator>>,
 }
 
@@ -136,7 +136,7 @@ impl Fixture {
         config.cgroups_root = root.to_owned();
         config.isolation.push_str(",gpus");
         config.isolation_options = options;
-        // Accounting is tested with the whole agent.
+        // eBPF accounting is covered by the tests of the whole agent instead.
         config.accounts.enabled = false;
         config.agent_endpoint = "127.0.0.1:5051".to_owned();
         let (sender, events) = mpsc::channel(16);
@@ -237,7 +237,7 @@ fn hierarchies() -> impl Iterator<Item = PathBuf> {
     crate::cgroups::Facts::probe().expect("facts").hierarchies.into_iter().map(|h| h.mount_point)
 }
 
-/// Container groups below a root, in all hierarchies.
+/// Lists the cgroups of containers below a root cgroup, in all hierarchies.
 fn groups(root: &str) -> Vec<String> {
     let mut names: Vec<String> = hierarchies()
         .filter_map(|dir| fs::read_dir(dir.join(root)).ok())

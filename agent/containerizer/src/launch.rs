@@ -41,14 +41,16 @@ pub use pull::describe_pull;
 pub use user::{User, UserError};
 pub(crate) use visibility::private_paths;
 
-/// Launches that create directories and cgroups at the same time. The kernel does most of that under one lock.
+/// Maximum number of launches that create directories and cgroups at the same time. More would not be faster, because
+/// the kernel does most of that work under one lock.
 const LAUNCHES_AT_ONCE: usize = 8;
 
 /// Limits on concurrent launches.
 #[derive(Debug)]
 pub(crate) struct LaunchLimits {
     total: Semaphore,
-    /// Bounds each framework's part of the queue for `total`, so that a thousand launches do not delay other frameworks.
+    /// Limits how many launches of each framework queue for `total`, so that a thousand launches of one framework do
+    /// not delay other frameworks.
     per_framework: FrameworkPermits,
     fetches: FetchSlots,
 }
@@ -89,7 +91,7 @@ impl From<JoinError> for LaunchError {
     }
 }
 
-/// Cancels one launch, whether it blocks or waits.
+/// Cancels one launch, whether the launch is in a blocking call or waiting asynchronously.
 #[derive(Debug, Default)]
 pub(crate) struct Cancellation {
     flag: Arc<AtomicBool>,
@@ -128,7 +130,7 @@ pub(crate) async fn launch(
     let images = cancellation.guard(pull::pull_images(&shared, &spec, &request)).await??;
     let launch = Arc::new(Launch { request, images });
 
-    // A container that is being destroyed may still hold these GPUs.
+    // Wait for the container's GPUs, which a container that is being destroyed may still hold.
     cancellation.guard(shared.gpus().turn(&spec.container_id)).await?;
 
     let limits = &shared.launch_limits;

@@ -152,7 +152,7 @@ impl LauncherLink {
                 connection.alive.store(true, Ordering::Release);
                 Err(e)
             }
-            // A disconnect means that the launcher has exited.
+            // Any other outcome counts as success: a disconnect means that the launcher has exited.
             _ => Ok(()),
         }
     }

@@ -1,4 +1,4 @@
-//! The life of one container, supervised by one task of the runtime.
+//! The life cycle of one container, which one async task supervises.
 //!
 //! This file has the main loop and the running state. `launching` and `ending` have the states before and after it.
 
@@ -52,12 +52,12 @@ pub(crate) struct ContainerTask {
     breach: BoxFuture<'static, Limitation>,
     /// Detects the exit of the container's process if its launcher has died and cannot report it.
     exit: ExitWatch,
-    /// A container reports at most one limitation.
+    /// True once a breached limit was reported. At most one breach is reported per container.
     limitation_reported: bool,
     /// Output that is still in the pipes while the command is killed.
     last_output: Option<LastOutput>,
     checks: JoinSet<()>,
-    /// Signals and updates that arrived before the container could take them.
+    /// Signals and updates that arrived before the container was ready for them.
     deferred_signals: Vec<i32>,
     deferred_updates: Vec<Update>,
 }
@@ -115,7 +115,8 @@ impl ContainerTask {
             (Message::Signal(signal), Running(process)) => self.signal(process, signal),
             (Message::Signal(signal), Requested) => self.defer_signal(signal),
             (Message::Check(check), Running(process)) => self.check(process, *check),
-            // Volumes are mounted inside the container, which needs its process.
+            // Defer the update: its volumes are mounted inside the container, which is possible only once the process
+            // exists.
             (Message::Update(update), Requested) if update.has_volumes() => {
                 self.defer_update(*update)
             }
@@ -133,7 +134,7 @@ impl ContainerTask {
             }
             (Message::Exited(ending), Running(_)) => self.exited(ending).await,
             (Message::LauncherLost, Running(process)) => self.watch_exit(process).await,
-            // The message is late or repeated.
+            // Ignore a message that is outdated or a duplicate.
             _ => {}
         }
     }

@@ -22,7 +22,8 @@ const INIT_NAME: &str = "mezzo-init";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Process {
     pub pid: i32,
-    /// Field 22 of `/proc/PID/stat`. It tells the process from a later process with the same pid.
+    /// Start time of the process (field 22 of `/proc/PID/stat`), which distinguishes it from a later process with the
+    /// same pid.
     pub start_time_ticks: u64,
 }
 
@@ -54,7 +55,8 @@ impl Process {
             let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
             name.trim_end() == INIT_NAME
         });
-        // A task cannot rename the real init. A command may use the same name, but it starts later.
+        // Take the oldest process with init's name. A task cannot rename the real init, and any process of the task
+        // that uses the same name starts later.
         inits
             .filter_map(|pid| {
                 let start_time_ticks = mezzo_agent_sys::start_time(pid).ok()?;

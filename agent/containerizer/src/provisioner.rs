@@ -1,4 +1,4 @@
-//! Keeps the images of containers: leases on their layers, and their writable layers.
+//! Manages the images of containers: protects their layers from garbage collection, and creates their writable layers.
 //!
 //! ```text
 //! WORK_DIR/images/                      the image store
@@ -26,11 +26,11 @@ pub const IMAGES: &str = "images";
 /// Directory of the writable layers, in the work directory.
 const WRITABLE_LAYERS: &str = "rootfs";
 
-/// The layer on top of every root file system. It provides the mount points, so they need not be created for each
-/// container, and it hides links that an image has in their place.
+/// Id of the layer that is stacked on top of every image. It provides the mount points, so they need not be created for
+/// each container. It also hides symbolic links that an image has at those paths.
 const MOUNT_POINT_LAYER: u64 = 0;
 const MOUNT_POINT_DIRECTORIES: [&str; 5] = ["/proc", "/sys", "/dev", "/etc", SANDBOX_IN_IMAGE];
-/// Files that every container gets from its network.
+/// Network configuration files that the agent provides to every container with an image.
 pub(crate) const NETWORK_FILES: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
 
 /// Failure to prepare the images of a container.
@@ -50,7 +50,7 @@ pub(crate) enum ProvisionError {
 #[derive(Debug)]
 pub(crate) struct WritableLayer {
     pub(crate) path: PathBuf,
-    /// The layer belongs to the host's root, which is true only for privileged containers.
+    /// True for a privileged container, whose layer is owned by the host's root instead of a mapped user id.
     pub(crate) is_privileged: bool,
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct WritableLayer {
 pub(crate) struct Provisioner {
     images: Images,
     directory: PathBuf,
-    /// Containers that may have a lease or a directory. Other containers cost nothing here.
+    /// Containers that may hold an image lease or a directory. Containers that are not listed need no cleanup.
     containers: Mutex<BTreeSet<ContainerId>>,
     has_mount_points: AtomicBool,
 }
@@ -188,7 +188,8 @@ impl Provisioner {
     }
 }
 
-/// Creates whatever is missing, so concurrent and interrupted calls do no harm.
+/// Creates the mount points in the top layer. Existing entries are kept, so concurrent and interrupted calls do no
+/// harm.
 fn create_mount_points(layer: &Path) -> io::Result<()> {
     let inside = |path: &Path| layer.join(path.strip_prefix("/").unwrap_or(path));
     for directory in MOUNT_POINT_DIRECTORIES {

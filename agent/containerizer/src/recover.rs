@@ -21,14 +21,14 @@ use crate::process::recorded_ending;
 use crate::shared::Shared;
 use crate::{Container, Process, StartError, chain};
 
-/// Number of launchers that may die during one recovery before it fails.
+/// Number of times that the launcher may die during one recovery before the recovery fails.
 const LAUNCHERS_LOST: u32 = 3;
 
-/// A container of the previous run.
+/// A container that the agent's previous run left behind.
 pub(crate) struct Found {
     pub(crate) id: ContainerId,
     pub(crate) observed: Observed,
-    /// Empty for a container without a record.
+    /// Path of the sandbox; empty for a container without a record.
     pub(crate) sandbox: PathBuf,
     /// The running launcher is the container's parent and will report its exit.
     pub(crate) has_launcher: bool,
@@ -55,7 +55,7 @@ impl Found {
     }
 }
 
-/// Finds all containers and hands them to the isolators, the GPU allocator and the accounts. Blocks.
+/// Finds all containers and hands them to the isolators, the GPU allocator and eBPF accounting. Blocks.
 pub(crate) async fn recover(
     shared: Arc<Shared>,
     mut records: Vec<ContainerRecord>,
@@ -70,7 +70,7 @@ pub(crate) async fn recover(
     let live = BTreeSet::from_iter(all.iter().map(|found| found.id.to_string()));
     match shared.provisioner.recover(&live) {
         Ok(stale) => stale.into_iter().for_each(|id| shared.release_images(id)),
-        // Running tasks and tasks without an image do not depend on the store.
+        // Continue the recovery: running tasks and tasks without an image do not depend on the image store.
         Err(error) => tracing::error!(error = chain(&error), "could not open the image store"),
     }
 
@@ -191,7 +191,7 @@ fn observe_without_launcher(
     }
     let exit_file = shared.exit_path(id);
     Ok(match (process, recorded_ending(&exit_file)) {
-        // The exit file is created just before the request to the launcher.
+        // The exit file is created just before the request to the launcher, so the command may have been started.
         (None, Ending::Unknown) if exit_file.exists() => {
             let message = "the agent and its launcher both exited while starting the command, so it \
                  is unknown whether the command ran; launch the task again";

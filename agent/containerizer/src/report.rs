@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-/// An error and its causes, the outermost first: `a: b: c`.
+/// Formats an error and its causes, the outermost first: `a: b: c`.
 pub fn chain(error: &dyn Error) -> String {
     let mut line = error.to_string();
     let mut cause = error.source();

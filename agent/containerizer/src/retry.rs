@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::chain;
 
-/// The pause doubles after each attempt, which makes 2.5 s in all.
+/// Maximum number of attempts. The pause doubles after each attempt, 2.5 s in total.
 const ATTEMPTS: u32 = 8;
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 

@@ -5,7 +5,7 @@
 //! belong to the task's user. Nothing in the run is ever opened through a link that the task may have put there.
 //!
 //! - `log`, `rotation`: output is rotated by size while the task writes it.
-//! - `collector`, `removal`: sandboxes of ended runs go by age and disk headroom.
+//! - `collector`, `removal`: sandboxes of ended runs are removed by age and free disk space.
 //! - `beneath`, `changes`: safely reading and following files that a hostile task controls.
 //! - `sandboxes`: the facade for the containerizer.
 
@@ -190,8 +190,9 @@ impl Sandbox {
         Ok(Sandbox { path, directory, stdout, stderr })
     }
 
-    /// Lets all users of an image read the sandbox, because many entrypoints start as root and then change their user. The
-    /// container reaches it through a mount; the users of the host are kept out by its parent directory instead.
+    /// Lets all users of an image read the sandbox, because many entrypoints start as root and then change their user.
+    /// The container reaches the sandbox through a mount. Users of the host are kept out by the permissions of the
+    /// parent directory.
     pub(crate) fn open_to_container(&self) -> Result<(), SandboxError> {
         let runs = self.path.parent().unwrap_or(&self.path);
         fs::set_permissions(runs, Permissions::from_mode(0o700))

@@ -13,7 +13,7 @@ use mezzo_proto::v1::secret::Type;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use tokio::runtime::Handle;
 
-/// Maximum size of a secret. A whole launch request is limited to 1 MiB.
+/// Maximum size of one secret in bytes.
 const MAX_BYTES: u64 = 128 << 10;
 /// Subdirectories of `--secrets`: for all tasks, and per role.
 const FOR_ALL: &str = "all";

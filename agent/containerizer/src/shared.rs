@@ -29,10 +29,11 @@ use crate::{ContainerizerConfig, DeviceGuard, StartError};
 /// Directory of the exit files, in the runtime directory.
 const EXITS: &str = "exits";
 
-/// Threads that remove cgroups at the same time. The kernel does that under one lock.
+/// Maximum number of threads that remove cgroups at the same time. More would not be faster, because the kernel removes
+/// cgroups under one lock.
 const DESTROYS_AT_ONCE: usize = 4;
 
-/// Threads that remove writable layers at the same time.
+/// Maximum number of threads that remove writable layers at the same time.
 const REMOVALS_AT_ONCE: usize = 4;
 
 #[derive(Debug)]
@@ -132,7 +133,7 @@ impl Shared {
     }
 
     pub(crate) async fn emit(&self, event: ContainerEvent) {
-        // Without a receiver the agent is stopping, and its next start recovers the container.
+        // The send fails only if the agent is stopping; the agent then recovers the container at its next start.
         let _ = self.events.send(event).await;
     }
 

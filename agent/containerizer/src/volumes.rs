@@ -206,7 +206,7 @@ fn make(place: &VolumeLocation) -> Result<(), VolumeError> {
         if let Some(parent) = path.parent() {
             fs::create_dir_all(parent).map_err(failed)?;
         }
-        // Private to its user, like a sandbox.
+        // As with a sandbox, only the owner may access the volume.
         match DirBuilder::new().mode(0o700).create(path) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
                 return Err(failed(error));
@@ -266,7 +266,7 @@ fn rename_into(path: &Path, directory: &Path) -> io::Result<()> {
     for number in 0_u64.. {
         let to = directory.join(number.to_string());
         match renameat2(AT_FDCWD, path, AT_FDCWD, &to, RenameFlags::RENAME_NOREPLACE) {
-            // The number of pending deletions bounds the retries.
+            // The name is taken, so try the next name. The number of pending deletions bounds the retries.
             Err(Errno::EEXIST) => {}
             done => return done.map_err(io::Error::from),
         }

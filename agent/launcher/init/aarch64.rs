@@ -1,4 +1,4 @@
-//! AArch64: entry, system call, clone.
+//! The entry point, system calls and clone(2) for AArch64.
 
 use core::arch::{asm, global_asm};
 
@@ -46,7 +46,7 @@ global_asm!(
 pub unsafe fn call(number: usize, arguments: [usize; 6]) -> isize {
     let [a, b, c, d, e, f] = arguments;
     let result;
-    // SAFETY: the kernel changes x0 only, and memory as the caller allowed.
+    // SAFETY: the kernel changes only the register x0, and the memory that the caller's arguments refer to.
     unsafe {
         asm!(
             "svc #0",
@@ -68,8 +68,8 @@ pub unsafe fn clone(
     argument: *mut u8,
 ) -> isize {
     let result;
-    // SAFETY: the child starts with this thread's registers on the new stack, calls and never
-    // comes back; the parent goes on as after any system call.
+    // SAFETY: the child starts on the new stack with a copy of this thread's registers, calls `function` and never
+    // returns. The parent continues as after any system call.
     unsafe {
         asm!(
             "svc #0",

@@ -39,7 +39,7 @@ pub fn supervise(command: i32, signals: i32, mut output: Output) -> ! {
 /// Kills all descendants. Parents go first, so that they cannot fork again.
 fn end(command: i32) -> ! {
     loop {
-        // Not zeroed: there is no `memset` in this process.
+        // The buffer stays uninitialized, because zeroing it would need `memset`, and this program has no libc.
         let mut list = MaybeUninit::<[u8; LIST_SIZE]>::uninit();
         let Some(list) = syscall::read_file(c"/proc/thread-self/children", &mut list) else {
             // The kernel was built without CONFIG_PROC_CHILDREN.

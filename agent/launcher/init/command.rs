@@ -18,7 +18,7 @@ const DEFAULT_PATH: &[u8] = b"/bin:/usr/bin";
 /// Maximum path length, including the terminating zero.
 const PATH_MAX: usize = 4096;
 
-/// Stack of the child between fork and exec. Only the pages it touches cost memory.
+/// Size of the child's stack between vfork and exec. Only the pages that the child touches cost memory.
 const STACK_SIZE: usize = 16 * 1024;
 
 #[repr(C, align(16))]
@@ -40,8 +40,8 @@ impl<'o> Command<'o> {
     /// pid after the exec, or the errno of the exec.
     ///
     /// # Safety
-    /// Both arrays hold C strings and end with a null pointer; `argv` has three elements or more
-    /// and may be overwritten; called once.
+    /// Both arrays hold C strings and end with a null pointer; `argv` has at least three elements and may be
+    /// overwritten. Call this function only once.
     pub unsafe fn spawn(
         output: &'o Output,
         argv: *mut *const u8,
@@ -49,8 +49,8 @@ impl<'o> Command<'o> {
     ) -> Result<i32, i32> {
         let mut command = Command { output, argv, environment, errno: 0 };
         let shared: *mut Command<'_> = &raw mut command;
-        // SAFETY: the child has its own stack and shares all else; this thread sleeps until the
-        // child has left that memory by exec or exit, so nothing is touched by both at once.
+        // SAFETY: the child has its own stack and shares all other memory. This thread is suspended until the child
+        // calls exec or exits, so the two never access the memory at the same time.
         let pid = unsafe {
             let top = (&raw mut STACK).cast::<u8>().add(STACK_SIZE);
             syscall::vfork(top, Self::child, shared.cast())
@@ -58,7 +58,7 @@ impl<'o> Command<'o> {
         if pid < 0 {
             return Err(-pid);
         }
-        // SAFETY: the child is gone from this memory; read through the pointer it wrote through.
+        // SAFETY: the child no longer uses this memory. The read goes through the same pointer as the child's write.
         match unsafe { (&raw const (*shared).errno).read_volatile() } {
             0 => Ok(pid),
             errno => Err(errno),
@@ -81,7 +81,7 @@ impl<'o> Command<'o> {
 
 /// Works like execvpe(3). Returns only on failure, with the most relevant errno.
 unsafe fn execute(argv: *mut *const u8, environment: *const *const u8) -> i32 {
-    // SAFETY: the caller's arrays are as `Command::spawn` demands.
+    // SAFETY: the caller's arrays meet the requirements of `Command::spawn`.
     unsafe {
         let program = bytes(*argv.add(1));
         if program.is_empty() {
@@ -94,7 +94,7 @@ unsafe fn execute(argv: *mut *const u8, environment: *const *const u8) -> i32 {
         let mut denied = false;
         let mut errno = ENOENT;
         for directory in path.split(|&byte| byte == b':') {
-            // An empty element is the working directory.
+            // An empty element of `PATH` means the working directory.
             let directory: &[u8] = if directory.is_empty() { b"." } else { directory };
             if directory.len() + program.len() + 2 > PATH_MAX {
                 errno = ENAMETOOLONG;
@@ -117,7 +117,7 @@ unsafe fn execute(argv: *mut *const u8, environment: *const *const u8) -> i32 {
     }
 }
 
-/// Executes one path; a text file without `#!` goes to the shell, as in execvp(3).
+/// Executes one path. As in execvp(3), a text file without `#!` is run by the shell.
 unsafe fn execute_at(path: *const u8, argv: *mut *const u8, environment: *const *const u8) -> i32 {
     // SAFETY: the arrays are as `Command::spawn` requires. For a script, the shell and the script's path overwrite
     // `argv[1]` and `argv[2]`, which both exist.

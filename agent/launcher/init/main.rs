@@ -1,9 +1,9 @@
 //! `mezzo-init`: process 1 of a container, and the only helper a task has.
 //!
-//! It runs one command in a session of its own, passes signals on to it (process 1 of a pid
-//! namespace ignores SIGTERM by default, so a bare command there could not be asked to end), reaps
-//! orphans, appends the command's output to the log files, and writes the command's wait status to a file opened beforehand, so
-//! that the ending is known even when agent and launcher are dead. Then it ends, and with it the namespace.
+//! It runs one command in a session of its own, passes signals on to it (process 1 of a pid namespace ignores SIGTERM
+//! by default, so a bare command there could not be asked to end), reaps orphans, appends the command's output to the
+//! log files, and writes the command's wait status to a file opened beforehand, so that the status is known even if
+//! agent and launcher are dead. Then init exits, which ends the pid namespace.
 //!
 //! After a termination request, other processes may need time to exit too, such as a server that a shell started. Init
 //! signals them and waits until all have exited. The agent kills the rest after the grace period.
@@ -65,8 +65,8 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     if argc < 3 {
         syscall::exit(EXIT_NOT_EXECUTED);
     }
-    // Blocked signals are queued even for process 1 of a namespace, which would otherwise never
-    // see those it has no handler for. The launcher has blocked them before the exec already.
+    // Block all signals. Process 1 of a namespace never sees a signal that it has no handler for, unless the signal is
+    // blocked and therefore queued. The launcher has already blocked them before the exec.
     syscall::block_all_signals();
     // SAFETY: argv[0] is a C string.
     let name = unsafe { command::bytes(*argv) };

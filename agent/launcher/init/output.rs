@@ -14,10 +14,10 @@ static mut BUFFER: [u8; BUFFER_SIZE] = [0; BUFFER_SIZE];
 
 /// The pipes of stdout and stderr.
 pub struct Output {
-    /// Negative once all writers have closed the pipe.
+    /// Read ends of the pipes. An entry is negative once all writers have closed that pipe.
     readers: [i32; 2],
     writers: [i32; 2],
-    /// Both writers are the slave of one pseudo-terminal, and only the first reader exists.
+    /// True if both writers are the slave of one pseudo-terminal. Only the first reader exists then.
     is_terminal: bool,
 }
 
@@ -44,7 +44,7 @@ impl Output {
         syscall::duplicate(self.writers[1], 2);
     }
 
-    /// Closes this process' write ends.
+    /// Closes this process's write ends of the pipes.
     pub fn close_writers(&self) {
         syscall::close(self.writers[0]);
         if !self.is_terminal {

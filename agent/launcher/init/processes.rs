@@ -24,7 +24,7 @@ pub fn signal_others(group: i32, last: i32, signal: i32) {
     if directory < 0 {
         return;
     }
-    // Not zeroed: there is no `memset` in this process.
+    // The buffer stays uninitialized, because zeroing it would need `memset`, and this program has no libc.
     let mut list = MaybeUninit::<[u64; LIST_SIZE]>::uninit();
     let start = list.as_mut_ptr().cast::<u8>();
     loop {
@@ -52,7 +52,7 @@ pub fn signal_others(group: i32, last: i32, signal: i32) {
     syscall::close(directory);
 }
 
-/// Reads a process id greater than 1.
+/// Parses a process id. Returns `None` unless the text is a number greater than 1.
 pub fn number(text: &[u8]) -> Option<i32> {
     let mut value = 0i32;
     for &digit in text {

@@ -6,9 +6,10 @@
 //! Arguments: `argv[0]` is `INIT_NAME`, `argv[1]` the program to run (looked up in the `PATH` of
 //! the environment where it has no slash), `argv[2..]` the command's own argument vector.
 //!
-//! Exit file: the raw status of wait(2) as decimal text and a line feed, in the first `EXIT_RECORD_SIZE` bytes. The file is
-//! filled with blanks before, so that a full disk cannot lose the ending; bytes without a line feed are no record.
-//! `mezzo-init` maps these bytes and closes the descriptor, so that a compromised init cannot grow the file.
+//! Exit file: the raw status of wait(2) as decimal text and a line feed, in the first `EXIT_RECORD_SIZE` bytes. The
+//! file is filled with blanks in advance, so that the status can be written on a full disk. Bytes without a line feed
+//! mean that no status was recorded. `mezzo-init` maps these bytes and closes the descriptor, so that a compromised
+//! init cannot grow the file.
 
 /// First argument, and name in process lists.
 pub const INIT_NAME: &core::ffi::CStr = c"mezzo-init";
@@ -20,13 +21,13 @@ pub const TERMINAL_NAME: &core::ffi::CStr = c"mezzo-init-tty";
 /// also carries the exit status; closing the socket kills the command.
 pub const CHECK_NAME: &core::ffi::CStr = c"mezzo-check";
 
-/// The exit file.
+/// Descriptor number of the exit file, to which init writes the command's wait status.
 pub const EXIT_FD: i32 = 3;
 
 /// Size of the record in the exit file, which is written atomically.
 pub const EXIT_RECORD_SIZE: usize = size_of::<u64>();
 
-/// The status pipe.
+/// Descriptor number of the pipe on which init reports the outcome of the launch.
 pub const STATUS_FD: i32 = 4;
 
 /// Size of a [`Record`] on the pipe: `[kind, step, index, 0]`, then the errno, little endian.

@@ -61,12 +61,12 @@ pub fn exit(code: i32) -> ! {
 }
 
 pub fn own_pid() -> i32 {
-    // SAFETY: no arguments, no effect.
+    // SAFETY: getpid(2) takes no arguments and has no side effects.
     (unsafe { call(number::GETPID, [0; 4]) }) as i32
 }
 
 pub fn close(fd: i32) {
-    // SAFETY: descriptors are plain numbers here, nothing owns them.
+    // SAFETY: this program handles descriptors as plain numbers, so no owner is invalidated.
     unsafe { call(number::CLOSE, [fd as usize, 0, 0, 0]) };
 }
 
@@ -134,7 +134,7 @@ pub fn set_controlling_terminal(terminal: i32) {
 
 /// Makes `number` a copy of `fd` that survives exec.
 pub fn duplicate(fd: i32, number: i32) {
-    // SAFETY: descriptors are plain numbers here, nothing owns them.
+    // SAFETY: this program handles descriptors as plain numbers, so no owner is invalidated.
     unsafe { call(number::DUP3, [fd as usize, number as usize, 0, 0]) };
 }
 
@@ -346,8 +346,8 @@ pub unsafe fn execve(
     -result as i32
 }
 
-/// Starts `function(argument)` as a child on its own stack and in the same memory; returns its pid
-/// when it has executed something or ended, or a negative errno.
+/// Runs `function(argument)` in a child that has its own stack and shares this memory. Returns the child's pid once the
+/// child has called exec or exited, or a negative errno.
 ///
 /// # Safety
 /// `top` is the aligned upper end of a stack used for nothing else.

@@ -12,10 +12,10 @@ use mezzo_agent_sys::{receive_packet, sealed_memfd, send_packet};
 use nix::fcntl::{FcntlArg, SealFlag, fcntl};
 use prost::Message;
 
-/// Largest message. The kernel takes 6 MiB of arguments and variables at most.
+/// Maximum size of a message. It leaves room for the 6 MiB of arguments and variables that the kernel accepts.
 pub const MAX_MESSAGE: usize = 16 << 20;
 
-/// Largest message that travels in the packet itself; well below every socket buffer.
+/// Maximum size of a message that is sent in the packet itself instead of a memfd; well below any socket buffer size.
 const MAX_INLINE: usize = 32 * 1024;
 
 /// Buffer that holds any valid packet.
@@ -128,7 +128,8 @@ pub fn parse_packet<M: Message + Default>(
 }
 
 fn read_memfd(file: File) -> Result<Vec<u8>, ReceiveError> {
-    // Any other file could change during the read, or block like a file on a network file system.
+    // Accept only a sealed memfd. Any other file could change during the read, or block like a file on a network file
+    // system.
     let seals = fcntl(&file, FcntlArg::F_GET_SEALS).map(SealFlag::from_bits_retain);
     let needed = SealFlag::F_SEAL_SHRINK | SealFlag::F_SEAL_WRITE;
     if !seals.is_ok_and(|seals| seals.contains(needed)) {

@@ -27,7 +27,7 @@ const UMASK: Mode = Mode::S_IWGRP.union(Mode::S_IWOTH);
 /// Launcher state that every child needs.
 #[derive(Debug)]
 pub(crate) struct ChildContext {
-    /// `mezzo-init`, in memory.
+    /// A memfd that holds the `mezzo-init` binary.
     pub init: OwnedFd,
     /// Soft and hard limit of open files that the launcher itself was started with.
     pub open_files: (rlim_t, rlim_t),
@@ -87,8 +87,8 @@ fn report(status: BorrowedFd<'_>, failure: Failure) {
 
 /// All signals are blocked here, and stay so until `mezzo-init` can queue them; their dispositions are the launcher's.
 ///
-/// The order matters. Cgroups come first, so that all later work is charged and limited. Mounts need root. The ids come
-/// last, because each change gives up the privilege for the previous step.
+/// The order matters. Cgroups come first, so that all later work is charged and limited. Mounts need root. The user and
+/// group ids change last, because that gives up the privileges that the earlier steps need.
 fn prepare(plan: &Plan, child_context: &ChildContext) -> Result<(), Failure> {
     let Plan { spec, files, .. } = plan;
     let at = |step| move |errno| Failure::new(step, errno);
@@ -131,7 +131,8 @@ fn prepare(plan: &Plan, child_context: &ChildContext) -> Result<(), Failure> {
 /// Moves this process into a network with only a loopback interface.
 fn isolate_network() -> io::Result<()> {
     unshare(CloneFlags::CLONE_NEWNET)?;
-    // The namespace belongs to the host's root, so a task could never have the capability to bind low ports.
+    // Let unprivileged processes bind all ports. The namespace belongs to the host's root, so a task could never have
+    // the capability to bind ports below 1024.
     std::fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0")?;
     bring_loopback_up()
 }
@@ -147,7 +148,7 @@ fn pause(socket: &OwnedFd) -> Result<(), Errno> {
 
 fn join(cgroup_procs: &[OwnedFd]) -> Result<(), Failure> {
     for (index, procs) in cgroup_procs.iter().enumerate() {
-        // "0" means the writing process, in any pid namespace.
+        // Writing "0" to `cgroup.procs` moves the writing process, in any pid namespace.
         write(procs, b"0").map_err(|errno| Failure {
             index: u8::try_from(index).unwrap_or(u8::MAX),
             ..Failure::new(Step::Cgroup, errno)
@@ -199,12 +200,14 @@ fn beside(plan: &EnterPlan, child_context: &ChildContext) -> i32 {
         let enter_sandbox = || {
             chdir(plan.directory.as_c_str()).map_err(|errno| Failure::new(Step::Directory, errno))
         };
-        // On the host the user may lack access to the parent directories. In an image the task controls the path.
+        // On the host, enter the directory as root, because the user may lack access to its parents. In an image that
+        // is unsafe, because the task controls the path.
         if !plan.user_namespace {
             enter_sandbox()?;
         }
         plan.credentials().apply()?;
-        // The kernel has just set this to fs.suid_dumpable. With 1, the task could read this copy of the launcher's memory.
+        // Changing the user has just reset the dumpable flag to fs.suid_dumpable. With the value 1, the task could read
+        // this process's copy of the launcher's memory.
         set_dumpable(false).map_err(|errno| Failure::new(Step::Uid, errno))?;
         if plan.user_namespace { enter_sandbox() } else { Ok(()) }
     };

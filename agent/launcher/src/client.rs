@@ -1,4 +1,4 @@
-//! The agent's side of the connection.
+//! [`LauncherClient`], the agent's side of the connection to the launcher.
 
 use std::collections::HashMap;
 use std::io;

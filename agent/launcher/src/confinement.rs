@@ -14,8 +14,9 @@ use nix::unistd::{chdir, mkdir};
 
 use crate::launch::text;
 
-/// Host-wide parts of `/proc`, which root could change without any capability. Any user can set triggers in
-/// `/proc/pressure`, and a process with thousands of triggers takes minutes to exit after SIGKILL.
+/// Host-wide parts of `/proc`, which are made read-only because root could change them without any capability. The list
+/// includes `/proc/pressure`, where any user can set triggers: a process with thousands of triggers takes minutes to
+/// exit after SIGKILL.
 const MACHINE: &[&CStr] = &[
     c"/proc/sys",
     c"/proc/sysrq-trigger",

@@ -10,7 +10,7 @@ use mezzo_agent_sys::send_packet;
 /// containers.
 const MAX_WAITING: usize = 4 * 1024 * 1024;
 
-/// The client is too far behind, or gone.
+/// The connection must be closed: the client reads too slowly, or has disconnected.
 #[derive(Debug)]
 pub(crate) struct Lost(pub String);
 
@@ -30,7 +30,7 @@ impl Connection {
     /// Restores a connection and its queue after an upgrade.
     pub fn restore(socket: OwnedFd, waiting: Vec<Vec<u8>>) -> Connection {
         let waiting_bytes = waiting.iter().map(Vec::len).sum();
-        // The flag is not part of the saved state, so assume an active agent.
+        // The saved state does not say whether the client has sent a request, so assume that it has.
         Connection { socket, waiting: waiting.into(), waiting_bytes, has_asked: true }
     }
 

@@ -3,7 +3,7 @@
 use crate::failure::{Failure, Step};
 use crate::wire::{Body, Record, State};
 
-/// One container of the launcher's list.
+/// A container in the launcher's list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Container {
     pub id: String,

@@ -12,7 +12,8 @@ use crate::wire::EnterCall;
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct CommandContext {
-    /// The ids are those of the host, so a launcher that ignores `user_namespace` grants no more privileges.
+    /// User id on the host, like the group ids below. Host ids are stored so that an older launcher that ignores
+    /// `user_namespace` grants no additional privileges.
     #[prost(uint32, tag = "1")]
     pub uid: u32,
     #[prost(uint32, tag = "2")]
@@ -22,17 +23,17 @@ pub struct CommandContext {
     /// The bounding set: bit N for capability N.
     #[prost(uint64, tag = "4")]
     pub capabilities: u64,
-    /// Empty without a filter. Containers with the same filter share it.
+    /// The seccomp filter; empty if there is none. Containers with the same filter share this buffer.
     #[prost(bytes = "bytes", tag = "5")]
     pub system_calls: Bytes,
-    /// `NAME=value`, each followed by a zero byte.
+    /// The environment as `NAME=value` entries, each followed by a zero byte.
     #[prost(bytes = "vec", tag = "6")]
     pub environment: Vec<u8>,
     #[prost(bool, tag = "7")]
     pub no_new_privileges: bool,
     #[prost(bool, tag = "8")]
     pub user_namespace: bool,
-    /// Empty for the sandbox.
+    /// The command's working directory; empty means the sandbox.
     #[prost(bytes = "vec", tag = "9")]
     pub working_directory: Vec<u8>,
     #[prost(message, repeated, tag = "10")]

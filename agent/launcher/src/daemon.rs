@@ -22,7 +22,7 @@ use crate::server::{Endpoint, Server, roll_back};
 use crate::socket::listen_at;
 use crate::state::read_all;
 
-/// `mezzo-init`, made by the build script.
+/// The `mezzo-init` binary, which the build script compiles.
 const INIT: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/mezzo-init"));
 
 /// Configuration of the daemon.
@@ -77,7 +77,7 @@ pub struct ResumeConfig {
 ///
 /// Must be called first in a process with one thread.
 pub fn serve(config: ServerConfig) -> Result<(), ServeError> {
-    // Descriptors that the caller leaked would stay open for the launcher's lifetime.
+    // Close any descriptors that the caller leaked; otherwise they would stay open for the launcher's lifetime.
     drop(inherited_descriptors().map_err(ServeError::Daemon)?);
     let lock = lock(&config.socket)?;
     mezzo_fault_points::hit!("launcher.start.locked");
@@ -172,7 +172,7 @@ pub(crate) fn is_oom_protected() -> bool {
     score.trim().parse().is_ok_and(|score: i32| score < 0)
 }
 
-/// Sets the process name, which is the descriptor's number after an exec by descriptor.
+/// Restores the process name. After an exec by descriptor, the kernel names the process after the descriptor's number.
 fn name_process() -> io::Result<()> {
     Ok(set_name(c"mezzo-launcher")?)
 }
@@ -215,7 +215,7 @@ fn open_log(config: &ServerConfig) -> Result<Option<File>, ServeError> {
 fn detach(log: Option<File>, foreground: bool) -> io::Result<()> {
     SigSet::all().thread_set_mask()?;
     hide_memory()?;
-    // Containers inherit signal dispositions.
+    // Reset all signal dispositions, because containers would inherit them.
     default_signals();
     chdir("/")?;
     let null = OpenOptions::new().read(true).write(true).open("/dev/null")?;

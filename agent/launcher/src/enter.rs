@@ -49,7 +49,8 @@ pub enum RunAs {
     /// Uses the settings and environment of this container's launch; variables of [`Enter`] take precedence. Refused
     /// with `Unknown` if the launcher does not remember the launch, for example because another launcher performed it.
     Container(String),
-    /// Uses these ids of the host. If they belong to a user namespace, the command enters that of the container.
+    /// Uses these user and group ids of the host. If they are mapped into a user namespace, the command enters the
+    /// container's user namespace.
     User {
         uid: u32,
         gid: u32,

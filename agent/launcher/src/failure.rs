@@ -10,9 +10,9 @@ use crate::protocol;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum Step {
-    /// A step of a newer launcher.
+    /// A step that only a newer launcher knows.
     Unknown = 0,
-    /// Making the process, with its namespaces.
+    /// Forking the process and creating its namespaces.
     Fork = 1,
     /// Creating a session.
     Session = 2,
@@ -27,17 +27,17 @@ pub enum Step {
     Directory = 7,
     /// Setting resource limits.
     Limits = 8,
-    /// Supplementary groups.
+    /// Setting the supplementary groups.
     Groups = 9,
     Gid = 10,
     Uid = 11,
-    /// Executing `mezzo-init`, or `mezzo-init` itself before it ran the command.
+    /// Executing `mezzo-init`, or the setup that `mezzo-init` does before it runs the command.
     Init = protocol::STEP_INIT,
     /// Setting the OOM score adjustment.
     OomScore = 13,
     /// Entering the namespaces of another process and forking there.
     Enter = 15,
-    /// Putting secrets into files.
+    /// Writing the secret files.
     Secrets = 16,
     /// Restricting capabilities and visible files.
     Confinement = 17,
@@ -183,7 +183,7 @@ pub(crate) fn parse_report(bytes: &[u8]) -> Option<Report> {
     }
 }
 
-/// The record that [`parse_report`] reads.
+/// Encodes a failure as the record that [`parse_report`] reads.
 pub(crate) fn failure_record(failure: &Failure) -> [u8; protocol::RECORD_SIZE] {
     protocol::record(protocol::KIND_FAILED, failure.step as u8, failure.index, failure.errno)
 }

@@ -9,8 +9,8 @@ use std::fmt;
 
 use mezzo_agent_container::ProcessSpec;
 
-/// Error for an unknown request type, which launchers without [`Features`] return for every launch of a newer agent.
-/// Agents compare this text, so it must not change.
+/// Error text for an unknown request type. A launcher that predates [`Features`] returns it for every launch of a newer
+/// agent. Agents compare this text, so it must not change.
 pub(crate) const UNKNOWN_REQUEST: &str = "the request asks for nothing that this launcher knows";
 
 /// A set of features: bit N stands for the Nth name in [`NAMES`].
@@ -97,7 +97,8 @@ impl fmt::Display for Features {
     }
 }
 
-/// The agent's explanation of a refusal. Only the agent knows the names of features that the launcher lacks.
+/// Builds the agent's error message for a refused request. The agent does this because an older launcher does not know
+/// the names of the features that it lacks.
 pub(crate) fn explain_refusal(message: String, unsupported: Features) -> String {
     let missing = match (unsupported.is_empty(), message == UNKNOWN_REQUEST) {
         (false, _) => unsupported.to_string(),

@@ -81,7 +81,7 @@ fn mount_shared_memory(spec: &ProcessSpec) -> Result<(), Failure> {
     };
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     match mount(Some("shm"), "/dev/shm", Some("tmpfs"), flags, Some(options.as_str())) {
-        // The machine has no such directory.
+        // The machine has no `/dev/shm`, so there is nothing to cover.
         Err(Errno::ENOENT) => Ok(()),
         mounted => mounted.map_err(|errno| Failure::new(Step::SharedMemory, errno)),
     }

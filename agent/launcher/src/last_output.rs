@@ -1,7 +1,7 @@
-//! Output of a container that is killed.
+//! Saves the last output of a container that is being killed.
 //!
-//! `mezzo-init` appends the command's output to the log files. Killing a container kills `mezzo-init` too, so the output
-//! that is still in the pipes would be lost.
+//! `mezzo-init` appends the command's output to the log files. Killing a container kills `mezzo-init` too, so the
+//! output that is still in the pipes would be lost.
 
 use std::fs::{File, OpenOptions};
 use std::io::{ErrorKind, Read, Write};

@@ -32,7 +32,8 @@ pub(crate) struct Plan {
     /// Arguments of `mezzo-init`.
     pub arguments: Vec<CString>,
     pub environment: Vec<CString>,
-    /// `None` also for a container with an image, which sees nothing of the host.
+    /// Restrictions on the container's view of the host. Also `None` for a container with an image, which sees nothing
+    /// of the host.
     pub confinement: Option<ConfinementPlan>,
 }
 
@@ -113,7 +114,7 @@ fn check_exit_file(exit_file: &OwnedFd) -> Result<(), String> {
     if mode.map(|flags| flags & OFlag::O_ACCMODE) != Ok(OFlag::O_RDWR) {
         return Err("the exit status file must be open for reading and writing".to_owned());
     }
-    // The event loop reads this file when the container ends, and must not block.
+    // Require a regular file: the event loop reads it when the container ends, and must not block.
     let status =
         fstat(exit_file).map_err(|errno| format!("cannot stat the exit status file: {errno}"))?;
     if SFlag::from_bits_retain(status.st_mode) & SFlag::S_IFMT != SFlag::S_IFREG {

@@ -39,7 +39,7 @@ impl<F: AsFd> LaunchFiles<F> {
 }
 
 impl LaunchFiles<OwnedFd> {
-    /// Sorts the descriptors that came with `spec`. The error is a message for the client.
+    /// Assigns the descriptors that came with `spec` to their fields. The error is a message for the client.
     pub(crate) fn received(
         spec: &ProcessSpec,
         mut descriptors: Vec<OwnedFd>,

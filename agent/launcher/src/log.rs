@@ -7,7 +7,7 @@ pub(crate) fn log_line(message: std::fmt::Arguments<'_>) {
     let _ = writeln!(io::stderr(), "mezzo-launcher[{}]: {message}", std::process::id());
 }
 
-/// An error and its causes.
+/// Displays an error followed by its causes.
 pub(crate) struct Chain<'a>(pub &'a dyn std::error::Error);
 
 impl std::fmt::Display for Chain<'_> {

@@ -84,7 +84,7 @@ impl<'a> OpenMount<'a> {
             Some(MountSource::IdMappedPath(source)) => {
                 let copy = copy_of(path(source))?;
                 match user_namespace.map(|namespace| map_ids(copy.as_fd(), namespace)) {
-                    // NFS and some other file systems cannot map ids.
+                    // `EINVAL` is not a failure: NFS and some other file systems do not support id-mapped mounts.
                     Some(Err(error)) if error.raw_os_error() != Some(Errno::EINVAL as i32) => {
                         return Err(error);
                     }
@@ -120,7 +120,8 @@ impl<'a> OpenMount<'a> {
     }
 }
 
-/// Uses the working directory to name `target`, because the container may not have `/proc` yet.
+/// Mounts a tmpfs at `target`. Refers to `target` through the working directory, because the container may not have
+/// `/proc` yet.
 fn mount_tmpfs_at(target: &OwnedFd, options: &str) -> io::Result<()> {
     let sandbox = open_without_links(Path::new("."))?;
     fchdir(target)?;
@@ -176,7 +177,7 @@ pub(crate) fn open_or_create(
         if path.is_relative() {
             as_user(owners.user, create)?;
         } else if fstat(&opened)?.st_dev == stat("/")?.st_dev {
-            // The image belongs to the container, so its permissions do not matter.
+            // Create the path as root: the image belongs to the container, so its permissions need not be checked.
             create()?;
             let (uid, gid) = (Uid::from_raw(owners.root), Gid::from_raw(owners.root));
             fchownat(&opened, name, Some(uid), Some(gid), AtFlags::AT_SYMLINK_NOFOLLOW)?;

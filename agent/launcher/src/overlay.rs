@@ -22,7 +22,7 @@ const OPTIONS_BYTES_MAX: usize = 4095;
 /// Mounts the overlays of one container. They must all have the same store.
 pub(crate) struct Overlays<'a> {
     user_namespace: Option<BorrowedFd<'a>>,
-    /// The store, once it has been opened.
+    /// The directory of the image store, once it has been opened.
     store: Option<OwnedFd>,
 }
 
@@ -68,7 +68,8 @@ impl<'a> Overlays<'a> {
     }
 }
 
-/// With `volatile`, the end of the container does not sync the host's disk. The writable layer is never mounted again.
+/// Builds the overlay's mount options. With `volatile`, unmounting does not sync the host's disk. That is safe because
+/// the writable layer is never mounted again.
 fn options(layers: &[u64], directory: &str) -> Result<String, Errno> {
     let lower = Vec::from_iter(layers.iter().rev().map(u64::to_string)).join(":");
     let options = format!(

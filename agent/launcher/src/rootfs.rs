@@ -49,7 +49,7 @@ pub(crate) struct NewRoot<'a> {
     spec: &'a Rootfs,
     root: OwnedFd,
     sandbox: OwnedFd,
-    /// Runtimes such as Java and Go read their limits here.
+    /// The host's cgroup mounts, from which runtimes such as Java and Go read their limits.
     cgroups: OwnedFd,
     host_devices: Option<OwnedFd>,
     host_shared_memory: Option<OwnedFd>,
@@ -83,7 +83,8 @@ impl<'a> NewRoot<'a> {
     /// directory. `/proc` is left for last, so that links in the image cannot lead to this process' open files.
     pub fn enter(&self, owners: Owners) -> io::Result<()> {
         fchdir(&self.root)?;
-        // This stacks the old root on the new root, which needs no directory for it; see pivot_root(2).
+        // Using "." twice stacks the old root on top of the new root, so no directory is needed for the old root; see
+        // pivot_root(2).
         pivot_root(".", ".")?;
         umount2(".", MntFlags::MNT_DETACH)?;
 

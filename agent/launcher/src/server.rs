@@ -48,17 +48,17 @@ pub(crate) use upgrade::roll_back;
 /// Maximum requests read from one connection per loop iteration.
 const REQUESTS_PER_TURN: usize = 16;
 
-/// Containers in one part of a listing; an id has 255 bytes at most, so a part fits a packet.
+/// Maximum number of containers in one packet of a `List` reply. An id has at most 255 bytes, so this many fit.
 const LISTING_PART: usize = 64;
 
 /// Maximum length of a refusal message in bytes.
 const MAX_REFUSAL: usize = 1024;
 
-/// Descriptors reserved for the launcher itself (about ten), its connections and one request. Without them it could not
-/// even receive a launch in order to refuse it.
+/// Descriptors reserved for the launcher itself (about ten), its connections and one request. Without this reserve, the
+/// launcher could not even receive a launch request in order to refuse it.
 const RESERVED_FILES: u64 = 96;
 
-/// Events taken from epoll at once.
+/// Maximum number of events per `epoll_wait` call.
 const EVENTS_PER_TURN: usize = 64;
 
 const LISTENER: u64 = 0;
@@ -102,7 +102,7 @@ pub(crate) struct Server {
     endpoint: Endpoint,
     watch: Watch,
     child_context: ChildContext,
-    /// Started by the first launch that can use it.
+    /// The process that forks containers with default restrictions. It is started by the first launch that can use it.
     zygote: Option<Zygote>,
     sources: BTreeMap<u64, Source>,
     /// Status pipes by container, so that a pipe can be drained when its container is reaped.
@@ -409,7 +409,8 @@ impl Server {
         if let Err(refusal) = self.table.check_new(&plan.spec.container) {
             return refusal.into();
         }
-        // Each container holds its exit file, and a status pipe until its command runs.
+        // Check the limit of open files. Each container needs one for its exit file, and one for its status pipe until
+        // its command runs.
         let (_, files) = self.child_context.open_files;
         let held = self.table.live() + self.launching.len();
         if held as u64 + RESERVED_FILES >= files {

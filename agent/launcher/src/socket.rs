@@ -1,4 +1,4 @@
-//! Unix sockets by path, however long the path is.
+//! Unix sockets with paths of any length, including paths that do not fit into a socket address.
 
 use std::fs::{File, OpenOptions};
 use std::io;

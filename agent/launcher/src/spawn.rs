@@ -10,8 +10,8 @@ use crate::client::{ClientError, LauncherClient};
 use crate::container::Event;
 use crate::socket::connect_to;
 
-/// Spawning is retried: another agent may spawn a launcher at the same time, or a child of a killed launcher may
-/// briefly hold the lock.
+/// Maximum number of attempts to start the launcher. An attempt can fail because another agent starts a launcher at the
+/// same time, or because a child of a killed launcher briefly holds the lock.
 const SPAWN_ATTEMPTS: u32 = 3;
 
 /// Settings for finding or starting a launcher.

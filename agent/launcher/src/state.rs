@@ -14,7 +14,7 @@ use crate::wire::Record;
 /// The format that this binary writes.
 pub const FORMAT: u32 = 1;
 
-/// The formats that this binary reads. Other versions parse this line, so keep its form.
+/// The state formats that this binary can read. Other versions parse this line, so its form must not change.
 static FORMATS: &str = "mezzo-launcher takes up formats 1..1\n";
 
 /// The line that `mezzo-launcher --formats` prints.

@@ -18,8 +18,9 @@ const MAX_LIVE: usize = 16_384;
 /// Maximum number of ended containers. Beyond it the oldest is dropped; its exit file still has the status.
 pub const MAX_ENDED: usize = 4_096;
 
-/// Maximum total size of stored contexts. Frameworks choose the environments, and no task is charged for this memory.
-/// Beyond the limit, the agent must determine a container's context itself.
+/// Maximum total size of the stored command contexts (user, restrictions and environment). Frameworks choose the
+/// environments, and no task is charged for this memory. Beyond the limit, the agent must determine a container's
+/// context itself.
 const MAX_CONTEXTS: usize = 128 * 1024 * 1024;
 
 /// State that only a live container has.
@@ -45,7 +46,7 @@ pub(crate) struct Table {
     by_pid: HashMap<i32, String>,
     by_end: BTreeMap<u64, String>,
     ends: u64,
-    /// Size of all contexts.
+    /// Total size in bytes of all stored command contexts.
     contexts: usize,
     /// The seccomp filter of the latest launch. Later containers with an equal filter share this buffer.
     filter: Bytes,

@@ -16,7 +16,7 @@ pub const MAX_CGROUPS: usize = 16;
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Request {
-    /// Chosen by the client; the reply carries it.
+    /// Request number that the client chooses; the reply repeats it.
     #[prost(uint64, tag = "1")]
     pub sequence: u64,
     #[prost(oneof = "Call", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16")]
@@ -25,7 +25,7 @@ pub struct Request {
 
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum Call {
-    /// Sent by agents without [`Features`], like the other `Old` requests; see [`Call::current`].
+    /// A launch request from an agent that predates [`Features`], like the other `Old` requests; see [`Call::current`].
     #[prost(message, tag = "2")]
     OldLaunch(ProcessSpec),
     #[prost(message, tag = "3")]
@@ -40,7 +40,7 @@ pub enum Call {
     Shutdown(Empty),
     #[prost(message, tag = "8")]
     Hello(Empty),
-    /// The only descriptor is the new binary, which sends the reply.
+    /// Upgrades the launcher in place. The only descriptor is the new binary, which sends the reply.
     #[prost(message, tag = "9")]
     Upgrade(Empty),
     #[prost(message, tag = "10")]
@@ -63,7 +63,7 @@ pub enum Call {
 }
 
 impl Call {
-    /// Translates the requests of older agents. They differ in their tags only.
+    /// Translates the request of an older agent to its current equivalent, which differs only in its protobuf tag.
     pub fn current(self) -> Call {
         match self {
             Call::OldLaunch(call)
@@ -213,7 +213,7 @@ pub struct Refused {
 pub enum RefusalCode {
     /// A code that this version does not know.
     Unspecified = 0,
-    /// The request itself is wrong.
+    /// The request is malformed or invalid.
     Invalid = 1,
     /// A container of this id exists, live or not yet forgotten.
     Exists = 2,
@@ -238,7 +238,7 @@ pub struct Listing {
     pub sequence: u64,
     #[prost(message, repeated, tag = "2")]
     pub containers: Vec<Record>,
-    /// No part follows.
+    /// True for the last part of the listing.
     #[prost(bool, tag = "3")]
     pub last: bool,
 }

@@ -124,7 +124,7 @@ impl Zygote {
 
 impl Drop for Zygote {
     fn drop(&mut self) {
-        // A stopped zygote could otherwise resume later and still create the container.
+        // Kill the zygote. If it were merely stopped, it could resume later and still create the container.
         let _ = self.process.signal(Signal::SIGKILL as i32);
     }
 }
@@ -156,7 +156,8 @@ fn run(request: &[u8], descriptors: Vec<OwnedFd>, child_context: &ChildContext) 
     let (request, mut descriptors) = parse_packet::<Request>(request, descriptors).ok()??;
     let status = descriptors.pop()?;
     let Call::Launch(mut call) = request.call?.current() else { return None };
-    // The filter is inherited. So is the bounding set, until the process enters a user namespace.
+    // The seccomp filter is inherited from the zygote. So is the bounding set, until the process enters a user
+    // namespace.
     call.system_calls.clear();
     if let Some(confinement) = call.confinement.as_mut().filter(|_| !call.user_namespace) {
         confinement.capabilities = ALL;

@@ -124,9 +124,9 @@ pub struct BpfLink {
     /// Id of the attached program.
     pub program: u32,
     reserved: u32,
-    /// For a cgroup's link: the id of the cgroup, or 0 when that is gone.
+    /// For a cgroup link: the id of the cgroup, or 0 if the cgroup was removed.
     pub cgroup: u64,
-    /// For a cgroup's link: `BPF_CGROUP_…`.
+    /// For a cgroup link: the attach type, one of `BPF_CGROUP_…`.
     pub attach_type: u32,
     reserved_too: u32,
 }
@@ -236,7 +236,7 @@ impl BpfMap {
                 Ok(_) => false,
                 Err(error) if error.raw_os_error() == Some(libc::ENOENT) => true,
                 Err(error) if error.raw_os_error() == Some(libc::ENOSPC) => {
-                    // A single hash bucket is larger than the batch.
+                    // A single hash bucket has more entries than the batch can hold, so retry with a larger batch.
                     room *= 2;
                     keys.resize(room * self.key_length, 0);
                     values.resize(room * stride, 0);
@@ -281,7 +281,7 @@ pub fn bpf_open(path: &Path) -> io::Result<OwnedFd> {
     let mut attributes = Object { path: path.as_ptr() as u64, ..Object::default() };
     // SAFETY: the kernel reads a NUL-terminated path.
     let fd = unsafe { bpf(OBJ_GET, &mut attributes) }?;
-    // SAFETY: a descriptor that the kernel has just made for us.
+    // SAFETY: the kernel has just created this descriptor, so it has no other owner.
     Ok(unsafe { OwnedFd::from_raw_fd(fd as i32) })
 }
 
@@ -309,7 +309,7 @@ pub fn bpf_link_cgroup(
     };
     // SAFETY: the attributes contain no pointers.
     let fd = unsafe { bpf(LINK_CREATE, &mut attributes) }?;
-    // SAFETY: a descriptor that the kernel has just made for us.
+    // SAFETY: the kernel has just created this descriptor, so it has no other owner.
     Ok(unsafe { OwnedFd::from_raw_fd(fd as i32) })
 }
 
@@ -323,7 +323,7 @@ pub fn bpf_link_tracepoint(program: BorrowedFd<'_>, name: Option<&CStr>) -> io::
     };
     // SAFETY: the name is null or NUL-terminated, and the kernel only reads it.
     let fd = unsafe { bpf(RAW_TRACEPOINT_OPEN, &mut attributes) }?;
-    // SAFETY: a descriptor that the kernel has just made for us.
+    // SAFETY: the kernel has just created this descriptor, so it has no other owner.
     Ok(unsafe { OwnedFd::from_raw_fd(fd as i32) })
 }
 
@@ -340,11 +340,11 @@ pub fn bpf_link_update(link: BorrowedFd<'_>, program: BorrowedFd<'_>) -> io::Res
 
 /// Makes the kernel count and time the runs of all programs, for as long as the descriptor is open.
 pub fn bpf_run_time_statistics() -> io::Result<OwnedFd> {
-    // BPF_STATS_RUN_TIME
+    // 0 is `BPF_STATS_RUN_TIME`.
     let mut kind = 0u32;
     // SAFETY: the attributes contain no pointers.
     let fd = unsafe { bpf(ENABLE_STATS, &mut kind) }?;
-    // SAFETY: a descriptor that the kernel has just made for us.
+    // SAFETY: the kernel has just created this descriptor, so it has no other owner.
     Ok(unsafe { OwnedFd::from_raw_fd(fd as i32) })
 }
 

@@ -5,7 +5,7 @@ use std::io;
 /// Upper bound of capability numbers.
 const NUMBERS: u32 = 64;
 
-/// The kernel's `_LINUX_CAPABILITY_VERSION_3`: sets of 64 bits, in halves.
+/// The kernel's `_LINUX_CAPABILITY_VERSION_3`, in which each 64-bit capability set is split into two 32-bit halves.
 const VERSION: u32 = 0x2008_0522;
 
 /// `struct __user_cap_header_struct`.
@@ -15,7 +15,7 @@ struct Header {
     pid: i32,
 }
 
-/// `struct __user_cap_data_struct`, of one half.
+/// `struct __user_cap_data_struct`, which holds 32 bits of each capability set.
 #[repr(C)]
 #[derive(Clone, Copy, Default)]
 struct Half {
@@ -71,14 +71,14 @@ pub fn keep_capabilities_across_exec(kept: u64) -> io::Result<()> {
 fn change_sets(set: u64, change: impl Fn(&mut Half, u32)) -> io::Result<()> {
     let mut header = Header { version: VERSION, pid: 0 };
     let mut halves = [Half::default(); 2];
-    // SAFETY: the kernel writes two halves for this version.
+    // SAFETY: for capability version 3, the kernel writes exactly two `Half` structs.
     if unsafe { libc::syscall(libc::SYS_capget, &raw mut header, halves.as_mut_ptr()) } == -1 {
         return Err(io::Error::last_os_error());
     }
     for (half, set) in halves.iter_mut().zip([set as u32, (set >> 32) as u32]) {
         change(half, set);
     }
-    // SAFETY: the kernel reads two halves for this version.
+    // SAFETY: for capability version 3, the kernel reads exactly two `Half` structs.
     match unsafe { libc::syscall(libc::SYS_capset, &raw const header, halves.as_ptr()) } {
         -1 => Err(io::Error::last_os_error()),
         _ => Ok(()),

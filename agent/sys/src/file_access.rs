@@ -21,9 +21,9 @@ pub struct FileAccess<'a> {
 
 /// Runs `work` on a new thread that has exactly this user's access to files, and returns its result.
 ///
-/// The thread has no capabilities; for root it keeps those that open every file. Credentials belong to a thread, so the
-/// rest of the process is not affected, and the thread ends after `work`, so that no other code runs with them. Its
-/// real user stays the caller's: the user's own processes cannot send signals to it.
+/// The thread drops all capabilities, except that root keeps those that open every file. Credentials belong to a
+/// thread, so the rest of the process is not affected. The thread ends after `work`, so no other code runs with these
+/// credentials. Its real user id stays the caller's, so the user's own processes cannot send signals to the thread.
 ///
 /// The caller must be root, or this fails with `EPERM`.
 pub fn with_file_access<T: Send>(

@@ -26,8 +26,8 @@ impl Keep {
         Keep { closed: Vec::new() }
     }
 
-    /// Keeps only the standard streams and `kept`. The rest is closed first thing, so that a stalled child cannot keep
-    /// the locks and sockets of a dead parent alive.
+    /// Keeps only the standard streams and `kept`. The child closes all other descriptors right after the fork, so that
+    /// a stalled child cannot keep the locks and sockets of a dead parent alive.
     pub fn only(kept: &[BorrowedFd<'_>]) -> Keep {
         let numbers = kept.iter().filter_map(|fd| libc::c_uint::try_from(fd.as_raw_fd()).ok());
         let mut numbers: Vec<libc::c_uint> = (0..3).chain(numbers).collect();
@@ -48,9 +48,9 @@ pub enum Parent {
 
 /// Forks and runs `child` in the new process. Its result is the exit code (255 on panic).
 ///
-/// The caller gets the child's pid, in its own pid namespace. The child has a copy of everything;
-/// it joins cgroups by writing to `cgroup.procs`, which works on every hierarchy and kernel,
-/// where CLONE_INTO_CGROUP needs v2 and fails with some kernels when the cgroup was killed before.
+/// The caller gets the child's pid, in its own pid namespace. The child shares no memory with the caller. It joins
+/// cgroups by writing to `cgroup.procs`, which works on every hierarchy and kernel. CLONE_INTO_CGROUP is not used: it
+/// needs cgroup v2, and some kernels reject it for a cgroup that was killed before.
 ///
 /// `child` must use only the descriptors in `keep`.
 ///
@@ -90,11 +90,11 @@ pub(crate) fn copy_process(
         Parent::Ours => libc::CLONE_PARENT,
     };
     let flags = libc::c_long::from(namespaces.bits() | parent | libc::SIGCHLD);
-    // JUSTIFICATION: libc's fork() cannot enter namespaces at birth, and unshare(CLONE_NEWPID) would
-    // cost a second fork.
-    // SAFETY: clone without CLONE_VM and without a stack is fork. There is one thread (checked), so
-    // no lock is held by another, and all memory is as the child expects it. glibc's fork handlers
-    // do not run: nothing here registers any.
+    // JUSTIFICATION: libc's fork() cannot create the child in new namespaces, and unshare(CLONE_NEWPID) would cost a
+    // second fork.
+    // SAFETY: clone without CLONE_VM and without a stack behaves like fork. The process has one thread (checked), so
+    // the child inherits no lock that another thread holds. glibc's fork handlers do not run, but this program
+    // registers none.
     let pid = unsafe { libc::syscall(libc::SYS_clone, flags, 0, 0, 0, 0) };
     match pid {
         -1 => Err(io::Error::last_os_error()),
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn computes_descriptor_ranges_to_close() {
-        // SAFETY: the numbers are compared, never used.
+        // SAFETY: the descriptor numbers are only compared, and never passed to a system call.
         let fd = |number| unsafe { BorrowedFd::borrow_raw(number) };
         assert_eq!(Keep::all().closed, []);
         assert_eq!(Keep::only(&[]).closed, [(3, libc::c_uint::MAX)]);

@@ -4,7 +4,7 @@ use std::io;
 use std::mem::MaybeUninit;
 use std::ptr;
 
-/// Stack size of the keeper process, in units of 16 bytes. It needs only a few frames.
+/// Stack size of the `mezzo-memory` child (the keeper), in units of 16 bytes. The child needs only a few frames.
 const STACK: usize = 1024;
 
 /// Delays freeing this process's memory at exit, so that connected peers notice its death immediately.
@@ -18,9 +18,9 @@ pub fn free_memory_last() -> io::Result<()> {
     if unsafe { libc::pipe2(ends.as_mut_ptr(), libc::O_CLOEXEC) } == -1 {
         return Err(io::Error::last_os_error());
     }
-    // The pipe is never written; end of file signals this process's exit.
+    // Nothing is ever written to the pipe. End of file tells the child that this process has exited.
     let [read, _write] = ends;
-    // Leaked, because the keeper uses it as long as the address space exists.
+    // Leak the child's stack, because the child uses it as long as the address space exists.
     let stack = Box::leak(vec![0_u128; STACK].into_boxed_slice());
     let top = stack.as_mut_ptr_range().end.cast();
     let mut signals = MaybeUninit::uninit();
@@ -42,7 +42,7 @@ pub fn free_memory_last() -> io::Result<()> {
     }
 }
 
-/// The keeper: closes everything but the pipe, and waits for end of file.
+/// Runs in the `mezzo-memory` child: closes all descriptors except the pipe, and waits for end of file.
 extern "C" fn keep(read: *mut libc::c_void) -> libc::c_int {
     let mut byte = 0_u8;
     // SAFETY: passes integers, a static C string, and a byte on this stack. The descriptors' owners live in the parent,

@@ -7,7 +7,7 @@ use nix::sys::resource::{Resource, setrlimit};
 
 /// Starts the program with this soft and hard limit of open files instead of the caller's.
 pub fn limit_open_files(command: &mut Command, soft: u64, hard: u64) {
-    // SAFETY: between fork and exec there is one system call, on copies of two numbers.
+    // SAFETY: the closure runs between fork and exec, and only makes one system call with copies of two integers.
     unsafe {
         command.pre_exec(move || Ok(setrlimit(Resource::RLIMIT_NOFILE, soft, hard)?));
     }

@@ -10,7 +10,7 @@ pub const MAX_DESCRIPTORS: usize = 32;
 /// Size of the control buffer for [`MAX_DESCRIPTORS`], in words so that it is aligned for `cmsghdr`.
 const CONTROL_WORDS: usize = 32;
 const _: () = assert!(
-    // SAFETY: arithmetic on a size.
+    // SAFETY: `CMSG_SPACE` only computes a size.
     unsafe { libc::CMSG_SPACE((MAX_DESCRIPTORS * size_of::<RawFd>()) as u32) } as usize
         <= CONTROL_WORDS * size_of::<u64>()
 );
@@ -45,15 +45,15 @@ pub fn send_packet(
     }
     let mut control = [0u64; CONTROL_WORDS];
     let mut part = libc::iovec { iov_base: bytes.as_ptr().cast_mut().cast(), iov_len: bytes.len() };
-    // SAFETY: a msghdr of zeros is a valid, empty one.
+    // SAFETY: an all-zero `msghdr` is valid and describes an empty message.
     let mut header: libc::msghdr = unsafe { std::mem::zeroed() };
     header.msg_iov = &raw mut part;
     header.msg_iovlen = 1;
     let payload = size_of_val(descriptors);
     if payload > 0 {
         header.msg_control = control.as_mut_ptr().cast();
-        // SAFETY: arithmetic; the buffer is large enough by the assertion above, aligned, and
-        // zeroed, so the first header lies within it with room for the numbers.
+        // SAFETY: the control buffer is aligned, zeroed, and large enough by the assertion above. So the first header
+        // lies within the buffer, with room for the descriptor numbers.
         unsafe {
             header.msg_controllen = libc::CMSG_SPACE(payload as u32) as _;
             let message = libc::CMSG_FIRSTHDR(&raw const header);
@@ -84,7 +84,7 @@ pub fn send_packet(
 pub fn receive_packet(socket: BorrowedFd<'_>, buffer: &mut [u8], wait: bool) -> io::Result<Packet> {
     let mut control = [0u64; CONTROL_WORDS];
     let mut part = libc::iovec { iov_base: buffer.as_mut_ptr().cast(), iov_len: buffer.len() };
-    // SAFETY: a msghdr of zeros is a valid, empty one.
+    // SAFETY: an all-zero `msghdr` is valid and describes an empty message.
     let mut header: libc::msghdr = unsafe { std::mem::zeroed() };
     header.msg_iov = &raw mut part;
     header.msg_iovlen = 1;

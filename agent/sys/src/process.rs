@@ -1,4 +1,4 @@
-//! Facts about processes.
+//! Process helpers: thread count, start time, boot id, reaping and immediate exit.
 
 use std::fs::{self, File};
 use std::io::{self, Read};

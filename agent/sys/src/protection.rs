@@ -1,4 +1,4 @@
-//! The flags that keep even root from removing a file.
+//! The immutable and append-only file flags (`chattr`), which keep even root from removing a file.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd};
@@ -24,6 +24,6 @@ pub fn clear_protection(file: impl AsFd) -> io::Result<bool> {
     Ok(true)
 }
 
-// linux/fs.h
+// Flag values from `linux/fs.h`.
 const FS_IMMUTABLE: libc::c_int = 0x10;
 const FS_APPEND: libc::c_int = 0x20;

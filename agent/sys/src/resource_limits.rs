@@ -1,4 +1,5 @@
-//! Resource limits by the kernel's numbers, which requests to the launcher contain. `u64::MAX` means unlimited.
+//! Resource limits (setrlimit(2)), identified by the kernel's `RLIMIT_…` numbers as in requests to the launcher.
+//! `u64::MAX` means unlimited.
 
 use std::io;
 

@@ -16,10 +16,10 @@ const SIGNAL_SET_SIZE: usize = 8;
 /// ignore SIGPIPE.
 pub fn default_signals() {
     for signal in 1..=LAST_SIGNAL {
-        // JUSTIFICATION: libc refuses to touch the two signals that it uses itself, which a parent may
-        // have left ignored all the same.
-        // SAFETY: the default disposition runs no code of ours; the kernel reads the structure only.
-        // KILL and STOP cannot be changed and are refused, which is as well.
+        // JUSTIFICATION: libc refuses to change the two signals that it uses itself, but a parent may have left them
+        // ignored.
+        // SAFETY: the default disposition runs no code of this program, and the kernel only reads the struct. The calls
+        // for SIGKILL and SIGSTOP fail harmlessly, because those signals cannot be changed.
         unsafe {
             libc::syscall(
                 libc::SYS_rt_sigaction,

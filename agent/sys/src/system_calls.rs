@@ -2,7 +2,7 @@
 
 use std::io;
 
-/// Bytes of one instruction.
+/// Size of one BPF instruction in bytes.
 const INSTRUCTION: usize = size_of::<libc::sock_filter>();
 
 /// Permanently installs `program`, classic BPF in the kernel's memory layout, as a seccomp filter for this thread and

@@ -19,8 +19,9 @@ struct Stack([u8; 16 << 10]);
 /// Creates a user namespace of the user `owner`, in which the user and group ids from 0 to `count - 1` stand for the caller's ids from
 /// `first_id`. Returns a descriptor for setns(2) and mount_setattr(2).
 ///
-/// Only a new process can create a user namespace for others. That process exits at once: its namespace can be configured
-/// and opened until it is reaped. It shares the caller's memory, so the cost does not depend on the size of the caller.
+/// A process that creates a user namespace also enters it, so a temporary child creates the namespace. The child exits
+/// at once; its namespace can be configured and opened until the child is reaped. The child shares the caller's memory,
+/// so the cost does not depend on the size of the caller.
 pub fn create_user_namespace(owner: u32, first_id: u32, count: u32) -> io::Result<OwnedFd> {
     let child = exited_child(owner)?;
     let opened = configure(child, &format!("0 {first_id} {count}"));

@@ -30,7 +30,7 @@ pub(super) struct Shared {
     stage: Mutex<Stage>,
     settled: Condvar,
     pub(super) table: Mutex<AccountTable>,
-    /// Becomes true once opening has succeeded or failed.
+    /// Becomes true once the attempt to open eBPF accounting has succeeded or failed.
     opened: watch::Sender<bool>,
     pub(super) end: keeper::End,
     /// Ports of local daemons to deny to all containers. They are collected here until accounting is open.
@@ -39,7 +39,7 @@ pub(super) struct Shared {
 
 #[derive(Debug)]
 enum Stage {
-    /// Opening has not begun.
+    /// The agent has not started to open eBPF accounting yet.
     Idle,
     Opening,
     Open(Arc<Accounting>),
@@ -109,8 +109,8 @@ impl Accounts {
         Accounts { shared: Arc::new(shared) }
     }
 
-    /// Starts opening in the background, and adopts the programs and maps of an earlier agent, if any. `there` lists
-    /// the existing containers. Returns immediately; methods that need the outcome wait for it.
+    /// Starts opening eBPF accounting in the background, and adopts the programs and maps of the agent's previous run,
+    /// if any. `there` lists the existing containers. Returns immediately; methods that need the outcome wait for it.
     pub(crate) fn begin(&self, there: Vec<(Holder, ContainerCgroup, Grant)>) {
         let mut stage = self.shared.stage();
         match &*stage {
@@ -146,7 +146,7 @@ impl Accounts {
         keeper::start(Arc::clone(&self.shared), running);
     }
 
-    /// Waits until opening has finished. Returns `None` if accounting is unavailable.
+    /// Waits until the attempt to open eBPF accounting has finished. Returns `None` if accounting is unavailable.
     fn wait(&self) -> Option<Arc<Accounting>> {
         let stage = self.shared.stage();
         let opening = |stage: &mut Stage| matches!(stage, Stage::Opening);
@@ -161,14 +161,15 @@ impl Accounts {
     /// Denies a daemon's port to all containers, regardless of `--ports-policy`. Has no effect without eBPF.
     pub fn refuse_to_all(&self, port: u16) {
         match &*self.shared.stage() {
-            // No container starts before the accounts are open.
+            // The port can be denied later, because no container starts before eBPF accounting is open.
             Stage::Idle | Stage::Opening => self.shared.daemon_ports().push(port),
             Stage::Open(accounting) => refuse_to_all(accounting, &[port]),
             Stage::Absent(_) => {}
         }
     }
 
-    /// Adds a container before any process enters its cgroup, or updates its grant. Waits until opening has finished.
+    /// Adds a container before any process enters its cgroup, or updates its grant (allowed ports and devices). Waits
+    /// until eBPF accounting has been opened.
     ///
     /// # Errors
     /// Fails if the grant cannot be enforced; the container must not start then. Missing eBPF support is an error only
@@ -197,9 +198,9 @@ impl Accounts {
 
     /// Removes a container whose last process has exited, and adds its final usage to the totals.
     pub(crate) fn remove(&self, container: &ContainerId) {
-        // Pending events could not be attributed to the container after its removal.
+        // Process pending kernel events first: after the removal they could no longer be attributed to the container.
         self.shared.drain();
-        // If opening is still in progress, `settle` later removes the map entries of containers that are not in the table.
+        // If eBPF accounting is still being opened, `settle` later removes this container's map entries.
         let stage = self.shared.stage();
         let Some((holder, number)) = self.shared.table().leave(container) else { return };
         let Some(accounting) = stage.open() else { return };
@@ -252,12 +253,12 @@ impl Accounts {
         counters.into_iter().filter_map(usage).collect()
     }
 
-    /// Hides the delays if they are disabled: the maps may hold stale values from an earlier run.
+    /// Hides the run-queue delays if their measurement is disabled: the maps may hold stale values from an earlier run.
     fn delays(&self, counted: Delays) -> Delays {
         if self.shared.options.delays { counted } else { Delays::default() }
     }
 
-    /// Returns a container's recent refusals, oldest first.
+    /// Returns the port and device accesses that the kernel recently denied to a container, oldest first.
     pub fn refusals(&self, container: &ContainerId) -> Vec<Refusal> {
         self.shared.drain();
         self.shared.table().refusals(container)
@@ -313,7 +314,7 @@ impl Accounts {
         (usages, totals)
     }
 
-    /// Resolves once opening has succeeded or failed.
+    /// Resolves once the attempt to open eBPF accounting has succeeded or failed.
     pub(crate) async fn opened(&self) {
         let mut opened = self.shared.opened.subscribe();
         // This cannot fail, because `self` owns the sender.
@@ -364,8 +365,8 @@ impl Shared {
         self.daemon_ports.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records the outcome of opening. Removes map entries of containers that are not in the table: those containers ended
-    /// while no agent ran, or during opening.
+    /// Records the outcome of opening eBPF accounting. Removes the map entries of containers that are not in the table:
+    /// those containers ended while the agent was down, or while accounting was being opened.
     pub(super) fn settle(&self, outcome: Result<Accounting, String>) {
         let mut stage = self.stage();
         let mut stale = None;

@@ -21,7 +21,7 @@ pub(super) struct End {
     events: Mutex<Option<Listening>>,
 }
 
-/// The event stream, which has one reader at a time.
+/// The stream of eBPF events, which only one thread reads at a time.
 pub(super) struct Listening(Events);
 
 impl std::fmt::Debug for Listening {
@@ -33,15 +33,15 @@ impl std::fmt::Debug for Listening {
 impl End {
     pub(super) fn signal(&self) {
         if let Some(wake) = self.wake.get() {
-            // Fails only if the counter is full, in which case the thread wakes anyway.
+            // The write fails only if the eventfd's counter is full, in which case the thread wakes anyway.
             let _ = wake.write(1);
         }
     }
 }
 
-/// Starts the thread.
+/// Starts the thread that opens eBPF accounting and reads its events.
 pub(super) fn start(shared: Arc<Shared>, running: Running) {
-    // Created before the thread starts, so that the stop signal can be sent right away.
+    // Create the eventfd before the thread starts, so that the stop signal can be sent right away.
     match EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK) {
         Ok(wake) => drop(shared.end.wake.set(wake)),
         Err(errno) => {

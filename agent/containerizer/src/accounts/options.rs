@@ -15,7 +15,7 @@ pub struct AccountsOptions {
     pub enabled: bool,
     /// Mount point of the bpffs; mounted if necessary.
     pub bpffs: PathBuf,
-    /// Keep run-queue delays as histograms too.
+    /// Also record histograms of run-queue delays (the time that a runnable process waits for a CPU).
     pub delays: bool,
     /// Maximum number of containers. Maps adopted from an earlier agent keep their capacity.
     pub capacity: u32,
@@ -50,7 +50,7 @@ impl AccountsOptions {
     }
 }
 
-/// Maximum wait for another agent that is mounting a bpffs. Bounded because any user can hold the lock.
+/// Maximum wait for another agent that is mounting a bpffs. The wait is bounded because any user can hold the lock.
 const MOUNT_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Mounts a bpffs on an empty directory unless it is mounted already. Takes a lock, because two agents that mount

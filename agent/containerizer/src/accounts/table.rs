@@ -7,7 +7,8 @@ use mezzo_types::{ContainerId, FrameworkId, TaskId};
 
 use super::Refusal;
 
-/// Maximum number of refusals kept per container (the latest), and logged per container and minute.
+/// Maximum number of denied accesses that are kept per container (the latest), and that are logged per container and
+/// minute.
 const REFUSALS_MAX: usize = 16;
 const MINUTE_NS: u64 = 60_000_000_000;
 
@@ -35,7 +36,7 @@ struct Entry {
 /// An event that deserves a line in the log.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum NotableEvent {
-    /// A refusal that does not repeat a recent refusal.
+    /// A denied port or device access that differs from the container's recent denials.
     Refused(Holder, Refusal),
     OutOfMemory(Holder),
 }
@@ -47,8 +48,8 @@ pub(super) struct AccountTable {
     /// Total usage of removed containers; `departures` counts them.
     pub(super) departed: Usage,
     pub(super) departures: u64,
-    /// The highest totals reported so far. They keep the reported totals from falling while a container is being removed
-    /// and is counted neither as running nor in `departed`.
+    /// The highest totals reported so far. During its removal a container is briefly counted neither as running nor in
+    /// `departed`; this field keeps the reported totals from falling meanwhile.
     told: Usage,
 }
 

@@ -18,14 +18,15 @@ use super::{
     Version, devices, files, limits, oom, usage,
 };
 
-/// Maximum number of kill rounds. On v1, processes can fork during a round; v2 kills atomically.
+/// Maximum number of times that SIGKILL is sent to all processes of a cgroup. On cgroup v1, processes can fork while
+/// they are killed one by one; v2 kills them atomically.
 const KILL_ROUNDS: usize = 64;
 /// Time to wait for the cgroup to empty before killing again.
 const KILL_ROUND: Duration = Duration::from_millis(500);
-/// A directory may be busy for a moment after its last process left.
+/// Pauses between attempts to remove a cgroup directory, which may stay busy for a moment after its last process left.
 const REMOVE_PAUSES_MS: [u64; 9] = [0, 1, 1, 2, 4, 8, 16, 64, 256];
 
-/// Handle to the groups of one container; cheap to clone. Dropping it changes nothing.
+/// Handle to the cgroups of one container; cheap to clone. Dropping the handle does not remove the cgroups.
 #[derive(Clone, Debug)]
 pub struct ContainerCgroup {
     id: String,
@@ -78,7 +79,7 @@ impl ContainerCgroup {
     }
 
     /// Opens the CPU quota file of a new cgroup, and returns it with the value to write when the command starts. If the
-    /// quota were set earlier, container setup would use up many periods.
+    /// quota were set earlier, it would throttle the setup of the container.
     pub fn open_cpu_quota(&self, quota: CpuQuota) -> Result<(OwnedFd, String), CgroupError> {
         let cgroup_dir = self.cgroup_dir(Controller::Cpu)?;
         let (path, value) = limits::cpu_quota(&cgroup_dir.dir, cgroup_dir.version, quota);
@@ -207,7 +208,7 @@ impl ContainerCgroup {
         OomWatch::open(&cgroup_dir.dir, cgroup_dir.version)
     }
 
-    /// Out-of-memory kills so far.
+    /// Returns the number of out-of-memory kills in this container so far.
     pub fn oom_kills(&self) -> Result<u64, CgroupError> {
         let cgroup_dir = self.cgroup_dir(Controller::Memory)?;
         oom::kills(&cgroup_dir.dir, cgroup_dir.version)
@@ -353,7 +354,8 @@ impl ContainerCgroup {
             let mut last = None;
             for pause in REMOVE_PAUSES_MS {
                 if pause > 0 {
-                    // Still busy. Wait for the kernel's notification, then pause briefly because v1 does not notify.
+                    // The cgroup is still busy. Wait for the kernel's notification, then pause briefly because v1 does
+                    // not notify.
                     self.wait_empty(KILL_ROUND).await?;
                     tokio::time::sleep(Duration::from_millis(pause)).await;
                 }

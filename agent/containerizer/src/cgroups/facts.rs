@@ -76,7 +76,7 @@ pub enum Layout {
     Legacy,
 }
 
-/// The machine's control groups.
+/// The cgroup hierarchies that are mounted on this machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Facts {
     /// At most one entry per hierarchy, v1 hierarchies first in the order of their mounts, then v2.
@@ -141,7 +141,7 @@ impl Facts {
                         // The agent does not use this hierarchy (freezer, named hierarchies).
                         None => continue,
                     };
-                    // The same hierarchy may be mounted several times; the first mount is as good as any.
+                    // The same hierarchy may be mounted several times; use the first mount.
                     if hierarchies.iter().any(|known| known.controllers.contains(&first)) {
                         continue;
                     }

@@ -1,4 +1,4 @@
-//! Small reads and writes of control files.
+//! Helpers that read and write cgroup control files.
 
 use std::fs::{self, File};
 use std::io::{self, Write};

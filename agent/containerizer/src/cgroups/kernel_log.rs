@@ -6,7 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 
 use nix::libc;
 
-/// The process that the kernel chose.
+/// The process that the kernel's out-of-memory killer killed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OomVictim {
     /// Process id in the host's PID namespace.
@@ -50,7 +50,7 @@ pub(super) fn parse(record: &str, name: &str) -> Option<OomVictim> {
     if !path.split('/').any(|component| component == name) {
         return None;
     }
-    // The name may hold commas itself, so the fields after it are found from the end.
+    // The command name may contain commas, so the fields after it are parsed from the end.
     let (task, _uid) = task.rsplit_once(",uid=")?;
     let (task, pid) = task.rsplit_once(",pid=")?;
     Some(OomVictim { pid: pid.parse().ok()?, name: task.to_owned() })

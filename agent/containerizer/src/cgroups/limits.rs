@@ -33,10 +33,10 @@ pub struct CpuQuota {
     pub period_us: u64,
 }
 
-/// Processor limits.
+/// CPU weight and quota of a container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CpuLimits {
-    /// Weight against siblings, on v1's scale: 1024 for one processor.
+    /// CPU weight relative to sibling cgroups, on the scale of cgroup v1: 1024 for one CPU.
     pub shares: u64,
     /// `None` lets the container use all idle CPU time.
     pub quota: Option<CpuQuota>,
@@ -58,7 +58,8 @@ impl CpuLimits {
 /// Memory limits, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryLimits {
-    /// The container's request. Reclaim spares this amount (v2 `memory.low`) or takes the excess first (v1 soft limit).
+    /// The container's memory request. Under memory pressure, v2 protects this amount from reclaim (`memory.low`), and
+    /// v1 reclaims memory above this amount first (soft limit).
     pub soft_bytes: u64,
     /// Limit on memory plus swap, enforced by the OOM killer; `None` if unlimited. On v1, TCP buffers are counted
     /// separately and get a limit of the same size.
@@ -95,7 +96,7 @@ pub(super) fn cpu_quota(dir: &Path, version: Version, quota: CpuQuota) -> (PathB
     }
 }
 
-/// Writes processor limits into the cgroup `dir` and reads them back.
+/// Writes CPU limits into the cgroup `dir`, and verifies them by reading them back.
 pub(super) fn set_cpu(dir: &Path, version: Version, limits: &CpuLimits) -> Result<(), CgroupError> {
     set_cpu_share(dir, version, limits)?;
     let cpu = CpuController::new(dir.to_owned(), dir.to_owned(), version == Version::V2);
@@ -154,7 +155,7 @@ pub(super) fn set_memory(
             let both = dir.join("memory.memsw.limit_in_bytes");
             let set_both = || {
                 if !both.exists() {
-                    return Ok(()); // a kernel without swap accounting
+                    return Ok(()); // The kernel was built without swap accounting.
                 }
                 memory.set_memswap_limit(hard).map_err(|e| refused(&both, hard, e))?;
                 check_bytes(&both, limits.hard_bytes)
@@ -189,7 +190,8 @@ pub(super) fn set_memory(
 }
 
 /// Limits the buffers of TCP sockets, which v1 does not count as memory of the container. Near the limit connections
-/// become slower, and nothing is killed. The kernel counts sockets that were opened since the limit was first set.
+/// become slower, but no process is killed. The kernel counts only sockets that were opened after the limit was first
+/// set.
 fn limit_tcp(dir: &Path, bytes: i64) -> Result<(), CgroupError> {
     let path = dir.join("memory.kmem.tcp.limit_in_bytes");
     match files::write_io(&path, &bytes.to_string()) {
@@ -220,8 +222,8 @@ pub(super) fn set_pids(
     check(&path, wanted, |found| found == wanted)
 }
 
-/// Share of the machine's process limit, in eighths, that all containers together may use. The rest is left to the system:
-/// without a free process id no administrator can log in and end the tasks.
+/// Share of the machine's process limit, in eighths, that all containers together may use. The rest is left to the
+/// system, so that an administrator can still log in and kill the tasks.
 const TASKS_EIGHTHS: u64 = 7;
 
 /// Maximum number of processes and threads of all containers together. The kernel has `pid_max` process ids, and memory

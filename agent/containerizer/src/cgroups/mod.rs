@@ -1,4 +1,4 @@
-//! Control groups: one fresh group per container run, in every hierarchy that the machine has.
+//! Control groups: one new cgroup per container run, in every hierarchy that the machine has.
 //!
 //! One interface covers two layouts. On a **unified** machine (cgroup v2 only) a container has one directory,
 //! `<mount>/<root>/<container>`. On a **hybrid** machine the controllers live in v1 hierarchies and a container has one

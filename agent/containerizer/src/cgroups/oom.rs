@@ -150,7 +150,7 @@ fn is_ended(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::NotFound || error.raw_os_error() == Some(nix::libc::ESRCH)
 }
 
-/// Kills so far in the memory cgroup `dir`.
+/// Returns the number of out-of-memory kills so far in the memory cgroup `dir`.
 pub(super) fn kills(dir: &Path, version: Version) -> Result<u64, CgroupError> {
     let file = match version {
         Version::V1 => "memory.oom_control",
@@ -168,7 +168,7 @@ pub struct OomReport {
     pub peak_bytes: u64,
     pub kills: u64,
     pub victim: Option<OomVictim>,
-    /// The lines of `memory.stat` (v1: the totals over the container) that are not 0.
+    /// The non-zero entries of `memory.stat`. On v1, these are the totals that include child cgroups.
     pub statistics: Vec<(String, u64)>,
 }
 
@@ -196,7 +196,8 @@ impl OomReport {
         Ok(OomReport {
             limit_bytes,
             usage_bytes,
-            // Kernels before 5.19 have no peak on v2; at a kill the usage stood at the limit.
+            // Before Linux 5.19, v2 does not record the peak usage. At an out-of-memory kill, the usage had reached the
+            // limit.
             peak_bytes: peak.unwrap_or(usage_bytes.max(limit_bytes)),
             kills: kills(dir, version)?,
             victim: kernel_log::victim_in(name),
@@ -225,7 +226,7 @@ impl fmt::Display for OomReport {
     }
 }
 
-/// A size in the greatest unit that shows it exactly, as Mesos prints sizes: `32MB`, `33KB`, `7B`.
+/// A size that is displayed in the largest unit that shows it exactly, as Mesos prints sizes: `32MB`, `33KB`, `7B`.
 struct Bytes(u64);
 
 impl fmt::Display for Bytes {

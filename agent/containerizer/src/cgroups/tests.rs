@@ -154,13 +154,13 @@ impl Drop for Root {
         self.cgroups.remove_unused();
         for dir in self.directories() {
             if let Some(parent) = dir.parent() {
-                let _ = fs::remove_dir(parent); // stays while other tests use it
+                let _ = fs::remove_dir(parent); // Fails while other tests still use the parent.
             }
         }
     }
 }
 
-/// A shell script that runs inside the group from its first instruction on.
+/// Starts a shell script that joins the cgroup before it runs `script`.
 fn inside(group: &ContainerCgroup, script: &str) -> Child {
     let entries: String = group
         .directories()
@@ -326,7 +326,7 @@ print('sent', flush=True)
 input()
 ";
 
-/// The attack: a container of 32 MB held hundreds of megabytes of the kernel's memory.
+/// Regression test: a container limited to 32 MB held hundreds of megabytes of kernel memory in TCP buffers.
 #[tokio::test]
 async fn limits_the_buffers_of_tcp_sockets() {
     let root = Root::new();

@@ -1,4 +1,4 @@
-//! The agent's root in every hierarchy.
+//! The agent's root cgroup in every hierarchy, below which the cgroups of containers are created.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
@@ -16,7 +16,7 @@ use crate::host::directory_lock::lock_directory;
 /// Name of the launcher's cgroup, a sibling of the containers' cgroups.
 const LAUNCHER: &str = "launcher";
 
-/// One directory of a group, in one hierarchy.
+/// The directory of a cgroup in one hierarchy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct CgroupDir {
     pub(super) dir: PathBuf,
@@ -37,7 +37,7 @@ struct Inner {
     cgroup_dirs: Vec<CgroupDir>,
     /// The v1 devices hierarchy, unless `cgroup_dirs` already covers it.
     devices: Option<Hierarchy>,
-    /// The root in the devices hierarchy, set on first use.
+    /// The agent's root cgroup in the v1 devices hierarchy, set on first use.
     devices_dir: OnceLock<CgroupDir>,
     /// Lock on the root cgroup, held while this agent uses the root. The kernel releases the lock when the agent exits or
     /// is killed.
@@ -72,7 +72,8 @@ impl Cgroups {
         if let Some(cpu) = facts.hierarchy_of(Controller::Cpu)
             && needed.contains(&Controller::Cpu)
         {
-            // v1 limits and counts processor time with two controllers, v2 with one.
+            // v1 has separate controllers for limiting CPU time (`cpu`) and for counting it (`cpuacct`); v2 has one for
+            // both.
             match cpu.version {
                 Version::V1 => needed.insert(Controller::Cpuacct),
                 Version::V2 => needed.remove(&Controller::Cpuacct),
@@ -145,7 +146,7 @@ impl Cgroups {
         let Some(hierarchy) = &self.inner.devices else { return Ok(false) };
         let parts: Vec<&str> = self.inner.root.split('/').collect();
         let cgroup_dir = open_cgroup_dir(hierarchy, &parts, vec![Controller::Devices])?;
-        // A concurrent caller would have set the same value.
+        // If the value is set already, a concurrent caller has set the same value.
         let _ = self.inner.devices_dir.set(cgroup_dir);
         Ok(true)
     }
@@ -182,7 +183,7 @@ impl Cgroups {
         Ok(group.cgroup_dirs().iter().any(|cgroup_dir| cgroup_dir.dir.is_dir()).then_some(group))
     }
 
-    /// Ids of all containers that have a group in any hierarchy, sorted.
+    /// Returns the sorted ids of all containers that have a cgroup in any hierarchy.
     pub fn list(&self) -> Result<Vec<String>, CgroupError> {
         let mut ids = BTreeSet::new();
         for cgroup_dir in self.inner.cgroup_dirs() {
@@ -254,7 +255,7 @@ impl Cgroups {
     }
 }
 
-/// Makes the root in one hierarchy. On v2 each directory on the way must pass the controllers on to its children.
+/// Creates the agent's root cgroup in one hierarchy. On v2, each ancestor must enable the controllers for its children.
 fn open_cgroup_dir(
     hierarchy: &Hierarchy,
     parts: &[&str],

@@ -12,13 +12,13 @@ const TICK_NS: u64 = 10_000_000;
 pub struct Usage {
     pub cpu: Option<CpuUsage>,
     pub memory: Option<MemoryUsage>,
-    /// Processes and threads.
+    /// Number of processes and threads.
     pub pids: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CpuUsage {
-    /// Processor time of all processes that ever were in the container, in nanoseconds.
+    /// CPU time of all processes that ever were in the container, in nanoseconds.
     pub total_ns: u64,
     /// User and system time, sampled by ticks. The sum may differ from `total_ns`.
     pub user_ns: u64,

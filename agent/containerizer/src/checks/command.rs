@@ -24,7 +24,7 @@ use crate::{CommandLine, chain, value_of};
 enum StartError {
     /// The check's definition is invalid, so the check fails.
     Check(String),
-    /// A temporary problem of the agent, which says nothing about the task.
+    /// A temporary problem of the agent, which says nothing about the health of the task.
     Agent(String),
 }
 

@@ -19,14 +19,14 @@ use super::{Target, process};
 use crate::User;
 use crate::isolators::Demand;
 
-/// Limit for an environment, the same as for a request to the launcher.
+/// Maximum number of bytes that are read from a process's environment.
 const ENVIRONMENT_MAX: u64 = 1024 * 1024;
 
 /// Returns the credentials for a command in the container, with the default capabilities and seccomp filter of tasks.
 pub(super) fn run_as(target: &Target) -> io::Result<RunAs> {
     let (uid, gid, groups) = if target.has_image {
-        // The host does not know the users of an image. Only root in the image can change this owner, and only to another
-        // user of the image.
+        // The host does not know the user names of an image, so use the ids of the sandbox's owner. Only root in the
+        // image can change that owner, and only to another user of the image.
         let sandbox = fs::symlink_metadata(&target.sandbox)?;
         (sandbox.uid(), sandbox.gid(), Vec::new())
     } else {

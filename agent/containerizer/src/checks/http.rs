@@ -105,7 +105,7 @@ async fn get(
     let mut response = pin!(sender.send_request(request));
     let response = tokio::select! {
         biased;
-        // This future is not cancel-safe, so the other branch awaits it to completion too.
+        // The response future is not cancel-safe, so the other branch also awaits it to completion.
         response = &mut response => response?,
         // Resolves when the connection ends. Protocol errors after the response head are ignored.
         ended = connection => match (response.await, ended) {
@@ -121,7 +121,7 @@ async fn get(
 }
 
 impl LocalUrl {
-    /// Resolves a redirect. Returns `None` if it leads away from the task.
+    /// Resolves the `Location` of a redirect. Returns `None` if the location is not on the task itself.
     fn redirected(&self, location: &str) -> Option<LocalUrl> {
         let location = location.split('#').next().unwrap_or_default();
         let absolute = if let Some(rest) = location.strip_prefix("//") {

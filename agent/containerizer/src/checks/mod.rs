@@ -51,8 +51,8 @@ const CONNECTIONS_AT_ONCE: usize = 1024;
 /// State shared by all checks.
 #[derive(Debug)]
 pub(crate) struct Checks {
-    /// Slots are per framework, because a check without a timeout can hold its slot forever. No global limit is needed:
-    /// a container runs one check of each kind at a time.
+    /// Limits concurrent check commands per framework, because a check without a timeout can hold its permit forever.
+    /// No global limit is needed: a container runs only one check of each kind at a time.
     commands: FrameworkPermits,
     starts: Semaphore,
     connections: FrameworkPermits,

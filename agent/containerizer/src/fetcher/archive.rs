@@ -17,10 +17,10 @@ use super::tar_reader::{EntryKind, TarReader};
 use super::tree::{Tree, confined};
 use super::zip_list;
 
-/// Longest target of a symbolic link.
+/// Maximum length in bytes of the target of a symbolic link.
 const TARGET_MAX: u64 = 4096;
 
-/// Buffer between file and decompressor.
+/// Size in bytes of the buffer between the file and the decompressor.
 const BUFFER: usize = 128 * 1024;
 
 /// Archive format, derived from the file name.

@@ -21,7 +21,8 @@ pub(super) fn download(
     user: Option<FileAccess<'_>>,
     context: &Context<'_>,
 ) -> Result<u32, FetchFault> {
-    // Tenants share no entries, so one tenant cannot keep an outdated file for another. The URI may contain a password.
+    // The key includes user and principal, so that one tenant cannot plant an outdated file for another tenant. The key
+    // is hashed because the URI may contain a password.
     let key = Sha256::digest(format!("{:?}", (user.map(|user| user.uid), context.principal, uri)));
     let is_cancelled = || context.check_cancelled().is_err();
     let fill = |entry: &File| download::download(source, entry, user, context).map(drop);

@@ -44,7 +44,7 @@ impl Compression {
     }
 }
 
-/// Memory that unpacking an archive may need.
+/// Limits on the memory that unpacking an archive may use.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Memory {
     xz_bytes: u64,

@@ -13,7 +13,7 @@ use super::sparse::SparseWriter;
 use super::web::WebAnswer;
 use super::{Context, local};
 
-/// Bytes copied at once.
+/// Size of the copy buffer in bytes.
 const CHUNK: usize = 128 * 1024;
 
 /// Mode of downloaded files.
@@ -22,8 +22,8 @@ pub(super) const WEB_MODE: u32 = 0o644;
 const LOCAL_MODES: u32 = 0o755;
 const READABLE: u32 = 0o400;
 
-/// Copies the content of `source` to the new `file` and checks it. Local files are read as `user`. Returns the
-/// permissions that the copy is to have.
+/// Copies the content of `source` to the new `file` and verifies its checksum. Local files are read as `user`. Returns
+/// the permission bits that the copy should get.
 pub(super) fn download(
     source: &Source,
     file: &File,

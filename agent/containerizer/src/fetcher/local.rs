@@ -33,7 +33,7 @@ pub(super) fn open(
     user: Option<FileAccess<'_>>,
     hidden: &[PathBuf],
 ) -> Result<File, FetchFault> {
-    // Done as the agent, because the user may lack access. Paths that do not exist are skipped.
+    // Look up the hidden paths as the agent, because the user may lack access. Paths that do not exist are skipped.
     let hidden: Vec<Identity> =
         hidden.iter().flat_map(fs::metadata).map(|facts| identity(&facts)).collect();
     let open = || {
@@ -71,7 +71,8 @@ fn open_regular(path: &str) -> Result<File, FetchFault> {
     if !found.metadata().map_err(FetchFault::OpenSource)?.is_file() {
         return Err(FetchFault::NotAFile);
     }
-    // Reopen the same file, even if the path has changed. O_NONBLOCK keeps a lease from blocking the agent.
+    // Reopen the same file, even if the path has changed. O_NONBLOCK keeps a file lease (fcntl(2)) from blocking the
+    // agent.
     File::options()
         .read(true)
         .custom_flags(nix::libc::O_NONBLOCK | nix::libc::O_NOCTTY)
@@ -85,7 +86,7 @@ fn is_hidden(file: &File, hidden: &[Identity]) -> io::Result<bool> {
     if hidden.contains(&identity(&file.metadata()?)) {
         return Ok(true);
     }
-    // The kernel's path of the open file has no links.
+    // Ask the kernel for the path of the open file, which contains no symbolic links.
     let path = fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd()))?;
     for directory in path.ancestors().skip(1) {
         if hidden.contains(&identity(&fs::metadata(directory)?)) {

@@ -8,7 +8,7 @@
 //! | `local` | opens local files, as the task's user |
 //! | `web`, `pace` | makes HTTP requests, and aborts downloads that are too slow |
 //! | `archive`, `decoder`, `tar_reader` | unpacks what was fetched |
-//! | `tree`, `sparse` | the only code that writes: it cannot be led out of the sandbox |
+//! | `tree`, `sparse` | the only code that writes: it never writes outside of the sandbox |
 //!
 //! A URI is an absolute path, `file://`, `http://` or `https://`. Its content is checked if it ends in `#sha256=HEX` or
 //! `#sha512=HEX`; the fragment is never sent. Archives (`.tar`, `.tar.gz`, `.tgz`, `.tar.bz2`, `.tbz2`, `.tar.xz`,
@@ -57,11 +57,11 @@ use tree::Tree;
 /// Limits for fetching one URI.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Bytes downloaded or copied.
+    /// Maximum number of bytes that are downloaded or copied.
     pub fetched_bytes: u64,
-    /// Bytes that an archive may unpack to.
+    /// Maximum number of bytes that an archive may unpack to.
     pub unpacked_bytes: u64,
-    /// Files, directories and links in an archive.
+    /// Maximum number of files, directories and links in an archive.
     pub entries: u64,
     /// Maximum time that a server may send nothing.
     pub stall: Duration,
@@ -74,7 +74,8 @@ const MINIMUM_SPEED: u64 = 1024;
 
 impl Default for Limits {
     fn default() -> Self {
-        // Large enough for a JDK or a machine learning model, but small enough to stop a decompression bomb.
+        // The defaults are large enough for a JDK or a machine learning model, but small enough to stop a decompression
+        // bomb.
         Limits {
             fetched_bytes: 64 << 30,
             unpacked_bytes: 64 << 30,
@@ -92,7 +93,7 @@ pub struct Fetcher {
     hidden: Arc<[PathBuf]>,
     fetches: Fetches,
     large_archives: LargeArchives,
-    /// Keeps cached files beside the images. Without it, every task downloads its files.
+    /// The image store, which also holds the fetcher cache. With `None`, every task downloads its own files.
     cache: Option<Images>,
 }
 
@@ -100,7 +101,7 @@ pub struct Fetcher {
 #[derive(Clone, Debug, Default)]
 pub struct Fetches {
     pub succeeded: Counter,
-    /// Includes cancelled fetches, as in Mesos.
+    /// Number of failed fetches. As in Mesos, this includes cancelled fetches.
     pub failed: Counter,
 }
 
@@ -124,12 +125,12 @@ impl Context<'_> {
 }
 
 impl Fetcher {
-    /// The files in `hidden`, and those below its directories, are never fetched.
+    /// Creates a fetcher that refuses to fetch the paths in `hidden` and everything below them.
     pub fn new(limits: Limits, hidden: Vec<PathBuf>) -> Fetcher {
         Fetcher { limits, hidden: hidden.into(), ..Fetcher::default() }
     }
 
-    /// Keeps the URIs that ask for it in the image store.
+    /// Enables the fetcher cache: URIs with `cache: true` are kept in the image store.
     #[must_use]
     pub fn with_cache(self, store: Images) -> Fetcher {
         Fetcher { cache: Some(store), ..self }

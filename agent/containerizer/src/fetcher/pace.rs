@@ -27,7 +27,7 @@ impl Pace {
         (self.waited, self.received) = (Duration::ZERO, 0);
     }
 
-    /// Counts `bytes` that came after waiting for `waited`.
+    /// Records that `bytes` arrived after a wait of `waited`. Fails if the download is below the minimum speed.
     pub(super) fn count(&mut self, waited: Duration, bytes: u64) -> Result<(), FetchFault> {
         if self.received > 0 {
             self.waited += waited;

@@ -49,7 +49,7 @@ impl Source {
                 "file" => Location::Local(local_path(rest, checksum.is_some())?),
                 _ => return Err(FetchFault::Scheme { scheme: scheme.to_owned() }),
             },
-            // In a path a `#` is a character like any other, unless a checksum follows.
+            // In a local path, `#` is an ordinary character unless a checksum follows it.
             None if checksum.is_some() => Location::Local(base.to_owned()),
             None => Location::Local(uri.to_owned()),
         };
@@ -66,7 +66,7 @@ impl Source {
             Location::Web(url) => {
                 let path = url.split_once("://").map_or(url.as_str(), |(_, rest)| rest);
                 let path = path.split('?').next().unwrap_or_default();
-                // Only a host: no file name.
+                // A URL that consists only of a host has no file name.
                 path.split_once('/').map_or("", |(_, path)| path)
             }
         };

@@ -11,13 +11,13 @@ use super::error::FetchFault;
 
 const BLOCK: usize = 512;
 
-/// Longest name or set of extended attributes accepted.
+/// Maximum size in bytes of an extension header, which holds a long name or extended attributes.
 const METADATA_MAX: u64 = 1 << 20;
 
 /// Maximum number of headers for one entry. Common tools write at most three.
 const EXTENSIONS_MAX: usize = 16;
 
-/// A tar archive, entry by entry.
+/// Reads a tar archive entry by entry.
 pub(super) struct TarReader<R> {
     reader: R,
     /// Bytes of the current entry's content, and of its padding, that have not been read.
@@ -29,7 +29,7 @@ pub(super) struct TarReader<R> {
 pub(super) struct Entry {
     pub(super) path: Vec<u8>,
     pub(super) mode: u32,
-    /// Seconds since 1970.
+    /// Modification time in seconds since the Unix epoch.
     pub(super) modified: u64,
     pub(super) what: EntryKind,
 }
@@ -77,7 +77,7 @@ impl<R: Read> TarReader<R> {
                     let records = self.metadata(size)?;
                     extensions.read(&records)?;
                 }
-                // Global defaults are ignored.
+                // Ignore global PAX headers, which set defaults for all following entries.
                 EntryType::XGlobalHeader => {
                     check_metadata(size)?;
                     self.set_content(size)?;
@@ -104,7 +104,7 @@ impl<R: Read> TarReader<R> {
             Err(FetchFault::Entry { path, rule })
         };
         let what = match (kind, link) {
-            // The oldest format marks a directory by a slash.
+            // The oldest tar format (V7) marks a directory with a trailing slash.
             (EntryType::Regular, _) if path.ends_with(b"/") => EntryKind::Directory,
             (EntryType::Regular | EntryType::Continuous, _) => EntryKind::File,
             (EntryType::Directory, _) => EntryKind::Directory,

@@ -18,7 +18,7 @@ use super::*;
 /// A test server's handler for a request path.
 type Answer = dyn Fn(&str, &mut TcpStream) + Send + Sync;
 
-/// An HTTP server on the loopback interface, one request a connection. Ends with the test.
+/// Starts an HTTP server on the loopback interface that answers one request per connection until the test ends.
 fn serve(answer: impl Fn(&str, &mut TcpStream) + Send + Sync + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
@@ -236,7 +236,7 @@ fn fetches_over_http_and_follows_redirects() {
     assert!(!error.contains("secret"), "{error}");
 }
 
-/// Returns the URL of a server that answers one request, and what it was sent.
+/// Starts a server that answers one request. Returns its URL, and a thread that returns the request.
 fn listen_once() -> (String, thread::JoinHandle<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
@@ -373,7 +373,7 @@ fn files_belong_to_the_task_and_are_read_with_its_permissions() {
 
 const TASK: FileAccess<'_> = FileAccess { uid: 12_345, gid: 12_346, groups: &[] };
 
-/// The attack: a task read the environment and the secrets of another task of the same user.
+/// Regression test: a task fetched the environment and the secrets of another task of the same user.
 #[test]
 fn refuses_files_on_procfs_and_links_of_procfs() {
     let place = Fixture::new();
@@ -429,7 +429,7 @@ fn refuses_files_on_procfs_and_links_of_procfs() {
     }
 }
 
-/// The attack: a task read the output and the secrets of other tasks, and root tasks the keys of the agent.
+/// Regression test: a task fetched the output and the secrets of other tasks, and a root task fetched the agent's keys.
 #[test]
 fn refuses_files_of_the_agent_by_every_path() {
     let directory = TempDir::new().unwrap();
@@ -496,7 +496,7 @@ fn zeros_take_no_space() {
     assert_eq!(&begin, b"begin\0");
 }
 
-/// The attack: a server that sends a byte now and then occupied the fetcher for as long as it liked.
+/// Regression test: a server that sent an occasional byte could occupy the fetcher indefinitely.
 #[test]
 fn ends_a_download_that_is_slower_than_the_minimum_speed() {
     let limits = Limits { stall: Duration::from_secs(1), ..Limits::default() };

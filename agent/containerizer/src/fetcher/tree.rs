@@ -193,8 +193,8 @@ fn fault(step: &'static str, path: &Path, errno: Errno) -> FetchFault {
     }
 }
 
-/// Checks that a path is relative and has no `..`, and removes `.` components; `.` itself becomes empty. The error
-/// completes a sentence about the path.
+/// Checks that a path is relative and has no `..`, and removes `.` components; `.` itself becomes empty. The error is a
+/// phrase, such as "is empty", that follows the path in a message.
 pub(super) fn confined(path: &[u8]) -> Result<PathBuf, &'static str> {
     if path.is_empty() {
         return Err("is empty");

@@ -31,7 +31,7 @@ struct Slot {
 #[derive(Debug, Default)]
 pub(super) struct Assignments {
     slots: Vec<Slot>,
-    /// Holders that are being destroyed.
+    /// Containers that hold GPUs and are being destroyed.
     ending: BTreeSet<ContainerId>,
 }
 
@@ -63,7 +63,7 @@ impl Assignments {
         if free.len() < wanted {
             return Err(NotEnoughGpus { wanted, free: free.len(), all });
         }
-        // Prefer short queues. The sort is stable, so ties keep their order.
+        // Prefer the GPUs with the fewest waiting containers. The sort is stable, so ties keep their order.
         free.sort_by_key(|slot| slot.containers.len());
         let mut given: Vec<&mut Slot> = free.into_iter().take(wanted).collect();
         given.iter_mut().for_each(|slot| slot.containers.push_back(container.clone()));

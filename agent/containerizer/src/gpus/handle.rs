@@ -23,7 +23,7 @@ struct Inner {
 }
 
 impl Gpus {
-    /// The first `offered` of the machine's GPUs are given to containers, in order.
+    /// Offers the first `offered` GPUs of the inventory to containers, which get them in that order.
     pub fn new(inventory: Inventory, offered: usize) -> Self {
         let ids = inventory.gpus().iter().take(offered).map(|gpu| gpu.id.clone());
         let assignments = Mutex::new(Assignments::new(ids));
@@ -86,7 +86,7 @@ impl Gpus {
         self.assignments().of(container)
     }
 
-    /// The GPU of this id, if the machine has it.
+    /// Returns the GPU with this id, if the machine has it.
     pub fn find(&self, id: &str) -> Option<&Gpu> {
         self.inner.inventory.find(id)
     }
@@ -95,7 +95,7 @@ impl Gpus {
     pub(crate) async fn turn(&self, container: &ContainerId) {
         loop {
             let mut changed = std::pin::pin!(self.inner.changed.notified());
-            // Enable before checking, so that no change is missed.
+            // Register for the notification before checking, so that no change is missed.
             changed.as_mut().enable();
             if self.assignments().has_all(container) {
                 return;

@@ -20,7 +20,7 @@ const GPUS_MAX: u32 = 1024;
 #[derive(Debug)]
 pub(super) enum Answer {
     Found(Inventory),
-    /// There is no library.
+    /// The NVML library is not installed.
     Absent,
     /// The library exists, but it or the driver failed.
     Failed(NvmlError),
@@ -58,7 +58,8 @@ fn list(path: &OsStr, nodes: &Path) -> Result<Vec<Gpu>, NvmlError> {
     }
     let mut gpus = Vec::new();
     for index in 0..count.min(GPUS_MAX) {
-        // A GPU that has fallen off the bus must not disable the remaining GPUs.
+        // Skip a GPU that cannot be queried, for example after a hardware failure, so that the remaining GPUs stay
+        // usable.
         match gpu(&library, index, nodes) {
             Ok(gpu) => gpus.extend(gpu),
             Err(error) => {

@@ -71,10 +71,10 @@ fn distinguishes_failing_library_from_missing_library() {
     let no_library = directory.path().join("empty.so");
     std::fs::write(&no_library, "").expect("writes");
     assert!(matches!(nvml::ask(Some(no_library.as_os_str()), directory.path()), Answer::Failed(_)));
-    // Not in the search path, like `libnvidia-ml.so.1` on most machines.
+    // This library is not in the search path, just as `libnvidia-ml.so.1` is not on most machines.
     let absent = nvml::ask(Some(OsStr::new("libmezzo-nowhere.so.1")), directory.path());
     assert!(matches!(absent, Answer::Absent), "{absent:?}");
-    // A machine whose library fails has no GPUs, and starts.
+    // If the NVML library fails, discovery succeeds and finds no GPUs.
     let options = GpuOptions { nvml_library: Some(broken), ..GpuOptions::default() };
     assert!(discover(&options).expect("goes on").is_empty());
     let options = GpuOptions { nvml_library: Some("/no/such.so".into()), ..GpuOptions::default() };

@@ -25,7 +25,7 @@ pub fn create_open(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Returns the first directory on the way to `path` that other users may not pass through.
+/// Returns the first directory on the way to `path` that other users have no permission to traverse.
 pub fn closed_above(path: &Path) -> Option<PathBuf> {
     let above: Vec<&Path> = path.ancestors().collect();
     let is_closed = |path: &&&Path| {

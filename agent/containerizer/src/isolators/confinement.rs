@@ -53,7 +53,7 @@ impl Isolator for ConfinementIsolator {
     }
 
     fn prepare(&self, _demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
-        // The launch pipeline adds the paths when the sandbox exists.
+        // The paths to hide are added later in the launch, when the sandbox exists.
         let confinement = plan.process.confinement.get_or_insert_default();
         confinement.capabilities = self.capabilities;
         confinement.no_new_privileges = !self.allow_privilege_escalation;

@@ -14,7 +14,7 @@ pub struct CpuIsolator {
 }
 
 impl CpuIsolator {
-    /// Without `hard`, only tasks with an explicit CPU limit get a quota.
+    /// Creates the isolator. Without `hard`, only tasks with an explicit CPU limit get a quota.
     pub fn new(hard: bool) -> Self {
         CpuIsolator { hard }
     }

@@ -18,7 +18,7 @@ pub type BoxError = Box<dyn Error + Send + Sync>;
 /// A future that resolves when a container breaches a limit.
 pub type Breach = Pin<Box<dyn Future<Output = Result<Limitation, BoxError>> + Send>>;
 
-/// One concern of isolation. All steps are optional.
+/// An isolator controls one aspect of a container, such as its memory or its devices. All steps are optional.
 ///
 /// ```text
 /// prepare ─▶ isolate ─▶ attach ─▶ watch, update, usage, breached ─▶ cleanup
@@ -43,20 +43,22 @@ pub trait Isolator: fmt::Debug + Send + Sync {
         Ok(())
     }
 
-    /// Acts on the host. The sandbox and the cgroup exist, but no process does.
+    /// Sets up isolation on the host. At this step the sandbox and the cgroup exist, but the container has no process
+    /// yet.
     async fn isolate(&self, _container: &Container, _plan: &mut Plan) -> Result<(), BoxError> {
         Ok(())
     }
 
-    /// Acts inside the container. Its first process has all namespaces and mounts, and waits to start the command.
+    /// Sets up isolation inside the container. Its first process has all namespaces and mounts, and waits to start the
+    /// command.
     ///
     /// The wait costs a round trip, so this step runs only if an earlier step has set `plan.process.pause`.
     async fn attach(&self, _container: &Container) -> Result<(), BoxError> {
         Ok(())
     }
 
-    /// Starts to watch a limit, when the command has started and after each restart of the agent. The future must
-    /// also report an earlier breach. Must not block.
+    /// Starts to watch a limit. Called when the command has started, and after each restart of the agent. The future
+    /// must also report a breach that happened before the call. Must not block.
     fn watch(&self, _container: &Container) -> Result<Option<Breach>, BoxError> {
         Ok(None)
     }

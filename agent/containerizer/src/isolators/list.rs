@@ -75,7 +75,8 @@ impl Isolators {
         Ok(())
     }
 
-    /// Resolves at the first breach. An isolator whose watch fails is logged, and the other isolators keep watching.
+    /// Resolves when the container first breaches a limit. If the watch of an isolator fails, the failure is logged and
+    /// the other isolators keep watching.
     pub(crate) fn watch(&self, container: &Container) -> BoxFuture<'static, Limitation> {
         let mut watches = FuturesUnordered::from_iter(self.0.iter().filter_map(|isolator| {
             let breach = isolator.watch(container).transpose()?;

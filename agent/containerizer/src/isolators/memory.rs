@@ -36,7 +36,8 @@ impl Isolator for MemoryIsolator {
         &[Controller::Memory]
     }
 
-    /// Raises the OOM score of a container that may exceed its request, as that memory may be allocated to other tasks.
+    /// Raises the OOM score of a container whose limit exceeds its request, because the memory above the request may be
+    /// allocated to other tasks.
     fn prepare(&self, demand: &Demand, plan: &mut Plan) -> Result<(), BoxError> {
         let requested = demand.memory_bytes();
         if Self::limits(demand).hard_bytes.is_none_or(|limit| limit > requested) {
@@ -54,7 +55,8 @@ impl Isolator for MemoryIsolator {
         let cgroup = container.cgroup.clone();
         Ok(Some(Box::pin(async move {
             kills.next().await?;
-            // Reading the statistics and the kernel's log is a few system calls; kills are rare.
+            // This may block briefly to read the statistics and the kernel's log, which is acceptable because OOM kills
+            // are rare.
             let report = cgroup.oom_report()?;
             Ok(limitation(&report))
         })))
@@ -69,7 +71,8 @@ impl Isolator for MemoryIsolator {
     }
 
     /// Moves the hard limit towards the request, but keeps it above the current usage: an executor may not have freed
-    /// its last task's memory yet. Until then its OOM score is raised, as that memory may be allocated to other tasks.
+    /// its last task's memory yet. While the limit exceeds the request, the container's OOM score is raised, because
+    /// the excess may be allocated to other tasks.
     async fn update(&self, container: &Container) -> Result<(), BoxError> {
         let Container { demand, cgroup, .. } = container;
         let mut limits = Self::limits(demand);

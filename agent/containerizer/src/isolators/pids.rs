@@ -1,4 +1,4 @@
-//! `pids`: a limit on processes and threads, so that a fork bomb hurts only itself.
+//! `pids`: a limit on processes and threads, so that a fork bomb affects only its own container.
 
 use async_trait::async_trait;
 

@@ -10,9 +10,10 @@ use mezzo_agent_container::ProcessSpec;
 pub struct Plan {
     /// The request to the launcher. The containerizer sets command, user, host name, environment and secrets after `prepare`.
     pub process: ProcessSpec,
-    /// The cgroup file that [`ProcessSpec::late_limit`] is written to. Only one isolator can use it.
+    /// The cgroup file to which [`ProcessSpec::late_limit`] is written just before the command starts. Only one
+    /// isolator can set this file.
     pub late_limit_file: Option<OwnedFd>,
-    /// Ports and devices that the kernel allows.
+    /// Ports and devices that the container is allowed to use.
     pub grant: Grant,
     /// Environment variables that the command gets unless it sets them itself. Only `prepare` can add variables.
     pub environment: Vec<(String, String)>,

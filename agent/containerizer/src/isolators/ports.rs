@@ -12,7 +12,7 @@ pub struct PortsIsolator {
 }
 
 impl PortsIsolator {
-    /// `ephemeral`: whether containers may also have ports that the kernel chooses.
+    /// Creates the isolator. With `ephemeral`, containers may also bind ports that the kernel chooses.
     pub fn new(policy: PortPolicy, ephemeral: bool) -> Self {
         PortsIsolator { policy, ephemeral }
     }

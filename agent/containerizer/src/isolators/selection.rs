@@ -28,7 +28,7 @@ const CONFINEMENT: [&str; 2] = ["confinement", "linux/capabilities"];
 pub struct IsolationOptions {
     /// Limit each task to its requested `cpus`, even while CPUs are idle.
     pub hard_cpu: bool,
-    /// Processes and threads per container; `None` for no limit.
+    /// Maximum number of processes and threads per container; `None` for no limit.
     pub pids_limit: Option<u64>,
     /// Action when a container binds a port that is not among its resources.
     pub ports_policy: PortPolicy,

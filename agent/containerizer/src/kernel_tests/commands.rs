@@ -224,7 +224,7 @@ fn fetching(id: &str, uri: &str) -> ContainerSpec {
     })
 }
 
-/// The attack: a task had the output and the environment of another task fetched into its sandbox.
+/// Regression test: a task fetched the output and the environment of another task into its own sandbox.
 #[tokio::test(flavor = "multi_thread")]
 async fn refuses_to_fetch_files_of_other_tasks_and_of_the_agent() {
     let mut f = Fixture::new().await;
@@ -253,7 +253,7 @@ async fn refuses_to_fetch_files_of_other_tasks_and_of_the_agent() {
     f.finish().await;
 }
 
-/// The attack: eight downloads that never ended kept all other tasks with files from starting.
+/// Regression test: eight downloads that never ended blocked the launch of every other task that fetched files.
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_downloads_delay_only_their_own_framework() {
     let mut f = Fixture::new().await;

@@ -144,7 +144,7 @@ async fn set_uid_program_runs_as_the_task() {
         assert_eq!(f.output("c1", "stdout").trim(), uid);
         let check = format!("test $({id}) = {uid}");
         assert_eq!(f.check("c1", &check).await, CheckOutcome::Exited(0));
-        // The next launcher does not know how the task was started.
+        // Kill the launcher, so that the check runs through a new launcher that does not know how the task was started.
         f.kill_launcher().await;
         assert_eq!(f.check("c1", &check).await, CheckOutcome::Exited(0));
         f.containers.destroy(&"c1".into());

@@ -1,4 +1,4 @@
-//! Containers of executors, which change while they run.
+//! Tests of executor containers, whose resources change while they run.
 
 use super::*;
 

@@ -119,7 +119,7 @@ async fn sample_isolator_gives_each_container_its_own_directory() {
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_isolator_delays_no_other_launch_and_can_be_cancelled() {
     let (mut f, faulty) = Fixture::with_faulty().await;
-    // More launches than may run at the same time.
+    // Start more launches than may run at the same time.
     let ids = Vec::from_iter((0..12).map(|number| format!("hangs-{number}")));
     for id in &ids {
         f.containers.launch(spec(id, "echo ran"));

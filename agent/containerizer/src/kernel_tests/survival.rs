@@ -1,4 +1,4 @@
-//! Containers, their agent and their launcher outlive each other.
+//! Tests that containers, the agent and the launcher each survive the death of the other two.
 
 use super::*;
 
@@ -65,7 +65,8 @@ impl Fixture {
         let process = mezzo_agent_sys::PidFd::open(*launcher).expect("the launcher");
         process.signal(nix::libc::SIGKILL).expect("kill");
         assert!(process.wait(Some(PATIENCE)).expect("wait"));
-        // A request sent before the containerizer notices the kill would fail with an unknown outcome.
+        // Wait, because a request that is sent before the containerizer notices the kill would fail with an unknown
+        // outcome.
         self.until("the launcher's end is noticed", |f| !f.containers.has_launcher()).await;
         *launcher
     }

@@ -56,7 +56,8 @@ impl CommandLine {
         }
         let mut arguments: Vec<OsString> = command.arguments.iter().map(OsString::from).collect();
         if arguments.is_empty() {
-            // Programs rely on an argv[0]; the kernel would invent an empty one.
+            // Use the program as argv[0]. Programs rely on argv[0], and without it the kernel would pass an empty
+            // string.
             arguments.push(value.into());
         }
         Ok(CommandLine { program: value.into(), arguments })
@@ -140,7 +141,8 @@ mod tests {
     fn image_supplies_entrypoint_and_default_command() {
         const REFUSED: &str = "refused";
         let words = |text: &str| Vec::from_iter(text.split_whitespace().map(str::to_owned));
-        // shell, value, arguments, Entrypoint, Cmd; then the command in a MESOS and in a DOCKER container.
+        // Columns: shell, value, arguments, the image's Entrypoint and Cmd, and the expected command in a MESOS and in
+        // a DOCKER container.
         for (shell, value, arguments, entrypoint, cmd, mesos, docker) in [
             (true, Some("v"), "a", "e", "c", "sh -c v", "sh -c v"),
             (true, None, "a", "e", "c", REFUSED, REFUSED),

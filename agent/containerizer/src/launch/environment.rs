@@ -59,9 +59,10 @@ pub(crate) enum EnvironmentError {
     LongSecrets { name: String },
 }
 
-/// Maximum total size of the secrets in an environment, as for secret files. A short reference can stand for a long secret.
+/// Maximum total size of the secrets in an environment, the same as for secret files. The limit is needed because a
+/// short reference in a task can expand to a long secret.
 const SECRET_BYTES_MAX: usize = 512 << 10;
-/// Size that each secret adds to that total, which limits the number of lookups.
+/// Fixed size that each secret adds towards [`SECRET_BYTES_MAX`], so that the number of lookups is limited too.
 const SECRET_OVERHEAD_BYTES: usize = 256;
 
 /// Longest `NAME=value` that the kernel takes (`MAX_ARG_STRLEN`, less the zero byte at its end).
@@ -315,7 +316,7 @@ mod tests {
         assert!(!of(Vec::new(), &[]).expect("environment").contains_key("PORT"));
     }
 
-    /// The attack: thousands of variables that name the same secret.
+    /// Guards against a task with thousands of variables that refer to the same secret.
     #[test]
     fn stops_resolving_secrets_at_total_limit() {
         let secret = v1::Secret {

@@ -19,14 +19,14 @@ pub struct ExecutorSettings {
     pub recovery_timeout: Duration,
     /// Maximum pause between an executor's attempts to subscribe.
     pub backoff_max: Duration,
-    /// Address of containers, on which libmesos listens; `None` if unknown.
+    /// IP address that an executor built on libmesos listens on; `None` if unknown.
     pub ip: Option<IpAddr>,
     /// Issues the executors' tokens, if they must authenticate.
     pub tokens: Option<ExecutorTokens>,
 }
 
 impl Default for ExecutorSettings {
-    /// Mesos' values.
+    /// Returns the same defaults as Mesos.
     fn default() -> Self {
         ExecutorSettings {
             variables: Vec::new(),
@@ -40,7 +40,7 @@ impl Default for ExecutorSettings {
 }
 
 impl ExecutorSettings {
-    /// The variables of one executor, beside those that every container gets.
+    /// Returns the variables of one executor, in addition to those that every container gets.
     pub(super) fn of(
         &self,
         executor: &v1::ExecutorInfo,

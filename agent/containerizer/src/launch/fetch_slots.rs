@@ -1,7 +1,8 @@
 //! Limits the number of launches that wait for a download or a secret resolver.
 //!
-//! Such a wait can last hours, and a framework can cause many. A framework therefore gets its first slot even if all
-//! shared slots are taken. Shared slots go to the frameworks that have the fewest.
+//! Each such launch needs a *slot*. A wait can last hours, and one framework can cause many waits. A framework
+//! therefore gets its first slot even if all shared slots are taken. Shared slots go to the frameworks that have the
+//! fewest.
 //!
 //! A principal can register many frameworks, so the last slots are reserved for principals without a slot.
 
@@ -11,9 +12,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use mezzo_types::FrameworkId;
 use tokio::sync::oneshot;
 
-/// Slots that any framework may take.
+/// Number of slots that are shared by all frameworks.
 const SHARED_SLOTS: usize = 8;
-/// Slots for the first launch of each framework, including the shared slots.
+/// Number of slots, including the shared slots, within which every framework can get a slot for its first launch.
 const FRAMEWORK_SLOTS: usize = 64;
 /// Total slots, including those for the first launch of each principal. Each slot occupies a thread.
 const SLOTS: usize = 128;
@@ -30,7 +31,7 @@ struct Launches {
     waiting: BTreeSet<Ticket>,
 }
 
-/// Chooses the next launch. Its size is proportional to the number of running and queued launches.
+/// Chooses the launch that gets the next slot. Memory use is proportional to the number of running and queued launches.
 #[derive(Debug, Default)]
 struct Queue {
     /// Frameworks with running or queued launches.
@@ -43,7 +44,7 @@ struct Queue {
 }
 
 impl Queue {
-    /// Adds a launch that waits.
+    /// Adds a launch to the queue.
     fn enter(&mut self, framework: &FrameworkId, principal: Option<&str>, ticket: Ticket) {
         let launches = self.frameworks.entry(framework.clone()).or_insert_with(|| Launches {
             principal: principal.map(str::to_owned),
@@ -119,7 +120,7 @@ struct State {
 impl State {
     fn start(&mut self) {
         while let Some(ticket) = self.queue.poll_start() {
-            // A cancelled launch also has a `Slot`, which releases the slot.
+            // The send fails if the launch was cancelled. Dropping that launch's `Slot` then releases the slot.
             let _ = self.waiting.remove(&ticket).map(|waiting| waiting.send(()));
         }
     }
@@ -146,7 +147,7 @@ impl FetchSlots {
             state.start();
             Slot { slots: self.clone(), framework: framework.clone(), ticket }
         };
-        // The sender lives until it is used, or until `slot` is dropped.
+        // This cannot fail: the sender is dropped only after it was used, or when `slot` is dropped.
         let _ = started.await;
         slot
     }
@@ -174,7 +175,7 @@ mod tests {
 
     use super::*;
 
-    /// Any sequence of launches that come, end or are given up.
+    /// One step of a random test sequence in which launches arrive, finish or are cancelled.
     #[derive(Clone, Debug)]
     enum Step {
         Enter(u8),
@@ -182,7 +183,8 @@ mod tests {
     }
 
     fn step() -> impl Strategy<Value = Step> {
-        // More frameworks and principals than slots, and one framework that asks for most.
+        // Generate more frameworks and principals than there are slots, and let one framework make most of the
+        // requests.
         prop_oneof![
             3 => Just(Step::Enter(0)),
             3 => any::<u8>().prop_map(Step::Enter),
@@ -197,7 +199,7 @@ mod tests {
         ) {
             let principal = |framework: u8| framework / 2;
             let mut queue = Queue::default();
-            // Ticket, framework, whether it has a slot.
+            // Each entry holds a launch's ticket, its framework, and whether the launch has a slot.
             let mut launches: Vec<(Ticket, u8, bool)> = Vec::new();
             for (ticket, step) in (0..).zip(steps) {
                 match step {
@@ -254,7 +256,8 @@ mod tests {
         tokio::time::timeout(Duration::from_millis(20), slots.acquire(framework, None)).await
     }
 
-    /// The attack: a principal takes all slots of frameworks with downloads that never end.
+    /// Guards against a principal that registers many frameworks and takes all their slots with downloads that never
+    /// end.
     #[tokio::test]
     async fn a_principal_with_many_frameworks_does_not_delay_another_principal() {
         let slots = FetchSlots::default();
@@ -271,7 +274,7 @@ mod tests {
         soon(FRAMEWORK_SLOTS + 1, "other").await.expect("the first slot of a principal");
     }
 
-    /// The attack: a framework takes all slots with downloads that never end.
+    /// Guards against a framework that takes all slots with downloads that never end.
     #[tokio::test]
     async fn a_framework_with_slow_downloads_delays_only_itself() {
         let slots = FetchSlots::default();

@@ -61,7 +61,8 @@ impl Sources<'_> {
                 VolumeSource::Tmpfs { bytes } => Ok(MountSource::Tmpfs(bytes.unwrap_or(0))),
                 VolumeSource::Secret(_) => {
                     let file = format!("{SECRETS}/{}", secrets.next().unwrap_or(0));
-                    // In the sandbox, a link leads to the file.
+                    // A secret with a relative target needs no mount: a symbolic link in the sandbox points to its
+                    // file.
                     if !target.starts_with('/') {
                         continue;
                     }
@@ -82,10 +83,12 @@ impl Sources<'_> {
         Ok(source(path_bytes(allowed.path)))
     }
 
-    /// Marathon mounts a persistent volume elsewhere by naming its path in the sandbox.
+    /// Resolves a volume source that is a path in the sandbox. Marathon uses such a path to mount a persistent volume
+    /// at a second location.
     fn sandbox_path(&self, path: &str) -> Result<MountSource, BoxError> {
         let path = match self.volume_at(path) {
-            // Only the volume's own path is resolved: the links in the volume belong to tasks.
+            // Resolve only the volume's own path. Symbolic links inside the volume are untrusted, because tasks create
+            // them.
             Some((volume, rest)) => volume.path.canonicalize()?.join(rest).components().collect(),
             None => PathBuf::from(path),
         };

@@ -34,7 +34,7 @@ impl Launch {
     }
 }
 
-/// A launch whose sandbox is filled and whose process is specified.
+/// A launch whose sandbox has all its files and whose process settings are complete.
 pub(super) struct Prepared {
     pub(super) demand: Demand,
     pub(super) plan: Plan,

@@ -18,7 +18,8 @@ use crate::chain;
 use crate::secrets::Recipient;
 use crate::shared::Shared;
 
-/// Time after which a pull is reported for the first time. An image in the store is available sooner.
+/// Delay before the first progress report of a pull. An image that is already in the store is ready sooner, and causes
+/// no report.
 const FIRST_REPORT: Duration = Duration::from_millis(100);
 /// Pause after the first progress report. Each report is a status update, so the pause doubles up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -73,7 +74,7 @@ async fn credentials(
     image: &ImageRequest,
 ) -> Result<Option<Vec<u8>>, LaunchError> {
     let Some(secret) = image.credentials.clone() else { return Ok(None) };
-    // A resolver may be slow, like a download.
+    // Take a fetch slot, because a secret resolver may be as slow as a download.
     let slots = &shared.launch_limits.fetches;
     let _turn = slots.acquire(&spec.framework_id, spec.framework.principal.as_deref()).await;
     let (secrets, spec) = (shared.config.secrets.clone(), Arc::clone(spec));

@@ -16,7 +16,8 @@ use crate::isolators::Plan;
 use crate::provisioner::{NETWORK_FILES, ProvisionError, Provisioner, creating};
 use crate::sandbox::Owner;
 
-/// Number of characters of the container id that name a container with its own network, as in Docker.
+/// Number of leading characters of the container id that form the host name of a container with its own network, as in
+/// Docker.
 const HOSTNAME_LENGTH: usize = 12;
 
 const LOOPBACK_HOSTS: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n";
@@ -75,7 +76,8 @@ fn generated(path: &str, hostname: Option<&str>, has_own_network: bool) -> Optio
             let known = of_host.as_deref().unwrap_or(LOOPBACK_HOSTS).trim_end();
             Some(format!("{known}\n127.0.0.1\t{hostname}\n"))
         }
-        // No name server can be reached through a loopback interface.
+        // A container with its own network has only a loopback interface and can reach no name server, so the file is
+        // empty.
         _ => has_own_network.then(String::new),
     }
 }

@@ -1,4 +1,4 @@
-//! Volumes that are secrets: files in the container's memory, with links to them where the task wants them.
+//! Secret volumes: files that exist only in the container's memory, with symbolic links to them at the requested paths.
 
 use std::os::fd::AsFd;
 use std::path::Path;
@@ -56,7 +56,7 @@ pub(super) fn place(
         let content =
             secrets.resolve(secret, Recipient { framework: &spec.framework, role: &role });
         let content = content.map_err(|source| SecretFileError::Secret { path: path(), source })?;
-        // A secret outside the sandbox is a mount instead.
+        // A secret with an absolute target is mounted there, and needs no link.
         if !volume.target.starts_with('/') {
             let file = visible_path.join(SECRETS).join(contents.len().to_string());
             put_link(sandbox.directory.as_fd(), &volume.target, &file, owner)

@@ -8,10 +8,10 @@ use nix::libc;
 
 const NEEDS_PRIVILEGED: &str = "it needs an agent that was started with --allow-privileged";
 
-/// Facts that decide what a container may ask for.
+/// The agent's settings and the task's user, which together decide what a container may ask for.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Policy {
-    /// `--allow-privileged`.
+    /// The agent was started with `--allow-privileged`.
     pub(super) allow_privileged: bool,
     /// The command runs as root, of the host or of its user namespace.
     pub(super) is_root: bool,
@@ -59,7 +59,7 @@ fn set_namespaces(
     if request.host_pid_namespace && !may_share {
         return Err(ContainerError::new("sharing the host's PID namespace", NEEDS_PRIVILEGED));
     }
-    // Shared memory would outlive the task.
+    // Sharing the host's IPC namespace is restricted, because shared memory segments would outlive the task.
     if request.host_ipc_namespace && !may_share {
         return Err(ContainerError::new("sharing the host's IPC namespace", NEEDS_PRIVILEGED));
     }
@@ -116,7 +116,7 @@ fn set_capabilities(
             return Err(ContainerError::new(setting, NEEDS_PRIVILEGED));
         }
     }
-    // The zygote serves one set of capabilities.
+    // The launcher's zygote process has a fixed capability set, so it cannot fork a container that needs another set.
     process.use_zygote &= set == confinement.capabilities;
     confinement.capabilities = set;
     confinement.no_new_privileges =
@@ -125,8 +125,9 @@ fn set_capabilities(
     Ok(())
 }
 
-/// A task may not raise a hard limit, because some limits permit real-time priorities or kernel memory. Locked memory is
-/// the exception: the memory limit covers it.
+/// Validates a resource limit. Unless the agent allows privileged containers, a task may not exceed the agent's hard
+/// limit, because some limits permit real-time priorities or kernel memory. Locked memory is exempt, because the
+/// container's memory limit covers it.
 fn resource_limit(limit: Rlimit, policy: Policy) -> Result<ResourceLimit, ContainerError> {
     let Rlimit { kind, soft, hard } = limit;
     let invalid =

@@ -53,7 +53,8 @@ async fn isolate(
     plan: &mut Plan,
     sandbox: &Sandbox,
 ) -> Result<Arc<Container>, LaunchError> {
-    // The first call may add the hierarchy of the devices controller, in which the cgroup must be created, too.
+    // Detect the device control mechanism first. The detection may add the v1 devices hierarchy, in which the
+    // container's cgroup must be created too.
     shared.guard_of(&plan.grant.devices);
     let container = shared.containers.insert(Container {
         id: spec.container_id.clone(),
@@ -77,7 +78,7 @@ async fn isolate(
         container: spec.container_id.clone(),
     };
     shared.accounts.admit(holder, &container.cgroup, &plan.grant).map_err(not_isolated)?;
-    // `admit` has waited until the bpffs is mounted.
+    // The pinned eBPF objects can be hidden only now, because `admit` has waited until the bpffs is mounted.
     if let Some(confinement) = &mut plan.process.confinement {
         visibility::hide_pins(confinement, &shared.config.accounts.bpffs);
     }
@@ -119,7 +120,7 @@ fn request(
     mezzo_fault_points::hit!("agent.launch.asking");
     client.launch_then(plan.process, &files, move |answer| match answer {
         Ok(pid) => {
-            // Only a paused launch waits for the pid.
+            // The receiver may be gone: only a launch that pauses for isolators waits for the pid.
             let _ = sender.send(pid);
         }
         Err(error) => {
@@ -132,7 +133,8 @@ fn request(
 
 /// Each container has its own user namespace, so that its capabilities give it no power over other containers.
 fn user_namespace() -> Result<OwnedFd, LaunchError> {
-    // A random number needs no state across restarts. Two containers with the same owner merely share some limits.
+    // Choose the namespace's owner at random, which needs no state across restarts. If two containers get the same
+    // owner, they merely share some per-user limits of the kernel.
     let owner = namespace_owner(RandomState::new().hash_one(()) as u32);
     create_user_namespace(owner, HOST_ID_OF_ROOT, MAPPED_IDS).map_err(|error| LaunchError {
         stage: LaunchStage::Isolate,

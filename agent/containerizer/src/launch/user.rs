@@ -68,7 +68,8 @@ impl User {
         let mut user = match request.overrides.user.as_ref().or(of_command).or(of_image) {
             Some(name) => User::from(image.resolve_user(name)?),
             None => match image.resolve_user(&spec.user) {
-                // A framework names a user of the agents, which few images know.
+                // The framework's user is an account on the agent's host, which most images do not have. Use the host's
+                // ids then.
                 Err(images::UserError::Unknown { .. }) => {
                     User { home: "/".to_owned(), ..User::find(&spec.user)? }
                 }
@@ -93,18 +94,19 @@ impl User {
 
     fn for_task(self, master_user: Option<u32>) -> Result<Self, UserError> {
         let user = self;
-        // Masters decide by the name whether a task may run as root.
+        // Masters check only the user name when they decide whether a task may run as root, so reject other names for
+        // uid 0.
         if user.uid == 0 && user.name != "root" {
             return Err(UserError::OtherRoot { name: user.name });
         }
-        // A master that runs as root is protected by --root-submissions.
+        // If the master runs as root, its `--root-submissions` flag already decides whether tasks may run as that user.
         if user.uid != 0 && Some(user.uid) == master_user {
             return Err(UserError::RunsMaster { name: user.name });
         }
         Ok(user)
     }
 
-    /// Asks the name service; may block.
+    /// Looks up a user in the host's name service (NSS). May block.
     pub fn find(name: &str) -> Result<Self, UserError> {
         if name.is_empty() {
             return Err(UserError::Empty);

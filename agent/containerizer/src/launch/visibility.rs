@@ -13,7 +13,7 @@ use crate::volumes::Visibility;
 
 /// Returns the files and directories that tasks must not read through the fetcher.
 pub(crate) fn private_paths(config: &ContainerizerConfig) -> Vec<PathBuf> {
-    // A directory in the work directory can be a separate disk that is mounted elsewhere, too.
+    // List the directory of the sandboxes separately: it may be a disk of its own that is also mounted elsewhere.
     let own =
         [config.work_dir.clone(), config.work_dir.join(SANDBOXES), config.runtime_dir.clone()];
     let volumes = config.volume_roots.iter().map(|root| root.path().to_owned());
@@ -44,7 +44,8 @@ pub(super) fn restrict(
 
 /// Hides the agent's pinned eBPF programs and maps in the directory that `--bpffs` names.
 pub(super) fn hide_pins(confinement: &mut Confinement, bpffs: &Path) {
-    // Any other file system has no pins, and tasks may need its files.
+    // Hide the directory only if it is a bpffs. Any other file system has no pinned objects, and tasks may need its
+    // files.
     if is_bpffs(bpffs)
         && let Ok(path) = std::path::absolute(bpffs).map(path_bytes)
         && !confinement.hidden.contains(&path)

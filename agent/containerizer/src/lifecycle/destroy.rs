@@ -12,7 +12,8 @@ use crate::isolators::BoxError;
 use crate::shared::Shared;
 use crate::{blocking, chain, retry};
 
-/// Kills the remaining processes, lets the isolators clean up, and removes the cgroup and the eBPF account.
+/// Kills the remaining processes, lets the isolators clean up, and removes the cgroup and the container's eBPF
+/// accounting entries.
 pub(super) async fn destroy(shared: &Arc<Shared>, id: &ContainerId) {
     let steps = remove(Arc::clone(shared), id.clone());
     if let Err(error) = blocking::run_limited(steps, || shared.destroy_permits.acquire()).await {
@@ -70,7 +71,8 @@ async fn remove_cgroup(
     Ok(())
 }
 
-/// Waits without limit for processes that are stuck in the kernel, because their resources are not free.
+/// Kills all processes of the cgroup. Waits without a time limit for processes that are stuck in the kernel, because
+/// their resources cannot be reused until they exit.
 async fn empty(cgroup: &ContainerCgroup, count_error: &impl Fn()) -> Result<(), CgroupError> {
     loop {
         match cgroup.kill_and_wait().await {

@@ -1,4 +1,4 @@
-//! A container whose command ends or is killed.
+//! Supervision of a container whose command exits or is killed.
 
 use std::sync::Arc;
 
@@ -83,7 +83,7 @@ impl ContainerTask {
                     "could not kill the processes in a container's cgroup"
                 );
             }
-            // The first process may not have joined the cgroup yet.
+            // Also kill the first process directly, because it may not have joined the cgroup yet.
             match self.state {
                 State::Running(process) => self.signal(process, SIGKILL),
                 _ => self.kill_through_launcher().await,
@@ -107,7 +107,7 @@ impl ContainerTask {
         let (shared, id) = (Arc::clone(&self.shared), self.id.clone());
         let kill = move || shared.link.existing().map(|client| client.kill(id.as_str()));
         if let Ok(Some(Err(error))) = task::spawn_blocking(kill).await {
-            // The process may have ended meanwhile; then its report follows.
+            // The process may have exited meanwhile; in that case the launcher reports the exit next.
             tracing::debug!(
                 container = %self.id, error = chain(&error),
                 "the request to the launcher to kill a container failed"

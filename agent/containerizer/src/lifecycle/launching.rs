@@ -1,4 +1,4 @@
-//! A container whose command has not started yet.
+//! Supervision of a container whose command has not started yet.
 
 use std::mem::take;
 use std::pin::pin;
@@ -59,7 +59,7 @@ impl ContainerTask {
         }
     }
 
-    /// Pending signals of the same number merge, as in the kernel.
+    /// Queues a signal until the command runs. As in the kernel, pending signals of the same number are merged.
     pub(super) fn defer_signal(&mut self, signal: i32) {
         if !self.deferred_signals.contains(&signal) {
             self.deferred_signals.push(signal);

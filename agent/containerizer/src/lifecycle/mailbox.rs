@@ -1,4 +1,4 @@
-//! Messages to the task that supervises a container.
+//! Mailboxes: the message queues of the async tasks that supervise containers.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -42,7 +42,8 @@ struct Table {
     known: HashMap<ContainerId, mpsc::Sender<Message>>,
     /// Launcher events for containers that recovery has not registered yet.
     early: HashMap<ContainerId, Vec<Message>>,
-    /// The launcher was lost during recovery. Containers that are registered later must be notified too.
+    /// True if the connection to the launcher was lost during recovery. Containers that are registered later must be
+    /// notified too.
     lost: bool,
     settled: bool,
 }

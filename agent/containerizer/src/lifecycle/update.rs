@@ -39,7 +39,8 @@ impl Update {
             .get(&id)
             .ok_or("the container's cgroup has not been created, or was already removed")?;
         if container.has_image() {
-            // The task controls all paths in its image, so nothing is mounted there after the launch.
+            // Refuse new volumes for a container with an image. The task controls all paths in its image, so mounting
+            // there after the launch is unsafe.
             if !container.demand.resources.contains(&self.resources.persistent_volumes()) {
                 return Err("an executor with an image cannot receive further persistent volumes; start a new executor".into());
             }

@@ -1,4 +1,5 @@
-//! Notifies followers of writes to files. All share one inotify instance, because instances per user are limited.
+//! Notifies readers that follow a file, like `tail -f`, of writes. All readers share one inotify instance, because the
+//! number of instances per user is limited.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -62,7 +63,7 @@ impl Notices {
     }
 }
 
-/// Files that are followed. Cheap to clone.
+/// The set of files that readers follow for writes. Cheap to clone.
 #[derive(Clone)]
 pub struct Changes(Arc<Shared>);
 
@@ -98,7 +99,7 @@ impl std::fmt::Debug for Changes {
 }
 
 impl Changes {
-    /// Must be called within a runtime.
+    /// Creates the inotify instance. Must be called within a tokio runtime.
     pub fn start() -> io::Result<Changes> {
         let hub = Arc::new(Broadcaster { notices: Notices::open()?, followed: Mutex::default() });
         let pumped = Arc::clone(&hub);
@@ -144,14 +145,14 @@ impl Broadcaster {
 }
 
 impl Following {
-    /// Waits until the file was written to since the last time. Cancel-safe.
+    /// Waits until the file has been written to since the previous call. Cancel-safe.
     pub async fn changed(&mut self) {
         let notified = match &mut self.changed {
             Some(changed) => changed.changed().await.is_ok(),
             None => false,
         };
         if !notified {
-            // Not expected: the sender outlives this subscription.
+            // This should not happen, because the sender outlives this subscription.
             std::future::pending::<()>().await;
         }
     }

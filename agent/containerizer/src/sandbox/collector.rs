@@ -47,7 +47,8 @@ pub struct Removals {
 #[derive(Debug)]
 pub(super) struct Collector {
     work_dir: PathBuf,
-    /// Shares a file system with the sandboxes, so that moving them is atomic.
+    /// Directory for sandboxes that are being deleted. It is on the same file system as the sandboxes, so that moving
+    /// them is atomic.
     removing_dir: PathBuf,
     clock: Clock,
     retention: Retention,
@@ -79,8 +80,8 @@ struct State {
 impl Collector {
     pub(super) fn new(work_dir: &Path, retention: Retention, interval: Duration) -> Arc<Collector> {
         let removing_dir = removing_dir(work_dir);
-        // Create it early: on a full disk that would fail and block all removals. After a failure here, the first
-        // removal tries again and reports the error.
+        // Create the directory for removals now, because that could fail later on a full disk and block all removals.
+        // If it fails here, the first removal tries again and reports the error.
         let _ = make_private(&removing_dir);
         Arc::new(Collector {
             work_dir: work_dir.to_owned(),
@@ -104,7 +105,7 @@ impl Collector {
         self.state().living.insert(container.clone(), sandbox);
     }
 
-    /// Starts aging the sandbox of an ended container. Makes a few file system calls.
+    /// Starts the retention period of an ended container's sandbox. Makes a few file system calls.
     pub(super) fn ended(&self, container: &ContainerId) {
         let sandbox = self.state().living.remove(container);
         // If the sandbox is not known yet, the scan finds it.
@@ -128,8 +129,8 @@ impl Collector {
         self.changed.notify_one();
     }
 
-    /// Finds the sandboxes of earlier agents, under any agent id. `recorded` lists containers whose end was not
-    /// observed because the machine went down; they start aging now. Blocks.
+    /// Finds the sandboxes of the agent's previous runs, under any agent id. `recorded` lists containers whose end was
+    /// not observed because the machine went down; their retention period starts now. Blocks.
     pub(super) fn scan(&self, recorded: &BTreeSet<ContainerId>) {
         let mut found = 0;
         for (sandbox, modified_unix_ns) in sandboxes(&self.work_dir) {
@@ -170,8 +171,8 @@ impl Collector {
         }
     }
 
-    /// Returns the maximum sandbox age for the current disk usage. Zero if the disk is too full for new tasks, which on
-    /// a small disk happens before the formula reaches zero.
+    /// Returns the maximum sandbox age for the current disk usage. Returns zero if the disk is too full for new tasks,
+    /// which on a small disk happens before the formula of [`Retention`] reaches zero.
     pub(super) fn allowed_age(&self) -> Duration {
         let disk = disk_of_sandboxes(&self.work_dir);
         match is_low_on_space(&disk) {
@@ -191,7 +192,7 @@ impl Collector {
                 self.retry_refused();
                 self.retry_stuck();
             } else if allowed.is_zero() {
-                // Recent removals may have freed enough space.
+                // Measure the disk again, because recent removals may have freed enough space.
                 allowed = self.allowed_age();
             }
             self.remove_older(allowed);
@@ -226,7 +227,7 @@ impl Collector {
                 let Some(sandbox) = state.ended.take_older(self.clock.now(), allowed) else {
                     return;
                 };
-                // Different from every name that an earlier agent may have left.
+                // The timestamp keeps this name distinct from names that a previous run of the agent left behind.
                 let name = format!("{}.{}", self.clock.now().unix_ns, state.next);
                 state.next += 1;
                 (sandbox, name)
@@ -360,7 +361,7 @@ fn removing_dir(work_dir: &Path) -> PathBuf {
 fn disk_usage(path: &Path) -> f64 {
     let Ok(facts) = statvfs(path) else { return f64::NAN };
     let used = |total: u64, free: u64| {
-        // Some file systems do not count files.
+        // Some file systems report a total of 0 inodes.
         if total == 0 { 0.0 } else { total.saturating_sub(free) as f64 / total as f64 }
     };
     used(facts.blocks(), facts.blocks_free()).max(used(facts.files(), facts.files_free()))

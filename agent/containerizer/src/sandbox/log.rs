@@ -43,7 +43,8 @@ use super::beneath::open_beneath;
 pub const PIECES_MAX: u32 = 100;
 /// Extended attribute with a piece's position. Only root can change it, so tasks cannot forge positions.
 const ATTRIBUTE: &std::ffi::CStr = c"trusted.mezzo.log";
-/// Number of lock stripes, selected by inode. Readers wait only during the final step of a rotation.
+/// Number of locks that all output files share; a file's inode number selects its lock. Readers wait only during the
+/// final step of a rotation.
 const LOCKS: usize = 64;
 
 /// Rotation limits for an output file.
@@ -90,7 +91,7 @@ impl Method {
     }
 }
 
-/// Excludes readers for the moment in which a file's offsets change.
+/// Locks that keep readers out while a rotation shifts the offsets of an output file.
 #[derive(Clone, Debug)]
 pub struct LogLocks(Arc<[RwLock<()>; LOCKS]>);
 
@@ -118,7 +119,7 @@ pub struct Span {
     pub end: u64,
 }
 
-/// An output file with its pieces.
+/// An output file with its rotated files (pieces).
 #[derive(Debug)]
 pub struct Log {
     directory: OwnedFd,
@@ -224,7 +225,7 @@ impl Log {
     /// Finishes or undoes a rotation that a crash interrupted.
     pub fn recover(&self, method: Method) -> io::Result<()> {
         let _guard = self.lock().write().unwrap_or_else(PoisonError::into_inner);
-        // Pieces need repair only if a draft was left behind.
+        // Pieces need repair only if a crash left the draft behind: the temporary copy that becomes the next piece.
         if self.exists(&self.draft_name())? {
             if let Some(draft) = self.piece_named(&self.draft_name())?
                 && first_data(&self.file, draft.offset())?
@@ -262,7 +263,8 @@ impl Log {
     /// Rotates until the file is within its size limit, and returns the number of rotations. Blocks while copying.
     pub(crate) fn rotate(&self, limits: LogLimits, method: Method) -> io::Result<u32> {
         let mut times = 0;
-        // Bounded, so that a task that writes faster than the copy cannot starve other files.
+        // Limit the number of rotations, so that a task that writes faster than the agent copies cannot starve other
+        // files.
         while times < limits.pieces && self.rotate_once(limits, method)? {
             times += 1;
         }
@@ -312,7 +314,8 @@ impl Log {
         Ok(true)
     }
 
-    /// Copies the first `length` bytes to the draft and syncs it.
+    /// Copies the oldest `length` unrotated bytes to the draft, a temporary file that later becomes piece `.1`, and
+    /// syncs it.
     fn draft(&self, head: Head, length: u64, like: &std::fs::Metadata) -> io::Result<()> {
         let flags =
             OFlag::O_RDWR | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
@@ -442,8 +445,8 @@ impl Log {
         Ok((found.position, Bytes::from(buffer)))
     }
 
-    /// Returns the position of the first byte from `position` on that was written: a task can make its file terabytes
-    /// long without writing anything.
+    /// Returns the first position from `position` on that holds written data. Holes are skipped, because a task can
+    /// make its file terabytes long without writing anything.
     pub fn next_written(&self, position: u64) -> io::Result<u64> {
         let _guard = self.lock().read().unwrap_or_else(PoisonError::into_inner);
         let found = self.find(self.head()?, position)?;
@@ -476,7 +479,8 @@ impl Log {
         let Some(newest) = self.newest()? else { return Ok(Head { position: 0, offset: 0 }) };
         let offset = newest.offset();
         let after = offset.saturating_add(newest.length);
-        // The piece's hole remains if the range cannot be collapsed, or has not been yet.
+        // Check whether the newest piece's bytes are still a hole in the output file. That is the case if the file
+        // system cannot collapse the range, or has not done so yet.
         let punched = first_data(&self.file, offset)? >= after;
         Ok(Head { position: newest.end(), offset: if punched { after } else { offset } })
     }

@@ -67,13 +67,13 @@ pub(crate) fn remove_tree(
 struct Removal<'a> {
     root: &'a OwnedFd,
     stop: &'a AtomicBool,
-    /// Directories that were moved up.
+    /// Number of deeply nested directories that were moved to the top of the tree.
     moved: u64,
     failed: Option<RemovalError>,
 }
 
 impl Removal<'_> {
-    /// Removes what is in a directory. Fails only if asked to stop.
+    /// Removes the entries of a directory. Returns an error only if the removal is asked to stop.
     fn contents(
         &mut self,
         directory: &OwnedFd,
@@ -130,7 +130,7 @@ impl Removal<'_> {
             }
             self.contents(&inner, &path(), depth + 1)?;
             match unlink(directory, name, UnlinkatFlags::RemoveDir) {
-                // If it is not empty, an error was already recorded or another pass follows.
+                // If the directory is not empty, an error was already recorded or another pass follows.
                 Ok(()) | Err(Errno::ENOENT | Errno::ENOTEMPTY | Errno::EEXIST) => {}
                 Err(errno) => self.note(&path(), errno),
             }
@@ -144,7 +144,7 @@ impl Removal<'_> {
             self.moved += 1;
             match renameat(directory, name, self.root, to.as_str()) {
                 Ok(()) => return,
-                // The name is taken by an earlier attempt or by the task.
+                // An earlier attempt or the task already uses this name; try the next name.
                 Err(Errno::EEXIST | Errno::ENOTEMPTY | Errno::ENOTDIR) => {}
                 Err(errno) => {
                     self.moved -= 1;

@@ -10,7 +10,7 @@ use mezzo_types::Now;
 /// The retention policy for sandboxes of ended runs.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Retention {
-    /// Retention time on an empty disk without headroom.
+    /// Retention time if the disk is empty and `headroom` is 0.
     pub delay: Duration,
     /// Fraction of the disk to keep free, from 0 to 1.
     pub headroom: f64,

@@ -44,7 +44,7 @@ struct Rotator {
     locks: LogLocks,
     notices: Notices,
     state: Mutex<State>,
-    /// Signals that a file became due without an inotify event.
+    /// Signals that a file needs a size check although no inotify event arrived.
     due: Notify,
     turns: Arc<Semaphore>,
 }
@@ -78,7 +78,7 @@ impl std::fmt::Debug for Rotation {
 }
 
 impl Rotation {
-    /// Must be called within a runtime. Sandboxes lie below `work_dir`.
+    /// Starts log rotation for the sandboxes below `work_dir`. Must be called within a tokio runtime.
     pub(crate) fn start(
         work_dir: &Path,
         limits: LogLimits,
@@ -223,7 +223,8 @@ impl Rotator {
                     let events = self.notices.now().unwrap_or_default();
                     self.note(&events);
                     let this = Arc::clone(&self);
-                    // Runs a few system calls for each file that was written to.
+                    // Use a blocking thread, because the check makes a few system calls for each file that was written
+                    // to.
                     let over = tokio::task::spawn_blocking(move || this.check_due());
                     for (key, watched) in over.await.unwrap_or_default() {
                         tokio::spawn(Arc::clone(&self).rotate(key, watched));
@@ -248,7 +249,8 @@ impl Rotator {
         }
     }
 
-    /// Re-arms the watches of due files, and returns the files that exceed the size limit.
+    /// Re-arms the inotify watches of the files that need a size check, and returns the files that exceed the size
+    /// limit.
     fn check_due(&self) -> Vec<(u64, Arc<Watched>)> {
         let due = std::mem::take(&mut self.state().due);
         let mut over = Vec::new();

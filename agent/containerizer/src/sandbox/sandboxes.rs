@@ -55,7 +55,7 @@ impl Drop for Collecting {
 }
 
 impl Sandboxes {
-    /// Must be called within a runtime.
+    /// Starts log rotation and garbage collection. Must be called within a tokio runtime.
     pub(crate) fn start(work_dir: &Path, options: SandboxOptions) -> io::Result<Sandboxes> {
         let locks = LogLocks::default();
         let collector = Collector::new(work_dir, options.retention, options.disk_watch_interval);

@@ -1,4 +1,4 @@
-//! A profile as Docker, Podman and Mesos read it.
+//! Parses seccomp profiles in the JSON format of Docker, Podman and Mesos.
 
 use libseccomp::error::SeccompError;
 use libseccomp::{
@@ -164,7 +164,7 @@ fn running_kernel() -> String {
     name.map(|name| name.release().to_string_lossy().into_owned()).unwrap_or_default()
 }
 
-/// Major and minor number, such as 4 and 8 of `4.8` and `4.8.0-2-amd64`.
+/// Parses the major and minor number of a kernel version, such as 4 and 8 from `4.8` or `4.8.0-2-amd64`.
 fn version(text: &str) -> Option<(u32, u32)> {
     let mut numbers = text.split(|c: char| !c.is_ascii_digit()).map_while(|part| part.parse().ok());
     Some((numbers.next()?, numbers.next().unwrap_or(0)))

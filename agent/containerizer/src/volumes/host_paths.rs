@@ -21,7 +21,8 @@ struct Entry {
 pub(crate) struct HostPath {
     /// The path without symbolic links.
     pub(crate) path: PathBuf,
-    /// Files have the same owners in an image as on the host, so root in the image has root's access to them.
+    /// Mount with an id mapping, so that files have the same owners in the container as on the host. Root in the
+    /// container then has root's access to these files.
     pub(crate) maps_ids: bool,
 }
 
@@ -43,14 +44,16 @@ pub(crate) enum HostPathError {
 }
 
 impl AllowedHostPaths {
-    /// Checks an absolute path. It must neither contain nor be in a `private` path.
+    /// Checks that tasks may mount the absolute `path`. The path must neither contain a `private` path nor be inside a
+    /// `private` path.
     pub(crate) fn resolve(
         &self,
         path: &Path,
         read_only: bool,
         private: &[PathBuf],
     ) -> Result<HostPath, HostPathError> {
-        // The first check keeps errors from revealing which other files exist.
+        // Check the allowed paths before resolving links, so that errors do not reveal which other files exist on the
+        // host.
         if !self.0.iter().any(|entry| path.starts_with(&entry.path)) {
             return Err(HostPathError::NotAllowed(path.to_owned()));
         }

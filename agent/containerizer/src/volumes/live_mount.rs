@@ -38,8 +38,9 @@ pub(crate) fn show(path: &Path, roots: &[VolumeRoot], process: &PidFd) -> io::Re
     })
 }
 
-/// Creates the mount point below a hidden directory. The mount that hides it is read-only, so this writes through a
-/// copy of that mount. Other hidden directories share the mount and may show the new directories too, empty.
+/// Creates the mount point below a hidden directory. The mount that hides the directory is read-only, so this function
+/// writes through a writable copy of that mount. Other hidden directories share the mount, so the new directories may
+/// appear there too, but empty.
 fn make_mount_point(root: &Path, path: &Path) -> io::Result<()> {
     let way = path.strip_prefix(root).map_err(io::Error::other)?;
     let cover = copy_mount(open_directory(root)?.as_fd())?;

@@ -7,10 +7,10 @@ use std::sync::mpsc;
 
 use crate::sandbox::remove_tree;
 
-/// Handle to the deletion thread, which stops on drop. The next agent deletes the remainder.
+/// Handle to the deletion thread, which stops on drop. The agent deletes any remaining data at its next start.
 #[derive(Debug)]
 pub(super) struct Remover {
-    /// Directories to be emptied.
+    /// Queue of the directories whose contents the thread deletes.
     orders: mpsc::Sender<PathBuf>,
     stop: Arc<AtomicBool>,
 }

@@ -1,4 +1,4 @@
-//! Hides all volumes except its own from a confined container. File permissions are not enough, because different tasks
+//! Lets a confined container see only its own volumes. File permissions are not enough, because different tasks
 //! may run as the same user.
 
 use std::fs;
@@ -18,12 +18,12 @@ pub struct VolumeRoot {
 }
 
 impl VolumeRoot {
-    /// Returns the root on the agent's own disk.
+    /// Returns the directory that holds the volumes on the disk of the work directory.
     pub(crate) fn own(work_dir: &Path) -> VolumeRoot {
         VolumeRoot { path: work_dir.join("volumes"), is_volume: false }
     }
 
-    /// Returns the roots of all disks in the agent's resources.
+    /// Returns the directories that hold volumes, for all disks in the agent's resources.
     pub fn all(work_dir: &Path, resources: &Resources) -> Vec<VolumeRoot> {
         let mut all = vec![VolumeRoot::own(work_dir)];
         for resource in resources.iter() {
@@ -44,7 +44,8 @@ impl VolumeRoot {
         &self.path
     }
 
-    /// Creates the directory in advance, because it could not be hidden from containers that are already running.
+    /// Creates the directory before any container starts. A directory that is created later could not be hidden from
+    /// running containers.
     pub(crate) fn make(&self) -> io::Result<()> {
         if self.is_volume { Ok(()) } else { fs::create_dir_all(&self.path) }
     }

@@ -18,7 +18,7 @@ const MAX_CONNECTIONS: usize = 16;
 /// Maximum connections accepted per loop iteration.
 const ACCEPTS_PER_TURN: usize = 16;
 
-/// Maximum number of requests read when a connection is drained; more than a socket's buffer can hold.
+/// Maximum number of pending requests that are read from one connection at once; more than a socket's buffer can hold.
 const REQUESTS_WAITING: usize = 4096;
 
 /// Maximum pause in milliseconds after running out of descriptors. The kernel does not report when a descriptor becomes
@@ -114,7 +114,8 @@ impl Server {
         }
     }
 
-    /// Stops polling the listener, which would otherwise be ready all the time.
+    /// Stops polling the listening socket while accepting is impossible. Otherwise epoll would report it as ready all
+    /// the time.
     fn pause(&mut self) {
         self.pausing = self.listen_for(EpollFlags::empty()).is_ok();
     }

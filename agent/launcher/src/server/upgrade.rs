@@ -1,8 +1,8 @@
 //! In-place upgrade of the launcher through exec.
 //!
-//! The descriptors that are needed lose their close-on-exec flag, the table goes into a memfd, and
-//! exec does the rest: pid, children, session, control groups, signal mask and pending signals stay.
-//! A child that ends in between is a zombie until the new binary reaps it.
+//! The descriptors that are needed lose their close-on-exec flag, the table goes into a memfd, and the new binary is
+//! executed. Exec preserves the pid, children, session, cgroups, signal mask and pending signals. A child that ends in
+//! between is a zombie until the new binary reaps it.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -31,7 +31,7 @@ use crate::state::{Envelope, FORMAT, LiveContainer, Peer, State, formats_line, p
 use crate::table::{LiveEntry, Table};
 use crate::wire::{Body, Done, Record, RefusalCode, Refused};
 
-/// Descriptors that came through exec, by number.
+/// Descriptors that were inherited across exec, by number.
 type Inherited = BTreeMap<RawFd, OwnedFd>;
 
 /// The connection and request that asked for the upgrade.

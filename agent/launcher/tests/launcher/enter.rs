@@ -173,7 +173,7 @@ fn runs_as_the_container_was_launched() {
     let mut setup = fixture.shell("d", "exec sleep 1000");
     setup.run_as(65_534, 65_532, vec![65_532, 101]);
     setup.spec.environment.extend(["A=launch".into(), "WHO=launch".into()]);
-    // umask(2) fails.
+    // This filter makes umask(2) fail.
     setup.spec.system_calls = without(95, 166);
     let (pid, _) = setup.launch();
     fixture.expect_started("d");
@@ -244,7 +244,7 @@ fn extra_processes(pid: i32) -> Vec<i32> {
     };
     let own = children(pid);
     let all = fs::read_dir("/proc").expect("/proc").filter_map(|e| inside(e.expect("entry")));
-    // `own` holds the children of init, which is the container's command.
+    // `own` holds the children of init; its only child is the container's command.
     all.filter(|other| *other != pid && !own.contains(other)).collect()
 }
 

@@ -187,7 +187,7 @@ fn oversized_or_truncated_packet_closes_connection() {
         let refused = answer(&peer).expect("an answer");
         assert!(String::from_utf8_lossy(&refused).contains("the launch request has"));
     }
-    // A refusal does not repeat all of a request.
+    // The error message does not quote a huge request in full.
     let peer = raw_connection(socket);
     let refused = asks(&peer, &field(4, &field(1, &[b'\n'; 30_000])));
     assert!(refused.len() < 1200, "{} bytes", refused.len());

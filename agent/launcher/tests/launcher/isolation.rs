@@ -88,7 +88,7 @@ fn user_groups_directory_and_mask_are_as_asked() {
     assert_eq!(PathBuf::from(line(&mut output)), fixture.directory.path());
     assert_eq!(line(&mut output), "0022");
     assert_eq!(line(&mut output), "a b=c");
-    // PATH, A, and the PWD that the shell adds.
+    // The three variables are PATH, A, and the PWD that the shell adds.
     assert_eq!(line(&mut output), "3");
     assert_eq!(line(&mut output), "CapPrm:CapEff:CapAmb:");
     assert_eq!(line(&mut output), "denied");
@@ -132,7 +132,7 @@ fn large_environments_pass() {
     assert_eq!(fixture.expect_exited("c"), 0);
 }
 
-/// Cgroups of this test's own, removed with it.
+/// Cgroups that only this test uses; removed on drop.
 struct Cgroups(Vec<PathBuf>);
 
 impl Cgroups {

@@ -34,7 +34,7 @@ for target in map(int, sys.argv[1:]):
 print('done', flush=True)
 "#;
 
-/// A container that runs as nobody and can enter its directory.
+/// Describes a container that runs as user `nobody` and has permission to enter its working directory.
 fn attacker<'a>(fixture: &'a Fixture, script: &str) -> Setup<'a> {
     let open = fs::Permissions::from_mode(0o755);
     fs::set_permissions(fixture.directory.path(), open).expect("mode");

@@ -84,7 +84,8 @@ fn containers_are_made_also_when_the_zygote_was_killed() {
     assert_ne!(zygote(&fixture), first);
 }
 
-/// Only the agent can determine the outcome, by inspecting the container.
+/// The launcher cannot tell whether the container was created; only the agent can find out, by inspecting the
+/// container.
 #[test]
 fn launch_is_uncertain_if_zygote_is_killed() {
     let scripts = tempfile::tempdir().expect("directory");
@@ -101,7 +102,7 @@ fn launch_is_uncertain_if_zygote_is_killed() {
     assert_eq!(fixture.expect_exited("b"), 3 << 8);
 }
 
-/// Otherwise the zygote could create the container after the timeout.
+/// If the zygote were not killed, it could still create the container after the timeout.
 #[test]
 fn a_zygote_that_hangs_is_killed() {
     let fixture = Fixture::new();

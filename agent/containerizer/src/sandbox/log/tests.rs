@@ -109,7 +109,7 @@ fn a_writer_that_never_stops_loses_nothing_and_doubles_nothing() {
         let all = lines(0..300_000);
         let rotations = std::thread::scope(|scope| {
             scope.spawn(|| {
-                // As a task does: many small writes.
+                // Make many small writes, as a task does.
                 all.chunks(70).for_each(|part| file.write_all(part).expect("writes"));
                 done.store(true, Ordering::Release);
             });
@@ -172,7 +172,7 @@ fn a_crash_at_any_step_loses_nothing_and_doubles_nothing() {
                     log.rename(".stdout.rotating", "stdout.1").expect("renames");
                 }
             }
-            // The task goes on meanwhile.
+            // The task keeps writing while the agent is down.
             file.write_all(&all[written..written + 20_000]).expect("writes");
             written += 20_000;
             log.recover(method).expect("recovers");
@@ -209,7 +209,7 @@ fn does_not_follow_links_planted_by_task() {
     Log::open(fixture.directory(), "stdout", inode, LogLocks::default()).expect_err("another");
 }
 
-/// The attack: `truncate -s 2T stdout` had the agent write zeros to the disk for hours.
+/// Regression test: `truncate -s 2T stdout` made the agent write zeros to the disk for hours.
 #[test]
 fn rotates_a_huge_hole_at_once_and_without_using_space() {
     for fixture in fixtures() {
@@ -229,7 +229,7 @@ fn rotates_a_huge_hole_at_once_and_without_using_space() {
     }
 }
 
-/// The attack: `mkdir -p .stdout.rotating/x` switched rotation off.
+/// Regression test: a task could disable rotation with `mkdir -p .stdout.rotating/x`.
 #[test]
 fn renames_directories_that_have_the_names_of_pieces() {
     for fixture in fixtures() {
