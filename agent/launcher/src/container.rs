@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn containers_cross_the_wire_unchanged() {
+    fn containers_round_trip_through_wire_records() {
         let failure = Failure { step: Step::Cgroup, index: 1, errno: 19, status: None };
         let silent = Failure { step: Step::Init, index: 0, errno: 0, status: Some(9) };
         for state in [

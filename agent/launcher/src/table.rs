@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_latest_endings_are_kept() {
+    fn keeps_only_the_most_recently_ended_containers() {
         let mut table = Table::default();
         let total = MAX_ENDED + 10;
         for number in 0..total {

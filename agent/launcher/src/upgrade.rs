@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_are_the_same_by_content() {
+    fn compares_files_by_content() {
         let file = |content: &[u8]| {
             let mut file = tempfile::tempfile().expect("file");
             file.write_all(content).expect("write");

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_threaded_process_is_refused() {
+    fn refuses_to_fork_multithreaded_process() {
         // The process has several threads already, because the test harness runs each test on its own thread.
         let error =
             fork(Parent::This, CloneFlags::empty(), Keep::all(), || 0).expect_err("must not fork");

@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_keeper_has_the_memory_and_no_file() {
+    fn keeper_shares_memory_but_not_files() {
         free_memory_last().expect("a keeper");
         let own = std::process::id().to_string();
         let is_keeper = |stat: &str| {

@@ -18,7 +18,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_gets_its_own_limit() {
+    fn child_gets_the_given_open_file_limit() {
         let mut command = Command::new("sh");
         command.args(["-c", "ulimit -Sn; ulimit -Hn"]);
         limit_open_files(&mut command, 100, 200);

@@ -54,7 +54,7 @@ mod tests {
     use std::fs::File;
 
     #[test]
-    fn an_attribute_is_found_again() {
+    fn reads_back_extended_attribute() {
         let path = std::env::temp_dir().join(format!("mezzo-xattr-{}", std::process::id()));
         let file = File::create(&path).expect("a file");
         let name = c"user.mezzo.test";

@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn sums_only_grow() {
+    fn reported_totals_never_decrease() {
         let mut table = AccountTable::default();
         let sum = |forks, execs| {
             let mut usage = Usage::default();

@@ -31,7 +31,7 @@ fn facts(mounts: &str, own: &str, controllers: &'static str) -> Facts {
 }
 
 #[test]
-fn facts_of_a_hybrid_machine() {
+fn detects_hybrid_cgroup_layout() {
     let facts = facts(HYBRID_MOUNTS, "8:pids:/a\n2:cpu,cpuacct:/b\n0::/u\n", "hugetlb\n");
     assert_eq!(facts.layout(), Layout::Hybrid);
     let cpu = facts.hierarchy_of(Controller::Cpu).expect("cpu");
@@ -72,7 +72,7 @@ fn cpu_limits_match_mesos() {
 }
 
 #[test]
-fn v2_limits_on_a_fixture() {
+fn writes_v2_limits_to_control_files() {
     let dir = tempfile::tempdir().expect("tempdir");
     let has = |file: &str| fs::read_to_string(dir.path().join(file)).expect("read");
     for file in ["cpu.weight", "memory.swap.max", "memory.max", "memory.low"] {
@@ -95,7 +95,7 @@ fn v2_limits_on_a_fixture() {
 }
 
 #[test]
-fn a_victim_is_found_by_the_name_of_its_group() {
+fn finds_oom_victim_by_cgroup_name() {
     let record = "6,1202,77,-;oom-kill:constraint=CONSTRAINT_MEMCG,nodemask=(null),cpuset=/,mems_allowed=0,\
                   oom_memcg=/mezzo/c-1,task_memcg=/mezzo/c-1,task=a,pid=7 b,pid=4711,uid=0\n";
     let victim = kernel_log::parse(record, "c-1").expect("victim");
@@ -210,7 +210,7 @@ async fn check_kill(root: Root) {
 }
 
 #[tokio::test]
-async fn groups_made_inside_are_removed_too() {
+async fn destroy_removes_child_cgroups() {
     let root = Root::new();
     let group = root.limited("outer");
     for dir in group.directories() {
@@ -250,7 +250,7 @@ async fn enforces_cpu_quota() {
 }
 
 #[tokio::test]
-async fn a_memory_hog_is_reported_with_numbers() {
+async fn oom_kill_is_reported_with_memory_statistics() {
     let root = Root::new();
     let group = root.limited("hog");
     let mut watch = group.watch_oom().expect("watch");
@@ -298,7 +298,7 @@ async fn enforces_pids_limit() {
 
 /// Regression test: eight containers with the default limit used up a machine's process ids.
 #[test]
-fn leaves_processes_to_the_system() {
+fn total_pids_limit_is_below_the_kernel_limit() {
     assert_eq!(limits::pids_of_all(32_768, 192_690), 28_672);
     assert_eq!(limits::pids_of_all(4_194_304, 8_000), 7_000, "a small machine");
     let root = Root::new();

@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_places_names_and_checksums() {
+    fn parses_location_file_name_and_checksum() {
         let hash = "AB".repeat(32);
         let cases = [
             ("/opt/x.tgz".to_owned(), Location::Local("/opt/x.tgz".into()), "x.tgz", false),

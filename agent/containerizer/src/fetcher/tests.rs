@@ -483,7 +483,7 @@ fn rejects_special_files_without_opening_them() {
 }
 
 #[test]
-fn zeros_take_no_space() {
+fn copies_zeros_as_sparse_holes() {
     let place = Fixture::new();
     let source = place.source("zeros", b"begin");
     File::options().append(true).open(&source).unwrap().set_len(256 << 20).unwrap();

@@ -83,7 +83,7 @@ fn distinguishes_failing_library_from_missing_library() {
 }
 
 #[test]
-fn named_nodes_are_gpus() {
+fn builds_inventory_from_gpu_devices_flag() {
     let directory = tempfile::tempdir().expect("tempdir");
     let paths = [node(directory.path(), "a", 240), node(directory.path(), "b", 241)];
     let named = |paths: &[PathBuf]| {
@@ -172,7 +172,7 @@ fn recovers_assignments_from_records() {
 }
 
 #[tokio::test]
-async fn the_next_container_waits_for_its_turn() {
+async fn next_container_waits_until_gpu_is_released() {
     let [one, two] = ["one", "two"].map(ContainerId::from);
     let device = Device::character(NVIDIA, 0, Access::READ_WRITE);
     let gpu = Gpu { id: "a".into(), path: "/dev/a".into(), device, vendor: Vendor::Unknown };

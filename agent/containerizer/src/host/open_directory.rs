@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn makes_directories_that_are_open_and_finds_closed_ones() {
+    fn creates_traversable_directories_and_finds_untraversable_parent() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("a/b/c");
         // Create the parent with the mode that a umask of 077 would give.

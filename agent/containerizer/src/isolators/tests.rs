@@ -41,7 +41,7 @@ fn a_demand_has_the_limits_of_its_task() {
 }
 
 #[test]
-fn isolation_lists_are_read() {
+fn parses_isolation_list() {
     let parse = |list: &str| Isolators::parse(list, &IsolationOptions::default());
     assert_eq!(
         parse(DEFAULT_ISOLATION).expect("default").names(),

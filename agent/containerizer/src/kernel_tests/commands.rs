@@ -168,7 +168,7 @@ async fn a_gpu_is_waited_for_until_its_last_container_is_gone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fifty_at_once_end_exactly_once_each() {
+async fn fifty_concurrent_containers_each_report_one_exit() {
     const COUNT: usize = 50;
     let mut f = Fixture::new().await;
     for number in 0..COUNT {
@@ -201,7 +201,7 @@ async fn fifty_at_once_end_exactly_once_each() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bad_configuration_is_named() {
+async fn start_error_names_the_invalid_setting() {
     let start = async |change: fn(&mut ContainerizerConfig)| {
         let mut config = ContainerizerConfig::new("/tmp/w", "/tmp/r", "/no/launcher");
         change(&mut config);

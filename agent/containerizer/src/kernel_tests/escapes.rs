@@ -113,7 +113,7 @@ async fn root_cannot_lift_its_limits_without_a_filter() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn shared_memory_goes_with_its_task() {
+async fn dev_shm_is_private_and_removed_with_its_task() {
     let mut f = Fixture::new().await;
     let name = format!("mezzo-test-{}", std::process::id());
     let line = format!("ls /dev/shm; echo left >/dev/shm/{name} && cat /dev/shm/{name}");

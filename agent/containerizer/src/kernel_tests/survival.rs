@@ -97,7 +97,7 @@ async fn containers_outlive_the_launcher() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_agent_brings_its_build_of_the_launcher() {
+async fn new_agent_upgrades_the_running_launcher() {
     let mut f = Fixture::new().await;
     let mut records = Vec::new();
     for id in ["stays", "ends"] {
@@ -138,7 +138,7 @@ async fn a_new_agent_brings_its_build_of_the_launcher() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn agent_and_launcher_may_both_die() {
+async fn containers_outlive_both_agent_and_launcher() {
     let mut f = Fixture::new().await;
     let mut records = Vec::new();
     for id in ["runs", "ended"] {

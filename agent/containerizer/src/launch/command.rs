@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn shell_and_argv() {
+    fn builds_command_line_with_and_without_shell() {
         let sh = ("/bin/sh".to_owned(), vec!["sh".into(), "-c".into(), "echo $A".into()]);
         assert_eq!(line(&command(None, Some("echo $A"), &["ignored"])), sh);
         assert_eq!(line(&command(Some(true), Some("echo $A"), &[])), sh);

@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_variables_are_named() {
+    fn errors_name_the_invalid_variable() {
         let refused = |v| of(vec![v], &[]).expect_err("must be refused").to_string();
         assert!(
             refused(variable("S", Some(Type::Secret), None)).contains("'S' has the type SECRET")

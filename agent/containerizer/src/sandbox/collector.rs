@@ -548,7 +548,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_later_agent_finds_runs_of_all_ids_with_their_times() {
+    async fn restart_finds_sandboxes_of_all_agent_ids_with_end_times() {
         let mut fixture = Fixture::new(NEVER);
         let (old, new, crashed) = (of("a", "e", "c1"), of("b", "e", "c2"), of("b", "e", "c3"));
         for of in [&old, &new, &crashed] {

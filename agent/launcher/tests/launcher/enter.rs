@@ -379,7 +379,7 @@ fn control_groups_are_joined() {
 }
 
 #[test]
-fn lines_of_the_container_and_of_the_command_mix() {
+fn output_of_container_and_entered_command_is_interleaved() {
     let fixture = Fixture::new();
     let open = fs::Permissions::from_mode(0o755);
     fs::set_permissions(fixture.directory.path(), open).expect("mode");

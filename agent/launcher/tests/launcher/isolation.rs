@@ -53,7 +53,7 @@ fn process_one_is_init_and_the_host_name_is_set() {
 }
 
 #[test]
-fn mounts_stay_inside() {
+fn mounts_do_not_propagate_to_the_host() {
     let fixture = Fixture::new();
     let inside = fixture.path("inside");
     fs::create_dir(&inside).expect("directory");

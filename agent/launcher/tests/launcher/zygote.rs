@@ -57,7 +57,7 @@ fn zygote(fixture: &Fixture) -> i32 {
 }
 
 #[test]
-fn usual_containers_inherit_their_bounds() {
+fn default_containers_inherit_restrictions_from_zygote() {
     let fixture = Fixture::new();
     check(&fixture, "a", CAPABILITIES);
     let first = zygote(&fixture);
@@ -130,7 +130,7 @@ fn another_build_of_the_launcher_has_a_zygote_of_its_own() {
 }
 
 #[test]
-fn many_usual_containers_leave_nothing_behind() {
+fn many_launches_through_zygote_leak_nothing() {
     let fixture = Fixture::new();
     check(&fixture, "first", CAPABILITIES);
     let makers = [fixture.launcher_pid(), zygote(&fixture)];

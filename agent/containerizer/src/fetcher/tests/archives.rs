@@ -243,7 +243,7 @@ fn a_link_in_the_place_of_a_file_or_directory_is_replaced() {
 }
 
 #[test]
-fn bombs_are_stopped_at_the_limits() {
+fn decompression_bombs_are_stopped_at_the_limits() {
     let limits = Limits { unpacked_bytes: 1 << 20, entries: 10, ..Limits::default() };
     let too_large = "the archive unpacks to more than the limit of 1048576 bytes";
     let zeros = vec![0; 2 << 20];
