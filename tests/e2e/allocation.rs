@@ -81,8 +81,10 @@ async fn constraints_filter_offers_and_explain_gives_reason() {
         .expect("DECLINE should succeed");
     let row = explain(&cluster, &["framework", framework]);
     assert_eq!(row["reason"], "excluded by the framework's offer constraints");
-    let passed_over =
-        format!("passed over agent={agent} framework={framework} role=* why=constraints");
+    let passed_over = format!(
+        "did not offer the agent to a framework agent={agent} framework={framework} role=* why=the \
+         offer constraints exclude the agent"
+    );
     assert!(cluster.logged(Daemon::Master, &passed_over) > 0, "{}", cluster.logs());
     assert_eq!((&row["agents"], &row["example_agent_id"]), (&1.into(), &agent.as_str().into()));
 

@@ -55,13 +55,16 @@ pub enum ConstraintError {
     NoSelector,
     #[error("selector.pseudoattribute_type is unknown: it must be HOSTNAME, REGION or ZONE")]
     Pseudoattribute,
-    #[error("predicate is unset or unknown: one must be set")]
+    #[error(
+        "predicate is unset or unknown: set one of exists, not_exists, text_equals, \
+         text_not_equals, text_matches and text_not_matches"
+    )]
     NoPredicate,
     #[error("predicate has the regular expression '{text}', which cannot be used: {reason}")]
     Expression { text: String, reason: String },
     #[error(
-        "predicate exceeds the memory limit: a framework's regular expressions may take {} bytes in total when \
-         compiled; use fewer or simpler ones",
+        "predicate exceeds the memory limit: a framework's regular expressions may take {} bytes \
+         in total when compiled; use fewer or simpler expressions",
         ExpressionMemory::MAX
     )]
     Memory,
@@ -269,8 +272,10 @@ mod tests {
             error("a("),
             "predicate has the regular expression 'a(', which cannot be used: error: unclosed group"
         );
-        assert!(error(r"[ab]*a[ab]{20}").ends_with("it takes too much memory"));
-        assert!(error(r"\w{10000}").ends_with("it takes too much memory"));
+        assert!(
+            error(r"[ab]*a[ab]{20}").ends_with("the compiled expression takes too much memory")
+        );
+        assert!(error(r"\w{10000}").ends_with("the compiled expression takes too much memory"));
     }
 
     #[test]

@@ -107,14 +107,18 @@ impl Obstacle {
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Obstacle::Gpus => "it has GPUs",
-            Obstacle::Region => "another region",
-            Obstacle::TooLittle => "too little",
-            Obstacle::Limit => "limit of the role",
-            Obstacle::Headroom => "guarantees of others",
-            Obstacle::Refused { .. } => "refused",
-            Obstacle::Constraints => "constraints",
-            Obstacle::Kept => "kept for another",
+            Obstacle::Gpus => "the agent has GPUs and the framework lacks GPU_RESOURCES",
+            Obstacle::Region => {
+                "the agent is in another region and the framework lacks REGION_AWARE"
+            }
+            Obstacle::TooLittle => "the free resources are below the minimum offer size",
+            Obstacle::Limit => "the role has reached its quota limit",
+            Obstacle::Headroom => {
+                "the resources are kept free for the quota guarantees of other roles"
+            }
+            Obstacle::Refused { .. } => "the framework declined these resources",
+            Obstacle::Constraints => "the offer constraints exclude the agent",
+            Obstacle::Kept => "the agent is held back for another framework",
         })
     }
 }

@@ -100,7 +100,12 @@ impl Master {
                 )
                 | None,
                 None,
-            ) => self.refuse_link(link, "the first message on a link must be Register", false),
+            ) => self.refuse_link(
+                link,
+                "protocol error: an agent must send Register once, as the first message on its \
+                 connection",
+                false,
+            ),
         }
     }
 

@@ -80,7 +80,7 @@ impl Master {
                 return Err(Violation {
                     name: "no-double-offer",
                     detail: format!(
-                        "agent '{}' has {} but {} is offered or in use",
+                        "agent '{}' has the total resources {}, but {} is offered or in use",
                         agent.id(),
                         agent.total(),
                         used
@@ -99,13 +99,19 @@ impl Master {
             let uuid = &operation.uuid;
             let agent = self.agents.get(&operation.agent);
             if agent.and_then(|a| a.operations().get(&operation.order)) != Some(uuid) {
-                return broken(format!("agent '{}' lacks operation {uuid}", operation.agent));
+                return broken(format!(
+                    "the record of agent '{}' does not list its operation {uuid}",
+                    operation.agent
+                ));
             }
             let framework = operation.framework.as_ref().and_then(|id| self.frameworks.get(id));
             if let (Some(framework), Some(id)) = (framework, operation.id())
                 && framework.operations().get(id) != Some(uuid)
             {
-                return broken(format!("framework '{}' lacks operation '{id}'", framework.id()));
+                return broken(format!(
+                    "the record of framework '{}' does not list its operation '{id}'",
+                    framework.id()
+                ));
             }
             if operation.unacknowledged.is_some() && !operation.ended() {
                 return broken(format!(
@@ -116,17 +122,21 @@ impl Master {
         for framework in self.frameworks.iter() {
             let lost = |uuid: &&Uuid16| self.operations.get(uuid).is_none();
             if let Some(uuid) = framework.operations().iter().find(lost) {
-                return broken(format!("framework '{}' lists unknown {uuid}", framework.id()));
+                return broken(format!(
+                    "framework '{}' lists unknown operation {uuid}",
+                    framework.id()
+                ));
             }
         }
         for agent in self.agents.iter() {
             let lost = |uuid: &&Uuid16| self.operations.get(uuid).is_none();
             if let Some(uuid) = agent.operations().iter().find(lost) {
-                return broken(format!("agent '{}' lists unknown {uuid}", agent.id()));
+                return broken(format!("agent '{}' lists unknown operation {uuid}", agent.id()));
             }
             if agent.total().quantities() != agent.confirmed().quantities() {
                 return broken(format!(
-                    "agent '{}' has the confirmed total {} but the speculative total {}",
+                    "agent '{}' has the resources {}, but would have {} after its pending \
+                     operations: operations must preserve quantities",
                     agent.id(),
                     agent.confirmed(),
                     agent.total()
@@ -143,26 +153,31 @@ impl Master {
             for task in framework.tasks().iter() {
                 let key = (framework.id().clone(), task.id.clone());
                 if !self.agents.get(&task.agent).is_some_and(|agent| agent.tasks().contains(&key)) {
-                    return broken(format!("agent '{}' lacks task '{}'", task.agent, task.id));
+                    return broken(format!(
+                        "the record of agent '{}' does not list its task '{}'",
+                        task.agent, task.id
+                    ));
                 }
             }
             if !framework.tasks().is_consistent() {
                 return broken(format!(
-                    "framework '{}' would not be sent the updates that it has not acknowledged",
+                    "the index of unacknowledged status updates of framework '{}' does not match \
+                     its tasks",
                     framework.id()
                 ));
             }
             for offer in framework.offers().iter() {
                 if self.offers.get(offer).is_none_or(|o| o.framework != *framework.id()) {
                     return broken(format!(
-                        "framework '{}' has no offer '{offer}'",
+                        "framework '{}' lists offer '{offer}', which is unknown or was made to \
+                         another framework",
                         framework.id()
                     ));
                 }
             }
             if framework.stream().is_none() && !framework.offers().is_empty() {
                 return broken(format!(
-                    "framework '{}' is disconnected and has offers",
+                    "framework '{}' is disconnected, but has outstanding offers",
                     framework.id()
                 ));
             }
@@ -174,10 +189,16 @@ impl Master {
                 }
             }
             if agent.link().is_none() && !agent.offers().is_empty() {
-                return broken(format!("agent '{}' is disconnected and offered", agent.id()));
+                return broken(format!(
+                    "agent '{}' is disconnected, but has outstanding offers",
+                    agent.id()
+                ));
             }
             if agent.is_deactivated() && !agent.offers().is_empty() {
-                return broken(format!("agent '{}' is deactivated and offered", agent.id()));
+                return broken(format!(
+                    "agent '{}' is deactivated, but has outstanding offers",
+                    agent.id()
+                ));
             }
             if agent.drain().is_some() && !agent.is_deactivated() {
                 return broken(format!(

@@ -34,9 +34,13 @@ impl Master {
     pub(crate) fn explain(&mut self, now: Now, request: RequestId, subject: &Subject) {
         let unknown = || {
             Refusal::NotFound(match subject {
-                Subject::Framework(id) => format!("there is no framework '{id}'"),
+                Subject::Framework(id) => {
+                    format!("there is no framework '{id}': `mezzo frameworks` lists the frameworks")
+                }
                 Subject::Role(role) => format!("no framework is in the role '{role}' or below it"),
-                Subject::Agent(id) => format!("there is no agent '{id}' that is registered"),
+                Subject::Agent(id) => {
+                    format!("there is no registered agent '{id}': `mezzo agents` lists the agents")
+                }
             })
         };
         let explanation = self.allocator.explain(subject).ok_or_else(unknown);
@@ -78,7 +82,7 @@ impl Master {
             }
             several => {
                 return Err(Refusal::Conflict(format!(
-                    "{} frameworks have a task '{task}': name one of {}",
+                    "{} frameworks have a task '{task}': specify the framework, one of {}",
                     several.len(),
                     several.iter().map(|id| format!("'{id}'")).collect::<Vec<_>>().join(", ")
                 )));

@@ -153,8 +153,9 @@ pub(crate) fn values(operations: &[v1::offer::Operation]) -> Result<(), String> 
         return Ok(());
     }
     Err(format!(
-        "the call has {visits} ranges and set items, counted once per range or set resource of their list: it may \
-         have at most {VALUES_MAX}; merge resources of the same name, or use several calls"
+        "the resources of this call have too many ranges and set items: merging them would take \
+         {visits} steps, but the limit is {VALUES_MAX}; merge resources of the same name, or use \
+         several calls"
     ))
 }
 
@@ -235,14 +236,15 @@ fn resources_of_roles(resources: &[v1::Resource], measure: Measure) -> Result<()
     for (role, (count, bytes)) in by_role {
         if count > ROLE_RESOURCES_MAX {
             return Err(format!(
-                "the role '{role}' and those below it would have {count} reservations and volumes on the agent: they may have at most \
-                 {ROLE_RESOURCES_MAX}"
+                "the role '{role}' and its subroles would have {count} reservations and volumes on \
+                 the agent: they may have at most {ROLE_RESOURCES_MAX}"
             ));
         }
         if bytes > ROLE_RESOURCES_BYTES_MAX {
             return Err(format!(
-                "the reservations and volumes of the role '{role}' and those below it would have {bytes} bytes on the agent: they may \
-                 have at most {ROLE_RESOURCES_BYTES_MAX}; shorten the labels of reservations, or use fewer of them"
+                "the reservations and volumes of the role '{role}' and its subroles would have \
+                 {bytes} bytes on the agent: they may have at most {ROLE_RESOURCES_BYTES_MAX}; \
+                 shorten the labels of reservations, or use fewer of them"
             ));
         }
     }
@@ -299,8 +301,8 @@ pub(crate) fn registration(
     let ranges = used_ranges(register, is_known);
     if ranges > USED_RANGES_MAX {
         return Err(format!(
-            "the tasks of the agent use {ranges} ranges of ports: they may use at most {USED_RANGES_MAX}; kill \
-             some of the tasks"
+            "the tasks that the agent reports use {ranges} ranges of ports: a registration may \
+             report at most {USED_RANGES_MAX}; kill some of the tasks"
         ));
     }
     agent_resources(&register.total_resources, Message::encoded_len)?;
@@ -309,8 +311,8 @@ pub(crate) fn registration(
     let largest = register.frameworks.iter().map(Message::encoded_len).max().unwrap_or_default();
     if largest > RETURNED_FRAMEWORK_BYTES_MAX {
         return Err(format!(
-            "the agent knows a framework whose framework_info has {largest} bytes: the masters take at most \
-             {RETURNED_FRAMEWORK_BYTES_MAX}; end the tasks of that framework"
+            "the agent reports a framework whose framework_info has {largest} bytes: the limit is \
+             {RETURNED_FRAMEWORK_BYTES_MAX}; stop the tasks of that framework on the agent"
         ));
     }
     let info = register.agent_info.as_ref();
@@ -374,8 +376,9 @@ pub(crate) fn task(task: &v1::TaskInfo, bytes: usize) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "task '{id}' has {described} bytes of name, labels, discovery, container and checks: it may have at most \
-         {TASK_DESCRIPTION_BYTES_MAX}; 'data' and 'command' may be larger"
+        "task '{id}' has {described} bytes of name, labels, discovery, container and checks: it \
+         may have at most {TASK_DESCRIPTION_BYTES_MAX}; put large values into 'data' or 'command', \
+         which do not count towards this limit"
     ))
 }
 
@@ -418,8 +421,8 @@ pub(crate) fn operator_command(command: &OperatorCommand) -> Result<(), String> 
         return Ok(());
     }
     Err(format!(
-        "the request would take {bytes} bytes in the replicated log: at most {COMMAND_BYTES_MAX} are possible; send fewer \
-         entries at a time"
+        "the request would take {bytes} bytes in the replicated log: the limit is \
+         {COMMAND_BYTES_MAX}; send fewer entries at a time"
     ))
 }
 

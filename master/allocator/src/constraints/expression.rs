@@ -66,7 +66,7 @@ impl Expression {
 }
 
 fn build(text: &str) -> Result<sparse::DFA<Vec<u8>>, String> {
-    const TOO_LARGE: &str = "it takes too much memory";
+    const TOO_LARGE: &str = "the compiled expression takes too much memory";
     // As in RE2, which Mesos uses, \w and \d match ASCII only. Unicode classes produce large DFAs.
     let unicode = !text.is_ascii();
     let nfa = thompson::Compiler::new()

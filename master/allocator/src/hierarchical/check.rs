@@ -28,20 +28,30 @@ impl HierarchicalAllocator {
             }
         }
         require(*self.tree.cluster.total() == total, "total-is-the-sum", || {
-            format!("the agents have {total:?}, the tree counts {:?}", self.tree.cluster.total())
+            format!(
+                "the resources of all agents sum to {total:?}, but the role tree records {:?}",
+                self.tree.cluster.total()
+            )
         })?;
         for client in self.tree.clients() {
             let (sum, agents) = held.remove(&client).unwrap_or_default();
             let who = self.tree.who(client);
             require(*self.tree.held(client) == sum, "held-is-the-sum", || {
-                format!("{who:?} holds {sum:?}, the tree counts {:?}", self.tree.held(client))
+                format!(
+                    "the allocations of client {who:?} sum to {sum:?}, but the role tree records \
+                     {:?}",
+                    self.tree.held(client)
+                )
             })?;
             require(who.is_some_and(|who| who.spread == agents), "spread", || {
-                format!("{who:?} is on {agents} agents")
+                format!(
+                    "client {who:?} holds resources on {agents} agents, which differs from its \
+                     `spread` counter"
+                )
             })?;
         }
         require(held.is_empty(), "holders-are-known", || {
-            format!("{held:?} is held by unknown clients")
+            format!("clients that are not in the role tree hold resources: {held:?}")
         })?;
         self.quotas.check(&self.tree, |role| self.consumed(role), &free)?;
         self.tree.check()

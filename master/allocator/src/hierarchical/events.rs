@@ -218,7 +218,10 @@ impl Allocator for HierarchicalAllocator {
             if self.give_back(framework, &role, number, &part, until).is_none() {
                 self.fault.get_or_insert_with(|| Violation {
                     name: "recovered-was-allocated",
-                    detail: format!("{framework} does not hold {part} of {agent} in role {role}"),
+                    detail: format!(
+                        "cannot release {part} on agent {agent}: framework {framework} does not \
+                         hold these resources in role {role}"
+                    ),
                 });
             }
         }

@@ -471,7 +471,7 @@ impl Quotas {
             counted.add(&self.awaited(role));
             require(counted == book.consumed, "quota-consumption-is-the-sum", || {
                 format!(
-                    "`{role}` consumes {counted:?}, but the quota state has {:?}",
+                    "role `{role}` consumes {counted:?}, but its quota accounting records {:?}",
                     book.consumed
                 )
             })?;
@@ -479,7 +479,7 @@ impl Quotas {
         }
         require(self.owed == owed, "owed-is-the-sum", || {
             format!(
-                "the unmet guarantees sum to {owed:?}, but the running total is {:?}",
+                "the unmet quota guarantees sum to {owed:?}, but the running total is {:?}",
                 self.owed
             )
         })?;

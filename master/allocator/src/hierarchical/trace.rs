@@ -13,15 +13,15 @@ const TARGET: &str = "mezzo::allocation";
 
 pub(super) fn offered(allocation: &Allocation) {
     let Allocation { framework, role, agent, resources } = allocation;
-    trace!(target: TARGET, %agent, %framework, %role, %resources, "offered");
+    trace!(target: TARGET, %agent, %framework, %role, %resources, "the allocator offered resources to a framework");
 }
 
 /// Records that a client was skipped for an agent.
 pub(super) fn passed_over(agent: &Agent, client: &Client, why: Obstacle) {
     let Client { framework, role, .. } = client;
-    trace!(target: TARGET, agent = %agent.id, %framework, %role, %why, "passed over");
+    trace!(target: TARGET, agent = %agent.id, %framework, %role, %why, "the allocator did not offer the agent to a framework");
 }
 
 pub(super) fn kept(agent: &Agent) {
-    trace!(target: TARGET, agent = %agent.id, "kept for a framework that waits for a large offer");
+    trace!(target: TARGET, agent = %agent.id, "the allocator holds the agent back for a framework that waits for a large offer");
 }

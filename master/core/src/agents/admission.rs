@@ -22,8 +22,8 @@ impl Master {
                 }
                 (!self.agents.contains(id) && self.ids.is_invented_agent(now, id)).then(|| {
                     format!(
-                        "agent '{id}' has an id that this cluster never gave to an agent: give it an empty --work-dir to \
-                         let it join as a new agent"
+                        "agent '{id}' has an id that this cluster never issued: start the agent \
+                         with an empty --work-dir to let it join as a new agent"
                     )
                 })
             }
@@ -60,8 +60,8 @@ impl Master {
     pub(super) fn domain_mismatch(&self, info: &v1::AgentInfo) -> Option<String> {
         match (&info.domain, &self.config.master_info.domain) {
             (Some(domain), None) => Some(format!(
-                "the agent is in the domain '{}', but the masters have no fault domain: start them with --domain \
-                 first",
+                "the agent is in the domain '{}', but the masters have no fault domain: start the \
+                 masters with --domain first",
                 format_domain(domain)
             )),
             (None, _) if self.config.require_agent_domain => Some(

@@ -185,8 +185,8 @@ impl Master {
 /// Returns the rejection message for an agent that was marked gone.
 pub(crate) fn gone_message(id: &AgentId) -> String {
     format!(
-        "agent '{id}' was marked gone by an operator and cannot come back: it kills its tasks and stops; after a \
-         restart, the host joins as a new agent"
+        "agent '{id}' was marked gone by an operator and cannot come back: the agent now kills its \
+         tasks and stops; after a restart, the host joins as a new agent"
     )
 }
 

@@ -129,7 +129,8 @@ impl Master {
             Some(id) => Err(Violation {
                 name: "no-task-lost",
                 detail: format!(
-                    "the task list of agent '{id}' is requested twice or while it is disconnected"
+                    "the master requests the task list of agent '{id}' twice, or while the agent \
+                     is disconnected"
                 ),
             }),
             None => Ok(()),

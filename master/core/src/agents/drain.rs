@@ -77,8 +77,8 @@ impl Master {
         }
         if agent.is_draining() {
             return Err(Refusal::BadRequest(format!(
-                "agent '{id}' is still in the DRAINING state: wait until it is DRAINED; `mezzo agents` \
-                 shows it"
+                "agent '{id}' is still in the DRAINING state: wait until it is DRAINED before \
+                 reactivating it; `mezzo agents` shows the state"
             )));
         }
         let was_drained = agent.drain.is_some();

@@ -190,7 +190,7 @@ impl Master {
             let message = "the launch never reached the agent: the connection was lost first";
             (TaskState::TaskDropped, Reason::AgentDisconnected, message)
         } else {
-            let message = "the agent does not know the task any more";
+            let message = "the agent registered again and no longer knows the task";
             (TaskState::TaskGone, Reason::AgentRestarted, message)
         };
         let status = task.final_status(now, lost_or(aware, precise), reason, message);

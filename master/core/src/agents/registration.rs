@@ -29,7 +29,11 @@ impl Master {
         mut register: Register,
     ) {
         let Some(info) = register.agent_info.clone() else {
-            return self.refuse_link(link, "Register lacks agent_info", false);
+            return self.refuse_link(
+                link,
+                "the agent's Register message has no agent_info, which is required",
+                false,
+            );
         };
         // Check the cluster first, because terms from another cluster are not comparable.
         let known = info.id.as_ref().map(AgentId::from);
@@ -38,9 +42,11 @@ impl Master {
         }
         if register.highest_term > self.term && !is_on(Bug::MasterAdmitsLaterTerms) {
             let message = format!(
-                "the agent has seen term {} but this master leads in term {}: it is not the leader any more, or \
-                 the agent belongs to another cluster or was connected to an impostor; if this is the right \
-                 master, stop the agent, run `mezzo agent reset-term` on its machine and start it again",
+                "the agent has seen term {} but this master leads in term {} (the term grows with \
+                 each leader election): either this master is no longer the leader, or the agent \
+                 was connected to another cluster or to a process that impersonated a master; if \
+                 this is the right master, stop the agent, run `mezzo agent reset-term` on its \
+                 machine and start it again",
                 register.highest_term, self.term
             );
             return self.refuse_link(link, &message, false);
@@ -115,7 +121,12 @@ impl Master {
         let old_principal = was.and_then(|a| a.principal().cloned());
         if let Some(old_link) = old_link {
             self.unlink(now, &id);
-            self.refuse_link(old_link, "the agent registered again on another connection", false);
+            self.refuse_link(
+                old_link,
+                "the master closes this connection because the agent registered again on another \
+                 connection",
+                false,
+            );
         }
         if returns {
             self.statistics.agents_reregistered += 1;

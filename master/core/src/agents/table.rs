@@ -258,7 +258,9 @@ impl Agents {
             let id = &agent.id;
             match (agent.link, agent.unreachable_since_unix_ns) {
                 (Some(_), Some(_)) => {
-                    return broken(format!("agent '{id}' is connected and unreachable"));
+                    return broken(format!(
+                        "agent '{id}' is connected, but is also marked unreachable"
+                    ));
                 }
                 (Some(link), None) => drop(expected.by_link.insert(link, id.clone())),
                 (None, Some(since)) => drop(expected.unreachable.insert((since, id.clone()))),
@@ -268,27 +270,39 @@ impl Agents {
                 removals.insert(ticket, id.clone());
             }
             if self.gone.contains_key(id) {
-                return broken(format!("agent '{id}' is gone and known"));
+                return broken(format!(
+                    "agent '{id}' is marked gone, but is still in the agent table"
+                ));
             }
         }
         if self.by_link != expected.by_link {
-            return broken("the links and the connected agents disagree".to_owned());
+            return broken(
+                "the index of agent connections does not match the agent records".to_owned(),
+            );
         }
         if self.unreachable != expected.unreachable {
-            return broken("the list of unreachable agents and the agents disagree".to_owned());
+            return broken(
+                "the index of unreachable agents does not match the agent records".to_owned(),
+            );
         }
         if !self.removals.are(&removals) {
-            return broken("the queue of removals and the agents in it disagree".to_owned());
+            return broken(
+                "the queue of agents to be marked unreachable does not match the agent records"
+                    .to_owned(),
+            );
         }
         let is_away = |a: &Agent| a.link.is_none() && a.unreachable_since_unix_ns.is_none();
         if let Some(id) = self.recovered.iter().find(|id| !self.get(id).is_some_and(is_away)) {
             return broken(format!(
-                "agent '{id}' is listed as recovered but is connected, unreachable or unknown"
+                "agent '{id}' is listed as awaited after a master failover, but is connected, \
+                 unreachable or unknown"
             ));
         }
         let gone = self.gone.iter().map(|(id, since)| (*since, id.clone()));
         if self.gone_by_age != gone.collect() {
-            return broken("the lists of gone agents disagree".to_owned());
+            return broken(
+                "the index of gone agents by age does not match the index by id".to_owned(),
+            );
         }
         self.budgets.check(self.iter())
     }

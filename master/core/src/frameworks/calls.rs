@@ -151,7 +151,9 @@ impl Master {
             Some(Type::Request) => {}
             Some(Type::Subscribe) => {
                 return Err(Refusal::BadRequest(
-                    "SUBSCRIBE opens a stream: it cannot be sent on an existing stream".to_owned(),
+                    "SUBSCRIBE cannot be sent on an existing stream: open a new stream to \
+                     subscribe again"
+                        .to_owned(),
                 ));
             }
             Some(Type::Unknown) | None => {

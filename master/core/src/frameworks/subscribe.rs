@@ -106,8 +106,9 @@ impl Master {
         }
         if self.frameworks.completed().contains(&id) {
             return Err(format!(
-                "Framework has been removed: the id '{id}' was torn down or failed over too late \
-                 and cannot come back; subscribe without an id"
+                "Framework has been removed: framework '{id}' was torn down or did not resubscribe \
+                 within its failover timeout, and its id cannot be used again; subscribe without \
+                 an id"
             ));
         }
         if let Some(old) = self.frameworks.get(&id) {

@@ -202,7 +202,7 @@ impl Frameworks {
         if self.by_stream == connected.collect() {
             return Ok(());
         }
-        let detail = "the streams and the connected frameworks disagree".to_owned();
+        let detail = "the index of event streams does not match the framework records".to_owned();
         Err(Violation { name: "no-task-lost", detail })
     }
 }

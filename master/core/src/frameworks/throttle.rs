@@ -158,8 +158,8 @@ impl Master {
                 false => format!("more than {} MiB of calls", WAITING_BYTES_MAX >> 20),
             };
             let message = format!(
-                "Call {kind} dropped: {what} of frameworks {of} wait for their rate limit of {per_second} per \
-                 second; send fewer calls"
+                "Call {kind} dropped: {what} of frameworks {of} are already queued for their rate \
+                 limit of {per_second} per second; send fewer calls"
             );
             return self.drop_call(&id, request, message);
         }
@@ -221,9 +221,15 @@ impl Master {
         for (at, limit) in self.throttle.limits.iter().enumerate() {
             let (count, capacity) = (limit.waiting.len(), limit.capacity());
             let detail = if count > capacity {
-                format!("{count} calls are queued, but the capacity is {capacity}")
+                format!(
+                    "{count} calls are queued for a rate limit, but the capacity of its queue is \
+                     {capacity}"
+                )
             } else if count > 0 && !self.timers.has(limit.free_at_ns, Timer::Throttle(at)) {
-                format!("{count} calls are queued without a timer")
+                format!(
+                    "{count} calls are queued for a rate limit, but no timer is set to process \
+                     them"
+                )
             } else {
                 continue;
             };

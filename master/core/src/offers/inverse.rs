@@ -61,7 +61,10 @@ impl InverseOffers {
         let asked = self.asked.values().filter_map(|asked| asked.outstanding.as_ref());
         let stray = asked.into_iter().find(|offer| !self.out.contains_key(*offer));
         let offer = out.map(|(offer, _)| offer).or(stray)?;
-        Some(format!("inverse offer '{offer}' is in only one of the two indexes"))
+        Some(format!(
+            "inverse offer '{offer}' is missing from either the index by offer id or the index by \
+             agent and framework"
+        ))
     }
 
     /// Drops the responses of a removed framework.

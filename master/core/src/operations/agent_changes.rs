@@ -61,7 +61,8 @@ impl Master {
                     let message = if operation.order > last {
                         "the operation never reached the agent: the connection was lost first"
                     } else {
-                        "the agent does not know the operation: it stopped before applying the operation"
+                        "the agent does not know the operation: the agent stopped before applying \
+                         the operation"
                     };
                     let status = operation.status(OperationState::OperationDropped, message);
                     operation.set_latest(status, &self.statistics.operations);
@@ -143,11 +144,12 @@ impl Master {
             return Ok(configured.clone());
         }
         let total = Resources::from_proto(total)
-            .map_err(|error| format!("total_resources is invalid: {error}"))?;
+            .map_err(|error| format!("the agent's total_resources is invalid: {error}"))?;
         if total.quantities() != configured.quantities() {
             return Err(format!(
-                "total_resources is {total}, which differs in quantity from agent_info.resources, {configured}: \
-                 operations must preserve quantities"
+                "the agent's total_resources is {total}, which differs in quantity from \
+                 agent_info.resources, {configured}: reservations and volumes must not change the \
+                 amounts"
             ));
         }
         Ok(total)

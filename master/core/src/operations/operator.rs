@@ -65,7 +65,7 @@ impl Master {
         }
         let Some(link) = agent.link() else {
             return Err(Refusal::Conflict(format!(
-                "agent '{id}' is disconnected: try again when it is back"
+                "agent '{id}' is disconnected: try again after the agent has reconnected"
             )));
         };
         let steps = operation.conversions();
@@ -76,7 +76,9 @@ impl Master {
             Refusal::Conflict(format!("{name} cannot be applied to agent '{id}': {message}"))
         })?;
         let Some((placement, message)) = self.begin_operation(None, id, None, &operation) else {
-            return Err(Refusal::Conflict(format!("agent '{id}' is gone")));
+            return Err(Refusal::Conflict(format!(
+                "cannot apply the operation: agent '{id}' has been removed"
+            )));
         };
         let operations = vec![placement];
         let position =
@@ -101,7 +103,9 @@ impl Master {
                 offer.is_some_and(|offer| touches(steps, &offer.resources.unallocated()))
             };
             let Some(next) = offers.iter().position(helps) else {
-                return Err(format!("{error}; any other such resources of the agent are in use"));
+                return Err(format!(
+                    "{error}; any other matching resources of the agent are in use"
+                ));
             };
             let offer = offers.swap_remove(next);
             self.rescind_offer(now, &offer);

@@ -103,8 +103,8 @@ impl Master {
         let mut known = self.maintenance.machines.iter();
         if let Some((key, _)) = known.find(|(key, m)| m.down && !machines.contains_key(*key)) {
             return Err(Refusal::BadRequest(format!(
-                "machine '{key}' is down and cannot be removed from the schedule: bring it up first \
-                 with STOP_MAINTENANCE"
+                "machine '{key}' is down and cannot be removed from the schedule: bring it up \
+                 first with `mezzo maintenance stop` (STOP_MAINTENANCE)"
             )));
         }
         let before = std::mem::replace(&mut self.maintenance, Maintenance { schedule, machines });

@@ -145,7 +145,7 @@ impl Master {
         for (name, amount) in guaranteed.iter() {
             if amount > capacity.get(name) {
                 return Err(format!(
-                    "the guarantees of all roles come to {name}:{amount}, but the cluster has \
+                    "the guarantees of all roles add up to {name}:{amount}, but the cluster has \
                      {name}:{}",
                     capacity.get(name)
                 ));

@@ -42,7 +42,12 @@ impl Registry {
         let mut check = |kind: &str, key: &str, own: Option<&str>| {
             if own != Some(key) {
                 let own = own.unwrap_or("<no id>");
-                findings.add("own-key", format!("the record of {kind} '{key}' has the id '{own}'"));
+                findings.add(
+                    "own-key",
+                    format!(
+                        "the registry record of {kind} '{key}' contains a different id, '{own}'"
+                    ),
+                );
             }
         };
         for (id, agent) in &self.agents {
@@ -54,7 +59,7 @@ impl Registry {
             check("framework", id.as_ref(), own.map(|id| id.value.as_str()));
         }
         for ((framework, task), placement) in &self.placements {
-            check("the framework of a task", framework.as_ref(), Some(&placement.framework_id));
+            check("a task of framework", framework.as_ref(), Some(&placement.framework_id));
             check("task", task.as_ref(), Some(&placement.task_id));
         }
         for (role, quota) in &self.quotas {
@@ -67,7 +72,10 @@ impl Registry {
             if *uuid != operation.operation_uuid || uuid.len() != 16 {
                 findings.add(
                     "own-key",
-                    format!("the record of operation {uuid:02x?} has a wrong UUID"),
+                    format!(
+                        "the registry record of operation {uuid:02x?} contains a different UUID, \
+                         or the UUID is not 16 bytes long"
+                    ),
                 );
             }
         }
@@ -94,7 +102,8 @@ impl Registry {
                 findings.add(
                     "no-task-lost",
                     format!(
-                        "task '{task}' of '{framework}' is on agent '{agent}', which does not exist"
+                        "task '{task}' of framework '{framework}' is on agent '{agent}', which \
+                         does not exist"
                     ),
                 );
             }
@@ -104,7 +113,7 @@ impl Registry {
                 let agent = &operation.agent_id;
                 findings.add(
                     "no-operation-lost",
-                    format!("an operation is in flight on agent '{agent}', which does not exist"),
+                    format!("an operation is pending on agent '{agent}', which does not exist"),
                 );
             }
         }
@@ -115,7 +124,10 @@ impl Registry {
         let counters = &self.counters;
         let cluster = counters.cluster_id.as_str();
         if cluster.is_empty() && !(self.agents.is_empty() && self.frameworks.is_empty()) {
-            findings.add("no-id-twice", "the cluster has members and no id".to_owned());
+            findings.add(
+                "no-id-twice",
+                "the registry has agents or frameworks, but no cluster id".to_owned(),
+            );
             return;
         }
         let number = |id: &str, mark: &str| {
@@ -125,7 +137,10 @@ impl Registry {
             if number.is_some_and(|number| number >= next) {
                 findings.add(
                     "no-id-twice",
-                    format!("{kind} '{id}' is known, but number {next} would be issued next"),
+                    format!(
+                        "{kind} id '{id}' could be issued twice: the id is in use, but the id \
+                         counter is only at {next}"
+                    ),
                 );
             }
         };
@@ -140,7 +155,8 @@ impl Registry {
             findings.add(
                 "no-id-twice",
                 format!(
-                    "master {node_id} is known, but the last issued number is {}",
+                    "master number {node_id} could be issued twice: the number is in use, but the \
+                     last issued number is {}",
                     counters.next_master
                 ),
             );
@@ -150,10 +166,16 @@ impl Registry {
     fn masters_differ(&self, findings: &mut Findings) {
         let mut addresses = BTreeSet::new();
         for master in self.masters.values().filter(|master| !addresses.insert(&master.address)) {
-            findings.add("masters-differ", format!("two masters are at {}", master.address));
+            findings.add(
+                "masters-differ",
+                format!("two masters have the same address, {}", master.address),
+            );
         }
         if self.masters.contains_key(&0) {
-            findings.add("masters-differ", "a master has no number".to_owned());
+            findings.add(
+                "masters-differ",
+                "a master has the number 0, but master numbers start at 1".to_owned(),
+            );
         }
         if self.masters.len() > MASTERS_MAX {
             let count = self.masters.len();
@@ -167,11 +189,20 @@ impl Registry {
     fn role_settings_are_valid(&self, findings: &mut Findings) {
         for (role, weight) in &self.weights {
             if !(weight.is_finite() && *weight > 0.0) || *weight == 1.0 {
-                findings.add("roles", format!("role '{role}' has the weight {weight}"));
+                findings.add(
+                    "roles",
+                    format!(
+                        "role '{role}' has the stored weight {weight}, but a stored weight must be \
+                         positive, finite and not the default of 1"
+                    ),
+                );
             }
         }
         for role in self.quotas.values().filter(|quota| is_no_quota(quota)).map(|q| &q.role) {
-            findings.add("roles", format!("the quota of role '{role}' is empty"));
+            findings.add(
+                "roles",
+                format!("the stored quota of role '{role}' has neither guarantees nor limits"),
+            );
         }
     }
 }
@@ -241,29 +272,29 @@ mod tests {
         };
         let agent = |registry: &mut Registry| registry.agents.remove("c-S3").expect("there");
         check(&|r| drop(agent(r)), "on agent 'c-S3', which does not exist");
-        check(&|r| drop(agent(r)), "in flight on agent 'c-S3'");
+        check(&|r| drop(agent(r)), "pending on agent 'c-S3'");
         check(
             &|r| {
                 let agent = agent(r);
                 r.agents.insert("c-S2".into(), agent);
             },
-            "agent 'c-S2' has the id 'c-S3'",
+            "agent 'c-S2' contains a different id, 'c-S3'",
         );
         check(&|r| r.frameworks.clear(), "belongs to framework 'c-0001', which does not exist");
-        check(&|r| r.counters.next_agent = 3, "agent 'c-S3' is known, but number 3");
-        check(&|r| r.counters.next_framework = 1, "framework 'c-0001' is known, but number 1");
-        check(&|r| r.counters.next_master = 2, "master 3 is known");
-        check(&|r| r.counters.cluster_id.clear(), "no id");
+        check(&|r| r.counters.next_agent = 3, "agent id 'c-S3' could be issued twice");
+        check(&|r| r.counters.next_framework = 1, "framework id 'c-0001' could be issued twice");
+        check(&|r| r.counters.next_master = 2, "master number 3 could be issued twice");
+        check(&|r| r.counters.cluster_id.clear(), "no cluster id");
         let moved = |r: &mut Registry| {
             r.masters.values_mut().for_each(|master| master.address = "m:1".to_owned());
         };
-        check(&moved, "two masters are at m:1");
-        check(&|r| r.weights = [("eng".to_owned(), 1.0)].into(), "the weight 1");
-        check(&|r| r.weights = [("eng".to_owned(), f64::NAN)].into(), "the weight NaN");
+        check(&moved, "the same address, m:1");
+        check(&|r| r.weights = [("eng".to_owned(), 1.0)].into(), "the stored weight 1");
+        check(&|r| r.weights = [("eng".to_owned(), f64::NAN)].into(), "the stored weight NaN");
         let none = |r: &mut Registry| {
             let quota = v1::quota::QuotaConfig { role: "eng".to_owned(), ..Default::default() };
             r.quotas.insert("eng".to_owned(), quota);
         };
-        check(&none, "is empty");
+        check(&none, "neither guarantees nor limits");
     }
 }

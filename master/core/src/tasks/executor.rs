@@ -260,7 +260,9 @@ impl Master {
             for (agent, executor) in framework.executors() {
                 let key = (framework.id().clone(), executor.clone());
                 if !self.agents.get(agent).is_some_and(|a| a.executors().contains_key(&key)) {
-                    return broken(format!("agent '{agent}' lacks executor '{executor}'"));
+                    return broken(format!(
+                        "the record of agent '{agent}' does not list its executor '{executor}'"
+                    ));
                 }
             }
         }

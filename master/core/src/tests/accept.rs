@@ -233,7 +233,8 @@ fn invalid_offers_drop_task() {
         },
         TaskState::TaskDropped,
         Reason::InvalidOffers,
-        "offer_ids names offers of two agents, 'c-S0' and 'c-S1': all must be of one agent",
+        "offer_ids names offers of two agents, 'c-S0' and 'c-S1': all offers in an ACCEPT must be \
+         for the same agent",
     );
 }
 
@@ -264,8 +265,8 @@ fn task_id_is_reusable_after_terminal_acknowledgement() {
     assert_eq!(statuses[0].state(), TaskState::TaskError);
     assert_eq!(
         statuses[0].message(),
-        "task_id 't' is in use: the framework already has a task of this id that has not ended, or whose terminal \
-         status it has not acknowledged"
+        "task_id 't' is in use: the framework already has a task with this id; the id is free \
+         again once that task has ended and its terminal status is acknowledged"
     );
     cluster.update(link, &id, "t", TaskState::TaskFinished, 1);
     cluster.acknowledge(stream, &id, &agent, "t", 1);

@@ -64,8 +64,8 @@ fn marking_agent_gone_bans_id_and_ends_tasks() {
         assert_eq!(
             message,
             format!(
-                "agent '{agent}' was marked gone by an operator and cannot come back: it kills its tasks and \
-                 stops; after a restart, the host joins as a new agent"
+                "agent '{agent}' was marked gone by an operator and cannot come back: the agent \
+                 now kills its tasks and stops; after a restart, the host joins as a new agent"
             )
         );
     }

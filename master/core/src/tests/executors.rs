@@ -214,7 +214,7 @@ fn tasks_of_one_executor_require_equal_executor_info() {
     other.executor.as_mut().expect("set").name = Some("another".to_owned());
     assert!(world.launch(other).is_empty());
     let statuses = world.cluster.take_statuses(world.stream);
-    assert!(statuses[0].message().contains("with another ExecutorInfo"), "{statuses:?}");
+    assert!(statuses[0].message().contains("with a different ExecutorInfo"), "{statuses:?}");
     // Neither `framework_id` nor the order of resources matters.
     let mut same = world.task("v", "cpus:1");
     let of = same.executor.as_mut().expect("set");

@@ -69,7 +69,7 @@ fn older_master_cannot_join_after_format_is_raised() {
     done(&mut cluster, OperatorCommand::RemoveMaster(3));
     assert_eq!(cluster.registry.format(), 2, "the only one that did not understand it is out");
     for format in [0, 1] {
-        refused(&mut cluster, joins("m5:1", "", format), "understands formats up to 1");
+        refused(&mut cluster, joins("m5:1", "", format), "supports only formats up to 1");
     }
     assert_eq!(order(&mut cluster, joins("m5:1", "new", 3)), Ok(Answer::Master { node_id: 5 }));
     assert_eq!(written(&cluster)[2], ("new", 3));

@@ -545,7 +545,7 @@ fn rejects_agent_total_with_changed_quantities() {
     );
     let messages = cluster.take_messages(link);
     let [ToAgent::Refused(refused)] = messages.as_slice() else { panic!("{messages:?}") };
-    assert!(refused.message.contains("must preserve quantities"), "{}", refused.message);
+    assert!(refused.message.contains("must not change the amounts"), "{}", refused.message);
 }
 
 #[test]

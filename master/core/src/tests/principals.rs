@@ -157,7 +157,7 @@ fn agent_ids_are_never_reissued() {
     }
     for invented in [format!("c-S{}", u64::MAX / 2), "c-S007".to_owned(), "c-Sx".to_owned()] {
         let refused = register(&mut cluster, 5, None, Some(&invented)).expect_err("never given");
-        assert!(refused.contains("this cluster never gave"), "{refused}");
+        assert!(refused.contains("this cluster never issued"), "{refused}");
     }
     assert_eq!(register(&mut cluster, 6, None, None), Ok("c-S10".to_owned()));
 }

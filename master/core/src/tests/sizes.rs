@@ -255,7 +255,11 @@ fn refuses_tasks_that_leave_too_many_ranges_of_ports() {
     assert_eq!(statuses.len(), 5, "two of seven fit");
     for status in &statuses {
         assert_eq!(status.state(), TaskState::TaskError);
-        assert!(status.message().contains("ranges of ports on the agent"), "{}", status.message());
+        assert!(
+            status.message().contains("would split the agent's free ports"),
+            "{}",
+            status.message()
+        );
     }
 }
 

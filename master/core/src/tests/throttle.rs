@@ -124,8 +124,8 @@ fn calls_beyond_the_capacity_are_dropped_with_an_error_event() {
     let mut cluster = cluster(&[("slow", Some((2.5, Some(2))))], None);
     let slow = framework(&mut cluster, Some("slow"));
     (0..4).for_each(|request| send(&mut cluster, &slow, request));
-    let sentence = "Call REVIVE dropped: capacity(2) exceeded: too many calls of frameworks of principal 'slow' wait for \
-         their rate limit of 2.5 per second; send fewer calls";
+    let sentence = "Call REVIVE dropped: capacity(2) exceeded: too many calls of frameworks of principal \
+         'slow' are already queued for their rate limit of 2.5 per second; send fewer calls";
     let dropped = Some(&Err(Refusal::Unavailable(sentence.to_owned())));
     assert_eq!(cluster.replies.get(&RequestId(3)), dropped);
     let events = cluster.take_events(slow.0);

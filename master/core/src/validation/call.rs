@@ -86,7 +86,7 @@ fn uuid(field: &str, bytes: &[u8]) -> Result<(), String> {
     if bytes.len() == 16 {
         return Ok(());
     }
-    Err(format!("'{field}' has {} bytes: a uuid has 16", bytes.len()))
+    Err(format!("'{field}' has {} bytes: a UUID must have 16 bytes", bytes.len()))
 }
 
 #[cfg(test)]
@@ -181,6 +181,9 @@ mod tests {
             ..of(Type::Acknowledge)
         };
         assert_eq!(scheduler_call(&acknowledge(&[7; 16])), Ok(()));
-        assert_eq!(error(acknowledge(&[7; 4])), "'acknowledge.uuid' has 4 bytes: a uuid has 16");
+        assert_eq!(
+            error(acknowledge(&[7; 4])),
+            "'acknowledge.uuid' has 4 bytes: a UUID must have 16 bytes"
+        );
     }
 }

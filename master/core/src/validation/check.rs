@@ -149,11 +149,15 @@ fn command(field: &str, command: &v1::CommandInfo) -> Result<(), String> {
         }
         if variable.r#type() == VariableType::Secret {
             return Err(format!(
-                "{of} variable '{name}' has type SECRET, which this version of Mezzo does not resolve: give it as a VALUE"
+                "{of} variable '{name}' has type SECRET, which this version of Mezzo does not \
+                 support in checks: use type VALUE"
             ));
         }
         if variable.value.as_ref().is_some_and(|value| value.contains('\0')) {
-            return Err(format!("{of} variable '{name}' has a value with a zero byte"));
+            return Err(format!(
+                "{of} variable '{name}' has a value with a zero byte, which is not allowed in an \
+                 environment variable"
+            ));
         }
     }
     Ok(())

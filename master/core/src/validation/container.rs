@@ -21,7 +21,7 @@ pub(super) fn check(
         }
     }
     for secret in request.images().filter_map(|image| image.credentials.as_ref()) {
-        check_secret(&format!("{who}: the credentials of an image"), secret)?;
+        check_secret(&format!("{who}: the image's pull secret"), secret)?;
     }
     check_user(who, command, &request, context)
 }
@@ -29,17 +29,21 @@ pub(super) fn check(
 fn check_command(who: &str, command: &v1::CommandInfo, has_image: bool) -> Result<(), String> {
     if command.shell() && command.value.is_none() {
         return Err(format!(
-            "{who} has 'command.shell' true but no 'command.value': name the command to run"
+            "{who} has 'command.shell' true but no 'command.value': set 'command.value' to the \
+             shell command to run"
         ));
     }
     // An image can have a command of its own.
     if command.value.is_none() && !has_image {
         return Err(format!(
-            "{who} has no 'command.value': without a shell, set it to the path of the program"
+            "{who} has no 'command.value': when 'command.shell' is false, set 'command.value' to \
+             the path of the program"
         ));
     }
     if let Some(at) = command.uris.iter().position(|uri| uri.value.is_empty()) {
-        return Err(format!("{who} has command.uris[{at}].value '': name what to fetch"));
+        return Err(format!(
+            "{who} has an empty command.uris[{at}].value: set it to the URI to fetch"
+        ));
     }
     Ok(())
 }

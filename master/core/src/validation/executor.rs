@@ -154,20 +154,23 @@ fn executor_resources(
     match executor.r#type() {
         Type::Default => {
             return Err(format!(
-                "executor '{id}' has type DEFAULT, whose nested containers this version of Mezzo does not \
-                 support: launch the tasks one by one with 'command', or set type to CUSTOM and provide the \
-                 executor's command"
+                "executor '{id}' has type DEFAULT, which needs nested containers; this version of \
+                 Mezzo does not support them: launch the tasks one by one with 'command', or set \
+                 type to CUSTOM and provide the executor's command"
             ));
         }
         Type::Unknown if executor.r#type.is_some() => {
             return Err(format!(
-                "executor '{id}' has type UNKNOWN: set it to CUSTOM, or, with LAUNCH, leave it out"
+                "executor '{id}' has type UNKNOWN: set the type to CUSTOM (with LAUNCH, the type \
+                 may also be omitted)"
             ));
         }
         Type::Custom | Type::Unknown => {}
     }
     let Some(command) = &executor.command else {
-        return Err(format!("executor '{id}' has no 'command': name the program to run"));
+        return Err(format!(
+            "executor '{id}' has no 'command': set it to the program that runs the executor"
+        ));
     };
     super::container::check(
         &format!("executor '{id}'"),
@@ -212,8 +215,9 @@ fn executor_resources(
         |role: &str| Executor::normalized(executor, of.framework, &wanted.allocate(role));
     match of.known {
         Some((known, role)) if *known != normalized(role) => Err(format!(
-            "executor '{id}' runs on this agent with another ExecutorInfo: tasks of one executor must all use the \
-             same ExecutorInfo; use another executor_id for another executor"
+            "executor '{id}' already runs on this agent with a different ExecutorInfo: tasks of \
+             one executor must all use the same ExecutorInfo; to start a second executor, use a \
+             new executor_id"
         )),
         Some((_, role)) if role != context.role => Err(format!(
             "executor '{id}' runs on this agent with resources of role '{role}' but the offers are to role '{}': \

@@ -53,8 +53,9 @@ fn copies(info: &v1::FrameworkInfo, known: &Framework) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "the changed framework_info takes {bytes} bytes for each of {agents} agents: the copies may take at most \
-         {COPIES_BYTES_MAX} together; shorten its labels or roles, or leave it unchanged"
+        "the changed framework_info has {bytes} bytes and must be sent to each of {agents} agents: \
+         the copies may total at most {COPIES_BYTES_MAX} bytes; shorten its labels or roles, or \
+         leave it unchanged"
     ))
 }
 
@@ -77,7 +78,7 @@ fn roles(info: &v1::FrameworkInfo, known: Option<&Framework>) -> Result<(), Stri
         if let Some(role) = old_role {
             return Err(format!(
                 "framework_info.role is '{role}' but the framework has the capability MULTI_ROLE: \
-                 such a framework names its roles in 'roles' only"
+                 omit 'role' and list the roles in 'roles'"
             ));
         }
         let mut seen = BTreeSet::new();
@@ -90,8 +91,8 @@ fn roles(info: &v1::FrameworkInfo, known: Option<&Framework>) -> Result<(), Stri
         }
     } else if !info.roles.is_empty() {
         return Err(format!(
-            "framework_info.roles is [{}] but the framework lacks the capability MULTI_ROLE: \
-             add it, or name one role in 'role'",
+            "framework_info.roles is [{}] but the framework lacks the capability MULTI_ROLE: add \
+             the capability, or set a single role in 'role'",
             info.roles.join(", ")
         ));
     }
@@ -202,7 +203,7 @@ mod tests {
         check(&FrameworkInfo { roles: vec!["a".into()], ..info() }, Err("lacks the capability"));
         #[expect(deprecated, reason = "the old field is what is tested")]
         let both = FrameworkInfo { role: Some("a".into()), ..multi(&["b"]) };
-        check(&both, Err("'roles' only"));
+        check(&both, Err("list the roles in 'roles'"));
         #[expect(deprecated, reason = "the old field is what is tested")]
         let bad = FrameworkInfo { role: Some("a//b".into()), ..info() };
         check(&bad, Err("role 'a//b' is invalid"));

@@ -12,24 +12,24 @@ pub(super) fn of_task(task: &v1::TaskInfo, requested: &Resources) -> Result<(), 
             "mem" => requested.mem_mb(),
             _ => {
                 return Err(format!(
-                    "limits of '{name}', but only 'cpus' and 'mem' support limits"
+                    "a limit for '{name}', but only 'cpus' and 'mem' support limits"
                 ));
             }
         };
         if request <= Scalar::ZERO {
             return Err(format!(
-                "limits of '{name}' but asks for no '{name}': add a request to 'resources'"
+                "a limit for '{name}' but requests no '{name}': add '{name}' to 'resources'"
             ));
         }
         if limit.value == f64::INFINITY {
             continue;
         }
         let value = Scalar::from_f64(limit.value).map_err(|_| {
-            format!("limits of '{name}' {}: it must be a number or Infinity", limit.value)
+            format!("a '{name}' limit of {}: the limit must be a number or Infinity", limit.value)
         })?;
         if value < request {
             return Err(format!(
-                "limits of '{name}' {value}, less than the {request} that it asks for"
+                "a '{name}' limit of {value}, which is below its request of {request}"
             ));
         }
     }
@@ -54,16 +54,22 @@ mod tests {
         check(&[], Ok(()));
         check(&[("cpus", 0.5)], Ok(()));
         check(&[("cpus", f64::INFINITY)], Ok(()));
-        check(&[("cpus", 0.4)], Err("limits of 'cpus' 0.4, less than the 0.5 that it asks for"));
+        check(&[("cpus", 0.4)], Err("a 'cpus' limit of 0.4, which is below its request of 0.5"));
         check(
             &[("mem", 64.0)],
-            Err("limits of 'mem' but asks for no 'mem': add a request to 'resources'"),
+            Err("a limit for 'mem' but requests no 'mem': add 'mem' to 'resources'"),
         );
-        check(&[("disk", 64.0)], Err("limits of 'disk', but only 'cpus' and 'mem' support limits"));
+        check(
+            &[("disk", 64.0)],
+            Err("a limit for 'disk', but only 'cpus' and 'mem' support limits"),
+        );
         check(
             &[("cpus", -f64::INFINITY)],
-            Err("limits of 'cpus' -inf: it must be a number or Infinity"),
+            Err("a 'cpus' limit of -inf: the limit must be a number or Infinity"),
         );
-        check(&[("cpus", f64::NAN)], Err("limits of 'cpus' NaN: it must be a number or Infinity"));
+        check(
+            &[("cpus", f64::NAN)],
+            Err("a 'cpus' limit of NaN: the limit must be a number or Infinity"),
+        );
     }
 }

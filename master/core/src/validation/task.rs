@@ -65,8 +65,8 @@ fn identity(task: &v1::TaskInfo, context: &Context<'_>) -> Result<(), String> {
     super::id::check("task_id", id)?;
     if context.id_taken {
         return Err(format!(
-            "task_id '{id}' is in use: the framework already has a task of this id that has not ended, or whose \
-             terminal status it has not acknowledged"
+            "task_id '{id}' is in use: the framework already has a task with this id; the id is \
+             free again once that task has ended and its terminal status is acknowledged"
         ));
     }
     if task.agent_id.value != context.agent.as_ref() {
@@ -194,8 +194,8 @@ fn leaves_few_ranges(who: &str, wanted: &Resources, remaining: &Resources) -> Re
         return Ok(());
     }
     Err(format!(
-        "{who} would leave {after} ranges of ports on the agent: at most {RANGES_MAX} are allowed; ask for \
-         consecutive ports"
+        "{who} would split the agent's free ports into {after} ranges: at most {RANGES_MAX} are \
+         allowed; ask for consecutive ports"
     ))
 }
 

@@ -22,30 +22,45 @@ impl RoleTree {
             }
             let name = &node.name;
             require(places.is_sorted_by(|one, next| one < next), "places-follow-names", || {
-                format!("the sort keys of the children of `{name}` do not ascend: {places:?}")
+                format!(
+                    "the children of role tree node `{name}` have sort keys that do not ascend \
+                     with their names: {places:?}"
+                )
             })?;
             let listed = Vec::from_iter(node.order.iter());
             let is_right = listed.len() == node.order.len() && listed.iter().eq(order.values());
             require(is_right, "live-children-are-filed", || {
-                format!("`{name}` should list {order:?}, lists {listed:?}")
+                format!(
+                    "role tree node `{name}` should have its children in the allocation order \
+                     {order:?}, but has {listed:?}"
+                )
             })?;
             let is_client = matches!(node.kind, Kind::Client(_));
             require(is_client || node.held == held, "held-adds-up", || {
-                format!("the children of `{name}` hold {held:?}, but its total is {:?}", node.held)
+                format!(
+                    "the children of role tree node `{name}` hold {held:?} together, but the node \
+                     records {:?}",
+                    node.held
+                )
             })?;
             if id == ROOT {
                 continue;
             }
             require(node.is_live() == node.filed.is_some(), "the-live-are-filed", || {
                 format!(
-                    "`{name}` has the rank {:?}, but exactly the live nodes must have a rank",
+                    "role tree node `{name}` has the rank {:?}: a node must have a rank if and \
+                     only if a framework in its subtree wants offers",
                     node.filed
                 )
             })?;
             let alone = self.nodes[node.parent.at()].order.len() == 1;
             let rank = node.is_live().then(|| self.rank(node));
             require(alone || rank == node.filed, "filed-by-rank", || {
-                format!("`{name}` should have the rank {rank:?}, but has {:?}", node.filed)
+                format!(
+                    "role tree node `{name}` should have the rank {rank:?} in the allocation \
+                     order, but has {:?}",
+                    node.filed
+                )
             })?;
         }
         Ok(())

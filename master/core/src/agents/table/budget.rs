@@ -78,7 +78,7 @@ impl AgentBudgets {
                 return Err(Violation {
                     name: "bounded",
                     detail: format!(
-                        "the agents of {} take {bytes} bytes, but the budget records {}",
+                        "the agents of {} take {bytes} bytes, but their memory budget records {}",
                         owner(principal.as_deref()),
                         budget.bytes
                     ),
@@ -88,7 +88,10 @@ impl AgentBudgets {
         match sums.pop_first() {
             Some((principal, _)) => Err(Violation {
                 name: "bounded",
-                detail: format!("{} has agents and no budget", owner(principal.as_deref())),
+                detail: format!(
+                    "no memory budget is recorded for the agents of {}",
+                    owner(principal.as_deref())
+                ),
             }),
             None => Ok(()),
         }
@@ -109,7 +112,8 @@ impl Agents {
         let rested_ns = budget.rested_ns.max(now.mono_ns) + duration_ns(bytes);
         if rested_ns > now.mono_ns + duration_ns(self.budgets.bytes_max) {
             return Err(format!(
-                "{} registers new agents too fast: the agent tries again until it is admitted",
+                "new agents of {} are registering too fast: this agent will retry until it is \
+                 admitted",
                 owner(principal.as_deref())
             ));
         }
@@ -131,8 +135,9 @@ impl Agents {
         while budget.bytes.saturating_sub(own) + bytes > self.budgets.bytes_max {
             let Some((_, id)) = budget.away.pop_first() else {
                 return Err(format!(
-                    "the agents of {} take {} bytes of the master's memory and may take {}: stop some of them, or give \
-                     agents principals of their own",
+                    "the agents of {} take {} bytes of the master's memory, and this agent does \
+                     not fit into their limit of {} bytes: stop some of these agents, or give the \
+                     agents separate principals",
                     owner(principal.as_deref()),
                     budget.bytes,
                     self.budgets.bytes_max

@@ -51,10 +51,10 @@ fn check_finds_each_broken_index() {
         let violation = agents.check().expect_err(part);
         assert!(violation.detail.contains(part), "{violation}");
     };
-    finds(|agents| agents.by_link.clear(), "links");
+    finds(|agents| agents.by_link.clear(), "agent connections");
     finds(|agents| _ = agents.unreachable.insert((1, "a".into())), "unreachable");
-    finds(|agents| _ = agents.recovered.insert("a".into()), "listed as recovered");
-    finds(|agents| _ = agents.gone.insert("a".into(), 1), "gone and known");
-    finds(|agents| _ = agents.gone.insert("b".into(), 1), "lists of gone agents");
-    finds(|agents| agents.budgets = AgentBudgets::default(), "no budget");
+    finds(|agents| _ = agents.recovered.insert("a".into()), "listed as awaited");
+    finds(|agents| _ = agents.gone.insert("a".into(), 1), "still in the agent table");
+    finds(|agents| _ = agents.gone.insert("b".into(), 1), "index of gone agents");
+    finds(|agents| agents.budgets = AgentBudgets::default(), "no memory budget");
 }

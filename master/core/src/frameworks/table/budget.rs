@@ -132,8 +132,9 @@ impl FrameworkBudgets {
             return Ok(());
         }
         Err(format!(
-            "the frameworks of {}, with their tasks and executors, would take {wanted} bytes of the master's \
-             memory and may take {}: remove frameworks or tasks, or shorten their labels",
+            "the frameworks of {}, with their tasks and executors, would take {wanted} bytes of \
+             the master's memory, but the limit is {} bytes: remove frameworks or tasks, or \
+             shorten their labels",
             owner(principal),
             self.bytes_max
         ))
@@ -221,8 +222,10 @@ impl Frameworks {
         let roles: usize = unknown.clone().map(|info| info.roles.len()).sum();
         if count > RETURNED_FRAMEWORKS_MAX || roles > RETURNED_ROLES_MAX {
             return Err(format!(
-                "the agent knows {count} frameworks with {roles} roles that this cluster does not know: masters take over at most \
-                 {RETURNED_FRAMEWORKS_MAX} with {RETURNED_ROLES_MAX} at once; end tasks of these frameworks"
+                "the agent reports {count} frameworks that this cluster does not know, with \
+                 {roles} roles in total: a registration may add at most {RETURNED_FRAMEWORKS_MAX} \
+                 frameworks and {RETURNED_ROLES_MAX} roles; stop the tasks of some of these \
+                 frameworks on the agent"
             ));
         }
         let more: usize =
@@ -243,7 +246,8 @@ impl Frameworks {
             let kept = tasks + executor_bytes(framework) + framework.operations.charge();
             if framework.bytes.tasks != kept {
                 return broken(format!(
-                    "framework '{}' has {kept} bytes of tasks, not {}",
+                    "the tasks, executors and operations of framework '{}' take {kept} bytes, but \
+                     its memory budget records {}",
                     framework.id, framework.bytes.tasks
                 ));
             }
@@ -251,7 +255,11 @@ impl Frameworks {
         }
         match sums == self.budgets.by_principal {
             true => Ok(()),
-            false => broken(format!("frameworks take {sums:?}, not {:?}", self.budgets)),
+            false => broken(format!(
+                "the frameworks take {sums:?} bytes by principal, but the memory budgets record \
+                 {:?}",
+                self.budgets
+            )),
         }
     }
 

@@ -133,7 +133,7 @@ impl Master {
         ) -> Result<Wanted, String>,
     ) -> Result<Wanted, String> {
         let Some(framework) = self.frameworks.get(&transaction.framework) else {
-            return Err("the framework is gone".to_owned());
+            return Err("the framework that launches the task has been removed".to_owned());
         };
         let available = transaction.available();
         let context = Context {

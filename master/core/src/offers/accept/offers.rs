@@ -39,13 +39,15 @@ impl Master {
             let first = *first.get_or_insert(offer);
             if offer.agent != first.agent {
                 return Err(format!(
-                    "offer_ids names offers of two agents, '{}' and '{}': all must be of one agent",
+                    "offer_ids names offers of two agents, '{}' and '{}': all offers in an ACCEPT \
+                     must be for the same agent",
                     first.agent, offer.agent
                 ));
             }
             if offer.role != first.role {
                 return Err(format!(
-                    "offer_ids names offers to two roles, '{}' and '{}': all must be to one role",
+                    "offer_ids names offers to two roles, '{}' and '{}': all offers in an ACCEPT \
+                     must be to the same role",
                     first.role, offer.role
                 ));
             }

@@ -60,8 +60,8 @@ impl Master {
             validation::id::check("operation id", &id.value)?;
             if framework.operations().len() >= OPERATIONS_MAX {
                 return Err(format!(
-                    "the framework has {OPERATIONS_MAX} operations with an id whose terminal status it has not \
-                     acknowledged: acknowledge them first"
+                    "the framework has reached the limit of {OPERATIONS_MAX} unacknowledged \
+                     operations: acknowledge their terminal statuses first"
                 ));
             }
             for (owner, bytes, most) in [
@@ -83,8 +83,8 @@ impl Master {
             self.frameworks.check_task_budget(&transaction.framework, [], None)?;
             if framework.operations().get(&id.value).is_some() {
                 return Err(format!(
-                    "operation id '{}' is in use: the framework already has an operation of this id whose \
-                     terminal status it has not acknowledged",
+                    "operation id '{}' is in use: the framework already has an operation with this \
+                     id, and has not acknowledged its terminal status",
                     id.value
                 ));
             }
@@ -116,7 +116,7 @@ impl Master {
                 transaction.remaining.checked_sub(&operation.consumed()).ok_or_else(|| {
                     let (wanted, left) = (operation.consumed(), &transaction.remaining);
                     format!(
-                        "it needs {}, but only {} is available",
+                        "the operation needs {}, but only {} is available",
                         wanted.unallocated(),
                         left.unallocated()
                     )

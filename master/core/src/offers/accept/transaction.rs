@@ -79,8 +79,9 @@ impl AcceptTransaction {
     ) -> Result<usize, String> {
         if self.orders.len() * self.framework_bytes > ACCEPT_BYTES_MAX {
             return Err(format!(
-                "each launch carries the framework_info of {} bytes, and the copies of one ACCEPT may have at most \
-                 {ACCEPT_BYTES_MAX} together; launch the rest with the next offer",
+                "this ACCEPT has too many launches: each launch carries a copy of the \
+                 framework_info ({} bytes), and the copies may total at most {ACCEPT_BYTES_MAX} \
+                 bytes; launch the remaining tasks with the next offer",
                 self.framework_bytes
             ));
         }
@@ -91,8 +92,8 @@ impl AcceptTransaction {
         }
         if total > ACCEPT_BYTES_MAX {
             return Err(format!(
-                "the tasks of this ACCEPT have {total} bytes: they may have at most {ACCEPT_BYTES_MAX} together; launch \
-                 the rest with the next offer"
+                "the tasks of this ACCEPT have {total} bytes: they may have at most \
+                 {ACCEPT_BYTES_MAX} together; launch the remaining tasks with the next offer"
             ));
         }
         Ok(total)

@@ -51,10 +51,11 @@ impl Feature {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TooNew {
     #[error(
-        "the cluster has format {found} from this entry on, and this master understands formats up to {known}"
+        "the log entry upgrades the cluster's replicated data to format {found}, but this master \
+         supports only formats up to {known}"
     )]
     Format { found: u32, known: u32 },
-    #[error("it holds a command that this release does not know")]
+    #[error("the log entry contains a command that this release of Mezzo does not know")]
     Command,
 }
 
@@ -106,8 +107,9 @@ impl Master {
             return Ok(());
         }
         Err(Refusal::Conflict(format!(
-            "the cluster has format {}, and the master that wants to join understands formats up to {format}: \
-             install the same release as on the other masters, and start it without --cluster-format-max",
+            "the cluster has format {} for its replicated data, but the joining master supports \
+             only formats up to {format}: install the same release as on the other masters, and \
+             start the joining master without --cluster-format-max",
             self.masters.format
         )))
     }
