@@ -35,8 +35,9 @@ pub trait Allocator: Send {
     /// Resumes offers to a framework that reconnected. Its filters were cleared when it was deactivated.
     fn activate_framework(&mut self, now: Now, framework: &FrameworkId);
 
-    /// Stops offers to a disconnected framework and clears its filters and constraints; it sends the constraints again
-    /// when it resubscribes. Its resources stay allocated; the caller recovers the offers that it rescinds.
+    /// Stops offers to a disconnected framework and clears its filters and offer constraints. The framework sends the
+    /// constraints again when it resubscribes. Its resources stay allocated; the caller must recover the offers that it
+    /// rescinds.
     fn deactivate_framework(&mut self, framework: &FrameworkId);
 
     /// Stops offers to the framework in `roles` until it revives them. An empty list means all of its roles.
@@ -99,9 +100,9 @@ pub trait Allocator: Send {
     /// Releases allocated resources: a declined or rescinded offer, the unused part of an accepted offer, or the
     /// resources of a finished task. The allocation role is taken from `resources`.
     ///
-    /// For the duration `refuse`, the framework is not offered these resources, or a subset, from this agent in this
-    /// role. `Some(ZERO)` is raised to [`AllocatorConfig::pause`]; `None` sets no filter. Recovering resources that
-    /// were not allocated changes nothing and makes `check_invariants` fail.
+    /// `refuse` sets a decline filter: for that duration, the framework is not offered these resources, or a subset,
+    /// from this agent in this role. `Some(ZERO)` is raised to [`AllocatorConfig::pause`]; `None` sets no filter.
+    /// Recovering resources that were not allocated changes nothing and makes `check_invariants` fail.
     fn recover(
         &mut self,
         now: Now,
@@ -141,8 +142,8 @@ pub trait Allocator: Send {
 
     /// Returns the allocations to offer now. The result is empty before the time that `poll_timeout` returned.
     ///
-    /// The resources carry their allocation role and count as allocated from here on. At most one
-    /// allocation per (framework, role, agent) comes out of one call.
+    /// The returned resources carry their allocation role and count as allocated from now on. One call returns at most
+    /// one allocation per (framework, role, agent).
     fn allocate(&mut self, now: Now) -> Vec<Allocation>;
 
     /// Returns when to call `allocate` next, in monotonic nanoseconds. A time in the past means immediately; `None`
@@ -185,7 +186,8 @@ pub struct Capabilities {
     pub revocable: bool,
     /// `SHARED_RESOURCES`: the framework is offered shared volumes.
     pub shared: bool,
-    /// `RESERVATION_REFINEMENT`: reservations within reservations.
+    /// `RESERVATION_REFINEMENT`: the framework is offered refined reservations, which reserve a part of a role's
+    /// reservation for a subrole.
     pub reservation_refinement: bool,
     /// `REGION_AWARE`: the framework is offered agents outside the master's region.
     pub region_aware: bool,
@@ -194,9 +196,9 @@ pub struct Capabilities {
 /// A role's guarantees and limits. An unlisted resource has neither a guarantee nor a limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Quota {
-    /// Amounts that are kept available for the role while it consumes less.
+    /// Amounts that the role is guaranteed. The allocator keeps the unused part free for the role.
     pub guarantees: Quantities,
-    /// Upper bounds that offers never take the role beyond. Zero is a valid limit.
+    /// Maximum amounts that the role may consume; no offer exceeds them. Zero is a valid limit.
     pub limits: BTreeMap<ResourceName, Scalar>,
 }
 
@@ -212,7 +214,7 @@ pub struct AgentOptions {
     pub attributes: Attributes,
 }
 
-/// One agent's resources for one framework in one role.
+/// Resources of one agent that are to be offered to one framework in one role.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Allocation {
     pub framework: FrameworkId,
@@ -248,8 +250,8 @@ pub struct AllocatorConfig {
     pub pause: Duration,
     /// Minimum size of an offer: it must contain at least one of these alternatives. Empty means no minimum.
     pub min_allocatable: Vec<Quantities>,
-    /// Time that a framework waits for an offer that meets its [`FrameworkOptions::min_allocatable`]. After that, an
-    /// agent is held back for the framework until enough is free there. `None` disables this.
+    /// Time that a framework waits for an offer that meets its [`FrameworkOptions::min_allocatable`]. After that time,
+    /// one agent is withheld from all other frameworks until enough is free on it. `None` disables this.
     pub hold_back: Option<Duration>,
     /// Offer agents with GPUs only to frameworks with the `GPU_RESOURCES` capability.
     pub filter_gpu_resources: bool,

@@ -20,8 +20,8 @@ pub struct Constraints {
     expression_bytes: usize,
 }
 
-/// Converts the size of regular expressions to a cost. Matching this many bytes of compiled expressions takes about as
-/// long as checking one agent for one framework without expressions.
+/// Bytes of compiled regular expressions that count as one unit of work in an allocation pass. Matching this many bytes
+/// takes about as long as checking one agent for a framework that has no expressions.
 const CHECK_BYTES: usize = 128;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -144,7 +144,7 @@ fn predicate(
 enum Found<'a> {
     Nothing,
     Text(&'a str),
-    /// A value that is not text. It satisfies every text predicate.
+    /// A scalar or range attribute. As in Mesos, it satisfies every text predicate.
     Other,
 }
 

@@ -17,14 +17,15 @@ pub enum Subject {
     Agent(AgentId),
 }
 
-/// The allocator's view of a subject at one moment.
+/// A snapshot of the allocator's state that explains the offers for a framework, role or agent.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Explanation {
-    /// One entry per relevant framework and role, in allocation order. Entries that want no offers come last.
+    /// One entry per relevant framework and role, in the order in which they get offers. Suppressed and disconnected
+    /// frameworks come last.
     pub claims: Vec<Claim>,
-    /// Number of further claims that were omitted to bound the work in a large cluster.
+    /// Number of entries that were omitted from `claims` to limit the work in a large cluster.
     pub left_out: u64,
-    /// Quotas of the claims' top-level roles.
+    /// Quotas of the top-level roles that appear in `claims`.
     pub quotas: BTreeMap<Arc<str>, QuotaUsage>,
     /// Free resources of the agent; empty if the subject is not an agent.
     pub free: Resources,
@@ -40,7 +41,7 @@ pub struct Claim {
     pub standing: ClaimStanding,
     /// Weight of the role.
     pub weight: f64,
-    /// The dominant resource, and the fraction of the cluster's total that is held, from 0 to 1.
+    /// The framework's dominant resource, and the fraction of the cluster's total that it holds, from 0 to 1.
     pub dominant: Option<(ResourceName, f64)>,
     /// Resources held in offers, tasks and executors.
     pub held: Quantities,
@@ -51,8 +52,7 @@ pub struct Claim {
 /// The offer state of a framework in a role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClaimStanding {
-    /// The framework waits for offers. `before` is the number of claims that precede this claim in the allocation
-    /// order.
+    /// The framework waits for offers. `before` is the number of (framework, role) pairs that get offers before it.
     Waiting {
         before: u64,
     },
@@ -60,10 +60,10 @@ pub enum ClaimStanding {
     Disconnected,
 }
 
-/// A group of agents with the same kind of obstacle for a framework.
+/// A group of agents that are not offered to a framework for the same reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {
-    /// `None` if the agents will be offered, unless a framework earlier in the order takes them.
+    /// The reason. `None` means that the agents will be offered, unless a framework earlier in the order takes them.
     pub obstacle: Option<Obstacle>,
     pub agents: u64,
     pub example: AgentId,

@@ -42,7 +42,8 @@ use self::roles::{NodeId, RoleTree};
 use self::work_queue::WorkQueue;
 use crate::{AllocatorConfig, FrameworkOptions, Violation};
 
-/// The built-in [`Allocator`](crate::Allocator). The module documentation describes the algorithm.
+/// The built-in [`Allocator`](crate::Allocator), which shares resources along the role hierarchy. The module
+/// documentation describes the algorithm.
 pub struct HierarchicalAllocator {
     config: AllocatorConfig,
     /// The default minimum offer size, from [`AllocatorConfig::min_allocatable`].
@@ -58,7 +59,7 @@ pub struct HierarchicalAllocator {
     work_queue: WorkQueue,
     offer_cache: OfferCache,
     hold_back: HoldBack,
-    /// Time of the next pass; `Some` if and only if the work queue is not empty.
+    /// Monotonic time of the next allocation pass; `Some` if and only if the work queue is not empty.
     due: Option<u64>,
     last_pass: Option<u64>,
     /// The first inconsistency that a caller caused, such as recovering resources that were not allocated.
@@ -129,8 +130,8 @@ impl HierarchicalAllocator {
         self.schedule(now);
     }
 
-    /// Applies changes in quota consumption: reorders the affected roles, queues the roles that are below their limit
-    /// again, and dequeues the roles that reached their limit.
+    /// Reacts to changes in quota consumption. Roles that are below their limit again are queued for offers, and roles
+    /// that reached their limit are taken off the queue. The allocation order is updated as well.
     fn follow_quotas(&mut self) {
         for role in self.quotas.relieved() {
             let is_full = self.quotas.quota_priority(role) == QuotaPriority::Full
@@ -147,7 +148,7 @@ impl HierarchicalAllocator {
         }
     }
 
-    /// Requeues agents whose resources were withheld for a quota and may be available now.
+    /// Puts agents back into the work queue if their resources were withheld for a quota and may be available now.
     fn wake(&mut self, now: Now) {
         self.follow_quotas();
         for agent in self.quotas.woken() {
@@ -156,7 +157,8 @@ impl HierarchicalAllocator {
         self.schedule(now);
     }
 
-    /// Schedules a pass: immediately after an idle period, otherwise `coalesce` after the previous pass.
+    /// Schedules the next allocation pass: immediately after an idle period, otherwise the `coalesce` interval after
+    /// the previous pass.
     fn schedule(&mut self, now: Now) {
         if self.work_queue.is_empty() {
             self.due = None;
@@ -198,8 +200,8 @@ impl HierarchicalAllocator {
         self.reindex(number);
     }
 
-    /// Updates the framework's preferences for the role in the tree. Removes the client if it is not subscribed and
-    /// holds no resources.
+    /// Copies the framework's offer preferences for `role` into the role tree. Removes the framework's node for that
+    /// role if the framework is not subscribed to the role and holds no resources in it.
     fn settle(&mut self, framework: &FrameworkId, role: &str) {
         let known = self.frameworks.get(framework);
         let subscribed = known.is_some_and(|known| known.options.roles.contains(role));
@@ -324,8 +326,8 @@ impl HierarchicalAllocator {
         Some(())
     }
 
-    /// Records that the client released `resources`, which lowers its share by `counted`. `last` is true if the client
-    /// holds nothing more on that agent.
+    /// Updates shares and quota consumption after the client released `resources`. `counted` is the amount to subtract
+    /// from its share. `last` is true if the client holds nothing more on that agent.
     fn count_returned(
         &mut self,
         client: NodeId,

@@ -71,8 +71,8 @@ impl Master {
             }
             (Some(FromAgent::Pong(_)), Some(_)) => {}
             (Some(FromAgent::Unregister(_)), Some(agent)) => self.unregister(now, &agent),
-            // An unknown message from a newer agent. Ignoring it is safe, because new messages must not require a
-            // reply.
+            // An unknown message type, sent by an agent of a newer release. Ignoring it is safe, because new message
+            // types must not require a reply.
             (None, Some(_)) => {}
             (Some(FromAgent::ExecutorMessage(message)), Some(agent)) => {
                 self.message_of_executor(&agent, message);
@@ -109,7 +109,7 @@ impl Master {
         }
     }
 
-    /// Records that the agent is alive. Any message counts.
+    /// Records that the agent is alive. Any message from the agent counts as a sign of life, not only a pong.
     fn heard(&mut self, now: Now, id: &AgentId) {
         let Some(agent) = self.agents.get_mut(id) else { return };
         agent.heard = true;
@@ -159,7 +159,7 @@ impl Master {
         }
     }
 
-    /// Handles a closed connection. The agent is not offered until it reregisters.
+    /// Handles the end of an agent's connection. The agent's resources are not offered until it reregisters.
     pub(crate) fn link_closed(&mut self, now: Now, link: LinkId) {
         let Some(id) = self.agents.of_link(link).cloned() else { return };
         self.unlink(now, &id);
@@ -175,7 +175,7 @@ impl Master {
         }
     }
 
-    /// Detaches the agent from its link and rescinds its offers.
+    /// Detaches the agent from its connection and rescinds its offers.
     pub(crate) fn unlink(&mut self, now: Now, id: &AgentId) {
         let Some(link) = self.agents.disconnect(now, id) else { return };
         let due = self.agents.get(id).map_or(0, |agent| agent.ping_due_ns);

@@ -1,5 +1,5 @@
-//! ACL checks for frameworks, and for operators who act on frameworks or resources. The shell authorizes all other
-//! operator calls, including reads.
+//! ACL checks for frameworks, and for operators who act on frameworks or resources. The master's API layer authorizes
+//! all other operator calls, including reads.
 
 use std::collections::BTreeSet;
 
@@ -67,14 +67,15 @@ impl Framework {
         self.may_run_as(acls, user, executor.container.as_ref())
     }
 
-    /// A container with the privileges of root needs the permission for root, whichever user it names.
+    /// Checks whether the framework may run a task as `user`. A container with the privileges of root needs the
+    /// permission for root, whichever user it names.
     fn may_run_as(
         &self,
         acls: &Acls,
         user: Option<&str>,
         container: Option<&v1::ContainerInfo>,
     ) -> Result<(), Denied> {
-        // Validation refuses a container that cannot be parsed.
+        // A parse error can be ignored here, because validation rejects such a container later.
         let is_root = ContainerRequest::parse(container).is_ok_and(|of| of.is_root_equivalent());
         let user = if is_root { "root" } else { user.unwrap_or(&self.info().user) };
         acls.check(self.acl_principal(), Action::RunTasks, Some(user))
@@ -113,7 +114,7 @@ pub(crate) fn may_operate(
         |resource: &Resource| resource.reservation_role().unwrap_or(UNRESERVED_ROLE).to_owned();
     match operation {
         ResourceOperation::Reserve { source, resources } => {
-            // Replacing a reservation requires permission to unreserve it.
+            // Replacing a reservation requires permission to unreserve the old reservation.
             let taken = levels_beyond(source, resources);
             taken
                 .iter()
@@ -130,7 +131,8 @@ pub(crate) fn may_operate(
         }
         ResourceOperation::Destroy { volumes } => {
             volumes.unallocated().iter().try_for_each(|volume| {
-                // Volume equality ignores the creator, so read it from the agent's copy, not from the request.
+                // Read the volume's creator from the agent's resources, not from the request. Volumes compare equal
+                // regardless of their creator, so the request could name a false creator.
                 let own = total.iter().find(|own| own.is_alike(volume)).unwrap_or(volume);
                 let persistence = own.disk.as_ref().and_then(|disk| disk.persistence.as_ref());
                 let creator = persistence.and_then(|persistence| persistence.principal.as_deref());
@@ -143,7 +145,7 @@ pub(crate) fn may_operate(
     }
 }
 
-/// Role and principal of every reservation that is in `some` but not in `others`.
+/// Returns the role and principal of every reservation that is in `some` but not in `others`.
 fn levels_beyond(some: &Resources, others: &Resources) -> BTreeSet<(String, String)> {
     let levels = |resources: &Resources| -> BTreeSet<(String, String)> {
         let stacks = resources.iter().flat_map(|resource| resource.reservations.to_vec());

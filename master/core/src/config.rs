@@ -6,7 +6,7 @@ use mezzo_proto::v1;
 
 use crate::frameworks::CallRates;
 
-/// Settings of the master's core. Durations are those of Mesos 1.11 unless noted.
+/// Settings of the master's core. The default durations are those of Mesos 1.11 unless noted.
 #[derive(Debug, Clone)]
 pub struct Config {
     /// Description of this master, sent in SUBSCRIBED.
@@ -23,13 +23,13 @@ pub struct Config {
     pub agent_ping_timeout: Duration,
     /// Number of consecutive unanswered pings after which an agent is unreachable.
     pub max_agent_ping_timeouts: u32,
-    /// Time after which a disconnected agent, or an agent recovered from the registry, is marked unreachable.
-    /// Frameworks recovered from the registry also get at least this long to resubscribe.
+    /// Time after which an agent is marked unreachable if it has not reregistered since a disconnection or a master
+    /// failover. After a master failover, frameworks also get at least this long to resubscribe.
     pub agent_reregister_timeout: Duration,
     /// Maximum rate at which agents are marked unreachable; `None` means unlimited.
     pub agent_removal_rate_limit: Option<RateLimit>,
-    /// Maximum percentage (0 to 100) of recovered agents that a new leader may mark unreachable for not reregistering.
-    /// Beyond it, the master halts.
+    /// Maximum percentage (0 to 100) of the known agents that a new leader may mark unreachable because they did not
+    /// reregister. If more are missing, the master stops.
     pub recovery_agent_removal_limit_percent: f64,
     /// Rate limits for framework calls (`--rate-limits`).
     pub call_rates: CallRates,
@@ -44,7 +44,7 @@ pub struct Config {
     pub registry_max_agent_count: usize,
 }
 
-/// A number of permits per period, spread evenly.
+/// A rate limit: `permits` events per period `per`, spread evenly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RateLimit {
     /// Number of permits; at least 1.

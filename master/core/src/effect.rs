@@ -14,8 +14,8 @@ use mezzo_types::{AgentId, ExecutorId, FrameworkId, Now, OfferId, Position, Reso
 
 use crate::input::{LinkId, RequestId, StreamId};
 
-/// An action for the shell to perform. Effects are performed in order. An effect with `after` waits until that position
-/// is committed, and later effects for the same destination wait behind it.
+/// An action for the master's I/O layer to perform. Effects are performed in order. An effect with `after` waits until
+/// that log position is committed, and later effects for the same destination wait behind it.
 #[derive(Debug)]
 pub enum Effect {
     /// Append a command to the replicated log. The n-th command has position n.
@@ -30,7 +30,7 @@ pub enum Effect {
     CloseLink { link: LinkId, after: Position },
     /// Send the reply to a call.
     Reply { request: RequestId, result: Result<Answer, Refusal>, after: Position },
-    /// Update the view, the copy of the state that serves read requests.
+    /// Update the API view, the copy of the state that serves read requests.
     View(Box<ViewChange>),
     /// Write a record to the audit log.
     Audit(Box<Decision>),
@@ -43,13 +43,13 @@ pub enum Effect {
 pub enum Answer {
     /// Accepted; the results follow as events (HTTP 202).
     Accepted,
-    /// Done (HTTP 200).
+    /// The call has completed (HTTP 200).
     Done,
     /// The kill request is being delivered to the task's agent.
     Killing { framework: FrameworkId, agent: AgentId },
     /// The node id assigned to a joining master.
     Master { node_id: u64 },
-    /// The allocator's explanation, and the time at which it was made.
+    /// The answer to `mezzo explain`, and the time at which the allocator computed it.
     Explanation(Now, Box<Explanation>),
 }
 
@@ -125,7 +125,7 @@ pub enum AgentState {
     Gone,
 }
 
-/// A change to a task. It omits the unchanged fields, which can be large and which the view already has.
+/// A change to a task. It omits the unchanged fields, which can be large and which the API view already has.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TaskDelta {
     pub framework: FrameworkId,
@@ -133,7 +133,7 @@ pub struct TaskDelta {
     pub state: v1::TaskState,
     /// A status to append to the task's history. Its executor id becomes the task's executor id.
     pub status: Option<Arc<v1::TaskStatus>>,
-    /// State in the latest update from the agent.
+    /// Task state in the latest status update from the agent.
     pub status_update_state: Option<i32>,
     /// UUID of the update that awaits acknowledgement.
     pub status_update_uuid: Option<Bytes>,
@@ -147,7 +147,8 @@ pub struct NewOffer {
     pub agent: AgentId,
     /// The resources, with the offer's role as their allocation role.
     pub resources: Resources,
-    /// The encoded `v1::Offer`. It takes a tenth of the decoded message's memory, and readers can forward it as is.
+    /// The encoded `v1::Offer`. It takes a tenth of the decoded message's memory, and the operator API can send it
+    /// without re-encoding.
     pub encoded: Bytes,
 }
 
@@ -184,7 +185,7 @@ pub enum ViewChange {
         /// State and start time of the drain, if the agent is draining or drained.
         drain: Option<(v1::DrainInfo, i64)>,
     },
-    /// An agent left, or was unreachable or gone for so long that the registry forgot it.
+    /// An agent unregistered, or was unreachable or gone for so long that it was pruned from the registry.
     AgentRemoved(AgentId),
     /// A task was added, or its details became known.
     Task(v1::Task),

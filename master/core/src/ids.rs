@@ -1,7 +1,7 @@
 //! Generates unique ids for frameworks and agents.
 //!
 //! A framework or agent can present an id that this master has not issued, if the registry was restored from an older
-//! backup. The master then continues after that number.
+//! backup. The master then advances its counter past the number in that id.
 
 use mezzo_proto::storage::v1::command::Command as CommandKind;
 use mezzo_proto::storage::v1::{Counters, PutCounters};
@@ -9,8 +9,8 @@ use mezzo_types::{AgentId, FrameworkId, Now, Position};
 
 use crate::master::Master;
 
-/// Maximum amount by which the number in an unknown id may be ahead of the counter, unless [`number_of_clock`] allows
-/// more. The counter skips past such numbers, so without a limit one client could exhaust it.
+/// Maximum distance by which the number in an unknown id may exceed the id counter, unless [`number_of_clock`] allows
+/// more. The master advances the counter past such a number, so without a limit one client could exhaust the counter.
 const SKIPPED_MAX: u64 = 1 << 20;
 
 /// A counter above this value was advanced by a forged agent id, which earlier releases accepted. Such a counter is
@@ -37,7 +37,7 @@ impl Ids {
         &self.counters.cluster_id
     }
 
-    /// Returns whether the framework's number is too high to have been issued by this cluster.
+    /// Returns whether the number in the framework's id is too high to have been issued by this cluster.
     pub(crate) fn is_invented_framework(&self, now: Now, id: &FrameworkId) -> bool {
         let number = self.number_in(id.as_str(), "-");
         number.is_some_and(|number| number >= end_of_numbers(now, self.counters.next_framework))
@@ -99,7 +99,7 @@ impl Master {
         }
     }
 
-    /// Advances the counter past the agent's number.
+    /// Advances the counter past the number in the agent's id, so that the id is not issued again.
     pub(crate) fn skip_agent_id(&mut self, id: &AgentId) {
         let number = self.ids.number_in(id.as_str(), "-S");
         if let Some(taken) = number.filter(|number| *number >= self.ids.counters.next_agent) {
@@ -114,7 +114,7 @@ impl Master {
     }
 }
 
-/// Returns the first number that this cluster cannot have issued.
+/// Returns the lowest id number that this cluster cannot have issued yet.
 fn end_of_numbers(now: Now, next: u64) -> u64 {
     next.saturating_add(SKIPPED_MAX).max(number_of_clock(now))
 }

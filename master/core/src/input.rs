@@ -12,38 +12,39 @@ use mezzo_types::{AgentId, FrameworkId, TaskId};
 
 use crate::operator::OperatorCommand;
 
-/// A framework's event stream, numbered by the shell; never used twice.
+/// Identifies a framework's event stream. The master's I/O layer assigns the numbers and never reuses them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId(pub u64);
 
-/// An agent's connection, numbered by the shell; never used twice.
+/// Identifies an agent's connection. The master's I/O layer assigns the numbers and never reuses them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkId(pub u64);
 
-/// A caller that waits for an [`Answer`](crate::Answer), numbered by the shell; never used twice.
+/// Identifies a request that waits for an [`Answer`](crate::Answer). The master's I/O layer assigns the numbers and
+/// never reuses them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);
 
 /// An event for the master to handle.
 #[derive(Debug)]
 pub enum Input {
-    /// A SUBSCRIBE call. The shell has already opened the stream, so errors are sent as ERROR events.
+    /// A SUBSCRIBE call. The event stream is already open, so errors are sent as ERROR events.
     Subscribe { stream: StreamId, call: Box<Call>, principal: Option<String> },
-    /// Any other scheduler call.
+    /// Any scheduler call other than SUBSCRIBE.
     ///
     /// `stream` is the caller's subscription (HTTP: from `Mesos-Stream-Id`; gRPC: the call's stream), or `None` if it
     /// is missing or unknown. `task_infos` holds the raw bytes of each TaskInfo in the call, in order, so that unknown
     /// fields reach the agent.
     Call { request: RequestId, stream: Option<StreamId>, call: Box<Call>, task_infos: Vec<Bytes> },
-    /// The peer closed the stream, or was disconnected for being too slow.
+    /// The framework closed its event stream, or was disconnected for reading too slowly.
     StreamClosed { stream: StreamId },
-    /// A message from an agent. The first message on a link must be `Register`. `principal` is the authenticated
+    /// A message from an agent. The first message on a connection must be `Register`. `principal` is the authenticated
     /// sender, if any.
     AgentMessage { link: LinkId, principal: Option<Arc<str>>, message: Box<AgentToMaster> },
     /// The agent's connection ended.
     LinkClosed { link: LinkId },
-    /// The disk space status changed. While space is short, `shortage` is the error message for requests that would add
-    /// state.
+    /// The master's disk became full, or has space again. While it is full, `shortage` is the error message for
+    /// requests that would add state.
     DiskSpace { shortage: Option<String> },
     /// New ACLs (`--acls`). Everything is allowed until the first ACLs arrive.
     Acls(Arc<Acls>),

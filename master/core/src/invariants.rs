@@ -44,11 +44,12 @@ impl Master {
         executors.sum()
     }
 
-    /// Checks for each connected agent: offered + held by tasks and executors ≤ total. Recovered agents are skipped,
-    /// because they are not offered and their ledger entries can include finished tasks.
+    /// Checks for each connected agent that the offered resources plus those of tasks and executors do not exceed the
+    /// total. Agents that have not reregistered since a failover are skipped: they are not offered, and the registry
+    /// can list finished tasks for them.
     ///
-    /// Any number of tasks may use a shared volume, but it is in at most one offer. While tasks may depend on a failed
-    /// operation, only the quantities are compared.
+    /// Any number of tasks may use a shared volume, but the volume is in at most one offer. If an operation on the
+    /// agent failed, tasks may hold reservations that do not exist, so only the quantities are compared.
     fn no_double_offer(&self) -> Result<(), Violation> {
         for agent in self.agents.iter().filter(|agent| agent.link().is_some()) {
             let mut used = Resources::default();
@@ -91,8 +92,8 @@ impl Master {
         Ok(())
     }
 
-    /// Checks that each operation is on exactly one agent's list, in order, and that an agent's confirmed and
-    /// speculative totals have equal quantities.
+    /// Checks that each operation is listed by its agent, at the right position. Also checks that an agent's pending
+    /// operations do not change the quantities of its resources.
     fn operations_add_up(&self) -> Result<(), Violation> {
         let broken = |detail: String| Err(Violation { name: "no-operation-lost", detail });
         for operation in self.operations.iter() {
@@ -146,7 +147,8 @@ impl Master {
         Ok(())
     }
 
-    /// Checks that all cross-references are mutual, and that each task is on exactly one agent's list.
+    /// Checks that frameworks, agents, tasks and offers refer to each other consistently, and that each task is listed
+    /// by its agent.
     fn no_dangling(&self) -> Result<(), Violation> {
         let broken = |detail: String| Err(Violation { name: "no-task-lost", detail });
         for framework in self.frameworks.iter() {

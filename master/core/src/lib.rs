@@ -1,8 +1,8 @@
 //! The master's state machine, without I/O.
 //!
-//! The shell (`mezzo-master`) turns what arrives on sockets into an [`Input`], hands it to
-//! [`Master::handle`] with the time, and carries out every [`Effect`] that [`Master::poll_effect`]
-//! returns. Nothing in here reads a clock, draws a random number or waits.
+//! The I/O layer, or *shell* (`mezzo-master`), turns network messages into an [`Input`] and passes it to
+//! [`Master::handle`] with the current time. It then performs every [`Effect`] that [`Master::poll_effect`] returns.
+//! This crate never reads a clock, draws a random number or blocks.
 //!
 //! | module | contents |
 //! |---|---|
@@ -29,7 +29,7 @@
 //! - A *placement* is the registry's record that a task or an operation was sent to an agent.
 //! - A *recovered* agent or framework is known from before a failover and has not reconnected to this leader yet.
 //! - A *link* is an agent's connection; a *stream* is a framework's event stream.
-//! - The *view* is the shell's copy of the state, which serves *readers* (read-only API requests).
+//! - The *view*, or *API view*, is the shell's copy of the state, which serves read-only API requests.
 //!
 //! # Durability
 //! Every [`Effect::Persist`] has a [`Position`](mezzo_types::Position), counted from 1. A message that depends on

@@ -49,7 +49,7 @@ pub struct Master {
     pub(crate) timers: Timers,
     pub(crate) throttle: Throttle,
     pub(crate) statistics: Statistics,
-    /// Error message with which launches and admissions are rejected; set while the disk is full.
+    /// Set while the master's disk is full: the error message with which launches and new agents are rejected.
     pub(crate) shortage: Option<String>,
     pub(crate) output: Output,
 }
@@ -181,7 +181,7 @@ impl Master {
         }
     }
 
-    /// Sends an event, and counts it in the statistics of the stream's framework, if the stream has a framework.
+    /// Sends an event, and counts it in the statistics of the framework that owns the stream, if any.
     pub(crate) fn send_event(&mut self, stream: StreamId, event: Event, after: Position) {
         let framework =
             self.frameworks.of_stream(stream).and_then(|id| self.statistics.framework(id));
@@ -242,7 +242,7 @@ impl Master {
         }
     }
 
-    /// Updates the view with the task's state and its newest status.
+    /// Updates the API view with the task's state and its newest status.
     pub(crate) fn view_task(&mut self, framework: &FrameworkId, task: &TaskId) {
         let task = self.frameworks.task(framework, task);
         if let Some(task) = task {

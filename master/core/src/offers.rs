@@ -25,8 +25,8 @@ use crate::timers::Timer;
 /// Encoded size of a typical offer, in bytes. Only the bytes beyond it count towards [`EXCESS_BYTES_MAX`].
 const ORDINARY_BYTES: usize = 640;
 
-/// Maximum total bytes by which a framework's outstanding offers may exceed the ordinary size. An agent's description
-/// can take 128 KiB, and offers of hundreds of such agents would overflow the framework's send queue.
+/// Maximum total bytes by which a framework's outstanding offers may exceed [`ORDINARY_BYTES`] each. An agent's
+/// description can take 128 KiB, and offers of hundreds of such agents would overflow the framework's send queue.
 pub(crate) const EXCESS_BYTES_MAX: usize = 16 << 20;
 
 /// Size at which OFFERS events are split. The standard gRPC client library rejects messages over 4 MiB.
@@ -56,7 +56,8 @@ struct Batch {
 impl Master {
     /// Turns allocations into offers, and sends them in as few OFFERS events as their size allows.
     pub(crate) fn make_offers(&mut self, now: Now, allocations: Vec<Allocation>) {
-        // Track the log position that the offers depend on, so that an agent is not offered before it is committed.
+        // Track the log position that each framework's offers must wait for, so that an agent is not offered before its
+        // registration is committed.
         let mut by_framework: BTreeMap<FrameworkId, (Position, Vec<Batch>)> = BTreeMap::new();
         for allocation in allocations {
             let unavailability = self.unavailability_of(&allocation.agent);
@@ -260,8 +261,8 @@ fn on_the_wire(info: &v1::FrameworkInfo, resources: &Resources) -> Vec<v1::Resou
     resources.to_proto_unrefined().unwrap_or_else(|| resources.to_proto())
 }
 
-/// Strips `allocation_info` for frameworks without MULTI_ROLE (MESOS-8237). They compare whole resources, and the extra
-/// field would break the comparison.
+/// Strips `allocation_info` for frameworks without MULTI_ROLE (MESOS-8237). Such frameworks compare `Resource` messages
+/// for equality, and the extra field would break the comparison.
 fn as_known_to(info: &v1::FrameworkInfo, mut offer: v1::Offer) -> v1::Offer {
     if !has_capability(info, Capability::MultiRole) {
         offer.allocation_info = None;

@@ -2,8 +2,9 @@
 //!
 //! As in Mesos, the master applies operations speculatively: the result is offered and available to the next operation
 //! before the agent confirms it. The agent receives all requests in order and rejects any that depend on a failed
-//! operation. An agent therefore has a confirmed total, and a speculative total that includes pending operations. When
-//! an operation fails, the speculative total is rebuilt from the confirmed total.
+//! operation. The master therefore keeps two totals for each agent: the confirmed resources, and the speculative
+//! resources, which include pending operations. When an operation fails, the speculative total is rebuilt from the
+//! confirmed total.
 //!
 //! | module | contents |
 //! |---|---|
@@ -37,8 +38,9 @@ use crate::effect::ViewChange;
 use crate::master::Master;
 
 impl Master {
-    /// Applies an operation speculatively and assigns its launch position. The caller must have checked it against
-    /// `agent.total` and updated the allocator. Returns the placement to commit and the message to send afterwards.
+    /// Applies an operation to the agent's total before the agent confirms it, and assigns its sequence position. The
+    /// caller must have checked the operation against `agent.total` and updated the allocator. Returns the registry
+    /// record to commit and the message to send afterwards.
     pub(crate) fn begin_operation(
         &mut self,
         framework: Option<&FrameworkId>,
@@ -135,7 +137,7 @@ impl Master {
         total
     }
 
-    /// Corrects the agent's speculative total, and rescinds its offers if the total changed.
+    /// Replaces the agent's total resources after a failed operation, and rescinds its offers if the total changed.
     fn replace_total(&mut self, now: Now, id: &AgentId, total: Resources) {
         let Some(agent) = self.agents.get_mut(id) else { return };
         if !agent.correct_total(&total) {
@@ -146,7 +148,7 @@ impl Master {
         self.view_agent(id);
     }
 
-    /// Persists the agent's confirmed total for future leaders.
+    /// Writes the agent's confirmed resources, including reservations and volumes, to the registry for future leaders.
     fn persist_total(&mut self, now: Now, id: &AgentId) {
         let Some(agent) = self.agents.get(id) else { return };
         if agent.is_unreachable() {

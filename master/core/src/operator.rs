@@ -1,4 +1,4 @@
-//! Requests of operators that change the cluster, and the settings that they change.
+//! Operator requests that change the cluster, and the cluster settings that operators control.
 //!
 //! | module | contents |
 //! |---|---|

@@ -11,7 +11,7 @@ use mezzo_types::Position;
 use crate::effect::{Answer, Decision, Effect, Refusal, ViewChange};
 use crate::input::{LinkId, RequestId, StreamId};
 
-/// Effects that the shell has not taken yet. The n-th `Persist` effect has log position n. Only this module adds
+/// Effects that the I/O layer has not fetched yet. The n-th `Persist` effect has log position n. Only this module adds
 /// effects, so that the count stays correct.
 #[derive(Debug, Default)]
 pub(crate) struct Output {
@@ -73,7 +73,7 @@ impl Output {
         self.effects.push_back(Effect::Reply { request, result, after });
     }
 
-    /// Queues an update of the view.
+    /// Queues an update of the API view.
     pub(crate) fn view(&mut self, change: ViewChange) {
         self.effects.push_back(Effect::View(Box::new(change)));
     }

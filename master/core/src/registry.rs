@@ -1,7 +1,7 @@
-//! The replicated state and its commands: what survives the loss of a master.
+//! The registry, which is the state that the masters replicate, and the commands that change it.
 //!
-//! Applying is deterministic and total: the same commands in the same order give the same state on
-//! every master, and a command that refers to something unknown changes nothing.
+//! Applying a command is deterministic and never fails. The same commands in the same order give the same state on
+//! every master, and a command that refers to an unknown record changes nothing.
 
 mod invariants;
 
@@ -17,7 +17,8 @@ use mezzo_proto::v1::WeightInfo;
 use mezzo_proto::v1::quota::QuotaConfig;
 use mezzo_types::{AgentId, FrameworkId, TaskId};
 
-/// Admitted agents, frameworks, the placement ledger, pending operations, operator settings and id counters.
+/// The replicated state: agents, frameworks, the agent of each task, pending operations, operator settings and id
+/// counters.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Registry {
     pub agents: BTreeMap<AgentId, AgentRecord>,
@@ -32,7 +33,7 @@ pub struct Registry {
     pub maintenance: PutMaintenance,
     /// The masters of the cluster, by raft node id.
     pub masters: BTreeMap<u64, MasterRecord>,
-    /// See [`Registry::format`].
+    /// The version of the registry format, as stored. Read it through [`Registry::format`].
     pub format: PutFormat,
     pub counters: Counters,
 }

@@ -1,6 +1,6 @@
-//! Size limits that keep the results of requests within the capacity of the log and of memory.
+//! Size limits that keep requests from overflowing the replicated log or the master's memory.
 //!
-//! A request may have 64 MiB, but an entry of the replicated log only 16 MiB. Data that becomes a record is therefore
+//! A request may have 64 MiB, but an entry of the replicated log only 16 MiB. Data that will be persisted is therefore
 //! measured before any state changes, and the error reports the size and the limit. The limits are far above what Mesos
 //! frameworks send; `docs/limits.md` lists them.
 
@@ -14,13 +14,14 @@ use prost::Message;
 
 use crate::operator::OperatorCommand;
 
-/// Largest command that is proposed to the log, in bytes. A record of any kind is smaller.
+/// Maximum size of a command in the replicated log, in bytes. The limits for all kinds of records are lower.
 pub const COMMAND_BYTES_MAX: usize = 8 << 20;
 
 /// Maximum size of a FrameworkInfo. It is stored for as long as the framework may resubscribe.
 pub(crate) const FRAMEWORK_INFO_BYTES_MAX: usize = 64 << 10;
 
-/// Maximum size of an AgentInfo, including the configured resources and attributes. Every list of agents contains it.
+/// Maximum size of an AgentInfo, including the configured resources and attributes. Every API response that lists
+/// agents contains the AgentInfo.
 pub(crate) const AGENT_INFO_BYTES_MAX: usize = 128 << 10;
 
 /// Maximum length of an agent's hostname, region, zone, boot ID and address. The master keeps them for weeks after the
@@ -57,7 +58,8 @@ pub(crate) const TASK_DESCRIPTION_BYTES_MAX: usize = 256 << 10;
 /// Maximum total size of the tasks in one ACCEPT. One agent must checkpoint them together.
 pub(crate) const ACCEPT_BYTES_MAX: usize = 24 << 20;
 
-/// Maximum number of tasks or operations to reconcile in one call. Other calls wait until all are answered.
+/// Maximum number of tasks or operations to reconcile in one call. The master handles no other calls until it has
+/// answered all entries.
 const RECONCILED_MAX: usize = 100_000;
 
 /// Maximum number of operations, and of launched tasks, in one ACCEPT. Each becomes a message to the agent.
@@ -66,13 +68,14 @@ const OPERATIONS_MAX: usize = 10_000;
 /// Maximum length of an error message. It may quote the request, and is repeated for each task of that request.
 const MESSAGE_BYTES_MAX: usize = 4096;
 
-/// Maximum number of ranges and set items that the master visits to parse the resources of one call.
+/// Maximum work for parsing the resources of one call, counted in ranges and set items scanned.
 const VALUES_MAX: usize = 1_000_000;
 
 /// Maximum length of a user name or a principal. Tasks and audit entries carry copies.
 const NAME_BYTES_MAX: usize = 1024;
 
-/// Copies a message. A long message loses its middle, because the start names the field and the end states the rule.
+/// Returns the message, cut to `MESSAGE_BYTES_MAX`. The middle is removed, because the start names the field and the
+/// end states the rule.
 pub(crate) fn shortened(message: &str) -> String {
     if message.len() <= MESSAGE_BYTES_MAX {
         return message.to_owned();
@@ -132,7 +135,8 @@ fn value_count(resource: &v1::Resource) -> usize {
         + resource.set.as_ref().map_or(0, |set| set.item.len())
 }
 
-/// Checks the number of ranges and set items before they are parsed. Merging an entry visits all earlier values.
+/// Limits the number of ranges and set items before they are parsed. Parsing takes quadratic time, because merging a
+/// resource scans all earlier values of its list.
 pub(crate) fn values(operations: &[v1::offer::Operation]) -> Result<(), String> {
     let mut visits = 0;
     for operation in operations {
@@ -179,7 +183,7 @@ pub(crate) fn resource_bytes(resource: &v1::Resource) -> usize {
 /// A function that returns the size of a resource.
 type Measure = fn(&v1::Resource) -> usize;
 
-/// Checks an agent's resources after an operation.
+/// Checks the size limits for an agent's resources after an operation such as RESERVE or CREATE.
 pub(crate) fn converted_resources(before: &Resources, after: &Resources) -> Result<(), String> {
     let check = |resources: &Resources, measure: Measure| {
         let messages = resources.to_proto();
@@ -254,14 +258,14 @@ fn resources_of_roles(resources: &[v1::Resource], measure: Measure) -> Result<()
 /// Fixed memory overhead of an agent, excluding its AgentInfo, reservations and volumes.
 const AGENT_BYTES: usize = 10 << 10;
 
-/// Memory overhead of one agent resource, for the copies in the allocator and the view. The encoded resource can be as
-/// small as 20 bytes.
+/// Memory overhead of one agent resource, for the copies in the allocator and the API view. The encoded resource can be
+/// as small as 20 bytes.
 const RESOURCE_BYTES: usize = 800;
 
 /// Memory overhead of one range or set item.
 const VALUE_BYTES: usize = 200;
 
-/// Returns how much of its principal's budget an agent takes, in bytes.
+/// Returns the memory that an agent is charged to its principal's budget, in bytes.
 pub(crate) fn of_agent(info: &v1::AgentInfo, total_resources: &[v1::Resource]) -> usize {
     let memory = |resource: &v1::Resource| {
         RESOURCE_BYTES + VALUE_BYTES * value_count(resource) + resource_bytes(resource)
@@ -397,7 +401,7 @@ pub(crate) fn executor(executor: &v1::ExecutorInfo) -> Result<(), String> {
     ))
 }
 
-/// Returns the size of the task fields that the view keeps.
+/// Returns the size of the task fields that the API view keeps.
 pub(crate) fn description_bytes(task: &v1::TaskInfo) -> usize {
     fn length<M: Message>(part: Option<&M>) -> usize {
         part.map_or(0, Message::encoded_len)
@@ -440,7 +444,7 @@ fn log_bytes(command: &OperatorCommand) -> usize {
         OperatorCommand::SetQuota(request) => 2 * request.encoded_len(),
         OperatorCommand::RemoveQuota { role } => role.len() + FRAME,
         OperatorCommand::UpdateSchedule(schedule) => {
-            // Each machine is written once with its window and once by itself.
+            // The record stores each machine twice: in its maintenance window, and in the list of machines.
             let machines = schedule.windows.iter().map(|window| {
                 let each = window.unavailability.encoded_len() + FRAME;
                 total(&window.machine_ids) + each * window.machine_ids.len()

@@ -1,5 +1,5 @@
-//! A follower's warm copy of the leader's data structures. With it, the time to take the lead does not grow with the
-//! size of the cluster.
+//! A follower's up-to-date copy of the leader's data structures. With this copy, the time to become the leader does not
+//! grow with the size of the cluster.
 
 use mezzo_master_allocator::Allocator;
 use mezzo_proto::storage::v1::command::Command as Kind;
@@ -20,11 +20,12 @@ use crate::tasks::{LaunchPosition, Task};
 use crate::timers::Timer;
 use crate::validation::ConstraintsOfRoles;
 
-/// A master that follows the log. It must receive every committed command, in order.
+/// The state of a master that is not the leader. It must receive every committed command, in order.
 pub struct Standby {
     /// Holds the agents, frameworks and tasks. It receives no inputs until this master becomes the leader.
     master: Master,
-    /// The rest of the registry, which is small.
+    /// The parts of the registry that `master` does not hold, such as operator settings and id counters. They are
+    /// small.
     rest: Registry,
 }
 
@@ -118,10 +119,11 @@ impl Standby {
         &self.rest
     }
 
-    /// Takes the lead in `term`, as the master that `info` describes.
+    /// Turns the standby into the leader of `term`. `info` describes this master.
     ///
     /// Known frameworks and agents start disconnected. Each agent is reconciled and offered as soon as it reregisters,
-    /// without waiting for other agents. Agents have the reregister timeout to return.
+    /// without waiting for other agents. Agents that do not reregister within the reregister timeout are marked
+    /// unreachable.
     pub fn lead(self, now: Now, term: u64, info: v1::MasterInfo) -> Master {
         let Self { mut master, rest } = self;
         master.term = term;

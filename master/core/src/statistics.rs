@@ -23,8 +23,8 @@ use mezzo_types::FrameworkId;
 pub use framework::{CALL_TYPES, EVENT_TYPES, FrameworkCounts, OPERATION_TYPES};
 pub use operations::{OPERATION_STATES, OperationCounts};
 
-/// A counter that copies of [`Statistics`] share. Per-framework and per-kind counters are too numerous to copy after
-/// every round.
+/// A counter that all copies of [`Statistics`] share. The statistics are copied after every round of the event loop,
+/// and the per-framework and per-kind counters are too numerous for that.
 #[derive(Debug, Default)]
 pub struct Count(AtomicU64);
 
@@ -47,7 +47,7 @@ impl PartialEq for Count {
 impl Eq for Count {}
 
 /// Call counters of one principal's frameworks. Copies of [`Statistics`] share them, to avoid copying a string per
-/// principal after every round.
+/// principal after every round of the event loop.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct MessageCounts {
     received: Count,
@@ -94,9 +94,9 @@ pub struct AgentMessages {
 /// Counters since this master became the leader, and gauges of its current state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Statistics {
-    /// Tasks now in each state, by `TaskState` number, 0 to 13.
+    /// Number of tasks currently in each state, indexed by the enum value of `TaskState`.
     pub tasks_now: [i64; 14],
-    /// Tasks that reached each state, by `TaskState` number.
+    /// Number of tasks that have reached each state, indexed by the enum value of `TaskState`.
     pub tasks_reached: [u64; 14],
     pub offers_sent: u64,
     pub offers_accepted: u64,
@@ -131,7 +131,7 @@ pub struct Statistics {
     /// Resource operations in ACCEPT calls that were rejected.
     pub operations_refused: u64,
     pub calls: u64,
-    /// Calls from known frameworks by type number, regardless of the outcome.
+    /// Number of calls from known frameworks, indexed by the enum value of the call type. Rejected calls count too.
     pub calls_by_type: [u64; CALL_TYPES],
     /// LAUNCH operations with tasks. `launches_empty` counts those without tasks, which act as declines.
     pub launches: u64,
@@ -139,7 +139,8 @@ pub struct Statistics {
     /// SUBSCRIBE calls with a framework id.
     pub subscribes_again: u64,
     pub agent_messages: AgentMessages,
-    /// Ended tasks by state, source and reason, if a reason was set. There are few combinations.
+    /// Number of ended tasks by state, source and reason. Statuses without a reason are not counted. The map stays
+    /// small, because few combinations occur.
     pub endings: Arc<BTreeMap<Ending, Arc<Count>>>,
     pub operations: Arc<OperationCounts>,
     /// Counters of frameworks that subscribed to this leader, including completed frameworks that are still listed.
@@ -155,7 +156,7 @@ pub struct Statistics {
 }
 
 impl Statistics {
-    /// Counts the calls of a principal from now on.
+    /// Starts counting the calls of a principal.
     pub(crate) fn count_messages_of(&mut self, principal: &str) {
         if !self.messages.contains_key(principal) {
             Arc::make_mut(&mut self.messages).insert(principal.to_owned(), Arc::default());
@@ -230,7 +231,7 @@ impl Statistics {
             FromAgent::OperationUpdate(_) => &mut counts.operation_update,
             FromAgent::ExecutorMessage(_) => &mut counts.of_executor,
             FromAgent::ExecutorExited(_) => &mut counts.executor_exited,
-            // Mesos does not count pongs, and the other two messages do not exist there.
+            // These messages have no Mesos metric: Mesos does not count pongs, and lacks the other two messages.
             FromAgent::Pong(_) | FromAgent::TaskList(_) | FromAgent::FrameworkEnded(_) => return,
         };
         *count += 1;
@@ -270,7 +271,8 @@ impl Statistics {
         }
     }
 
-    /// Counts a state that was reported to a framework but that the master does not store.
+    /// Counts a task state that the master reports to a framework but does not store, such as TASK_LOST for an
+    /// unreachable task.
     pub(crate) fn task_reached(&mut self, state: mezzo_proto::v1::TaskState) {
         let slot = usize::try_from(state as i32).ok().and_then(|i| self.tasks_reached.get_mut(i));
         if let Some(slot) = slot {

@@ -9,17 +9,17 @@ use crate::input::{LinkId, StreamId};
 /// The event that a timer triggers.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Timer {
-    /// HEARTBEAT on a subscription.
+    /// The next HEARTBEAT event on a framework's stream is due.
     Heartbeat(StreamId),
-    /// PING on an agent's link.
+    /// The next ping on an agent's connection is due.
     Ping(LinkId),
     /// The framework did not come back within its failover timeout.
     Failover(FrameworkId),
     /// The agent did not come back within the reregister timeout.
     Reregister(AgentId),
-    /// The reregister timeout of the agents recovered from the registry expired.
+    /// The time for agents to reregister after a master failover has expired.
     Recovery,
-    /// The next agent may be marked unreachable.
+    /// The rate limit allows the next queued agent to be marked unreachable.
     Removal,
     /// The lists of unreachable and gone agents are to be pruned.
     RegistryGc,

@@ -74,7 +74,7 @@ fn build(text: &str) -> Result<sparse::DFA<Vec<u8>>, String> {
         .configure(thompson::Config::new().nfa_size_limit(Some(EXPRESSION_BYTES)))
         .build(&format!(r"\A(?:{text})\z"))
         .map_err(|error| match error.source() {
-            // The parser's error shows the position first; the last line has the reason.
+            // The parser's error has several lines. Keep only the last line, which states the reason.
             Some(error) => error.to_string().lines().last().unwrap_or_default().trim().to_owned(),
             None => TOO_LARGE.to_owned(),
         })?;

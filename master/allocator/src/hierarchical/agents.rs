@@ -34,15 +34,15 @@ impl From<u32> for AgentNo {
     }
 }
 
-/// Number of distinct agent totals to cache.
+/// Number of distinct sets of total resources that `Agents::kinds` caches.
 const KINDS: usize = 64;
 
-/// All agents.
+/// The resource accounting of all agents, indexed by [`AgentNo`].
 #[derive(Default)]
 pub(super) struct Agents {
     books: Slab<Agent>,
-    /// Recently seen totals. A cluster has few machine types, and agents of one type share a resource list, so that
-    /// derived values (amounts, offered resources) can be reused.
+    /// Recently seen total resources of agents. A cluster has few machine types, so agents of one type share one
+    /// resource list and the values derived from it.
     kinds: Vec<Arc<FreeResources>>,
 }
 
@@ -98,11 +98,12 @@ pub(super) struct Agent {
     pub(super) active: bool,
     /// The agent's contribution to the cluster's free resources, against which quota guarantees are checked.
     pub(super) counted_free: Amounts,
-    /// The total resources. They have the type of `left`, which equals them while nothing is allocated.
+    /// The agent's total resources. They are stored as `FreeResources` so that they can be copied to `left` when
+    /// nothing is allocated.
     whole: Arc<FreeResources>,
-    /// Allocations by client, in insertion order. The list is usually short.
+    /// The resources that each client (a framework in a role) holds, in insertion order. The list is usually short.
     held: Vec<(NodeId, Resources)>,
-    /// Shared volumes that are in an offer.
+    /// Shared volumes that are in an outstanding offer.
     lent: Resources,
     left: FreeResources,
 }
@@ -201,8 +202,8 @@ impl Agent {
         }
     }
 
-    /// Allocates all free resources, which must be `plain`, to the client. Returns their amounts and whether this is
-    /// the client's first allocation on the agent.
+    /// Allocates all free resources to the client; none of them may be reserved, revocable or shared. Returns their
+    /// amounts and whether this is the client's first allocation on the agent.
     pub(super) fn take_all(&mut self, client: NodeId) -> (Amounts, bool) {
         let FreeResources { resources, amounts, .. } = std::mem::take(&mut self.left);
         (amounts, self.hold(client, resources))

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use mezzo_types::{Quantities, Resource, ResourceName, Resources, Scalar, Value};
 
-/// Thousandths of each scalar resource. Common resources are stored in an array, because every allocation adds them up
-/// on each level of the tree.
+/// The amount of each scalar resource, in thousandths. Common resources are stored in an array for speed, because every
+/// allocation adds them up on each level of the role tree.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Amounts {
     common: [i64; ResourceName::ORDINALS],
@@ -114,7 +114,7 @@ impl From<&Amounts> for Quantities {
     }
 }
 
-/// A positive weight.
+/// The weight of a role, which is always positive.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Weight(f64);
 
@@ -170,7 +170,8 @@ impl Cluster {
         self.total.subtract(by);
     }
 
-    /// Bases shares on the current total. Returns whether the order of shares may have changed.
+    /// Makes the cluster's current total the denominator of shares. Returns whether the order of shares may have
+    /// changed.
     ///
     /// The order stays the same if all resources changed by the same factor, for example when a machine joins a
     /// homogeneous cluster.
@@ -188,7 +189,8 @@ impl Cluster {
         true
     }
 
-    /// Returns the dominant share, relative to `scale`, divided by the weight.
+    /// Returns the weighted dominant share: the largest fraction of any resource in `scale` that `held` makes up,
+    /// divided by the weight.
     pub(super) fn share(&self, held: &Amounts, weight: Weight) -> f64 {
         let mut largest = 0.0;
         let mut compare = |amount: i64, total: f64| {

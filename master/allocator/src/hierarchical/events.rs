@@ -149,7 +149,7 @@ impl Allocator for HierarchicalAllocator {
     }
 
     fn set_weight(&mut self, _now: Now, role: &str, weight: f64) {
-        // A weight changes only the order of clients, so no pass is needed.
+        // A weight changes only the order in which frameworks get offers, so no allocation pass is needed.
         if let Some(weight) = Weight::from_f64(weight) {
             self.tree.set_weight(role, weight);
         }

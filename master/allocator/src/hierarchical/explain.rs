@@ -11,7 +11,7 @@ use super::roles::{Client, NodeId, ROOT};
 use crate::{Claim, ClaimStanding, Explanation, Obstacle, QuotaUsage, Subject, Verdict};
 
 /// Maximum number of (agent, framework) pairs that one explanation checks. That many checks take tens of milliseconds,
-/// during which no offers are made. Beyond the limit, the clients at the end of the allocation order are omitted.
+/// during which no offers are made. Beyond the limit, the frameworks at the end of the allocation order are omitted.
 const CHECKS: usize = 128 * 1024;
 
 impl HierarchicalAllocator {
@@ -54,7 +54,8 @@ impl HierarchicalAllocator {
         Some(explanation)
     }
 
-    /// Returns the clients relevant to `subject`; for an agent, all clients.
+    /// Returns the clients (frameworks in roles) that an explanation of `subject` covers. For an agent, these are all
+    /// clients.
     fn concerned(&self, subject: &Subject) -> Vec<NodeId> {
         match subject {
             Subject::Framework(framework) => self.tree.clients_of(framework),

@@ -13,21 +13,23 @@ use mezzo_types::Now;
 use super::agents::AgentNo;
 use super::roles::NodeId;
 
-/// At most one in `SHARE` agents is held back at a time. A smaller cluster may still hold back one agent.
+/// At most one agent per `SHARE` agents is held back at a time. A cluster with fewer agents may still hold back one
+/// agent.
 const SHARE: usize = 20;
 
-/// Cooldown before an agent can be held back again, as a multiple of the hold-back time. Without it, unsatisfiable
-/// frameworks would block the only agent of a small cluster.
+/// Cooldown before an agent can be held back again, as a multiple of the hold-back time. Without a cooldown, a
+/// framework whose minimum is never met would block the only agent of a small cluster.
 const COOLDOWN: u32 = 9;
 
 /// Clients that wait for large offers, and the agents held back for them.
 #[derive(Default)]
 pub(super) struct HoldBack {
-    /// Time until an agent is held back, and the maximum time that it is held. `None` disables holding back.
+    /// Time that a framework waits before an agent is held back for it, and also the maximum time that the agent stays
+    /// held back. `None` disables holding back.
     limit: Option<Duration>,
     /// Monotonic time at which each client started waiting.
     waiting: BTreeMap<NodeId, u64>,
-    /// Held-back agents, each with its client and deadline.
+    /// Agents that are held back, each with the client that it is held for and the time at which it is released.
     kept: BTreeMap<AgentNo, (NodeId, u64)>,
     /// Recently held-back agents, with the end of their cooldown.
     cooldowns: BTreeMap<AgentNo, u64>,
@@ -66,7 +68,7 @@ impl HoldBack {
         self.kept.get(&agent).map(|(client, _)| *client)
     }
 
-    /// Ends the client's wait. Returns the agent that was held back for it, if any.
+    /// Ends the client's wait for a large offer. Returns the agent that was held back for the client, if any.
     pub(super) fn end(&mut self, client: NodeId) -> Option<AgentNo> {
         self.waiting.remove(&client)?;
         let agent = self.kept.iter().find(|(_, (other, _))| *other == client)?;

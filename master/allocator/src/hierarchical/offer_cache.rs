@@ -7,12 +7,12 @@ use smallvec::{SmallVec, smallvec};
 
 /// Maximum number of cached roles.
 ///
-/// Frameworks choose the role names. With this limit, a lookup takes only microseconds even if all names have the same
-/// hash.
+/// Frameworks choose the role names, so the names could all have the same hash. With this limit, a lookup takes only
+/// microseconds even then.
 const ROLES: usize = 4096;
 
-/// Cache of the last offer in each role, without and with the allocation role. Identical agents produce identical
-/// offers, and most offers are returned unchanged.
+/// The last offered resources of each role, both without and with the allocation role. Caching them avoids conversions,
+/// because identical agents produce identical offers and most offers are returned unchanged.
 #[derive(Default)]
 pub(super) struct OfferCache {
     last: IdMap<Arc<str>, (Resources, Resources)>,

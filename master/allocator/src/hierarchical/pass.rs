@@ -17,8 +17,8 @@ use super::trace;
 use super::work_queue::Item;
 use crate::{Allocation, Capabilities, Obstacle};
 
-/// Maximum offers per pass. This keeps a pass within milliseconds even when a large cluster is entirely free. The next
-/// pass is due immediately if work remains.
+/// Maximum number of offers per allocation pass. This keeps a pass within milliseconds even when a large cluster is
+/// entirely free. The next pass is due immediately if work remains.
 const OFFERS: usize = 1024;
 /// Maximum number of (agent, framework) pairs that one pass checks, which also keeps passes short. A framework whose
 /// constraints have regular expressions counts more than once.
@@ -58,7 +58,7 @@ impl HierarchicalAllocator {
             while let Some(pick) = self.pick(now, number, &mut among, &mut checks) {
                 self.end_hold_back(pick.client);
                 offers.extend(self.grant(number, pick));
-                // The next pick depends on the updated free resources.
+                // Update the agent's free resources before choosing the next client for it.
                 self.reindex(number);
                 if self.quotas.has_turned() {
                     self.follow_quotas();
@@ -67,8 +67,8 @@ impl HierarchicalAllocator {
         }
         self.quotas.allow_more();
         self.due = None;
-        // Work that this pass left in the queue is due immediately. If the queue is empty, the agents that `wake`
-        // requeues below wait for the next regular pass.
+        // If this pass left work in the queue, run the next pass immediately. Otherwise, agents that `wake` queues
+        // below wait for the normal interval between passes.
         if !self.work_queue.is_empty() {
             self.due = Some(now.mono_ns);
         }
@@ -92,7 +92,8 @@ impl HierarchicalAllocator {
         let kept = self.hold_back.keeps(number);
         let (mut withheld, mut limited) = (false, SmallVec::<[NodeId; 4]>::new());
         let mut patient = SmallVec::<[NodeId; 4]>::new();
-        // Frameworks of one role are adjacent and usually eligible for the same resources, so reuse the result.
+        // Frameworks of one role are visited one after another and may usually use the same resources, so reuse the
+        // previous framework's result.
         let mut last: Option<Eligible> = None;
         let mut ask = |id: NodeId, client| {
             *checks += 1;
@@ -138,7 +139,8 @@ impl HierarchicalAllocator {
             self.quotas.withhold(number, &agent.left().open);
         }
         limited.into_iter().for_each(|role| self.quotas.mark_limited(role));
-        // A client was skipped because it needs more than is free; the agent may be held back for it.
+        // If a client was skipped because its minimum offer size exceeds the free resources, try to hold the agent back
+        // for that client.
         let agents = self.numbers.len();
         let mut patient = patient.into_iter().filter(|_| kept.is_none());
         if patient.any(|client| self.hold_back.record_shortfall(now, client, number, agents)) {
@@ -162,9 +164,9 @@ impl HierarchicalAllocator {
         minimum.any(|least| whole.covers(least) && self.quotas.has_room(client.top, least))
     }
 
-    /// Returns whether neither this client nor any later client can get resources of the agent. That is so if the
-    /// client's role has reached its quota limit, because such roles sort last, and quotas apply to all free resources
-    /// of the agent.
+    /// Returns whether the search for a client can stop, because neither this client nor any later client can get
+    /// resources of the agent. That requires two things: the client's role has reached its quota limit (such roles sort
+    /// last), and quotas apply to all free resources of the agent.
     fn has_no_more_takers(&self, agent: &Agent, client: &Client) -> bool {
         !self.quotas.is_empty()
             && self.custom_minimums == 0

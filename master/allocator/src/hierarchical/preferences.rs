@@ -1,4 +1,4 @@
-//! Offer preferences of clients.
+//! Offer preferences of a framework in one role.
 
 use std::sync::Arc;
 
@@ -56,8 +56,8 @@ impl Preferences {
     }
 }
 
-/// Returns whether an offer is not empty (`anything`) and covers one of the alternatives in `minimum`, if there are
-/// any. `anything` is needed because an alternative can be all zeros.
+/// Returns whether an offer is large enough: it is not empty, and it covers one of the alternatives in `minimum`, if
+/// there are any. `anything` is true for a non-empty offer; the flag is needed because an alternative can be all zeros.
 pub(super) fn suffices(amounts: &Amounts, minimum: &[Amounts], anything: bool) -> bool {
     anything && (minimum.is_empty() || minimum.iter().any(|least| amounts.covers(least)))
 }

@@ -8,8 +8,8 @@
 //! - **Headroom**: the free resources of all active agents must still cover every unmet guarantee. A role may always
 //!   receive the unmet part of its own guarantee.
 //!
-//! When a role regains room under its limit, all free resources are considered for it again. Agents with resources
-//! withheld as headroom are remembered and revisited, a few per pass, when more becomes available.
+//! When a role drops below its limit again, all free resources are considered for the role. Agents whose resources were
+//! withheld for guarantees are remembered. When more becomes available, each pass revisits a few of these agents.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,26 +23,27 @@ use super::check::require;
 use super::roles::{NodeId, RoleTree};
 use crate::{Quota, Violation};
 
-/// Maximum number of withheld agents to revisit per pass. Freed resources rarely suffice for more agents, and the limit
-/// keeps passes short.
+/// Maximum number of agents to revisit per allocation pass among those whose resources were withheld for quota
+/// guarantees. Freed resources rarely suffice for more agents, and the limit keeps passes short.
 const WOKEN_PER_PASS: usize = 64;
 
-/// Quota consumption and headroom of the cluster.
+/// The quota consumption of all roles, and the free resources that must cover their guarantees.
 #[derive(Default)]
 pub(super) struct Quotas {
     /// Quota state, keyed by the role's tree node.
     books: IdMap<NodeId, RoleQuota>,
     awaited: BTreeMap<AgentId, Awaited>,
-    /// Free open resources on all active agents.
+    /// Sum of the free unreserved, non-revocable resources on all active agents.
     free: Amounts,
     /// Sum of all unmet guarantees.
     owed: Amounts,
     /// Minimum offer size. A role counts as *full* if the remainder of its limit is below this size.
     minimum: Arc<[Amounts]>,
     headroom: Withheld,
-    /// Roles whose quota priority changed.
+    /// Roles whose [`QuotaPriority`] changed, and which must therefore be moved in the allocation order.
     turned: Vec<NodeId>,
-    /// Roles that were restricted by their limit and whose consumption has decreased since.
+    /// Roles whose offers were cut by their quota limit and whose consumption has decreased since. They may get offers
+    /// again.
     relieved: BTreeSet<NodeId>,
 }
 
@@ -53,7 +54,7 @@ pub(super) enum QuotaPriority {
     Owed,
     #[default]
     Usual,
-    /// The remainder of the limit is too small for an offer. The role is served last, and can still get its reserved
+    /// Too little of the role's limit is left for an offer. The role is served last, and can still get its reserved
     /// resources.
     Full,
 }
@@ -93,12 +94,12 @@ impl RoleQuota {
         };
     }
 
-    /// Returns whether `least` fits into the remainder of the limit.
+    /// Returns whether the role can consume `least` more without exceeding its limit.
     fn has_room(&self, least: &Amounts) -> bool {
         least.iter().all(|(name, least)| self.left(&name).is_none_or(|left| left >= least))
     }
 
-    /// Returns the remainder of the limit, or `None` if the resource has no limit.
+    /// Returns how much more of the resource the role may consume, or `None` if the resource has no limit.
     fn left(&self, name: &ResourceName) -> Option<i64> {
         let limit = self.quota.limits.get(name)?.thousandths();
         Some(limit.saturating_sub(self.consumed.get(name)).max(0))
@@ -111,19 +112,20 @@ struct Awaited {
     used: BTreeMap<String, Resources>,
 }
 
-/// Agents with resources that were withheld as headroom.
+/// Agents whose resources were not offered, in order to keep enough free for quota guarantees.
 #[derive(Default)]
 struct Withheld {
-    /// Agents that were visited since the last change that could make withheld resources available.
+    /// Agents that need no new visit: nothing that could release their withheld resources has changed since the last
+    /// visit.
     seen: BTreeSet<AgentNo>,
     /// Agents to revisit, round-robin from `next`.
     unseen: BTreeSet<AgentNo>,
     next: AgentNo,
-    /// Number of agents that may still be requeued before the next pass.
+    /// Number of agents that may still be put back into the work queue before the next allocation pass.
     allowed: usize,
     /// Names of the withheld resources.
     names: SmallVec<[ResourceName; 2]>,
-    /// True if an unmet guarantee grew, so that its role may receive withheld resources.
+    /// True if a role's unmet guarantee grew, so that this role may now receive withheld resources.
     owes_more: bool,
 }
 
@@ -176,7 +178,7 @@ impl Quotas {
         self.books.is_empty()
     }
 
-    /// Returns whether quotas could reduce an offer in the role.
+    /// Returns whether a quota limit or an unmet guarantee could reduce an offer in the role.
     pub(super) fn bind(&self, role: NodeId) -> bool {
         !self.owed.is_zero() || self.books.contains_key(&role)
     }
@@ -228,12 +230,12 @@ impl Quotas {
         }
     }
 
-    /// Adds allocated open resources to the role's consumption.
+    /// Adds newly allocated resources to the role's consumption. `open` is their unreserved, non-revocable part.
     pub(super) fn charge(&mut self, role: NodeId, open: &Amounts) {
         self.change(role, |book| book.consumed.add(open));
     }
 
-    /// Subtracts released open resources from the role's consumption.
+    /// Subtracts released resources from the role's consumption. `open` is their unreserved, non-revocable part.
     pub(super) fn discharge(&mut self, role: NodeId, open: &Amounts) {
         if self.books.contains_key(&role) {
             self.relieve(role, |consumed| consumed.subtract(open));
@@ -241,7 +243,8 @@ impl Quotas {
         }
     }
 
-    /// Lowers the role's consumption. Adds the role to `relieved` if its limit had restricted it.
+    /// Lowers the role's consumption. If the limit had restricted the role's offers, adds the role to `relieved`, so
+    /// that it gets offers again.
     fn relieve(&mut self, role: NodeId, change: impl FnOnce(&mut Amounts)) {
         let was_full = self.quota_priority(role) == QuotaPriority::Full;
         self.change(role, |book| change(&mut book.consumed));
@@ -290,7 +293,7 @@ impl Quotas {
         self.awaited.insert(agent, Awaited { total, used: BTreeMap::new() });
     }
 
-    /// Adds to the resources that the role uses on an awaited agent.
+    /// Adds to the resources that the role uses on an agent that has not reregistered since the failover.
     pub(super) fn charge_awaited(
         &mut self,
         agent: &AgentId,
@@ -306,7 +309,7 @@ impl Quotas {
         }
     }
 
-    /// Subtracts from the resources that the role uses on an awaited agent.
+    /// Subtracts from the resources that the role uses on an agent that has not reregistered since the failover.
     pub(super) fn discharge_awaited(
         &mut self,
         agent: &AgentId,
@@ -324,7 +327,8 @@ impl Quotas {
         }
     }
 
-    /// Stops counting an awaited agent because it reregistered or was removed.
+    /// Stops counting the last known usage of an agent from before the failover, because the agent reregistered or was
+    /// removed.
     pub(super) fn settle(&mut self, agent: &AgentId, tree: &RoleTree) {
         let Some(Awaited { total, used }) = self.awaited.remove(agent) else { return };
         self.unreserve(&total, tree);
@@ -335,7 +339,7 @@ impl Quotas {
         }
     }
 
-    /// Returns the role's consumption on awaited agents.
+    /// Returns the role's consumption on the agents that have not reregistered since the failover.
     pub(super) fn awaited(&self, role: &str) -> Amounts {
         let mut consumed = Amounts::default();
         for Awaited { total, used } in self.awaited.values() {
@@ -347,7 +351,7 @@ impl Quotas {
         consumed
     }
 
-    /// Records a change in the free open resources of an active agent.
+    /// Records a change in the free unreserved, non-revocable resources of an active agent.
     pub(super) fn change_free(&mut self, before: &Amounts, after: &Amounts) {
         self.free.subtract(before);
         self.free.add(after);
@@ -371,7 +375,8 @@ impl Quotas {
         std::mem::take(&mut self.relieved)
     }
 
-    /// Reduces `resources` to the part that the limit and the headroom allow for the role.
+    /// Reduces `resources` to the part that fits the role's limit and leaves enough free for the guarantees of other
+    /// roles.
     pub(super) fn chop(&self, role: NodeId, resources: &Resources) -> Chopped {
         let book = self.books.get(&role);
         let mut taken = Amounts::default();
@@ -415,7 +420,8 @@ impl Quotas {
         Some(self.free.get(name).saturating_sub(owed).max(0).saturating_add(own))
     }
 
-    /// Records that resources of the agent were withheld as headroom. `open` is the agent's free open resources.
+    /// Records that resources of the agent were withheld for quota guarantees. `open` is the agent's free unreserved,
+    /// non-revocable resources.
     pub(super) fn withhold(&mut self, agent: AgentNo, open: &Amounts) {
         self.headroom.add(agent);
         for (name, left) in open.iter() {
@@ -433,7 +439,7 @@ impl Quotas {
         }
     }
 
-    /// Returns whether `least` fits into the remainder of the role's limit.
+    /// Returns whether the role can consume `least` more without exceeding its limit.
     pub(super) fn has_room(&self, role: NodeId, least: &Amounts) -> bool {
         self.books.get(&role).is_none_or(|book| book.has_room(least))
     }
@@ -443,21 +449,22 @@ impl Quotas {
         self.headroom.forget(agent);
     }
 
-    /// Returns agents to revisit because less may have to be withheld now. The list is empty while no withheld resource
-    /// can be offered. That is common, because freed resources are usually reallocated immediately.
+    /// Returns agents whose resources were withheld for guarantees and may be offered now. The list is empty while the
+    /// guarantees still need all withheld resources. That is common, because freed resources are usually reallocated
+    /// immediately.
     pub(super) fn woken(&mut self) -> Vec<AgentNo> {
         let mut names = self.headroom.names.iter();
         let gives = names.any(|name| self.spare(None, name).is_none_or(|spare| spare > 0));
         if gives || self.headroom.owes_more { self.headroom.next() } else { Vec::new() }
     }
 
-    /// Resets the number of agents that may be requeued. Called after each pass.
+    /// Resets the limit on the agents that `woken` may return. Called after each allocation pass.
     pub(super) fn allow_more(&mut self) {
         self.headroom.allowed = WOKEN_PER_PASS;
     }
 
     /// Compares the running totals with recomputed values. The caller computes `consumed` and `free` from the
-    /// registered agents; this method adds the consumption on awaited agents.
+    /// registered agents; this method adds the consumption on agents that have not reregistered since the failover.
     pub(super) fn check(
         &self,
         tree: &RoleTree,

@@ -1,8 +1,8 @@
 //! Refusals (decline filters) by client and agent.
 //!
 //! A refusal blocks offers of the declined resources or a subset. A larger offer, for example after a task ended, is
-//! not blocked. There can be clients times agents refusals, so each takes only a few words and shares its resources
-//! with the offer.
+//! not blocked. Every client can have refusals on every agent, so a refusal is kept small and shares its resource list
+//! with the declined offer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,12 +23,12 @@ struct Refusal {
     until: u64,
 }
 
-/// All refusals in effect.
+/// All decline filters that have not expired.
 #[derive(Default)]
 pub(super) struct Refusals {
     /// Refusals indexed by agent, then sorted by client.
     on: Vec<Vec<Refusal>>,
-    /// The earliest expiry on each agent that has refusals.
+    /// The earliest expiry time of a refusal, for each agent that has refusals.
     ends: BTreeSet<(u64, AgentNo)>,
     /// The agents on which each client has refusals.
     by: BTreeMap<NodeId, AgentSet>,
@@ -119,7 +119,7 @@ impl Refusals {
         }
     }
 
-    /// Removes the agent from the client's index if the client has no refusal left there.
+    /// Removes the agent from the client's entry in `by` if the client has no refusal left on that agent.
     fn settle(&mut self, client: NodeId, agent: AgentNo) {
         if self.on.get(agent.at()).is_some_and(|all| !of(all, client).is_empty()) {
             return;

@@ -8,9 +8,9 @@
 //! ```
 //!
 //! The frameworks of a role are children of its `own` node, which competes with the child roles at weight 1. Every node
-//! tracks the allocations of its subtree. It keeps its *live* children (subtrees with a client that wants offers) in
-//! allocation order, see [`Rank`]. A change re-sorts one node per level. Only a non-proportional change of the
-//! cluster's total re-sorts all nodes, once, before the next pass.
+//! tracks the allocations of its subtree. A node is *live* if a framework in its subtree wants offers, and each node
+//! keeps its live children in allocation order, see [`Rank`]. An allocation re-sorts one node per level. All nodes are
+//! re-sorted only if the proportions of the cluster's resources change, and then once, before the next pass.
 
 mod check;
 mod order;
@@ -48,11 +48,12 @@ impl From<u32> for NodeId {
 }
 
 pub(super) const ROOT: NodeId = NodeId(0);
-/// The name of an `own` node. It is not a valid role name, so it cannot collide with a role.
+/// Name of the `own` node, which groups the frameworks of a role. It is not a valid role name, so it cannot collide
+/// with a subrole.
 const OWN: &str = ".";
-/// Distance between the sort keys (`place`) of siblings that are inserted in name order.
+/// Distance between the sort key (`place`) of a new first or last sibling and the key of its neighbour.
 const STEP: u64 = 1 << 32;
-/// Minimum distance between reassigned sort keys, to be multiplied by the number of siblings that move.
+/// Minimum distance between sort keys after `make_room` has renumbered siblings, per renumbered sibling.
 const GAP: u64 = 1 << 8;
 
 /// A leaf of the tree: one framework in one role.
@@ -82,14 +83,14 @@ struct Node {
     parent: NodeId,
     /// Name, unique among the siblings.
     name: Arc<str>,
-    /// Integer key that orders siblings like their names.
+    /// Sort key that orders siblings in the same way as their names, but is faster to compare.
     place: u64,
     weight: Weight,
     /// Resources allocated to the subtree.
     held: Amounts,
     /// Number of allocations that `allocate` made to the subtree.
     served: u64,
-    /// For [`Sorter::Random`]: the virtual time at which this node is served next. The field `time` below is the
+    /// Used only by [`Sorter::Random`]. `turn` is the virtual time at which this node is served next; `time` is the
     /// virtual time at which a child of this node was last served.
     turn: f64,
     time: f64,
@@ -97,12 +98,12 @@ struct Node {
     quota_priority: QuotaPriority,
     /// True for a top-level role with a quota, which stays in the tree even when empty.
     kept: bool,
-    /// Children of any kind, live or not.
+    /// All children by name, including those that want no offers.
     children: BTreeMap<Arc<str>, NodeId>,
-    /// Live children, in allocation order.
+    /// Children whose subtrees have a framework that wants offers, in allocation order.
     order: Siblings,
-    /// The node's key in its parent's `order`; `None` if the node is not live. The key is not updated while the node
-    /// has no live sibling, which saves most of the work in trees with few branches.
+    /// The node's key in its parent's `order`; `None` if no framework in its subtree wants offers. The key is not
+    /// updated while the node is alone in `order`, which saves most of the work in trees with few branches.
     filed: Option<Rank>,
 }
 
@@ -183,7 +184,8 @@ impl RoleTree {
         self.child(ROOT, top(role))
     }
 
-    /// Returns the node of a top-level role and pins it in the tree until `unpin` is called.
+    /// Returns the node of a top-level role, and keeps the node in the tree, even if it is empty, until `unpin` is
+    /// called.
     pub(super) fn pin(&mut self, role: &str) -> NodeId {
         let node = self.role(role);
         self.nodes[node.at()].kept = true;
@@ -203,7 +205,7 @@ impl RoleTree {
         }
     }
 
-    /// The path of a role's node.
+    /// Returns the full name of a role's node, or an empty string for any other node.
     pub(super) fn path(&self, node: NodeId) -> &str {
         match self.nodes.get(node.at()).map(|node| &node.kind) {
             Some(Kind::Role { path }) => path,
@@ -254,7 +256,7 @@ impl RoleTree {
         }
     }
 
-    /// The weight of a role; 1 unless it was set.
+    /// Returns the weight of a role, which is 1 by default.
     pub(super) fn weight(&self, role: &str) -> Weight {
         self.weights.get(role).copied().unwrap_or(Weight::ONE)
     }
@@ -388,7 +390,8 @@ impl RoleTree {
             let last = after.next().map_or(u64::MAX, |(_, id)| self.nodes[id.at()].place);
             let count = neighbours.len() as u64;
             let gap = (last - first) / (count + 1);
-            // Require larger gaps when more neighbours move, to amortise the cost.
+            // The more siblings are renumbered, the larger the gaps must be, so that an expensive renumbering is rarely
+            // repeated.
             if gap >= count * GAP {
                 return self.move_apart(&neighbours, first, gap);
             }

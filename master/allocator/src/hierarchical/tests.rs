@@ -1,4 +1,5 @@
-//! Example tests, and property tests against a slow reference implementation and the invariants.
+//! Tests of the allocator: example tests, and property tests that compare it with a slow reference implementation and
+//! check its invariants.
 
 mod examples;
 mod explain;
@@ -27,7 +28,7 @@ fn at(ms: u64) -> Now {
     Now::default().advanced(MS * u32::try_from(ms).unwrap())
 }
 
-/// Returns CPUs and memory in MB, omitting zero amounts.
+/// Returns resources with `cpus` CPUs and `mem` MB of memory, omitting zero amounts.
 fn room(cpus: u32, mem: u32) -> Resources {
     let amounts = [(ResourceName::CPUS, cpus), (ResourceName::MEM, mem)];
     amounts.into_iter().map(|(name, amount)| scalar(name, amount)).collect()

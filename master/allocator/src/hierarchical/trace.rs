@@ -8,7 +8,7 @@ use super::agents::Agent;
 use super::roles::Client;
 use crate::{Allocation, Obstacle};
 
-/// Target of the events, as in `--log-level info,mezzo::allocation=trace`.
+/// The `tracing` target of the events. Enable it with `--log-level info,mezzo::allocation=trace`.
 const TARGET: &str = "mezzo::allocation";
 
 pub(super) fn offered(allocation: &Allocation) {
@@ -16,7 +16,7 @@ pub(super) fn offered(allocation: &Allocation) {
     trace!(target: TARGET, %agent, %framework, %role, %resources, "the allocator offered resources to a framework");
 }
 
-/// Records that a client was skipped for an agent.
+/// Logs that an agent was not offered to a framework, and why.
 pub(super) fn passed_over(agent: &Agent, client: &Client, why: Obstacle) {
     let Client { framework, role, .. } = client;
     trace!(target: TARGET, agent = %agent.id, %framework, %role, %why, "the allocator did not offer the agent to a framework");

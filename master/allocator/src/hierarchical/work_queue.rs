@@ -1,8 +1,8 @@
 //! The work queue for allocation passes.
 //!
 //! An agent whose resources changed is considered for all clients. If only a client's preferences changed, only that
-//! client is considered, because the other clients have already passed on the free resources. The cost of an event
-//! therefore depends on what it affects, not on agents times frameworks.
+//! client is considered, because the other clients have already declined the free resources or cannot use them. The
+//! cost of an event therefore depends on what it affects, not on the number of agents times frameworks.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ const ROUNDS: usize = 16;
 /// Agents and clients that the next passes must consider.
 #[derive(Default)]
 pub(super) struct WorkQueue {
-    /// Active agents with enough free resources for an offer. Only these agents are queued.
+    /// The *candidates*: active agents with enough free resources for an offer. Only these agents are queued.
     candidates: AgentSet,
     /// Agents to consider for all clients. They are taken round-robin from `next_changed`, so that a frequently
     /// changing agent cannot starve the rest.
@@ -25,13 +25,14 @@ pub(super) struct WorkQueue {
     next_changed: AgentNo,
     /// Agents to consider only for the listed clients, whose refusals expired.
     asked: BTreeMap<AgentNo, Vec<NodeId>>,
-    /// Rounds in progress: a tree node for which all candidates are considered, and the number of candidates left.
+    /// Rounds in progress. A round considers every candidate agent for the clients below one tree node. Each entry has
+    /// that node and the number of agents left to consider.
     rounds: Vec<(NodeId, u64)>,
-    /// The agent at which the rounds continue.
+    /// The next agent that the rounds consider.
     next: AgentNo,
 }
 
-/// An agent and the clients to consider for it.
+/// A unit of work: an agent, and the clients that may be offered its resources.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Item {
     Everybody(AgentNo),
@@ -80,7 +81,7 @@ impl WorkQueue {
         }
     }
 
-    /// Queues every candidate for all clients.
+    /// Queues every agent that has enough free resources, to be considered for all clients.
     pub(super) fn add_all(&mut self) {
         self.changed.insert_all(&self.candidates);
         self.rounds.clear();
@@ -94,10 +95,10 @@ impl WorkQueue {
         }
     }
 
-    /// Starts a round, which considers every candidate for the clients in the subtree of `node`.
+    /// Starts a round, which considers every agent with enough free resources for the clients in the subtree of `node`.
     pub(super) fn start_round(&mut self, node: NodeId) {
         let all = self.candidates.len();
-        // Every candidate is already queued for all clients.
+        // No round is needed if every candidate agent is already queued for all clients.
         if all == self.changed.len() {
             return;
         }
@@ -139,7 +140,7 @@ impl WorkQueue {
         Some(Item::Some(next, nodes))
     }
 
-    /// Ends the round of a node whose subtree can take no more resources.
+    /// Stops considering agents for the subtree of `node`, because its role can take no more resources.
     pub(super) fn end_round(&mut self, node: NodeId) {
         self.rounds.retain(|(other, _)| *other != node);
     }
@@ -172,7 +173,7 @@ mod tests {
         assert_eq!(work_queue.next(), Some(Item::Everybody(agent(2))));
         assert_eq!(work_queue.next(), Some(Item::Some(agent(1), vec![other])));
         assert_eq!(work_queue.next(), Some(Item::Some(agent(0), vec![one])));
-        // A later round starts at the current position and still visits every agent.
+        // A round that starts later begins at the same agent as the running round, and still visits every agent.
         work_queue.start_round(other);
         assert_eq!(work_queue.next(), Some(Item::Some(agent(1), vec![one, other])));
         assert_eq!(work_queue.next(), Some(Item::Some(agent(2), vec![one, other])));

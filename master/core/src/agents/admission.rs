@@ -6,11 +6,12 @@ use mezzo_types::{AgentId, Now, format_domain};
 use crate::master::Master;
 
 impl Master {
-    /// Returns why an agent cannot join, temporarily or permanently.
+    /// Returns why an agent cannot join, or `None` if it can. The reasons are an id of another cluster, a forged id,
+    /// and, for a new agent, a full disk on the master.
     pub(super) fn admission_error(&self, now: Now, known: Option<&AgentId>) -> Option<String> {
         let own = self.ids.cluster_id();
         match known {
-            // Ids are `<cluster>-S<number>`.
+            // Agent ids have the form `<cluster>-S<number>`.
             Some(id) => {
                 let (cluster, _) = id.as_str().rsplit_once("-S").unwrap_or((id.as_str(), ""));
                 if cluster != own {
@@ -31,9 +32,9 @@ impl Master {
         }
     }
 
-    /// Returns why this principal may not register under the id of a known agent, which would give it that agent's
-    /// tasks and their secrets. A caller without a principal is allowed, because that cluster does not authenticate
-    /// agents.
+    /// Returns an error message if the caller registers under the id of an agent that belongs to another principal. The
+    /// caller would otherwise get that agent's tasks and their secrets. A caller without a principal is allowed,
+    /// because the cluster then does not authenticate agents.
     pub(super) fn principal_mismatch(
         &self,
         known: Option<&AgentId>,

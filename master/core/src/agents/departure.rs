@@ -115,7 +115,8 @@ impl Master {
         });
     }
 
-    /// Removes the agent from all state except the frameworks' task tables, which the caller must update.
+    /// Removes the agent from the master's state and returns its record. The caller must remove the agent's tasks from
+    /// their frameworks.
     fn take_agent(&mut self, now: Now, id: &AgentId) -> Option<Agent> {
         self.unlink(now, id);
         self.cancel_removal(id);
@@ -129,7 +130,7 @@ impl Master {
         Some(agent)
     }
 
-    /// Reports the tasks of a removed agent as ended and removes them from the ledger. `ending` chooses the state and
+    /// Reports the tasks of a removed agent as ended and removes them from the registry. `ending` chooses the state and
     /// reason, given whether the framework is PARTITION_AWARE. Terminal tasks keep their state.
     fn end_tasks(
         &mut self,
@@ -162,16 +163,16 @@ impl Master {
         self.attend_all(now, agent.tasks());
     }
 
-    /// Runs `attend` for the frameworks of the `lost` tasks. A framework that runs without a scheduler is removed once
-    /// its last task is gone.
+    /// Runs `attend` for the frameworks of the `lost` tasks, which removes a framework that runs without a scheduler
+    /// once its last task is gone.
     fn attend_all(&mut self, now: Now, lost: &BTreeSet<(FrameworkId, TaskId)>) {
         let frameworks: BTreeSet<&FrameworkId> =
             lost.iter().map(|(framework, _)| framework).collect();
         frameworks.into_iter().for_each(|framework| self.attend(now, framework));
     }
 
-    /// Forgets an agent that was unreachable for too long or never ran anything, and its tasks. Frameworks are not
-    /// notified, because they already know that the tasks are unreachable.
+    /// Removes an agent that was unreachable for too long or is idle and disconnected, together with its tasks.
+    /// Frameworks are not notified, because they already know that the tasks are unreachable.
     pub(crate) fn forget_agent(&mut self, now: Now, id: &AgentId) {
         let Some(agent) = self.take_agent(now, id) else { return };
         self.output.persist(CommandKind::RemoveAgent(RemoveAgent { agent_id: id.to_string() }));

@@ -1,7 +1,8 @@
-//! Reregistration with a task digest instead of a task list.
+//! Fast reregistration, in which an agent sends a digest (hash) of its tasks instead of the full task list.
 //!
-//! If the digest matches the ledger, the agent is offered immediately. The master requests the task details later, from
-//! a few agents at a time, so that a new leader of a large cluster serves its frameworks first.
+//! If the digest matches the tasks in the registry, the agent's resources are offered immediately. The master requests
+//! the task details later, from a few agents at a time, so that a new leader of a large cluster serves its frameworks
+//! first.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +20,8 @@ use crate::tasks::ExecutorKey;
 /// Maximum number of outstanding requests for task lists.
 const ASKED_MAX: usize = 64;
 
-/// Connected agents whose tasks are known by id only. An agent is in at most one of the two sets.
+/// Connected agents whose task details the master still lacks: `due` are yet to be asked for their task list, and
+/// `asked` have not answered. An agent is in at most one of the two sets.
 #[derive(Debug, Default)]
 pub(crate) struct Descriptions {
     due: BTreeSet<AgentId>,
@@ -34,7 +36,7 @@ impl Descriptions {
 }
 
 impl Master {
-    /// Returns whether the agent's digest matches: the agent runs exactly the tasks that the ledger lists for it, and
+    /// Returns whether the agent's digest matches: the agent runs exactly the tasks that the registry lists for it, and
     /// has the current `FrameworkInfo` of their frameworks.
     pub(super) fn digest_matches(&self, id: Option<&AgentId>, register: &Register) -> bool {
         let Some(agent) = id.and_then(|id| self.agents.get(id)) else { return false };
@@ -48,8 +50,8 @@ impl Master {
         // The agent must have received the launch of every task. If a launch that reuses a task id never arrived, the
         // same id in the digest would stand for the earlier task.
         let arrived = tasks.all(|task| task.is_some_and(|t| t.holds_resources && t.launch <= last));
-        // The master must already know every executor that the agent reports. The ledger does not record executors, so
-        // it cannot supply their resources or roles.
+        // The master must already know every executor that the agent reports. The registry does not record executors,
+        // so a new leader needs the full report to learn their resources and roles.
         let mut executors = register.executors.iter().map(|executor| {
             let info = executor.executor_info.as_ref()?;
             let key: ExecutorKey =
@@ -89,8 +91,8 @@ impl Master {
         }
     }
 
-    /// Fills in task details from an agent's task list. Tasks launched after registration are already complete, and
-    /// other tasks may have received status updates in the meantime.
+    /// Fills in task details from an agent's task list. Tasks whose details are already known, such as tasks launched
+    /// after the registration, are skipped.
     pub(super) fn describe_tasks(&mut self, now: Now, id: &AgentId, reported: &[AgentTask]) {
         if !self.descriptions.asked.remove(id) {
             return;

@@ -8,8 +8,8 @@
 //!     └─ deactivated ◀───────────── REACTIVATE_AGENT ──┘
 //! ```
 //!
-//! The agent kills its tasks itself. The master sends `Drain` when the drain starts and after every registration while
-//! it lasts. If no `Drain` follows a registration, the drain is over.
+//! The agent kills its tasks itself. The master sends `Drain` when the drain starts, and again after every registration
+//! during the drain. If no `Drain` follows a registration, the agent concludes that the drain is over.
 
 use mezzo_proto::internal::v1::{Drain, master_to_agent};
 use mezzo_proto::storage::v1::agent_record;
@@ -114,7 +114,7 @@ impl Master {
         };
         let position = self.persist_agent(Now { unix_ns: since_unix_ns, ..now }, id, state);
         if let Some(agent) = self.agents.get_mut(id) {
-            // Later offers and messages about the agent must wait for this entry too.
+            // Later offers and messages about the agent must wait until this log entry is committed.
             agent.depend_on(position);
         }
         if deactivated {
@@ -131,7 +131,8 @@ impl Master {
         let Some(agent) = self.agents.get(id) else { return };
         let Some((info, _)) = &agent.drain else { return };
         let message = Drain { config: Some(info.config), ended: false };
-        // This is queued behind `Registered`, which already waits for the agent's log entries.
+        // No log position is needed: this message is queued behind `Registered`, which waits for the commit of the
+        // agent's log entries.
         self.output.send_agent(link, master_to_agent::Message::Drain(message), Position(0));
         self.agents.work_ended(id);
     }
@@ -140,7 +141,7 @@ impl Master {
     pub(crate) fn settle_drains(&mut self, now: Now) {
         while let Some(id) = self.agents.next_maybe_drained() {
             let Some(agent) = self.agents.get(&id) else { continue };
-            // The records of a disconnected agent may be out of date; wait until it returns.
+            // The master's records of a disconnected agent may be out of date, so wait until the agent reconnects.
             if !agent.is_draining() || agent.link().is_none() || !self.is_idle(agent) {
                 continue;
             }

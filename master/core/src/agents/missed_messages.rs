@@ -22,9 +22,9 @@ impl Master {
     ) {
         let of_tasks = register.tasks.iter().map(|t| t.framework_id.as_str());
         let of_executors = register.executors.iter().map(|e| e.framework_id.as_str());
-        // Include the frameworks whose tasks the agent is already shutting down. Its report that they ended may have
-        // been sent before this link was registered, and then was lost. Another `ShutdownFramework` makes the agent
-        // report again.
+        // Include the frameworks whose tasks the agent is already shutting down. The agent's report that those tasks
+        // ended may have been lost with an earlier connection. Another `ShutdownFramework` makes the agent repeat the
+        // report.
         let of_ending_tasks = register.ending_tasks.iter().map(|t| t.framework_id.as_str());
         let owners: BTreeSet<&str> = of_tasks.chain(of_executors).chain(of_ending_tasks).collect();
         for owner in owners {
@@ -33,13 +33,13 @@ impl Master {
             }
             let shutdown = ShutdownFramework { framework_id: owner.to_owned() };
             let message = master_to_agent::Message::ShutdownFramework(shutdown);
-            // Wait until the removal is committed. Otherwise a crash could restore the framework after its tasks were
-            // killed.
+            // Wait until the framework's removal is committed. Otherwise a master crash could bring the framework back
+            // after its tasks were killed.
             self.output.send_agent(link, message, self.output.last_position());
         }
         for info in &register.frameworks {
             let known = info.id.as_ref().and_then(|id| self.frameworks.get(id.value.as_str()));
-            // Send only frameworks that changed while the agent was disconnected.
+            // Send the `FrameworkInfo` only if it changed while the agent was disconnected.
             let Some(known) = known.filter(|known| known.info() != info) else { continue };
             let (framework_info, after) = (Some(known.info().clone()), known.admitted());
             let update = master_to_agent::Message::UpdateFramework(Box::new(UpdateFramework {
@@ -52,7 +52,8 @@ impl Master {
             Some(agent) => agent.tasks().iter().filter_map(|key| self.pending_kill(key)).collect(),
             None => Vec::new(),
         };
-        // The framework reused these task ids after the agent was forgotten, so the duplicates must be killed.
+        // Kill the agent's duplicate tasks. While the master had no record of this agent, their frameworks reused the
+        // task ids on other agents.
         kills.extend(duplicates.into_iter().map(|(framework, task)| KillTask {
             framework_id: framework.to_string(),
             task_id: task.to_string(),

@@ -1,4 +1,4 @@
-//! Reconciles the tasks that a registering agent reports with the ledger.
+//! Reconciles the tasks that a registering agent reports with the registry.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,9 +17,9 @@ use crate::effect::ViewChange;
 use crate::master::Master;
 use crate::tasks::{LaunchPosition, Task, from_master, lost_or};
 
-/// The circumstances of a registration that affect the agent's tasks.
+/// Facts about a registration that decide how the agent's tasks are reported to frameworks.
 pub(super) struct RegistrationContext {
-    /// Position of the last launch that the agent received.
+    /// Sequence position of the last launch that the agent received.
     pub(super) last: LaunchPosition,
     /// True if the host rebooted, so that no earlier process survived.
     pub(super) rebooted: bool,
@@ -30,14 +30,14 @@ pub(super) struct RegistrationContext {
 /// The result of reconciling an agent's tasks.
 #[derive(Default)]
 pub(super) struct Reconciliation {
-    /// Log position of the command that adds the missing tasks to the ledger.
+    /// Log position of the command that adds the missing tasks to the registry.
     pub(super) position: Position,
     /// Reported tasks whose ids have since been reused on other agents.
     pub(super) duplicates: Vec<(FrameworkId, TaskId)>,
 }
 
 impl Master {
-    /// Reconciles the agent's task list with the ledger.
+    /// Reconciles the agent's task list with the registry.
     pub(super) fn settle_tasks(
         &mut self,
         now: Now,
@@ -77,7 +77,7 @@ impl Master {
         settlement
     }
 
-    /// Updates the master's state with a task that the agent reports. Returns the placement to persist if the ledger
+    /// Updates the master's state with a task that the agent reports. Returns the placement to persist if the registry
     /// lacked the task.
     fn adopt(
         &mut self,
@@ -89,7 +89,7 @@ impl Master {
         back: &RegistrationContext,
     ) -> Option<Placement> {
         let (framework_id, id) = key;
-        // A task without a status is waiting for its executor.
+        // A task without a status is still waiting for its executor, so it counts as TASK_STAGING.
         let latest = reported.latest.clone().unwrap_or_else(|| v1::TaskStatus {
             state: TaskState::TaskStaging as i32,
             ..v1::TaskStatus::default()
@@ -97,7 +97,8 @@ impl Master {
         let state = latest.state();
         let framework = self.frameworks.get(framework_id)?;
         let fallback_role = framework.roles().first().cloned().unwrap_or_else(|| "*".to_owned());
-        // A command task has no executor, although its statuses carry an executor id.
+        // Take the executor from the TaskInfo, not from the status: a command task has no executor, although its
+        // statuses carry an executor id.
         let executor = info.executor.as_ref().map(|e| ExecutorId::from(&e.executor_id));
         if let Some(mut task) = self.frameworks.describe_task(framework_id, id, &info) {
             task.executor = executor;
@@ -165,9 +166,9 @@ impl Master {
         self.send_status(framework, status, Position(0));
     }
 
-    /// Ends a task that is in the ledger but unknown to the agent: the launch never arrived, or the agent lost the task
-    /// with its host. Acknowledged terminal tasks cannot get here, because the ledger forgets them first. A terminal
-    /// state that was already reported is kept.
+    /// Ends a task that is in the registry but unknown to the agent: the launch never arrived, or the agent lost the
+    /// task, for example in a reboot. A terminal state that was already reported is kept. A task whose terminal update
+    /// was acknowledged cannot get here, because it is removed from the registry before the agent drops it.
     fn settle_missing(
         &mut self,
         now: Now,
@@ -182,8 +183,8 @@ impl Master {
         let aware = framework.partition_aware();
         let Some(mut task) = framework.task_mut(id) else { return };
         task.holds_resources = false;
-        // The agent does not sync its last launch to disk. After a reboot the value may be stale, so it cannot prove
-        // that the task never ran.
+        // Check for a reboot first. The agent does not sync the position of its last launch to disk, so after a reboot
+        // that position may be stale and cannot prove that the task never ran.
         let (precise, reason, message) = if back.rebooted {
             (TaskState::TaskGone, Reason::AgentRestarted, "the agent's host was restarted")
         } else if task.launch > back.last {

@@ -35,7 +35,7 @@ impl Master {
                 false,
             );
         };
-        // Check the cluster first, because terms from another cluster are not comparable.
+        // Check the agent's cluster before its raft term, because the terms of different clusters are not comparable.
         let known = info.id.as_ref().map(AgentId::from);
         if let Some(message) = self.admission_error(now, known.as_ref()) {
             return self.refuse_link(link, &message, false);
@@ -162,7 +162,7 @@ impl Master {
             term: self.term,
             ping_timeout_ms: u64::try_from(self.ping_deadline().as_millis()).unwrap_or(u64::MAX),
             takes_digests: self.may_take_digests(),
-            // The shell fills in the key, because it must be random.
+            // The master's I/O layer fills in the key, because this state machine cannot generate random numbers.
             token_key: Bytes::new(),
         };
         // `Registered` tells the agent whether it may reregister with a task digest, which depends on the registry
@@ -176,12 +176,13 @@ impl Master {
         self.await_descriptions(&id);
     }
 
-    /// Returns how long an agent should wait for a ping before it considers the link dead.
+    /// Returns how long an agent should wait for a ping before it considers the connection dead.
     fn ping_deadline(&self) -> std::time::Duration {
         self.config.agent_ping_timeout * (self.config.max_agent_ping_timeouts + 1)
     }
 
-    /// Replaces the agent's record, keeping its workloads and the state that operators set.
+    /// Replaces the agent's record with `agent` and starts to ping it. The tasks, executors, operations and drain state
+    /// of the old record are kept.
     fn bind(&mut self, now: Now, link: LinkId, mut agent: Agent, register: &Register) {
         self.cancel_removal(&agent.id);
         match self.agents.remove(&agent.id) {
@@ -191,8 +192,9 @@ impl Master {
                 }
                 agent.inherit_from(before);
             }
-            // The master has no record of the agent, but may have sent it launches in this term before forgetting it.
-            // Continue after the last launch that the agent reports, because it ignores positions that it has seen.
+            // The master has no record of the agent, but may have sent it launches in this term before it dropped the
+            // record. Continue the launch sequence after the last position that the agent reports, because the agent
+            // ignores positions that it has already seen.
             None => {
                 let last = last_launch(register);
                 agent.last_launch =
@@ -209,8 +211,9 @@ impl Master {
         self.agents.insert_connected(now, link, agent);
     }
 
-    /// Frees `bytes` of the principal's memory budget for a registering agent, by forgetting idle, disconnected agents.
-    /// Returns the rejection message if that is not enough, or if the principal registers new agents too fast.
+    /// Frees `bytes` of the principal's memory budget for a registering agent, by removing the records of idle,
+    /// disconnected agents. Returns the rejection message if that is not enough, or if the principal registers new
+    /// agents too fast.
     fn make_room_for_agent(
         &mut self,
         now: Now,
@@ -279,7 +282,7 @@ impl Master {
     }
 }
 
-/// Returns the position of the last launch that the agent received.
+/// Returns the sequence position of the last launch that the agent received.
 pub(super) fn last_launch(register: &Register) -> LaunchPosition {
     let last = register.last_launch.unwrap_or_default();
     LaunchPosition { term: last.term, sequence: last.sequence }

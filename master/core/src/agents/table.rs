@@ -34,20 +34,20 @@ use crate::invariants::Violation;
 /// All known agents and their indexes.
 #[derive(Default)]
 pub(crate) struct Agents {
-    /// Agents are boxed, because a growing table can have twice as many slots as entries.
+    /// Agents by id. They are boxed to save memory, because the hash table can have twice as many slots as entries.
     by_id: IdMap<AgentId, Box<Agent>>,
     by_link: BTreeMap<LinkId, AgentId>,
-    /// Agents that are known from the registry and have not returned yet.
+    /// Agents that are known from the registry and have not reregistered since the master failover.
     recovered: BTreeSet<AgentId>,
-    /// Number of recovered agents when this master took the lead.
+    /// Number of agents in `recovered` at the time when this master became the leader.
     recovered_at_first: usize,
     removals: Removals,
-    /// Unreachable agents; the longest unreachable comes first.
+    /// Unreachable agents with the time at which each was marked, oldest first.
     unreachable: BTreeSet<(i64, AgentId)>,
-    /// Agents marked gone, with the time of marking. Their ids are banned until the registry forgets them.
+    /// Agents marked gone, with the time of marking. Their ids are banned until they are pruned from the registry.
     gone: BTreeMap<AgentId, i64>,
     gone_by_age: BTreeSet<(i64, AgentId)>,
-    /// Draining agents on which work ended, so that the drain may be complete.
+    /// Draining agents on which a task or operation ended, so that the drain may be complete.
     maybe_drained: BTreeSet<AgentId>,
     budgets: AgentBudgets,
 }
@@ -76,7 +76,7 @@ impl Agents {
         self.by_id.values().map(|agent| &**agent)
     }
 
-    /// Returns the agent that is connected by this link.
+    /// Returns the agent that uses this connection.
     pub(crate) fn of_link(&self, link: LinkId) -> Option<&AgentId> {
         self.by_link.get(&link)
     }
@@ -96,7 +96,7 @@ impl Agents {
         self.insert(agent);
     }
 
-    /// Adds an agent that is known from the registry and has to return.
+    /// Adds an agent that is known from the registry and has yet to reregister with this master.
     pub(crate) fn insert_recovered(&mut self, now: Now, mut agent: Agent) {
         agent.since_unix_ns = now.unix_ns;
         self.recovered.insert(agent.id.clone());
@@ -133,8 +133,8 @@ impl Agents {
         Some(*agent)
     }
 
-    /// Disconnects an agent. From now on the master may forget it to make room for other agents of its principal.
-    /// Returns the link that connected the agent.
+    /// Marks an agent as disconnected and returns its former connection. From now on the master may drop the agent's
+    /// record to make room for other agents of the same principal.
     pub(crate) fn disconnect(&mut self, now: Now, id: &AgentId) -> Option<LinkId> {
         let agent = self.by_id.get_mut(id)?;
         let link = agent.link.take()?;
@@ -146,7 +146,7 @@ impl Agents {
         Some(link)
     }
 
-    /// Marks a disconnected agent unreachable and keeps only its identity.
+    /// Marks a disconnected agent unreachable, and drops its description except for hostname, port and id.
     pub(crate) fn mark_unreachable(&mut self, now: Now, id: &AgentId) -> Option<&mut Agent> {
         let agent = self.by_id.get_mut(id)?;
         self.recovered.remove(id);
@@ -159,12 +159,12 @@ impl Agents {
         Some(agent)
     }
 
-    /// Records the number of recovered agents at the time when this master becomes the leader.
+    /// Records how many agents have to reregister at the time when this master becomes the leader.
     pub(crate) fn begin_recovery(&mut self) {
         self.recovered_at_first = self.recovered.len();
     }
 
-    /// Returns the agents that are known from the registry and have not returned yet.
+    /// Returns the agents that are known from the registry and have not reregistered since the master failover.
     pub(crate) fn recovered(&self) -> &BTreeSet<AgentId> {
         &self.recovered
     }
@@ -173,7 +173,7 @@ impl Agents {
         self.recovered_at_first
     }
 
-    /// Returns the unreachable agents; the longest unreachable comes first.
+    /// Returns the unreachable agents with the time at which each was marked, oldest first.
     pub(crate) fn unreachable(&self) -> &BTreeSet<(i64, AgentId)> {
         &self.unreachable
     }
@@ -216,7 +216,7 @@ impl Agents {
         }
     }
 
-    /// Records that work on the agent ended, which may complete a drain.
+    /// Records that a task or operation on the agent ended, which may complete a drain.
     pub(crate) fn work_ended(&mut self, id: &AgentId) {
         if self.by_id.get(id).is_some_and(|agent| agent.drain.is_some()) {
             self.maybe_drained.insert(id.clone());
@@ -228,7 +228,7 @@ impl Agents {
         self.maybe_drained.pop_first()
     }
 
-    /// Returns the update that writes the agent's current state to the view.
+    /// Returns the update that writes the agent's current state to the API view.
     pub(crate) fn to_view(&self, id: &AgentId) -> Option<ViewChange> {
         let agent = self.get(id)?;
         let (state, since_unix_ns) = match agent.unreachable_since_unix_ns {

@@ -16,9 +16,9 @@ use crate::timers::Timer;
 /// State of the rate limiter for marking agents unreachable.
 #[derive(Debug, Default)]
 pub(crate) struct RemovalRate {
-    /// Earliest monotonic time at which the next agent may be marked.
+    /// Earliest monotonic time at which the next agent may be marked unreachable.
     free_ns: u64,
-    /// Deadline of the pending timer.
+    /// Monotonic time of the timer that processes the queue next, if that timer is set.
     due_ns: Option<u64>,
 }
 
@@ -31,8 +31,8 @@ impl Master {
         }
     }
 
-    /// Handles agents from the registry that did not reregister in time. If too many are missing, the master halts,
-    /// because the network or this master is the more likely cause.
+    /// Handles agents from the registry that did not reregister in time after a failover. If too many are missing, the
+    /// master stops instead of marking them unreachable, because the network or this master is the more likely cause.
     pub(crate) fn recovery_timeout(&mut self, now: Now) {
         let missing: Vec<AgentId> = self.agents.recovered().iter().cloned().collect();
         if missing.is_empty() {
@@ -69,7 +69,7 @@ impl Master {
         self.run_removals(now);
     }
 
-    /// Dequeues an agent that returned or is being removed for another reason.
+    /// Cancels marking the agent unreachable, because it answered again or is being removed for another reason.
     pub(crate) fn cancel_removal(&mut self, id: &AgentId) {
         if self.agents.cancel_removal(id) {
             self.statistics.unreachable_canceled += 1;
@@ -98,7 +98,7 @@ impl Master {
         }
     }
 
-    /// Marks the agent unreachable until it returns. Its tasks may still be running and stay in the ledger.
+    /// Marks the agent unreachable until it returns. Its tasks may still be running and stay in the registry.
     fn mark_unreachable(&mut self, now: Now, id: &AgentId) {
         let link = self.agents.get(id).and_then(|agent| agent.link());
         self.unlink(now, id);
@@ -135,7 +135,7 @@ impl Master {
         let Some(framework) = self.frameworks.get_mut(framework_id) else { return };
         let aware = framework.partition_aware();
         let Some(mut task) = framework.task_mut(id) else { return };
-        // The allocator drops all allocations of the agent together.
+        // Do not release the task's resources here: the caller removes the whole agent from the allocator.
         task.holds_resources = false;
         // Do not report a terminal task as unreachable. The agent still has its terminal update and resends it on
         // return.

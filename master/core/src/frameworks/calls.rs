@@ -16,8 +16,8 @@ use crate::size;
 use crate::validation;
 
 impl Master {
-    /// Checks the caller in Mesos' order (unknown framework, not subscribed, wrong stream), then
-    /// carries the call out and answers it.
+    /// Checks the caller, then processes the call and replies. The checks run in Mesos' order: unknown framework, not
+    /// subscribed, wrong stream.
     pub(crate) fn scheduler_call(
         &mut self,
         now: Now,
@@ -245,7 +245,8 @@ impl Master {
         }
         task.kill = Some(policy);
         let Some(agent) = self.agents.get(&task.agent) else { return true };
-        // The kill must not overtake the launch, which waits for its commit.
+        // The kill cannot overtake a launch that still waits for its commit, because messages to one agent stay in
+        // order.
         if let Some(link) = agent.link() {
             let message = KillTask {
                 framework_id: framework.to_string(),

@@ -33,7 +33,7 @@ impl Master {
         self.view_framework(id);
     }
 
-    /// Starts the failover timeout, after which the framework is removed. The timeout is at least `floor`.
+    /// Starts the failover timeout, after which the disconnected framework is removed. The timeout is at least `floor`.
     pub(crate) fn start_failover(&mut self, now: Now, id: &FrameworkId, floor: Duration) {
         let Some(framework) = self.frameworks.get_mut(id) else { return };
         let seconds = framework.info().failover_timeout.unwrap_or(0.0).max(0.0);
@@ -55,7 +55,7 @@ impl Master {
         }
     }
 
-    /// Removes disconnected frameworks without running work while the principal has too many disconnected frameworks.
+    /// Removes idle, disconnected frameworks of the principal until it is within the limit on disconnected frameworks.
     fn forget_disconnected(&mut self, now: Now, principal: &Option<String>) {
         while let Some(id) = self.disconnected_to_remove(now, principal) {
             self.remove_framework(now, &id);
@@ -68,15 +68,16 @@ impl Master {
         surplus.find(may_go).map(|framework| framework.id.clone())
     }
 
-    /// Returns whether the framework has no running work. Unacknowledged terminal updates do not count.
+    /// Returns whether the framework has no running tasks, executors or operations. Unacknowledged terminal updates do
+    /// not count.
     fn runs_nothing(&self, framework: &Framework) -> bool {
         framework.executors().is_empty()
             && framework.tasks().iter().all(|task| is_terminal(task.state))
             && self.operations.have_ended(framework.operations.iter())
     }
 
-    /// Returns whether the framework still has time to resubscribe after a recent master failover. During that time its
-    /// executors may be unknown too.
+    /// Returns whether the framework still has time to resubscribe after a recent master failover. During that time it
+    /// may look idle only because the master does not know its executors yet.
     fn is_awaited(&self, now: Now, framework: &Framework) -> bool {
         let wait = u64::try_from(self.config.agent_reregister_timeout.as_nanos());
         let since = framework.disconnected_ns().unwrap_or_default();

@@ -8,7 +8,7 @@ use crate::master::Master;
 use crate::timers::Timer;
 
 impl Master {
-    /// Sends a HEARTBEAT event and schedules the next event.
+    /// Sends a HEARTBEAT event and schedules the next heartbeat.
     pub(crate) fn heartbeat(&mut self, now: Now, stream: StreamId) {
         let Some(id) = self.frameworks.of_stream(stream).cloned() else { return };
         let due = now.plus(self.config.heartbeat_interval);

@@ -162,7 +162,8 @@ impl Master {
         self.frameworks.get(id).map_or(Position(0), |framework| framework.admitted)
     }
 
-    /// Assigns a framework that predates authentication to the first principal that resubscribes it.
+    /// Makes `principal` the owner of a framework that has no owner, because it subscribed before authentication was
+    /// enabled.
     fn assign_principal(&mut self, now: Now, id: &FrameworkId, principal: Option<String>) {
         let Some(principal) = principal else { return };
         let Some(framework) = self.frameworks.assign_principal(id, &principal) else { return };
@@ -280,7 +281,7 @@ impl Master {
         let waiting: Vec<v1::TaskStatus> = framework
             .tasks()
             .unacknowledged()
-            // The agent retries the updates that the master did not keep.
+            // Skip updates of which the master kept only a truncated copy. The agent resends those in full.
             .filter(|task| !task.only_agent_has_update)
             .filter_map(|task| task.unacknowledged().map(|update| (**update).clone()))
             .collect();

@@ -91,7 +91,7 @@ impl Frameworks {
         Some(framework)
     }
 
-    /// Binds a stream to a framework. Events go there from now on.
+    /// Attaches an event stream to a framework, which marks the framework as connected.
     pub(crate) fn connect(&mut self, id: &FrameworkId, stream: StreamId) -> Option<&mut Framework> {
         let framework = self.by_id.get_mut(id)?;
         self.disconnected.remove(framework);
@@ -100,7 +100,7 @@ impl Frameworks {
         Some(framework)
     }
 
-    /// Unbinds the stream of a framework and returns it.
+    /// Detaches the framework from its event stream and returns the stream.
     pub(crate) fn disconnect(&mut self, id: &FrameworkId) -> Option<StreamId> {
         let stream = self.by_id.get_mut(id)?.stream.take()?;
         self.by_stream.remove(&stream);
@@ -123,7 +123,7 @@ impl Frameworks {
         self.completed.remove(id);
     }
 
-    /// Removes and returns the oldest banned id if there are too many.
+    /// Removes and returns the oldest banned framework id if more than `COMPLETED_MAX` ids are banned.
     pub(crate) fn next_to_unban(&mut self) -> Option<FrameworkId> {
         if self.completed.len() > COMPLETED_MAX { self.completed.pop_first() } else { None }
     }
@@ -156,7 +156,8 @@ impl Frameworks {
         Some(task)
     }
 
-    /// Fills in a task's details from its agent's report. Until then, only the registry's placement is known.
+    /// Fills in a task's details from its agent's report. After a failover, the master knows only the task's id, agent
+    /// and resources until then.
     pub(crate) fn describe_task(
         &mut self,
         framework: &FrameworkId,

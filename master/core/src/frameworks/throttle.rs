@@ -1,4 +1,4 @@
-//! Framework rate limits: how fast the calls of a principal are carried out, and how many may wait.
+//! Rate limits for framework calls: how fast the calls of a principal are processed, and how many may be queued.
 //!
 //! The rules are those of Mesos 1.11 (`docs/framework-rate-limiting.md`, `Master::consume`), applied to calls. Mesos
 //! throttles only messages from the old drivers, not HTTP frameworks. Here a queued call is answered after it has been
@@ -22,7 +22,8 @@ use crate::timers::Timer;
 /// Default and maximum number of calls queued for one rate limit. Each queued call keeps its message in memory.
 pub const WAITING_MAX: usize = 100_000;
 
-/// Maximum memory of the calls queued for one rate limit, so that they cannot exhaust the shared request budget.
+/// Maximum memory of the calls queued for one rate limit, so that they cannot use up the memory that all API requests
+/// share.
 const WAITING_BYTES_MAX: usize = 64 << 20;
 
 /// A rate limit for calls, with the capacity of its queue.
@@ -68,13 +69,13 @@ struct Waiting {
     stream: Option<StreamId>,
     call: Box<Call>,
     task_infos: Vec<Bytes>,
-    /// Memory of the call; set only if it is queued.
+    /// Memory that the call uses, in bytes; computed only if the call has to be queued.
     bytes: usize,
 }
 
 impl Limit {
     fn interval_ns(&self) -> u64 {
-        // Casts of floats saturate.
+        // A very low rate cannot overflow, because a cast from float to integer saturates.
         ((1e9 / self.rate.per_second) as u64).max(1)
     }
 
@@ -170,7 +171,8 @@ impl Master {
         limit.waiting.push_back(waiting);
     }
 
-    /// Processes the queued calls that are due. A late timer catches up, so the average rate holds.
+    /// Processes the queued calls that are due. If the timer fired late, several calls are processed at once, so that
+    /// the average rate stays at the limit.
     pub(crate) fn throttle_timeout(&mut self, now: Now, at: usize) {
         while let Some(limit) = self.throttle.limits.get_mut(at) {
             if limit.free_at_ns > now.mono_ns {
@@ -199,7 +201,7 @@ impl Master {
     }
 
     /// Rejects a call and sends an ERROR event. As in Mesos, the stream stays open and queued calls are still
-    /// processed. A framework that ignores the event misses that a call was lost.
+    /// processed.
     fn drop_call(&mut self, id: &FrameworkId, request: RequestId, message: String) {
         if let Some(stream) = self.frameworks.stream_of(id) {
             let event = Event {

@@ -1,4 +1,4 @@
-//! ACCEPT: offers become tasks, reservations and volumes.
+//! The ACCEPT call, which turns offers into tasks, reservations and volumes.
 //!
 //! | module | contents |
 //! |---|---|
@@ -30,7 +30,7 @@ use crate::offers::{Offer, refuse_duration};
 
 impl Master {
     /// Handles ACCEPT: validates the offers, then each operation against the remaining resources. Records the tasks in
-    /// the ledger and then sends them to the agent.
+    /// the registry and then sends them to the agent.
     ///
     /// `task_infos` holds the raw bytes of the tasks, in order. If their number differs from the number of decoded
     /// tasks, the tasks are re-encoded.
@@ -65,7 +65,8 @@ impl Master {
             return;
         }
         if let Some(shortage) = self.shortage.clone() {
-            // The disk is full. Apply the decline filter, to avoid a busy loop of offers and failed launches.
+            // The master's disk is full, so all operations fail. Apply the decline filter, to avoid a busy loop of
+            // offers and failed launches.
             for offer in &offers {
                 let resources = &offer.resources;
                 self.allocator.recover(now, framework, &offer.agent, resources, Some(refuse));
@@ -89,7 +90,8 @@ impl Master {
             AcceptTransaction::new(framework.clone(), info_bytes, agent, role, remaining);
         self.apply_operations(now, &mut transaction, accept.operations, task_infos);
         let rest = self.commit_transaction(transaction);
-        // The filter does not apply to resources that operations created, because they were never offered.
+        // The decline filter does not apply to resources that the operations created, such as a new reservation,
+        // because they were never offered.
         if !rest.made.is_empty() {
             self.allocator.recover(now, framework, &rest.agent, &rest.made, None);
         }

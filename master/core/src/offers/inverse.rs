@@ -1,8 +1,8 @@
 //! Inverse offers ask frameworks to vacate agents that are scheduled for maintenance.
 //!
-//! Each framework with a task or an offer on such an agent gets one inverse offer. It gets another when the filter of
-//! its response expires, if it still holds resources there. Responses inform operators and are not binding. They are
-//! not replicated, so a new leader asks again.
+//! Each framework with a task or an offer on such an agent gets one inverse offer. The framework's response sets a
+//! filter. When the filter expires, the framework is asked again if it still holds resources on the agent. Responses
+//! only inform operators and are not binding. They are not replicated, so a new leader asks again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,9 +26,10 @@ const PAUSE: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(crate) struct InverseOffers {
     out: BTreeMap<OfferId, (AgentId, FrameworkId)>,
-    /// State for each agent that is scheduled for maintenance and each framework that holds resources on it.
+    /// The inverse offer and the response for each pair of an agent scheduled for maintenance and a framework that
+    /// holds resources on it.
     asked: BTreeMap<(AgentId, FrameworkId), Asked>,
-    /// Agents to check for inverse offers after the current input.
+    /// Agents that may need inverse offers. They are checked once the current input has been handled.
     due: BTreeSet<AgentId>,
 }
 
@@ -36,7 +37,7 @@ pub(crate) struct InverseOffers {
 struct Asked {
     machine: MachineKey,
     outstanding: Option<OfferId>,
-    /// Monotonic time at which the framework's filter expires.
+    /// Monotonic time before which the framework is not sent another inverse offer for the agent.
     refused_until_ns: u64,
     answer: Option<InverseOfferStatus>,
 }
@@ -138,7 +139,8 @@ impl Master {
                 inverse_offers: Some(event::InverseOffers { inverse_offers }),
                 ..Event::default()
             };
-            // Wait for the commit, so that a crash cannot undo a schedule that was announced.
+            // Wait until the maintenance schedule is committed, so that a master crash cannot undo a schedule that
+            // frameworks have seen.
             self.send_event(stream, event, after.max(self.output.last_position()));
         }
     }
@@ -178,7 +180,7 @@ impl Master {
         }
     }
 
-    /// Rechecks an agent after a filter expired.
+    /// Checks again whether an agent needs inverse offers, after a framework's filter for them expired.
     pub(crate) fn inverse_filter_expired(&mut self, agent: &AgentId) {
         self.inverse_offers.look_at(agent);
     }

@@ -27,9 +27,9 @@ impl Master {
         }
     }
 
-    /// Reconciles pending operations with the report of a registering agent. The agent reports every applied,
-    /// unacknowledged operation, and its total includes their results. An unreported operation was therefore never
-    /// applied: it is reported as dropped once and then forgotten.
+    /// Reconciles pending operations with the report of a registering agent. The agent reports every operation that it
+    /// has applied and that is not acknowledged yet. So an operation missing from the report was never applied; the
+    /// master reports it as dropped once and then removes it.
     pub(crate) fn settle_operations(
         &mut self,
         id: &AgentId,
@@ -74,7 +74,7 @@ impl Master {
         self.send_final_statuses(&dropped, |_| None)
     }
 
-    /// Sends a final status for operations that their agent will no longer report, and forgets them.
+    /// Sends a final status for operations on which their agent will no longer report, and removes the operations.
     fn send_final_statuses(
         &mut self,
         uuids: &[Uuid16],
@@ -112,15 +112,15 @@ impl Master {
         }
     }
 
-    /// Forgets the operations of a removed agent. `told` is the state and message to report for pending operations.
-    /// Finished operations keep their status, which can no longer be acknowledged to the agent.
+    /// Removes the operations of a removed agent. `told` is the state and message to report for pending operations;
+    /// `None` sends no status. Finished operations are reported with their existing status.
     pub(crate) fn end_operations(
         &mut self,
         agent: &Agent,
         told: Option<(OperationState, &str)>,
     ) -> Position {
         let uuids: Vec<Uuid16> = agent.operations().iter().copied().collect();
-        // Count the terminal state here; the operations are removed below.
+        // Count the terminal state in the metrics now, because the operations are removed below without a state change.
         if let Some((state, _)) = told.filter(|(state, _)| is_terminal(*state)) {
             let operations = uuids.iter().filter_map(|uuid| self.operations.get(uuid));
             for operation in operations.filter(|operation| !operation.ended()) {

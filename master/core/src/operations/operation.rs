@@ -8,8 +8,8 @@ use mezzo_types::{AgentId, Conversion, FrameworkId, ResourceOperation, Uuid16};
 use crate::statistics::OperationCounts;
 use crate::tasks::LaunchPosition;
 
-/// An operation. The master tracks it from the commit of its placement until it has ended. If the framework requested
-/// feedback, the terminal status must also be acknowledged.
+/// An operation on an agent's resources, such as RESERVE. The master tracks it from the commit of its registry record
+/// until it has ended. If the operation has an id, the framework must also acknowledge the terminal status.
 #[derive(Debug)]
 pub(crate) struct Operation {
     /// Identifies the operation between master and agent.
@@ -21,10 +21,10 @@ pub(crate) struct Operation {
     pub(crate) info: v1::offer::Operation,
     /// The conversions that the operation applies to the agent's resources, without allocation roles.
     pub(crate) steps: Vec<Conversion>,
-    /// Position among the launches and operations that were sent to the agent.
+    /// Sequence position among the launches and operations that were sent to the agent.
     pub(crate) order: LaunchPosition,
     latest: v1::OperationStatus,
-    /// Status that waits for the framework's acknowledgement. It is sent again when the framework returns.
+    /// Status that waits for the framework's acknowledgement. It is sent again when the framework resubscribes.
     pub(crate) unacknowledged: Option<Box<v1::OperationStatus>>,
 }
 

@@ -10,15 +10,16 @@ use crate::agents::Agents;
 use crate::frameworks::Frameworks;
 use crate::tasks::LaunchPosition;
 
-/// Number of copies of an operation's resources: the request, its conversions and two statuses.
+/// Number of copies of an operation's resources that the master stores: in the request, in its conversions and in two
+/// statuses.
 const COPIES: usize = 4;
 
-/// Operations by the UUID that names them between master and agent. Each operation is also listed with its agent and,
-/// if it has an id, with its framework.
+/// Operations by the UUID that identifies them between master and agent. Each operation is also listed with its agent
+/// and, if it has an id, with its framework.
 #[derive(Debug, Default)]
 pub(crate) struct Operations {
     by_uuid: BTreeMap<Uuid16, Operation>,
-    /// Number of operations that this master has begun.
+    /// Number of operations that this master has started. It makes their UUIDs unique within the term.
     begun: u64,
 }
 
@@ -28,7 +29,7 @@ pub(crate) struct OperationsOfAgent {
     /// The UUID of each operation, and the principal that is charged for it. The principal is stored here because an
     /// operation can outlive its framework.
     uuids: BTreeMap<LaunchPosition, (Uuid16, String)>,
-    /// Memory by principal. The empty name stands for callers without a principal.
+    /// Memory that the operations use, in bytes, by principal. The empty name stands for callers without a principal.
     bytes: BTreeMap<String, usize>,
 }
 
@@ -40,7 +41,8 @@ pub(crate) struct OperationsOfFramework {
 }
 
 impl OperationsOfAgent {
-    /// Returns the memory of the operations in bytes, counting each once instead of [`COPIES`] times.
+    /// Returns the memory of the operations in bytes. Each operation counts once, although the master stores [`COPIES`]
+    /// copies.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.values().sum()
     }
@@ -81,12 +83,13 @@ impl OperationsOfAgent {
 }
 
 impl OperationsOfFramework {
-    /// Returns the memory of the operations in bytes, counting each once instead of [`COPIES`] times.
+    /// Returns the memory of the operations in bytes. Each operation counts once, although the master stores [`COPIES`]
+    /// copies.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Returns the bytes that the operations take of the principal's budget.
+    /// Returns the bytes that are charged to the principal's memory budget for the operations, including all copies.
     pub(crate) fn charge(&self) -> usize {
         COPIES * self.bytes
     }

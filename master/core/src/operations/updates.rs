@@ -50,8 +50,8 @@ impl Master {
     }
 
     /// Handles ACKNOWLEDGE_OPERATION_STATUS, which must match the pending status. A finished operation is removed from
-    /// the registry before the agent may forget it. So if it is in the registry but unknown to the agent, it was never
-    /// applied.
+    /// the registry before the agent may drop it. So an operation that is in the registry but unknown to the agent was
+    /// never applied.
     pub(crate) fn acknowledge_operation(
         &mut self,
         framework_id: &FrameworkId,

@@ -85,7 +85,7 @@ impl Master {
         }
     }
 
-    /// Checks the disk space and the size of the command.
+    /// Rejects the command if the master's disk is full or the command is too large for the replicated log.
     fn check_command(&self, command: &OperatorCommand) -> Result<(), Refusal> {
         if let Some(shortage) = &self.shortage {
             return Err(Refusal::Unavailable(shortage.clone()));
@@ -93,7 +93,8 @@ impl Master {
         size::operator_command(command).map_err(Refusal::TooLarge)
     }
 
-    /// Loads weights, maintenance and membership from the registry when taking the lead.
+    /// Loads weights, the maintenance schedule and the list of masters from the registry when this master becomes the
+    /// leader.
     pub(crate) fn recover_settings(&mut self, now: Now, registry: &Registry) {
         self.recover_weights(now, registry);
         self.recover_maintenance(registry);

@@ -130,7 +130,7 @@ impl Master {
         }
         let mut position = self.put_maintenance();
         let down = |agent: &&Agent| self.maintenance.is_down(&agent.info().hostname, agent.ip());
-        // Unreachable agents are rejected when they return.
+        // Skip unreachable agents. They are removed when they try to reregister.
         let present = self.agents.iter().filter(|a| !a.is_unreachable());
         let agents: Vec<AgentId> = present.filter(down).map(|agent| agent.id().clone()).collect();
         for agent in agents {
@@ -179,7 +179,8 @@ impl Master {
         self.output.persist(CommandKind::PutMaintenance(self.maintenance.to_record()))
     }
 
-    /// Rescinds the offers and renews the inverse offers of agents whose unavailability changed.
+    /// After a schedule change, rescinds the offers of agents whose maintenance window changed, and sends new inverse
+    /// offers for them.
     fn plans_changed(&mut self, now: Now, before: &Maintenance) {
         let changed: Vec<AgentId> = self
             .agents

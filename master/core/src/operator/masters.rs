@@ -1,4 +1,5 @@
-//! The desired membership of masters. The shell reconfigures the raft group to match it.
+//! The list of masters that should belong to the cluster. The master's I/O layer reconfigures the raft group to match
+//! it.
 
 mod format;
 
@@ -19,13 +20,13 @@ use crate::registry::Registry;
 /// Maximum number of masters. Five tolerate two failures; more would be slower and barely safer.
 pub const MASTERS_MAX: usize = 5;
 
-/// The masters and the registry format, which is never newer than any master supports.
+/// The cluster's masters and its registry format. The format is always a version that every master supports.
 #[derive(Debug)]
 pub(crate) struct Masters {
     /// Masters by raft node id.
     by_node: BTreeMap<u64, MasterRecord>,
     format: u32,
-    /// Position of the command with which this leader raised the format.
+    /// Log position of the command with which this leader raised the registry format.
     format_since: Position,
 }
 
@@ -43,7 +44,8 @@ impl Masters {
 }
 
 impl Master {
-    /// Adds a master under a new node id. Ids are never reused, because a master that lost its log also lost its votes.
+    /// Adds a master under a new raft node id. Ids are never reused: a master that lost its log has also forgotten its
+    /// votes, and could vote twice under its old id.
     pub(crate) fn add_master(
         &mut self,
         newcomer: MasterRecord,

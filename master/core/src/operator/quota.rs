@@ -67,7 +67,7 @@ impl Master {
             )));
         }
         if !request.force.unwrap_or(false) {
-            // As in Mesos, this is a 409, whereas UPDATE_QUOTA returns 400.
+            // As in Mesos, insufficient capacity is HTTP 409 for SET_QUOTA, but 400 for UPDATE_QUOTA.
             self.check_capacity(std::slice::from_ref(&quota)).map_err(|over| {
                 Refusal::Conflict(format!("{over}: use 'force' to set the quota anyway"))
             })?;
@@ -138,7 +138,7 @@ impl Master {
             guaranteed.add_all(&of(quota).guarantees);
         }
         let mut capacity = Quantities::new();
-        // Disconnected agents count; unreachable agents do not.
+        // Disconnected agents count towards the cluster's capacity; unreachable agents do not.
         for agent in self.agents.iter().filter(|a| !a.is_unreachable()) {
             capacity.add_all(&agent.total().non_revocable().quantities());
         }
@@ -164,7 +164,8 @@ impl Master {
         position
     }
 
-    /// Applies validated quotas. Followers call this too, so that a new leader already knows the consumption.
+    /// Applies validated quotas. Followers call this too, so that a new leader already knows each role's quota
+    /// consumption.
     pub(crate) fn adopt_quotas(&mut self, now: Now, quotas: Vec<QuotaConfig>) {
         if self.quotas.by_role.is_empty() {
             for id in self.agents.recovered().clone() {
@@ -215,7 +216,8 @@ impl Master {
         }
     }
 
-    /// Counts a recovered agent's reservations and tasks towards quotas, based on the ledger.
+    /// Counts the reservations and tasks that the registry lists for an agent towards quotas, until the agent
+    /// reregisters after a failover.
     pub(crate) fn charge_recovered_agent(&mut self, id: &AgentId) {
         let Some(agent) = self.agents.get(id) else { return };
         self.allocator.await_agent(id, agent.total().clone());

@@ -1,4 +1,4 @@
-//! Weights of roles: with twice the weight of its siblings a role gets twice their share.
+//! Weights of roles. A role with twice the weight of a sibling role gets twice its share of resources.
 
 use std::collections::BTreeMap;
 

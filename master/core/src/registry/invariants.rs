@@ -81,7 +81,7 @@ impl Registry {
         }
     }
 
-    /// Checks for ledger entries with an unknown agent or framework, which would never be removed.
+    /// Checks for tasks and operations with an unknown agent or framework. Such records would never be removed.
     fn placement_references_exist(&self, findings: &mut Findings) {
         let has_agent = |id: &str| {
             let agent = self.agents.get(id);

@@ -33,7 +33,8 @@ impl OperationCounts {
         self.add(kind, to, 1);
     }
 
-    /// Stops counting a forgotten operation, unless its state is terminal.
+    /// Decrements the gauge for an operation that the master removed. Counters of terminal states are never
+    /// decremented.
     pub(crate) fn left(&self, kind: Type, state: OperationState) {
         if !is_terminal(state) {
             self.add(kind, state, -1);

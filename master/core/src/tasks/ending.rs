@@ -1,7 +1,7 @@
 //! Removed frameworks whose tasks and executors have not ended yet.
 //!
-//! Agents give the tasks of a removed framework a grace period. Their resources stay allocated, and are not offered,
-//! until the agent reports that all of them have ended or registers without them.
+//! Agents give the tasks of a removed framework a grace period. The tasks' resources stay allocated, and are not
+//! offered, until the agent reports that all these tasks have ended or reregisters without them.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! The master's records of executors and their resources.
 //!
 //! An executor is tracked from its launch until its agent reports its exit or registers without it. Executors are not
-//! in the ledger; a new leader learns them from the agents. Command tasks have no executor.
+//! in the registry; a new leader learns them from the agents. Command tasks have no executor.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ pub(crate) type ExecutorKey = (FrameworkId, ExecutorId);
 /// An executor on an agent.
 #[derive(Debug)]
 pub(crate) struct Executor {
-    /// The description, which `add_executor` normalizes.
+    /// The `ExecutorInfo`, in the form that `Executor::normalized` returns.
     pub(crate) info: v1::ExecutorInfo,
     /// Allocation role of the resources.
     pub(crate) role: String,
@@ -32,8 +32,9 @@ pub(crate) struct Executor {
 }
 
 impl Executor {
-    /// Returns the form in which ExecutorInfos are stored and compared: with `framework_id` and merged resources.
-    /// Secrets are removed, because a later leader never sees them.
+    /// Returns the form in which ExecutorInfos are stored and compared: with `framework_id` set, resources merged and
+    /// secrets removed. Secrets cannot be compared, because a new leader learns executors from the agents without their
+    /// secrets.
     pub(crate) fn normalized(
         info: &v1::ExecutorInfo,
         framework: &FrameworkId,
@@ -204,7 +205,7 @@ impl Master {
             executor_id: message.executor_id.value,
             data: message.data,
         };
-        // Messages on a link stay in order, so this cannot overtake a launch that waits for its commit.
+        // Messages to one agent stay in order, so this message cannot overtake a launch that waits for its commit.
         self.output.send_agent(
             link,
             master_to_agent::Message::ExecutorMessage(message),

@@ -1,6 +1,6 @@
-//! Status updates that the master makes itself.
+//! Task status updates that the master generates, as opposed to those that it forwards from agents.
 //!
-//! They carry no `uuid`: they are neither acknowledged nor retried (Mesos 1.11 does the same).
+//! These updates carry no `uuid`, so they are neither acknowledged nor retried, as in Mesos 1.11.
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::task_status::{Reason, Source};
@@ -45,7 +45,7 @@ pub(crate) fn lost_or(partition_aware: bool, precise: TaskState) -> TaskState {
     if partition_aware { precise } else { TaskState::TaskLost }
 }
 
-/// Maximum size of a status that the master stores in full, for the view and for frameworks that resubscribe. The
+/// Maximum size of a status that the master stores in full, for the API view and for frameworks that resubscribe. The
 /// stored copy of a larger status is truncated.
 pub const STATUS_BYTES_MAX: usize = 16 << 10;
 

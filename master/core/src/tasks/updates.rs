@@ -1,4 +1,4 @@
-//! Status updates on their way from agents to frameworks, and acknowledgements back.
+//! Forwarding of status updates from agents to frameworks, and of acknowledgements in the other direction.
 
 use std::sync::Arc;
 
@@ -81,8 +81,9 @@ impl Master {
         self.attend(now, &framework);
     }
 
-    /// Handles a retried update: resends the acknowledgement if the framework gave it, or else forwards the update
-    /// again. An overloaded master receives more retries, so this path is cheap and skips the view if nothing changed.
+    /// Handles an update that the agent sent again. If the framework has acknowledged the update, the acknowledgement
+    /// is resent; otherwise the update is forwarded again. An overloaded master receives many retries, so this path
+    /// updates the API view only if the state changed.
     fn repeated_update(
         &mut self,
         now: Now,
@@ -122,7 +123,7 @@ impl Master {
             return;
         }
         task.state = state;
-        // Add the task to the view first if it is not there yet.
+        // Add the task to the API view first if it is not there yet.
         let unseen = task.counted.is_none().then(|| ViewChange::Task(task.to_view(None)));
         task.count_as(&mut self.statistics, Some(state));
         if mezzo_types::is_terminal(state) {
@@ -148,13 +149,14 @@ impl Master {
         let Some(uuid) = uuid else { return };
         let acknowledge =
             Acknowledge { framework_id: framework.to_string(), task_id: task.to_string(), uuid };
-        // The task's removal may not be committed yet.
+        // Wait for all pending log entries: the agent must not drop the task before its removal from the registry is
+        // committed.
         let after = self.output.last_position();
         self.output.send_agent(link, master_to_agent::Message::Acknowledge(acknowledge), after);
     }
 
-    /// Handles ACKNOWLEDGE, which must match the pending update. A terminal task is removed from the ledger before the
-    /// agent may forget it. So a task that is unknown to both the ledger and the agent has certainly ended.
+    /// Handles ACKNOWLEDGE, which must match the pending update. A terminal task is removed from the registry before
+    /// the agent may drop it. So a task that is unknown to both the registry and the agent has certainly ended.
     pub(crate) fn acknowledge(&mut self, framework: &FrameworkId, call: &call::Acknowledge) {
         let id = TaskId::from(&call.task_id);
         let agent_id = AgentId::from(&call.agent_id);
@@ -180,12 +182,12 @@ impl Master {
         self.output.send_agent(link, master_to_agent::Message::Acknowledge(message), after);
     }
 
-    /// Removes a terminal task from memory and from the ledger.
+    /// Removes a terminal task from memory and from the registry.
     pub(crate) fn forget_task(&mut self, framework: &FrameworkId, id: &TaskId) -> Position {
         self.forget_tasks(std::iter::once(&(framework.clone(), id.clone())))
     }
 
-    /// Removes tasks from memory and from the ledger with one command.
+    /// Removes tasks from memory and from the registry with one command.
     pub(crate) fn forget_tasks<'a>(
         &mut self,
         keys: impl IntoIterator<Item = &'a (FrameworkId, TaskId)>,

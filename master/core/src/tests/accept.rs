@@ -88,7 +88,8 @@ fn infers_missing_health_check_type() {
     assert_eq!(kind, Some(Type::Command as i32), "the agent gets it with the type");
 }
 
-/// Runs an ACCEPT and compares the resulting status with Mesos' state and reason.
+/// Sends an ACCEPT that `break_it` has made invalid, and checks that the task status has the same state and reason as
+/// in Mesos.
 fn check(
     break_it: impl FnOnce(&mut Cluster, &v1::Offer) -> (Vec<v1::Offer>, v1::TaskInfo),
     state: TaskState,

@@ -63,7 +63,7 @@ fn full_disk_rejects_launches_but_handles_running_tasks() {
     }
 }
 
-/// Registers on a separate link and returns the rejection.
+/// Registers an agent on a new connection and returns the master's rejection.
 fn refused(cluster: &mut Cluster, id: Option<&str>, highest_term: u64) -> Refused {
     let link = LinkId(77);
     let agent_info = v1::AgentInfo {

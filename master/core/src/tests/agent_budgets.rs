@@ -70,7 +70,7 @@ fn leave_behind(cluster: &mut Cluster, link: u64, principal: &str) -> String {
 fn forgets_idle_agents_of_a_principal_that_registers_too_many() {
     let mut cluster = cluster();
     let other = leave_behind(&mut cluster, 1, "ann");
-    // The first agent of bob runs a task, which must go on.
+    // The first agent of the principal bob runs a task, so the master must keep that agent.
     let busy = register(&mut cluster, 2, "bob", None).expect("admitted");
     let (stream, framework) = cluster.framework(framework_info(true));
     cluster.advance(Duration::from_secs(1));
@@ -89,7 +89,7 @@ fn forgets_idle_agents_of_a_principal_that_registers_too_many() {
     assert!(!forgotten.iter().any(|id| knows(&cluster, id)));
     assert!(kept.iter().all(|id| knows(&cluster, id)), "the last ones are kept");
 
-    // A forgotten agent can return under its id, and a new leader keeps the limit.
+    // An agent whose record was dropped can reregister under its id, and a new leader enforces the same limit.
     let mut cluster = cluster.fail_over();
     assert_eq!(register(&mut cluster, 500, "bob", Some(&idle[0])), Ok(idle[0].clone()));
 }
@@ -144,7 +144,8 @@ fn keeps_only_the_identity_of_unreachable_agents() {
     assert_eq!(info.attributes, large().attributes);
 }
 
-/// A resource takes 50 times its encoded size in memory. An agent with 1990 resources took 2.6 MB on each master.
+/// Regression test: a small resource takes 50 times its encoded size in memory, so an agent with 1990 resources took
+/// 2.6 MB on each master.
 #[test]
 fn budget_counts_memory_overhead_of_small_resources() {
     let tiny = resources("x:1").remove(0);

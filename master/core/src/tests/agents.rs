@@ -40,7 +40,7 @@ pub(super) fn reported(id: &v1::FrameworkId, agent: &str, state: TaskState) -> A
     }
 }
 
-/// The ledger has no task states, so answering RECONCILE before the agent returns could contradict updates from the
+/// The registry has no task states, so answering RECONCILE before the agent returns could contradict updates from the
 /// previous leader.
 #[test]
 fn new_leader_defers_reconciliation_until_agent_returns() {
@@ -118,7 +118,8 @@ fn task_is_gone_after_host_reboot() {
     assert_eq!(statuses[0].message(), "the agent's host was restarted");
 }
 
-/// A power loss can erase the last launch position, so TASK_DROPPED could wrongly claim that the task never ran.
+/// A power loss can erase the agent's record of its last launch. The master must then not report TASK_DROPPED, which
+/// would wrongly claim that the task never ran.
 #[test]
 fn ignores_stale_launch_position_after_reboot() {
     let (mut cluster, stream, _, link, agent) = with_task(true);

@@ -27,7 +27,7 @@ use crate::{
 pub(crate) struct Cluster {
     pub(crate) master: Master,
     pub(crate) now: Now,
-    /// The committed state.
+    /// The registry that results from all committed commands.
     pub(crate) registry: Registry,
     pub(crate) log: Vec<Command>,
     pub(crate) events: BTreeMap<StreamId, Vec<Event>>,
@@ -41,7 +41,7 @@ pub(crate) struct Cluster {
     pub(crate) decisions: Vec<Decision>,
     /// The reason for halting, if the master halted.
     pub(crate) halted: Option<String>,
-    /// The next leader, which receives every committed command.
+    /// A follower that receives every committed command and becomes the leader in `fail_over`.
     standby: Standby,
     config: Config,
     next: u64,
@@ -99,7 +99,7 @@ fn known(master: &Master) -> String {
     known += &format!("{:?}\n{:?}\n", master.agents.unreachable(), master.agents.gone());
     known += &format!("{:?}\n{:?}\n{:?}\n", master.weights, master.quotas, master.operations);
     known += &format!("{:?}\n{:?}\n{:?}", master.masters, master.ids, master.statistics());
-    // Quota consumption, which includes recovered agents.
+    // Include quota consumption, which also counts agents that have not reregistered yet.
     for role in master.quotas.by_role().keys() {
         let explanation = master.allocator.explain(&Subject::Role(role.clone()));
         known += &format!("\n{:?}", explanation.map(|explanation| explanation.quotas));
@@ -308,7 +308,7 @@ impl Cluster {
         self.input(Input::AgentMessage { link, principal: None, message });
     }
 
-    /// Registers a new agent with the resources in `text`, and returns its link and id.
+    /// Registers a new agent with the resources in `text`, and returns its connection and id.
     pub(crate) fn agent(&mut self, text: &str) -> (LinkId, String) {
         self.register(None, text, LaunchPosition::default(), vec![], "boot-1")
     }

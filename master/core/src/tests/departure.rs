@@ -129,7 +129,7 @@ fn prunes_unreachable_and_gone_agents_by_age() {
     assert_eq!(cluster.registry.agents.len(), 2);
     cluster.advance(2 * day);
     assert!(cluster.registry.agents.is_empty());
-    // Pruned ids may register again.
+    // Once an agent is pruned from the registry, its id may register again.
     let last = LaunchPosition::default();
     for id in [away, gone] {
         assert_eq!(cluster.register(Some(&id), RESOURCES, last, vec![], "boot-1").1, id);
@@ -154,7 +154,8 @@ fn prunes_oldest_agents_beyond_count_limit() {
     assert_eq!(left, [&gone[1], &gone[2], &away[1].1, &away[2].1].map(Clone::clone));
 }
 
-/// The tasks of a forgotten agent are restored when it reregisters, even if the master has also lost their framework.
+/// An agent that was pruned from the registry gets its tasks restored when it reregisters, even if the master has also
+/// lost their framework.
 #[test]
 fn a_forgotten_agent_returns_with_its_tasks() {
     let (mut cluster, stream, id, link, agent) = with_task(true);
@@ -172,7 +173,8 @@ fn a_forgotten_agent_returns_with_its_tasks() {
     let status = &events.iter().find_map(|e| e.update.as_ref()).expect("UPDATE").status;
     assert_eq!(status.reason(), Reason::AgentReregistered);
     assert_eq!(cluster.registry.placements.len(), 1);
-    // The launch sequence must continue, because an agent ignores positions that it has seen.
+    // The sequence numbers of launches must continue where they stopped, because an agent ignores numbers that it has
+    // already seen.
     let offer = events.into_iter().find_map(|e| e.offers).expect("OFFERS").offers.remove(0);
     cluster.launch(stream, &id, &[&offer], vec![task("u", &agent, "cpus:1")]);
     let messages = cluster.take_messages(link);
@@ -206,7 +208,7 @@ fn a_forgotten_agent_returns_with_its_tasks() {
     assert_eq!(free.cpus().to_f64(), 3.0, "the task's share is not offered");
 }
 
-/// The framework reused a task id after the master had forgotten the agent that runs the original task.
+/// The framework reused a task id after the agent that runs the original task was pruned from the registry.
 #[test]
 fn kills_older_task_with_duplicate_id() {
     let (mut cluster, stream, id, link, agent) = with_task(true);
@@ -232,7 +234,7 @@ fn offers_added_resources_after_reregistration() {
     cluster.advance(Duration::from_secs(10));
     let offer = cluster.take_events(stream).into_iter().find_map(|e| e.offers);
     let offer = offer.expect("the rest of the agent is offered").offers.remove(0);
-    // The agent restarts before the master notices that the old link closed.
+    // The agent restarts before the master notices that the old connection closed.
     let tasks = vec![reported(&id, &agent, TaskState::TaskRunning)];
     cluster.register(Some(&agent), "cpus:8;mem:1024;slots:2", LAST, tasks, "boot-1");
     cluster.advance(Duration::from_secs(1));

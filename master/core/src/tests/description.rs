@@ -1,4 +1,4 @@
-//! Agents that return with a digest of their tasks.
+//! Tests of agents that reregister with a digest of their tasks instead of the task list.
 
 use std::time::Duration;
 

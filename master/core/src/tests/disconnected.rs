@@ -1,4 +1,4 @@
-//! Frameworks that disconnect and leave a long failover timeout behind.
+//! Tests of frameworks that disconnect and never return, but have a long failover timeout.
 
 use std::time::Duration;
 

@@ -128,8 +128,8 @@ fn reconciliation_waits_for_commit_of_task_removal() {
     assert_eq!(cluster.latest_after[&stream], Position(cluster.log.len() as u64));
 }
 
-/// A terminal task stays in the ledger until it is acknowledged. A new leader's ledger can therefore exceed an agent's
-/// total until the agent reregisters.
+/// A terminal task stays in the registry until its update is acknowledged. A new leader can therefore see more tasks on
+/// an agent than its resources allow, until the agent reregisters.
 #[test]
 fn a_ledger_that_holds_ended_tasks_breaks_no_invariant() {
     let mut cluster = Cluster::new();

@@ -90,14 +90,14 @@ fn refuses_tasks_beyond_the_budget_of_their_principal() {
     let message = statuses[0].message();
     assert!(message.starts_with("the frameworks of callers without a principal"), "{message}");
 
-    // A task that has ended leaves room for another.
+    // A task that has ended frees its part of the memory budget for another task.
     cluster.update(link, &id, "a", TaskState::TaskFinished, 1);
     cluster.acknowledge(stream, &id, &agent, "a", 1);
     let statuses = launch(&mut cluster, &["f", "g"]);
     assert_eq!(statuses.len(), 1, "{statuses:?}");
 }
 
-/// An agent that the master has forgotten may return with frameworks that the master has lost.
+/// An agent that is no longer in the registry may reregister with frameworks that are no longer in the registry either.
 #[test]
 fn refuses_agents_whose_unknown_frameworks_exceed_budget() {
     let mut cluster = Cluster::new();

@@ -222,7 +222,7 @@ fn with_id(mut operation: Operation, id: &str) -> Operation {
     operation
 }
 
-/// A task that uses these resources.
+/// Returns a task that uses these resources.
 fn user(id: &str, agent: &str, resources: Vec<v1::Resource>) -> v1::TaskInfo {
     v1::TaskInfo { resources, ..task(id, agent, "cpus:1") }
 }

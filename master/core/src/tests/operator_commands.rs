@@ -166,7 +166,7 @@ fn quota_limit_applies_across_failover() {
     cluster.update(link, &id, "ended", TaskState::TaskFinished, 1);
     cluster.acknowledge(stream, &id, &agent, "ended", 1);
 
-    // The agent has not reregistered with the new leader, which takes the role's consumption from the ledger.
+    // The agent has not reregistered with the new leader, which takes the role's consumption from the registry.
     let mut cluster = cluster.fail_over();
     let back = v1::FrameworkInfo { id: Some(id), ..in_role("eng/web") };
     let (stream, _) = cluster.framework(back);
@@ -308,7 +308,7 @@ fn a_drained_agent_ends_its_tasks_and_is_offered_again_when_reactivated() {
     refused(&mut cluster, drain("nobody", false), "Unknown agent");
 }
 
-/// A framework that never acknowledges must not keep an agent from being drained, or from being used again.
+/// A framework that never acknowledges updates must not keep an agent from being drained or reactivated.
 #[test]
 fn a_drain_ends_without_the_acknowledgement_of_final_updates() {
     let mut cluster = Cluster::new();

@@ -1,4 +1,4 @@
-//! Frameworks and agents belong to principals.
+//! Tests that frameworks and agents stay bound to the principal that registered them.
 
 use std::time::Duration;
 
@@ -162,7 +162,7 @@ fn agent_ids_are_never_reissued() {
     assert_eq!(register(&mut cluster, 6, None, None), Ok("c-S10".to_owned()));
 }
 
-/// Otherwise the other principal would get the agent's tasks and their secrets.
+/// If another principal could reregister the agent, it would get the agent's tasks and their secrets.
 #[test]
 fn rejects_agent_reregistration_by_other_principal() {
     let mut cluster = Cluster::new();

@@ -59,7 +59,7 @@ enum Step {
     Pong {
         agent: usize,
     },
-    /// Reregisters an agent, with or without its tasks from the ledger.
+    /// Reregisters an agent, with or without its tasks from the registry.
     Return {
         agent: usize,
         tasks: bool,
@@ -137,7 +137,7 @@ fn for_executor(info: mezzo_proto::v1::TaskInfo) -> mezzo_proto::v1::TaskInfo {
     mezzo_proto::v1::TaskInfo { command: None, executor: Some(executor), ..info }
 }
 
-/// A placed task as its agent reports it.
+/// Returns the agent's report of a task from the registry.
 fn running(placement: &Placement) -> AgentTask {
     let info = task(&placement.task_id, &placement.agent_id, "cpus:1");
     let info = mezzo_proto::v1::TaskInfo { resources: placement.resources.clone(), ..info };
@@ -194,7 +194,7 @@ fn order(agent: &str, what: u8, amount: u8) -> OperatorCommand {
     }
 }
 
-/// Plays the steps and returns a transcript of everything that came out.
+/// Runs the steps and returns a transcript of the master's outputs.
 fn play(steps: &[Step]) -> String {
     let mut cluster = Cluster::with(|config| {
         config.agent_removal_rate_limit =
@@ -345,7 +345,7 @@ fn play(steps: &[Step]) -> String {
             }
             Step::FailOver => {
                 cluster = cluster.fail_over();
-                // Streams and links ended with the old master.
+                // A failover closes all framework streams and agent connections.
                 for (stream, id) in &mut frameworks {
                     let aware = cluster.master.frameworks.get(id.value.as_str());
                     let Some(known) = aware.map(|f| f.info().clone()) else { continue };

@@ -15,7 +15,7 @@ use super::cluster::{Cluster, framework_info, resources, task};
 use super::operator_commands::order;
 use crate::{COMMAND_BYTES_MAX, Input, LinkId, OperatorCommand, Refusal};
 
-/// Larger than an entry of the log.
+/// A size in bytes that exceeds the limit for an entry of the replicated log.
 const HUGE: usize = 17_000_000;
 
 fn label(bytes: usize) -> v1::Labels {
@@ -124,7 +124,7 @@ fn refuses_tasks_that_are_too_large() {
         assert!(statuses[0].message().contains(part), "{}", statuses[0].message());
         assert_eq!(cluster.log.len(), written, "nothing is written to the log");
     }
-    // At 3 MB each, the agent would have to checkpoint too much at once.
+    // Each task is within its limit, but ten tasks of 3 MB exceed the limit for one ACCEPT.
     let several = (0..10).map(|n| v1::TaskInfo {
         command: Some(command(3_000_000)),
         ..task(&format!("s{n}"), &agent, "cpus:0.1")
@@ -157,7 +157,7 @@ fn refuses_reservations_that_make_the_record_of_an_agent_too_large() {
     // The limit also applies to many smaller reservations.
     let accepted = (1..10).take_while(|n| cluster.operate(&agent, reserve(*n, 500_000)).is_ok());
     assert_eq!(accepted.count(), 4);
-    // One role cannot use the whole limit.
+    // A single role cannot use up the agent's whole limit.
     let (_, agent) = cluster.agent("cpus:4;mem:1024");
     let refused = cluster.operate(&agent, reserve(0, 600_000)).expect_err("too large for a role");
     assert!(refused.to_string().contains("the role 'r0'"), "{refused}");

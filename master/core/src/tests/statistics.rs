@@ -111,7 +111,7 @@ fn terminal_status_is_counted_once_with_its_reason() {
         // A status without a reason counts only by state. The agent sends it twice.
         cluster.update(link, &id, "done", TaskState::TaskFinished, 1);
     }
-    // Both tasks end with the agent, but `done` was already reported.
+    // Both tasks are removed with the agent, but the end of task `done` was already counted.
     cluster.agent_says(link, ToMaster::Unregister(Unregister {}));
 
     let statistics = cluster.master.statistics();

@@ -1,4 +1,4 @@
-//! Large values that the master stores, and then copies or parses for small requests.
+//! Tests of limits on large values that the master stores and that small requests could make it copy or parse.
 
 use std::time::Duration;
 

@@ -101,7 +101,7 @@ fn unreachable_task_state_depends_on_partition_awareness() {
         assert_eq!(statistics.tasks_reached[TaskState::TaskLost as usize], u64::from(!aware));
         assert_eq!((statistics.agents_unreachable, statistics.agents_disconnected), (1, 0));
         assert_eq!((statistics.removals, statistics.removals_unhealthy), (1, 1));
-        // The task returns whether or not the framework is PARTITION_AWARE.
+        // The task is reported as running again, whether or not the framework is PARTITION_AWARE.
         let status = scene.come_back(TaskState::TaskRunning).remove(0);
         assert_eq!(status.state(), TaskState::TaskRunning);
         assert_eq!(status.reason(), Reason::AgentReregistered);
@@ -237,8 +237,8 @@ fn late_pong_cancels_queued_removal() {
     let mut scene = scene(true, slow);
     let (first, _) = scene.cluster.agent(RESOURCES);
     scene.cluster.input(Input::LinkClosed { link: first });
-    // The agent on `first` is marked unreachable at 600 s, which uses up the rate limit. The scene's agent answers
-    // pings until then and falls silent afterwards, so it has to wait in the queue.
+    // The agent on the connection `first` is marked unreachable at 600 s, which uses up the rate limit. The agent of
+    // `scene` answers pings until then and falls silent afterwards, so it has to wait in the queue.
     for _ in 0..40 {
         scene.cluster.advance(secs(15));
         scene.pong();

@@ -37,7 +37,7 @@ fn a_repeated_update_is_forwarded_until_it_was_acknowledged_and_answered_from_th
     assert!(cluster.take_messages(link).is_empty());
     cluster.acknowledge(stream, &id, &agent, "t", 1);
     cluster.take_messages(link);
-    // The retry raced with the acknowledgement.
+    // The agent resent the update before the acknowledgement reached it.
     cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
     assert!(cluster.take_statuses(stream).is_empty(), "the framework said that it knows");
     let messages = cluster.take_messages(link);

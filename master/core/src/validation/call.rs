@@ -34,7 +34,7 @@ pub fn scheduler_call(call: &Call) -> Result<(), String> {
         Type::Message => Some(("message", call.message.is_some())),
         Type::Request => Some(("request", call.request.is_some())),
         Type::UpdateFramework => Some(("update_framework", call.update_framework.is_some())),
-        // Bodies of these are optional.
+        // These call types need no body.
         Type::Teardown | Type::Revive | Type::Suppress | Type::Unknown => None,
     };
     if let Some((name, false)) = body {

@@ -33,7 +33,7 @@ fn check_command(who: &str, command: &v1::CommandInfo, has_image: bool) -> Resul
              shell command to run"
         ));
     }
-    // An image can have a command of its own.
+    // The command may be omitted if there is an image, because the image can define a default command.
     if command.value.is_none() && !has_image {
         return Err(format!(
             "{who} has no 'command.value': when 'command.shell' is false, set 'command.value' to \
@@ -48,7 +48,8 @@ fn check_command(who: &str, command: &v1::CommandInfo, has_image: bool) -> Resul
     Ok(())
 }
 
-/// Root in an image is an unprivileged user of the host, so it needs no `--root-submissions`.
+/// Checks the user name, and rejects tasks that would run as root unless `--root-submissions` is set. Root inside an
+/// image is always allowed, because it maps to an unprivileged user of the host.
 fn check_user(
     who: &str,
     command: &v1::CommandInfo,
@@ -60,7 +61,7 @@ fn check_user(
         None => ("framework_info.user", context.framework_user),
     };
     let field = format!("{who}: {field}");
-    // A user of an image may be followed by a group.
+    // With an image, the user may have the form `user:group`.
     let parts = if request.image.is_some() { 2 } else { 1 };
     user.splitn(parts, ':').try_for_each(|name| super::framework::user_name(&field, name))?;
     if context.root_submissions {

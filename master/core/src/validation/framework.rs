@@ -16,7 +16,8 @@ pub(crate) fn framework_info(
     crate::size::framework_info(info)?;
     match known {
         Some(known) => copies(info, known)?,
-        // These fields are immutable, and earlier releases allowed any length.
+        // Check the lengths only for a new framework. An existing framework cannot change these fields, and earlier
+        // releases allowed any length.
         None => {
             crate::size::name("framework_info.user", Some(&info.user))?;
             crate::size::name("framework_info.principal", info.principal.as_deref())?;
@@ -27,7 +28,7 @@ pub(crate) fn framework_info(
     }
     roles(info, known)?;
     super::offer_preferences::offer_filters(info)?;
-    // Root is checked for each task, because tasks with an image may always run as root.
+    // Do not reject `root` here. That check is made per task, because tasks with an image may always run as root.
     user_name("framework_info.user", &info.user)?;
     if let Some(timeout) = info.failover_timeout
         && !(timeout.is_finite() && (0.0..=MAX_FAILOVER_TIMEOUT_SECS).contains(&timeout))
@@ -59,10 +60,11 @@ fn copies(info: &v1::FrameworkInfo, known: &Framework) -> Result<(), String> {
     ))
 }
 
-/// Mesos holds durations as signed 64-bit nanoseconds; longer timeouts are a mistake.
+/// Maximum failover timeout, about 292 years. Mesos stores durations as signed 64-bit nanoseconds, which cannot hold
+/// more.
 const MAX_FAILOVER_TIMEOUT_SECS: f64 = 9_223_372_036.0;
 
-/// Maximum number of roles per framework. Each role adds a client that the allocator must store and visit.
+/// Maximum number of roles per framework. Each role adds a node that the allocator must store and visit.
 const ROLES_MAX: usize = 1000;
 
 fn roles(info: &v1::FrameworkInfo, known: Option<&Framework>) -> Result<(), String> {
@@ -116,7 +118,7 @@ pub(super) fn user_name(field: &str, user: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that `named` roles (of REVIVE, SUPPRESS, `suppressed_roles`) are roles of the framework.
+/// Checks that the framework is subscribed to all `named` roles. `field` is the name of the list, for errors.
 pub(crate) fn roles_subset(
     field: &str,
     named: &[String],
@@ -132,8 +134,8 @@ pub(crate) fn roles_subset(
     }
 }
 
-/// Checks that a subscription or update does not change immutable fields. A framework without a principal may gain one
-/// if it `is_authenticated`, because it subscribed before the cluster had credentials.
+/// Checks that a subscription or update does not change immutable fields. A framework that subscribed before
+/// authentication was enabled has no principal, and may gain a principal if `is_authenticated` is true.
 pub(crate) fn framework_update(
     old: &v1::FrameworkInfo,
     new: &v1::FrameworkInfo,

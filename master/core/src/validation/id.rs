@@ -1,6 +1,6 @@
-//! Ids that frameworks choose.
+//! Validation of the ids that frameworks choose, such as task and executor ids.
 
-/// Longest id, in bytes: ids become directory names.
+/// Maximum length of an id, in bytes. Ids become directory names, which have this limit.
 const MAX_ID_BYTES: usize = 255;
 
 /// Checks an id that becomes part of a path. `field` is its name in the error.

@@ -19,7 +19,7 @@ const CONSTRAINTS_BYTES_MAX: usize = 1 << 20;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ConstraintsOfRoles {
     pub(crate) by_role: BTreeMap<String, Arc<Constraints>>,
-    /// The original message, for the view.
+    /// The constraints as the framework sent them, which the operator API shows.
     pub(crate) said: Arc<OfferConstraints>,
 }
 

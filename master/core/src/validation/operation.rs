@@ -25,7 +25,7 @@ pub(crate) enum Caller<'a> {
     Operator,
 }
 
-/// Validates an operation. The error text completes "… operation: ".
+/// Validates a resource operation. The caller prefixes the error text with the operation's type and the agent.
 pub(crate) fn check(operation: &ResourceOperation, context: &Context<'_>) -> Result<(), String> {
     allocation(operation, context)?;
     match operation {

@@ -4,7 +4,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::quota::{QuotaConfig, QuotaRequest};
 use mezzo_types::Scalar;
 
-/// Checks one quota of UPDATE_QUOTA by itself.
+/// Validates one quota of an UPDATE_QUOTA call, without regard to other quotas or to the cluster's capacity.
 pub(crate) fn quota_config(quota: &QuotaConfig) -> Result<(), String> {
     let role = &quota.role;
     check_role("quota_configs", role)?;

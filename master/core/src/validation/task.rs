@@ -19,7 +19,7 @@ pub(crate) struct Context<'a> {
     pub(crate) id_taken: bool,
 }
 
-/// Checks one task; returns its resources, allocated to the offers' role.
+/// Validates a task that has a command. Returns its resources, with the offers' role as their allocation role.
 pub(crate) fn task_info(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Resources, String> {
     let id = &task.task_id.value;
     identity(task, context)?;
@@ -82,7 +82,7 @@ fn two_ways(id: &str) -> String {
     format!("task '{id}' has both 'command' and 'executor': exactly one must be set")
 }
 
-/// Returns the command of a task that must not have an executor.
+/// Returns the task's command. Fails if the task has no command, or also has an executor.
 fn own_command(task: &v1::TaskInfo) -> Result<&v1::CommandInfo, String> {
     let id = &task.task_id.value;
     match (&task.command, &task.executor) {
@@ -176,7 +176,8 @@ fn resources(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Resources, St
 /// Maximum number of ranges, mostly ports, into which tasks may fragment an agent's free resources.
 const RANGES_MAX: usize = 2500;
 
-/// Checks that the rest of an offer is not too fragmented, because its ranges are summed for each task.
+/// Checks that the task does not split the offer's free ports into too many ranges. Each later task would have to
+/// process all these ranges.
 fn leaves_few_ranges(who: &str, wanted: &Resources, remaining: &Resources) -> Result<(), String> {
     let count = |resources: &Resources| -> usize {
         let ranges = resources.iter().map(|resource| match &resource.value {

@@ -9,20 +9,21 @@ use super::super::quotas::QuotaPriority;
 use super::{Client, Kind, Node, NodeId, ROOT, RoleTree};
 use crate::Sorter;
 
-/// Expected maximum number of tree levels at which a node has several children. Most trees have fewer.
+/// Inline capacity of the stacks for tree traversal: the expected maximum number of levels at which the tree branches.
 const LEVELS: usize = 4;
 
 /// A node's unique sort key among its siblings. The smallest rank is served first.
 ///
-/// Each word packs two numbers, the first in the upper half. This is faster because every allocation compares about a
-/// dozen ranks, most of which start with equal numbers.
+/// Each field packs two 64-bit numbers, with the more significant number in the upper half. That saves comparisons:
+/// every allocation compares about a dozen ranks, and most of them start with equal numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
-    /// Upper half: the quota priority or, under [`Sorter::Priority`], the inverted weight if the quota does not decide.
-    /// Lower half: the share, or the time of the next turn in the random order. That number is stored as the bits of a
-    /// non-negative `f64`, which sort like its value.
+    /// Upper half: the priority class. It comes from the role's quota, or else, under [`Sorter::Priority`], from the
+    /// inverted weight. Lower half: the dominant share or, under [`Sorter::Random`], the time of the next turn. The
+    /// lower half is stored as the bits of a non-negative `f64`, which sort like its value.
     pub(super) turn_and_share: u128,
-    /// Upper half: number of allocations, so that tied nodes alternate. Lower half: name order.
+    /// Tie-breakers. Upper half: the number of allocations so far, so that tied nodes take turns. Lower half: the
+    /// position in name order.
     pub(super) served_and_place: u128,
 }
 
@@ -31,7 +32,7 @@ fn pair(first: u64, second: u64) -> u128 {
 }
 
 impl RoleTree {
-    /// Brings all ranks up to date with the cluster's total.
+    /// Re-sorts all nodes if a change of the cluster's total resources may have changed the order of shares.
     pub(in super::super) fn refresh(&mut self) {
         if self.cluster.rescale() {
             let ids = Vec::from_iter(self.nodes.iter().map(|(at, _)| NodeId(at as u32)));
@@ -68,7 +69,8 @@ impl RoleTree {
         ControlFlow::Continue(())
     }
 
-    /// Descends to the first node with several live children, or to the only live client.
+    /// Skips levels that offer no choice: descends while exactly one child wants offers, and returns the node at which
+    /// that ends.
     fn fork(&self, from: NodeId) -> NodeId {
         let mut id = from;
         while let Some(only) = self.nodes[id.at()].order.only() {
@@ -98,8 +100,8 @@ impl RoleTree {
         self.nodes.get(node.at()).is_some_and(Node::is_live)
     }
 
-    /// Moves the node to its position in its parent's allocation order, or removes it from that order if it is not
-    /// live.
+    /// Moves the node to its position in its parent's allocation order. Removes the node from that order if no
+    /// framework in its subtree wants offers.
     pub(super) fn file(&mut self, id: NodeId) {
         let node = &self.nodes[id.at()];
         if id == ROOT {
@@ -187,7 +189,8 @@ impl RoleTree {
         }
     }
 
-    /// Draws a turn, from the current virtual time, for a node that becomes live.
+    /// For the random order, draws the next turn of a node that starts to want offers, counted from its parent's
+    /// virtual time.
     fn join(&mut self, id: NodeId) {
         let node = &self.nodes[id.at()];
         let time = self.nodes[node.parent.at()].time;

@@ -1,4 +1,4 @@
-//! Siblings in the order of their ranks.
+//! A sorted collection of sibling nodes in the role tree.
 
 use std::collections::btree_map::{self, BTreeMap};
 use std::collections::vec_deque::{self, VecDeque};
@@ -7,12 +7,12 @@ use std::iter::Peekable;
 use super::NodeId;
 use super::order::Rank;
 
-/// An ordered collection of siblings. Machines are usually similar, so a served node usually moves to the end. Ranks
-/// that arrive in ascending order are therefore kept in a queue, whose ends take constant time; the rest go into a
-/// B-tree.
+/// Sibling nodes, sorted by rank. Machines are usually similar, so a node that gets an offer usually moves from the
+/// front to the end. Ranks that arrive in ascending order are therefore kept in a queue, where both steps take constant
+/// time. All other ranks go into a B-tree.
 #[derive(Debug, Default)]
 pub(super) struct Siblings {
-    /// Entries removed from the middle remain as tombstones (`None`).
+    /// Entries that were inserted in ascending order. An entry removed from the middle remains as a tombstone (`None`).
     queue: VecDeque<(Rank, Option<NodeId>)>,
     /// Number of tombstones. The first and last entries of the queue are never tombstones.
     gaps: usize,
@@ -82,7 +82,7 @@ impl Siblings {
     }
 }
 
-/// See [`Siblings::iter`].
+/// Iterator over siblings in allocation order, returned by [`Siblings::iter`].
 pub(super) struct Iter<'a> {
     queue: Peekable<vec_deque::Iter<'a, (Rank, Option<NodeId>)>>,
     tree: Peekable<btree_map::Iter<'a, Rank, NodeId>>,

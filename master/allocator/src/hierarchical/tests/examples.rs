@@ -348,7 +348,7 @@ fn shared_volume_is_in_one_offer_at_a_time() {
     assert_eq!(lines, ["f web s cpus:2; disk(web)[volume v]<shared>:10; mem:128"]);
     let agent = AgentId::from("s");
     let offered = (room(2, 128) + shared_volume().into()).allocate("web");
-    // A task of f uses the volume and half of the rest; the other half is declined.
+    // A task of framework f uses the volume and half of the other resources; f declines the other half.
     allocator.offer_ended(at(10), &agent, &offered);
     recover(&mut allocator, at(10), "f", "s", &room(1, 64).allocate("web"), Some(MS * 1000));
     let lines = allocate(&mut allocator, at(20));
@@ -360,7 +360,7 @@ fn shared_volume_is_in_one_offer_at_a_time() {
     recover(&mut allocator, at(30), "f", "s", &copy, None);
     recover(&mut allocator, at(30), "f", "s", &copy, None);
     allocator.check_invariants().unwrap();
-    // The volume is still offered to g.
+    // The volume is offered to framework g although f's tasks use it.
     recover(&mut allocator, at(30), "f", "s", &room(1, 64).allocate("web"), None);
     let lines = allocate(&mut allocator, at(2000));
     assert_eq!(lines, ["f web s cpus:1; mem:64"]);
@@ -497,7 +497,7 @@ fn equal_volumes_keep_their_own_paths_in_offers() {
     assert_eq!(BTreeMap::from_iter(paths), BTreeMap::from([of("s1", "one"), of("s2", "other")]));
 }
 
-/// Regular expressions of one framework that match no agent must not hold up the master.
+/// Expensive regular expressions in one framework's constraints must not block the master, even if they match no agent.
 #[test]
 fn expensive_constraints_shorten_passes() {
     let predicate = Predicate::TextMatches(TextMatches { regex: r"[a-f]+-[0-9]+x".to_owned() });

@@ -52,7 +52,7 @@ fn reproduces_example_from_drf_paper() {
     // Section 4.1: 9 CPUs and 18 GB; A's tasks take 1 CPU and 4 GB, B's 3 CPUs and 1 GB.
     let demands = [(1, 4096), (3, 1024)];
     assert_eq!(fill((9, 18 * 1024), &demands, &[1, 1]), [3, 2]);
-    // With three times the weight A goes first until its memory is full: 4 tasks are 16 of 18 GB.
+    // With three times the weight, A is served first until memory runs out: its 4 tasks use 16 of the 18 GB.
     assert_eq!(fill((9, 18 * 1024), &demands, &[3, 1]), [4, 1]);
 }
 
@@ -75,7 +75,7 @@ proptest! {
     fn allocation_has_sharing_incentive(demands in prop::collection::vec(demand(), 2..5)) {
         let tasks = fill(TOTAL, &demands, &vec![1; demands.len()]);
         for (user, demand) in demands.iter().enumerate() {
-            // Every other user may be ahead by one task.
+            // Tasks are indivisible, so allow every other user to be ahead by one task.
             let ahead = |of: fn(&Demand) -> u32| demands.iter().map(of).sum::<u32>() - of(demand);
             let part = |total: u32, ahead: u32| (total / demands.len() as u32).saturating_sub(ahead);
             let part = (part(TOTAL.0, ahead(|d| d.0)), part(TOTAL.1, ahead(|d| d.1)));

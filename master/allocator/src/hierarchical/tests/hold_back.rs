@@ -56,7 +56,7 @@ fn holds_back_agent_after_waiting_time() {
 #[test]
 fn hold_back_expires_and_has_cooldown() {
     let mut a = contended(Some(Duration::from_secs(10)));
-    // The other tasks never end.
+    // In this test, the remaining tasks never end, so the agent never becomes entirely free.
     for second in [1, 11] {
         recover(&mut a, at(second * 1000), "small", "s1", &room(1, 100).allocate("r"), None);
         let offers = allocate(&mut a, at(second * 1000));

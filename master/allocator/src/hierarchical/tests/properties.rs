@@ -132,7 +132,8 @@ fn conversion(role: &str, back: bool) -> Conversion {
     if back { step.reversed() } else { step }
 }
 
-/// Replays events, tracking allocations and refusals independently of the allocator.
+/// Applies test events to an allocator, and tracks allocations and refusals separately to check the allocator's
+/// results.
 struct Play {
     allocator: HierarchicalAllocator,
     ms: u64,
@@ -344,8 +345,8 @@ proptest! {
         let mut reference = Reference::default();
         let mut known = BTreeSet::new();
         for event in &events {
-            // Leaving a role resets the allocation count in the allocator but not in the reference, so no framework
-            // leaves here.
+            // When a framework leaves a role, the allocator resets its allocation count but the reference
+            // implementation does not. So this test skips events in which a framework would leave a role.
             if let Event::AddFramework { framework, .. } = event
                 && !known.insert(*framework)
             {
@@ -384,7 +385,8 @@ proptest! {
                 let from = play.log.len();
                 play.allocate()?;
                 let time = format!("{} ", play.ms);
-                // The allocator chooses the order of agents; the recipients must match the reference.
+                // The allocator may visit agents in any order, but each agent must go to the same framework as in the
+                // reference implementation.
                 for line in &play.log[from..] {
                     let line = line.trim_start_matches(&time);
                     let agent = line.split(' ').nth(2).unwrap_or_default();

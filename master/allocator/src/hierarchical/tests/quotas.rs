@@ -79,12 +79,13 @@ fn a_guarantee_is_served_first_and_kept_free() {
     framework(&mut allocator, "g", "b");
     add_agent(&mut allocator, at(0), "s1", room(4, 64));
     add_agent(&mut allocator, at(0), "s2", room(4, 64));
-    // 8 CPUs are free, and 6 are guaranteed.
+    // 8 CPUs are free and 6 are guaranteed to another role, so only 2 are offered.
     let lines = allocate(&mut allocator, at(0));
     assert_eq!(lines, ["g b s1 cpus:2; mem:64", "g b s2 mem:64"]);
     framework(&mut allocator, "f", "a");
     assert_eq!(allocate(&mut allocator, at(10)), ["f a s1 cpus:2", "f a s2 cpus:4"]);
-    // The guarantee is met, so new resources are allocated by share, and b holds most of the memory.
+    // The guarantee is met, so new resources go to the role with the smaller share. Role b holds most of the memory, so
+    // it comes last.
     add_agent(&mut allocator, at(20), "s3", room(4, 64));
     let lines = allocate(&mut allocator, at(30));
     assert_eq!(lines, ["f a s3 cpus:4; mem:64"]);
@@ -97,7 +98,7 @@ fn releases_headroom_when_other_agents_cover_guarantee() {
     framework(&mut allocator, "g", "b");
     add_agent(&mut allocator, at(0), "s1", room(4, 0));
     assert_eq!(allocate(&mut allocator, at(0)), [""; 0]);
-    // Withheld agents are revisited once more is free than the guarantees need.
+    // Resources that were withheld for the guarantee are offered once other agents have enough free to cover it.
     add_agent(&mut allocator, at(10), "s2", room(4, 0));
     assert_eq!(allocate(&mut allocator, at(20)), ["g b s1 cpus:4"]);
     allocator.set_quota(at(30), "a", Quota::default());
@@ -200,8 +201,8 @@ fn free(given: &[Allocation], agents: &[(AgentId, Resources)]) -> i64 {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
-    /// No offer exceeds a limit or uses headroom for another role's guarantee. In the end, every role has received all
-    /// that the quotas allow.
+    /// No offer exceeds a limit or takes resources that another role's guarantee needs. In the end, every role has
+    /// received all that the quotas allow.
     #[test]
     fn offers_respect_quotas(
         sorter in super::properties::sorter(),

@@ -15,7 +15,7 @@ impl Agent {
         &self.id
     }
 
-    /// Returns the agent's description; only its identity if the agent is unreachable.
+    /// Returns the `AgentInfo`. For an unreachable agent it has only the hostname, port and id.
     pub(crate) fn info(&self) -> &v1::AgentInfo {
         &self.info
     }
@@ -41,13 +41,14 @@ impl Agent {
         &self.confirmed
     }
 
-    /// Returns whether an operation failed. Tasks may then hold resources, such as a reservation, that were never
-    /// created.
+    /// Returns whether an operation on the agent failed. Tasks may then hold resources, such as a reservation, that
+    /// were never created.
     pub(crate) fn is_doubtful(&self) -> bool {
         self.doubtful
     }
 
-    /// Returns the log position that must be committed before the agent is sent messages or is offered.
+    /// Returns the log position that must be committed before the master sends messages to the agent or offers its
+    /// resources.
     pub(crate) fn admitted(&self) -> Position {
         self.admitted
     }
@@ -77,7 +78,8 @@ impl Agent {
         self.ending.values()
     }
 
-    /// Returns whether the agent reports the end of a removed framework's tasks. Earlier releases do not.
+    /// Returns whether the agent reports when the tasks of a removed framework have ended. Agents of earlier releases
+    /// do not.
     pub(crate) fn reports_ended_frameworks(&self) -> bool {
         self.reports_ended_frameworks
     }

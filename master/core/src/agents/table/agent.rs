@@ -21,7 +21,7 @@ pub(crate) struct Agent {
     pub(in crate::agents) id: AgentId,
     /// The agent's description. For an unreachable agent, only the fields that [`identity`] keeps.
     pub(in crate::agents) info: v1::AgentInfo,
-    /// Bytes that the agent takes of its principal's budget.
+    /// Memory that this record is charged to its principal's budget, in bytes.
     pub(super) bytes: usize,
     pub(in crate::agents) version: String,
     pub(in crate::agents) boot_id: String,
@@ -35,30 +35,31 @@ pub(crate) struct Agent {
     pub(in crate::agents) operations: OperationsOfAgent,
     /// Connection of the agent, if there is one.
     pub(super) link: Option<LinkId>,
-    /// Log position that must be committed before the agent is sent messages or is offered.
+    /// Log position that must be committed before the master sends messages to the agent or offers its resources.
     pub(in crate::agents) admitted: Position,
     pub(in crate::agents) registered_unix_ns: i64,
-    /// Position of the last launch or operation that was sent.
+    /// Sequence position of the last launch or operation that was sent to the agent.
     pub(in crate::agents) last_launch: LaunchPosition,
     pub(in crate::agents) ping_due_ns: u64,
     /// True if any message arrived since the last ping was sent.
     pub(in crate::agents) heard: bool,
-    /// Number of ping intervals in a row in which nothing arrived.
+    /// Number of consecutive ping intervals without any message from the agent.
     pub(in crate::agents) silent_intervals: u32,
-    /// Place in the queue of agents to be marked unreachable.
+    /// The agent's position in the queue of agents to be marked unreachable, if it is queued.
     pub(super) removal: Option<Ticket>,
     /// Monotonic time at which a disconnected agent is marked unreachable.
     pub(in crate::agents) reregister_due_ns: Option<u64>,
-    /// Time since which the agent is connected or disconnected.
+    /// Time at which the agent last connected or disconnected.
     pub(super) since_unix_ns: i64,
     /// Time since which the agent is unreachable.
     pub(super) unreachable_since_unix_ns: Option<i64>,
-    /// Time since which the agent is disconnected, if it may be removed to make room for other agents of its principal.
+    /// Time at which the agent disconnected. `None` if its record must not be dropped to make room for other agents of
+    /// its principal.
     pub(super) away_since_unix_ns: Option<i64>,
     pub(super) tasks: BTreeSet<(FrameworkId, TaskId)>,
     /// Executors that have not ended. They hold their own resources, in addition to the resources of their tasks.
     pub(in crate::agents) executors: BTreeMap<ExecutorKey, Executor>,
-    /// Resources of tasks and executors whose framework was removed, until the agent reports their end.
+    /// Resources that the tasks and executors of removed frameworks hold until the agent reports that they have ended.
     pub(in crate::agents) ending: BTreeMap<FrameworkId, Resources>,
     /// True if the agent reports when the tasks of a removed framework have ended. Agents of earlier releases do not.
     pub(in crate::agents) reports_ended_frameworks: bool,
@@ -66,7 +67,7 @@ pub(crate) struct Agent {
     /// Address that the agent reports. Together with the hostname it identifies the machine in the maintenance
     /// schedule. Empty until the agent has registered.
     pub(in crate::agents) ip: String,
-    /// An operator deactivated the agent: its resources are not offered.
+    /// True if an operator deactivated the agent, so that its resources are not offered.
     pub(in crate::agents) deactivated: bool,
     /// Principal that registered the agent, if it is known. No other principal can register under this id.
     pub(super) principal: Option<Arc<str>>,
@@ -75,7 +76,8 @@ pub(crate) struct Agent {
 }
 
 impl Agent {
-    /// Creates an agent without workloads. `total_resources` is its total after operations, or empty if unchanged.
+    /// Creates an agent without tasks. `total_resources` lists its resources including dynamic reservations and
+    /// volumes, and is empty if they equal the configured resources.
     pub(crate) fn new(
         id: AgentId,
         info: v1::AgentInfo,
@@ -117,7 +119,7 @@ impl Agent {
         }
     }
 
-    /// Inherits the workloads and the operator-set state from the record that preceded reregistration.
+    /// Takes over the tasks, executors, operations and drain state from the agent's record before it reregistered.
     pub(crate) fn inherit_from(&mut self, before: Self) {
         self.tasks = before.tasks;
         self.operations = before.operations;
@@ -127,12 +129,13 @@ impl Agent {
         self.drain = before.drain;
     }
 
-    /// Inherits the tasks of the previous record when the registry updates the agent.
+    /// Takes over the tasks from the agent's previous record, when a follower applies a new registry entry for the
+    /// agent.
     pub(crate) fn keep_tasks(&mut self, before: Self) {
         self.tasks = before.tasks;
     }
 
-    /// Returns the link, if the agent is connected.
+    /// Returns the connection, if the agent is connected.
     pub(crate) fn link(&self) -> Option<LinkId> {
         self.link
     }
@@ -145,7 +148,7 @@ impl Agent {
         self.unreachable_since_unix_ns
     }
 
-    /// Returns whether the agent waits for its turn to be marked unreachable.
+    /// Returns whether the agent is in the rate-limited queue of agents to be marked unreachable.
     pub(crate) fn awaits_removal(&self) -> bool {
         self.removal.is_some()
     }
@@ -160,7 +163,8 @@ impl Agent {
         self.principal.as_ref()
     }
 
-    /// Returns whether the agent can be forgotten safely: it has no workloads and is not deactivated.
+    /// Returns whether the agent's record can be dropped safely: the agent has no tasks, executors or operations and is
+    /// not deactivated.
     pub(crate) fn may_be_forgotten(&self) -> bool {
         self.tasks.is_empty()
             && self.executors.is_empty()
@@ -168,8 +172,8 @@ impl Agent {
             && !self.deactivated
     }
 
-    /// Returns what the allocator needs to know of the agent. Without a fault domain, agent and master are taken to be
-    /// in the same region.
+    /// Returns the agent's properties for the allocator. If the agent or the master has no fault domain, both count as
+    /// being in the same region.
     pub(crate) fn options(&self, master: Option<&v1::DomainInfo>) -> AgentOptions {
         let fault_domain = |domain: &v1::DomainInfo| domain.fault_domain.clone();
         let own = self.info.domain.as_ref().and_then(fault_domain);
@@ -203,7 +207,7 @@ impl Agent {
         self.bytes = size::of_agent(&self.info, &[]);
     }
 
-    /// Returns the confirmed total if operations have changed it, or an empty list if it equals the configured
+    /// Returns the total resources that the agent has confirmed, or an empty list if they equal its configured
     /// resources.
     pub(crate) fn changed_total(&self) -> Vec<v1::Resource> {
         let configured = Resources::from_proto(&self.info.resources).unwrap_or_default();

@@ -1,9 +1,9 @@
-//! Memory that the agents of one principal may take.
+//! Limits on the master's memory that the agents of one principal may use.
 //!
-//! One credential can register any number of agents, and each stays known for weeks after it has disconnected.
-//! Therefore the agents of a principal share a budget. If it is used up, the master forgets the agent that has
-//! no tasks and has been disconnected longest. If there is no such agent, the master refuses the new agent. A known
-//! agent that runs something is neither forgotten nor refused.
+//! One credential can register any number of agents, and each agent's record stays for weeks after it has disconnected.
+//! Therefore the agents of a principal share a memory budget. If the budget is used up, the master drops the record of
+//! the idle agent that has been disconnected longest. If there is no such agent, the master rejects the new agent. A
+//! known agent that runs tasks is neither dropped nor rejected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,11 +19,11 @@ use crate::invariants::Violation;
 /// registry. So one principal cannot evict the agents of another principal.
 const BYTES_MAX: usize = 1000 << 20;
 
-/// Rate limit for the new agents of a principal, in bytes of its budget per second: about 700 agents per second. The
-/// limit is a token bucket whose burst size is the whole budget.
+/// Rate limit for registering new agents of one principal, measured in bytes of memory budget per second. It allows
+/// about 700 agents per second. The limit is a token bucket whose burst size is the whole budget.
 const NEW_BYTES_PER_SECOND: u64 = 12 << 20;
 
-/// Agents by the principal that registered them. Agents that were not authenticated count together.
+/// Memory budgets of agents, by the principal that registered them. Unauthenticated agents share one budget.
 #[derive(Debug)]
 pub(super) struct AgentBudgets {
     by_principal: BTreeMap<Option<Arc<str>>, Budget>,
@@ -33,7 +33,7 @@ pub(super) struct AgentBudgets {
 #[derive(Debug, Default, PartialEq)]
 struct Budget {
     bytes: usize,
-    /// Disconnected agents that may be forgotten; the longest disconnected comes first.
+    /// Disconnected agents whose records may be dropped to make room, with the time of disconnection, oldest first.
     away: BTreeSet<(i64, AgentId)>,
     /// Monotonic time at which the token bucket that limits the principal's new agents is full again.
     rested_ns: u64,
@@ -52,7 +52,7 @@ impl AgentBudgets {
         budget.away.extend(agent.away_since_unix_ns.map(|since| (since, agent.id.clone())));
     }
 
-    /// Subtracts an agent, which must be unchanged since it was added.
+    /// Subtracts an agent from its principal's budget. The agent must not have changed since it was added.
     pub(super) fn remove(&mut self, agent: &Agent) {
         let Some(budget) = self.by_principal.get_mut(&agent.principal) else { return };
         budget.bytes = budget.bytes.saturating_sub(agent.bytes);
@@ -121,8 +121,8 @@ impl Agents {
         Ok(())
     }
 
-    /// Returns the next agent to forget so that the principal has `bytes` free for a registering agent. Returns `None`
-    /// if enough is free, and an error if no agent can be forgotten.
+    /// Returns the next agent whose record to drop so that the principal has `bytes` free for a registering agent.
+    /// Returns `None` if enough is free, and an error if no record can be dropped.
     pub(crate) fn next_to_forget(
         &mut self,
         known: Option<&AgentId>,
@@ -144,7 +144,7 @@ impl Agents {
                 ));
             };
             let Some(agent) = self.by_id.get_mut(&id) else { continue };
-            // An agent that cannot be forgotten is also taken off the `away` list, so that later searches skip it.
+            // The agent leaves the `away` list even if its record must be kept, so that later searches skip it.
             agent.away_since_unix_ns = None;
             if agent.may_be_forgotten() {
                 return Ok(Some(id));
@@ -153,13 +153,13 @@ impl Agents {
         Ok(None)
     }
 
-    /// Forgets the budgets of principals that have no agents and have not registered any lately.
+    /// Removes the budgets of principals that have no agents and have not registered any recently.
     pub(crate) fn prune_budgets(&mut self, now: Now) {
         let is_used = |budget: &Budget| budget.bytes > 0 || budget.rested_ns > now.mono_ns;
         self.budgets.by_principal.retain(|_, budget| is_used(budget));
     }
 
-    /// Budget of each principal, in bytes.
+    /// Returns the size of each principal's budget, in bytes, so that tests can change it.
     #[cfg(test)]
     pub(crate) fn budget_bytes_max(&mut self) -> &mut usize {
         &mut self.budgets.bytes_max

@@ -1,4 +1,4 @@
-//! The queue of agents that are to be marked unreachable, one after the other.
+//! The queue of agents that are to be marked unreachable at a limited rate.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,8 @@ use super::Agents;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Ticket(u64);
 
-/// The queue. It holds each agent at most once, so the number of agents bounds its length.
+/// Agents to be marked unreachable, in order. Each agent is queued at most once, so the number of agents bounds the
+/// length.
 #[derive(Debug, Default)]
 pub(super) struct Removals {
     queue: BTreeMap<Ticket, AgentId>,
@@ -36,7 +37,7 @@ impl Removals {
 }
 
 impl Agents {
-    /// Queues the agent. Returns false if it is already queued or unreachable.
+    /// Queues the agent to be marked unreachable. Returns false if it is already queued or unreachable.
     pub(crate) fn schedule_removal(&mut self, id: &AgentId) -> bool {
         let Some(agent) = self.by_id.get_mut(id) else { return false };
         if agent.removal.is_some() || agent.unreachable_since_unix_ns.is_some() {
@@ -46,7 +47,7 @@ impl Agents {
         true
     }
 
-    /// Dequeues the agent. Returns false if it was not queued.
+    /// Takes the agent off the queue of agents to be marked unreachable. Returns false if it was not queued.
     pub(crate) fn cancel_removal(&mut self, id: &AgentId) -> bool {
         let ticket = self.by_id.get_mut(id).and_then(|agent| agent.removal.take());
         ticket.map(|ticket| self.removals.remove(ticket)).is_some()

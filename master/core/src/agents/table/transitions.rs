@@ -24,7 +24,7 @@ impl Agent {
         self.admitted = self.admitted.max(position);
     }
 
-    /// Returns the position for the next launch or operation that the leader of `term` sends.
+    /// Returns the sequence position for the next launch or operation that the leader of `term` sends to the agent.
     pub(crate) fn next_launch(&mut self, term: u64) -> LaunchPosition {
         let previous = if self.last_launch.term == term { self.last_launch.sequence } else { 0 };
         self.last_launch = LaunchPosition { term, sequence: previous.saturating_add(1) };
@@ -42,7 +42,8 @@ impl Agent {
     pub(crate) fn confirm_operation(&mut self, steps: &[Conversion]) {
         match self.confirmed.convert(steps) {
             Ok(confirmed) => self.confirmed = confirmed,
-            // The result does not match the agent's known resources. Its next registration corrects them.
+            // The operation does not apply to the agent's resources as the master knows them. The agent's next
+            // registration corrects them.
             Err(_) => self.doubtful = true,
         }
     }
@@ -69,7 +70,8 @@ impl Agent {
         self.executors.remove(key)
     }
 
-    /// Keeps resources of a removed framework allocated until [`take_ending`](Self::take_ending).
+    /// Keeps the resources of a removed framework allocated while its tasks shut down.
+    /// [`take_ending`](Self::take_ending) releases them.
     pub(crate) fn add_ending(&mut self, framework: &FrameworkId, resources: &Resources) {
         *self.ending.entry(framework.clone()).or_default() += resources;
     }
@@ -79,17 +81,18 @@ impl Agent {
         self.ending.remove(framework)
     }
 
-    /// Replaces the resources of removed frameworks with those that the agent reports at its registration.
+    /// Replaces the resources that removed frameworks still hold with the amounts that the agent reports at
+    /// registration.
     pub(crate) fn replace_ending(&mut self, ending: BTreeMap<FrameworkId, Resources>) {
         self.ending = ending;
     }
 
-    /// Returns the list of offers, which only the table of offers can change.
+    /// Returns the agent's outstanding offers for modification. Only `Offers` can add or remove entries.
     pub(crate) fn offers_mut(&mut self) -> &mut OfferIds {
         &mut self.offers
     }
 
-    /// Returns the list of operations, which only the table of operations can change.
+    /// Returns the agent's operations for modification. Only `Operations` can add or remove entries.
     pub(crate) fn operations_mut(&mut self) -> &mut OperationsOfAgent {
         &mut self.operations
     }

@@ -1,9 +1,9 @@
-//! Memory that the frameworks of one principal may take, with their tasks and executors.
+//! Limits on the master's memory that the frameworks of one principal may use, including their tasks and executors.
 //!
-//! The master stores the descriptions of frameworks and tasks. Each message has a limit (`size`), but a client can
-//! subscribe any number of frameworks and launch thousands of small tasks with long descriptions. Therefore all
-//! frameworks of a principal share a budget. When it is used up, new frameworks and tasks are rejected; existing
-//! frameworks and tasks stay.
+//! The master stores the descriptions of frameworks and tasks. The module `size` limits each single message, but a
+//! client can subscribe any number of frameworks and launch thousands of small tasks with long descriptions. Therefore
+//! all frameworks of a principal share a memory budget. When it is used up, new frameworks and tasks are rejected;
+//! existing frameworks and tasks stay.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,8 @@ use crate::size;
 use crate::tasks::Task;
 use crate::validation::ConstraintsOfRoles;
 
-/// Budget of each principal, in bytes: enough for 10,000 frameworks and 800,000 tasks with 1 KiB of description each.
+/// Memory budget of each principal, in bytes: enough for 10,000 frameworks and 800,000 tasks with 1 KiB of description
+/// each.
 const BYTES_MAX: usize = 1 << 30;
 
 /// Maximum number of unknown frameworks, and of their roles, that one agent may report after the registry was lost. The
@@ -28,28 +29,28 @@ const RETURNED_ROLES_MAX: usize = 20_000;
 /// Fixed memory overhead of a framework: its streams, queues and timers.
 const FRAMEWORK_BYTES: usize = 16 << 10;
 
-/// Memory of the framework's entry in the allocator, per level of a role.
+/// Memory that the allocator needs for each level of a framework's role, in bytes. The role `eng/web` has two levels.
 const ROLE_BYTES: usize = 1 << 10;
 
-/// Returns the memory of a framework's roles. Each ancestor of a role has an entry, too, with copies of its name.
+/// Returns the memory that the allocator needs for a framework's roles, in bytes. Each ancestor of a role also has an
+/// entry, with copies of its name.
 fn roles_bytes(info: &v1::FrameworkInfo) -> usize {
     roles_of(info).iter().map(|role| role.split('/').count() * (ROLE_BYTES + 2 * role.len())).sum()
 }
 
-/// Memory that frameworks take, by the principal that subscribed them. Frameworks of callers that were not
-/// authenticated count together.
+/// Memory that frameworks use, by the principal that subscribed them. Unauthenticated frameworks share one budget.
 #[derive(Debug)]
 pub(super) struct FrameworkBudgets {
     by_principal: BTreeMap<Option<String>, usize>,
     bytes_max: usize,
 }
 
-/// Bytes that a framework takes of its principal's budget.
+/// Memory that a framework is charged to its principal's budget, in bytes.
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct FrameworkBytes {
     /// Size of the FrameworkInfo and the offer constraints.
     own: usize,
-    /// The FrameworkInfo's part of `own`.
+    /// Size of the FrameworkInfo alone, which `own` includes.
     pub(super) info: usize,
     /// Size of the framework's tasks, executors and operations.
     tasks: usize,
@@ -81,7 +82,7 @@ impl FrameworkBudgets {
             framework.bytes.total();
     }
 
-    /// Subtracts a framework, which must be unchanged since it was added.
+    /// Subtracts a framework from its principal's budget. The framework must not have changed since it was added.
     pub(super) fn remove(&mut self, framework: &Framework) {
         let Some(used) = self.by_principal.get_mut(&framework.principal) else { return };
         *used = used.saturating_sub(framework.bytes.total());
@@ -97,7 +98,7 @@ impl FrameworkBudgets {
         self.add(framework);
     }
 
-    /// Charges a task or executor to the principal's budget and to the framework's `own` count.
+    /// Adds the size of a task or executor to the principal's budget and to `own`, the framework's total.
     pub(super) fn keep(
         &mut self,
         principal: &Option<String>,
@@ -110,7 +111,7 @@ impl FrameworkBudgets {
         }
     }
 
-    /// Releases the bytes of a task or executor.
+    /// Subtracts the size of a task or executor from the principal's budget and from `own`, the framework's total.
     pub(super) fn forget(
         &mut self,
         principal: &Option<String>,
@@ -163,8 +164,8 @@ impl Frameworks {
         if more == 0 { Ok(()) } else { self.budgets.check(owner, more) }
     }
 
-    /// Checks whether the master may keep the descriptions of tasks that are to be launched, and of an executor that is
-    /// to be started for them.
+    /// Checks that the principal's memory budget has room for the tasks to be launched, and for their executor if it is
+    /// new.
     pub(crate) fn check_task_budget<'a>(
         &self,
         framework: &FrameworkId,
@@ -263,7 +264,7 @@ impl Frameworks {
         }
     }
 
-    /// Budget of each principal, in bytes.
+    /// Returns the size of each principal's budget, in bytes, so that tests can change it.
     #[cfg(test)]
     pub(crate) fn budget_bytes_max(&mut self) -> &mut usize {
         &mut self.budgets.bytes_max

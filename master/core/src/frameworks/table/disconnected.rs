@@ -13,8 +13,8 @@ use super::{Framework, Frameworks};
 /// Maximum number of disconnected frameworks per principal.
 pub(crate) const DISCONNECTED_MAX: usize = 1000;
 
-/// Disconnected frameworks by the principal that subscribed them; the longest disconnected comes first. Frameworks of
-/// callers that were not authenticated count together.
+/// Disconnected frameworks by the principal that subscribed them, in order of disconnection. Unauthenticated frameworks
+/// share one list.
 #[derive(Debug, Default)]
 pub(super) struct Disconnected {
     by_principal: BTreeMap<Option<String>, BTreeSet<(u64, FrameworkId)>>,
@@ -40,7 +40,8 @@ impl Disconnected {
 }
 
 impl Frameworks {
-    /// Returns the disconnected frameworks of a principal if it has too many; the longest disconnected comes first.
+    /// Returns the disconnected frameworks of a principal in order of disconnection, or nothing if the principal is
+    /// within `DISCONNECTED_MAX`.
     pub(crate) fn surplus_disconnected(
         &self,
         principal: &Option<String>,

@@ -24,11 +24,11 @@ pub(crate) struct Framework {
     pub(in crate::frameworks) id: FrameworkId,
     pub(super) info: v1::FrameworkInfo,
     pub(super) principal: Option<String>,
-    /// Bytes that the framework takes of its principal's budget.
+    /// Memory that the framework is charged to its principal's budget.
     pub(super) bytes: FrameworkBytes,
-    /// Derived from `info`.
+    /// The roles to which the framework is subscribed, derived from `info`.
     pub(super) roles: BTreeSet<String>,
-    /// Empty until the framework subscribes.
+    /// The framework's offer constraints. They are not persisted, so they are empty until the framework subscribes.
     pub(in crate::frameworks) offer_constraints: Arc<OfferConstraints>,
     /// Stream of events, while the framework is connected.
     pub(super) stream: Option<StreamId>,
@@ -38,10 +38,10 @@ pub(crate) struct Framework {
     pub(in crate::frameworks) failover_due_ns: Option<u64>,
     /// Monotonic time since which the framework is disconnected.
     pub(super) disconnected_ns: Option<u64>,
-    /// The framework is known from the registry or from an agent, and has not subscribed yet.
+    /// True if the framework is known from the registry or from an agent, and has not subscribed to this master yet.
     pub(in crate::frameworks) recovered: bool,
     pub(in crate::frameworks) registered_unix_ns: i64,
-    /// Time of the newest subscription, if it was not the first.
+    /// Time of the latest resubscription, if any.
     pub(in crate::frameworks) reregistered_unix_ns: Option<i64>,
     /// Log position that must be committed before SUBSCRIBED is sent.
     pub(in crate::frameworks) admitted: Position,
@@ -81,7 +81,8 @@ impl Framework {
         }
     }
 
-    /// Inherits the tasks of the previous record when the registry updates the framework.
+    /// Takes over the tasks from the framework's previous record, when a follower applies a new registry entry for the
+    /// framework.
     pub(crate) fn keep_tasks(&mut self, before: Self) {
         self.tasks = before.tasks;
     }
@@ -105,7 +106,7 @@ impl Framework {
         &self.operations
     }
 
-    /// Returns the list of offers, which only the table of offers can change.
+    /// Returns the framework's outstanding offers for modification. Only `Offers` can add or remove entries.
     pub(crate) fn offers_mut(&mut self) -> &mut OfferIds {
         &mut self.offers
     }
@@ -115,7 +116,7 @@ impl Framework {
         self.registered_unix_ns = record.since_unix_ns;
     }
 
-    /// Returns the update that writes the framework's current state to the view.
+    /// Returns the update that writes the framework's current state to the API view.
     pub(crate) fn to_view(&self) -> ViewChange {
         let connected = self.stream.is_some();
         ViewChange::Framework {
@@ -190,7 +191,7 @@ impl Framework {
         of_tasks.chain(self.executors.iter().map(|(agent, _)| agent)).collect()
     }
 
-    /// Returns the memory of the FrameworkInfo.
+    /// Returns the memory that the FrameworkInfo uses, in bytes.
     pub(crate) fn info_bytes(&self) -> usize {
         self.bytes.info
     }
@@ -249,8 +250,8 @@ pub(crate) fn has_capability(info: &v1::FrameworkInfo, capability: Capability) -
     info.capabilities.iter().any(|c| c.r#type == Some(capability as i32))
 }
 
-/// The roles a framework subscribes in: `roles` for a MULTI_ROLE framework, else `role`
-/// (`*` when unset).
+/// Returns the roles of a framework: the field `roles` if it has the MULTI_ROLE capability, otherwise the field `role`
+/// (`*` if unset).
 pub(crate) fn roles_of(info: &v1::FrameworkInfo) -> BTreeSet<String> {
     if has_capability(info, Capability::MultiRole) {
         info.roles.iter().cloned().collect()

@@ -19,7 +19,7 @@ use crate::validation::{self, Context, ExecutorContext, Wanted};
 /// Protobuf tag of the field `TaskInfo.executor`: number 5, length-delimited.
 const TASK_INFO_EXECUTOR: u8 = 5 << 3 | 2;
 
-/// A task, and the bytes that it was received as.
+/// A decoded task, and its original encoded bytes if they are available.
 pub(super) type Received = (v1::TaskInfo, Option<Bytes>);
 
 /// Validated tasks for one executor.
@@ -229,7 +229,8 @@ impl Master {
     }
 }
 
-/// Measures the tasks of a group. Each task is sent with the executor, even if the framework omitted it.
+/// Checks the size limits for the tasks of a group and returns the ACCEPT's total size. Each task counts with the
+/// executor, because the master adds the executor to tasks that omit it.
 fn measure_group(
     transaction: &AcceptTransaction,
     tasks: &[v1::TaskInfo],

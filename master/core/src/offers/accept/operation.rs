@@ -1,5 +1,5 @@
-//! Resource operations in an ACCEPT. Each is validated and applied speculatively, so that later operations of the same
-//! ACCEPT see its result.
+//! Resource operations in an ACCEPT, such as RESERVE and CREATE. Each is validated and applied before the agent
+//! confirms it, so that later operations of the same ACCEPT see its result.
 
 use mezzo_proto::v1;
 use mezzo_types::{AgentId, Now, OfferId, ResourceOperation, Resources};
@@ -11,7 +11,8 @@ use crate::validation;
 /// Maximum number of unacknowledged operations per framework. Each is stored in the log and on an agent.
 const OPERATIONS_MAX: usize = 10_000;
 
-/// Maximum memory of an agent's unacknowledged operations. They must fit into its registration of 64 MiB.
+/// Maximum memory of an agent's unacknowledged operations. The agent reports them in its registration message, which is
+/// limited to 64 MiB.
 const AGENT_BYTES_MAX: usize = 24 << 20;
 
 /// Maximum memory of a framework's unacknowledged operations. The same limit applies to a principal's operations on one
@@ -19,7 +20,8 @@ const AGENT_BYTES_MAX: usize = 24 << 20;
 const FRAMEWORK_BYTES_MAX: usize = 16 << 20;
 
 impl Master {
-    /// Applies the operation to the remaining resources. Reports an error if the framework requested feedback.
+    /// Applies the operation to the unused resources of the offers. A failure is reported to the framework only if the
+    /// operation has an id.
     pub(super) fn operate(
         &mut self,
         now: Now,
@@ -123,7 +125,7 @@ impl Master {
                 })?;
             (left, operation.converted())
         } else {
-            // Try without allocation roles first, to keep them out of the error message.
+            // Try the conversion without allocation roles first, so that an error message does not mention them.
             transaction
                 .remaining
                 .unallocated()

@@ -13,8 +13,8 @@ use crate::master::Master;
 use crate::size::{self, ACCEPT_BYTES_MAX};
 use crate::tasks::LaunchPosition;
 
-/// The transaction of one ACCEPT: the rest of its offers, and the records and messages that are committed and sent
-/// together after its last operation.
+/// The state of one ACCEPT while it is processed: the unused resources of its offers, and the records and messages that
+/// are committed and sent together after its last operation.
 pub(super) struct AcceptTransaction {
     pub(super) framework: FrameworkId,
     pub(super) agent: AgentId,
@@ -33,7 +33,7 @@ pub(super) struct AcceptTransaction {
     pub(super) orders: Vec<master_to_agent::Message>,
     /// Total encoded size of the tasks launched so far, as they are sent to the agent.
     pub(super) task_bytes: usize,
-    /// Memory of the FrameworkInfo, of which each launch carries a copy.
+    /// Size of the FrameworkInfo in memory. Each launch message carries a copy.
     framework_bytes: usize,
 }
 
@@ -121,8 +121,9 @@ impl Master {
         let mut raw =
             if task_infos.len() == decoded { task_infos } else { Default::default() }.iter();
         for operation in operations {
-            // Consume the raw bytes for every type of operation. An operation that is not a launch can still contain
-            // tasks, and their bytes must never be sent in place of a validated task.
+            // Advance through the raw task bytes for every type of operation. An operation that is not a launch can
+            // still contain tasks. Without this step, the bytes of such a task would be sent in place of a validated
+            // task.
             let (launched, grouped) = tasks_in(&operation);
             let launched: Vec<Bytes> = raw.by_ref().take(launched).cloned().collect();
             let grouped: Vec<Bytes> = raw.by_ref().take(grouped).cloned().collect();
@@ -163,8 +164,8 @@ impl Master {
         }
     }
 
-    /// Subtracts `wanted`, which must be available, from the remaining resources. Each use of a shared volume beyond
-    /// the offered copies is charged to the framework.
+    /// Subtracts `wanted`, which must be available, from the unused resources of the offers. If more tasks use a shared
+    /// volume than the offers have copies of it, the extra copies are charged to the framework in the allocator.
     pub(super) fn take(&mut self, transaction: &mut AcceptTransaction, wanted: &Resources) {
         let more = wanted.shared().without(&transaction.remaining.shared());
         if !more.is_empty() {
@@ -198,8 +199,8 @@ impl Master {
         if is_on(Bug::MasterLaunchesEarly) {
             position = Position(0);
         }
-        // The agent is always connected here, because its offers are rescinded when its link closes. Even if a launch
-        // were not sent, the task is in the ledger, so the framework would be notified of its loss.
+        // The agent is always connected here, because its offers are rescinded when its connection closes. Even if a
+        // launch were not sent, the task is in the registry, so the framework would be notified of its loss.
         if let Some(link) = self.agents.get(&agent).and_then(|a| a.link()) {
             for order in orders {
                 self.output.send_agent(link, order, position);

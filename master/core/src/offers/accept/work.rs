@@ -10,13 +10,14 @@ use mezzo_types::OfferId;
 use crate::master::Master;
 use crate::size::{resource_bytes, resource_lists};
 
-/// Maximum number of resource visits per ACCEPT; about a tenth of a second.
+/// Maximum estimated work per ACCEPT, counted in resources scanned. This much takes about a tenth of a second.
 const WORK_MAX: usize = 1_500_000;
 
-/// Number of scans of the agent's resources per operation. Each resource in the operation adds one scan.
+/// Estimated number of times that one operation scans the agent's resources. Each resource named in the operation adds
+/// one more scan.
 const PASSES: usize = 64;
 
-/// Size of labels, in bytes, that costs as much as one resource without labels.
+/// This many bytes of reservation labels take as long to scan as one additional resource.
 const LABEL_BYTES: usize = 2048;
 
 impl Master {

@@ -1,9 +1,10 @@
 //! Registry formats ensure that masters replicate only commands and fields that all of them support.
 //!
-//! A master that applied a partly unknown command would diverge, and notice only when it leads. Every addition
-//! therefore belongs to a format, a cluster-wide version number. Masters report the newest format that they support,
-//! and the leader raises the cluster's format through the log once all of them support it. The format is never lowered.
-//! Older masters then refuse to open the store and cannot join the cluster.
+//! A master that applied a partly unknown command would end up with a different state, and would notice only after
+//! becoming the leader. Every new command or field therefore belongs to a format, a cluster-wide version number.
+//! Masters report the newest format that they support. Once all of them support a format, the leader raises the
+//! cluster's format through the log. The format is never lowered. Older masters then refuse to open the store and
+//! cannot join the cluster.
 //!
 //! | format | what came with it |
 //! |---|---|
@@ -95,7 +96,7 @@ impl Master {
         self.may(Feature::Digests)
     }
 
-    /// Returns the position that has to be committed before agents may rely on the format.
+    /// Returns the log position that must be committed before agents may use the features of the current format.
     pub(crate) fn format_since(&self) -> Position {
         self.masters.format_since
     }
@@ -141,11 +142,12 @@ impl Master {
         Ok(self.output.last_position())
     }
 
-    /// Raises the cluster's format to the newest that all masters understand.
+    /// Raises the cluster's format to the newest format that all masters support.
     fn raise_format(&mut self) {
         let common =
             self.masters.by_node.values().map(|master| master.format).min().unwrap_or_default();
-        // This master may have been removed from the list already, so apply its own limit too.
+        // This master may already have been removed from the list of masters, so also limit the format to what this
+        // release supports.
         let common = common.min(NEWEST_FORMAT);
         if common > self.masters.format {
             self.masters.format = common;

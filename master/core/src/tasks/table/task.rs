@@ -14,8 +14,8 @@ use crate::size;
 use crate::statistics::Statistics;
 use crate::tasks::from_master;
 
-/// Sequence position of a launch or operation among those sent to one agent: the leader's term, and a counter within
-/// that term.
+/// Sequence position of a launch or operation among the messages sent to one agent. It consists of the leader's raft
+/// term and a counter within that term.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LaunchPosition {
     pub(crate) term: u64,
@@ -28,7 +28,8 @@ impl From<LaunchPosition> for mezzo_proto::internal::v1::LaunchPosition {
     }
 }
 
-/// A task, from the commit of its placement until its end is acknowledged.
+/// The master's record of a task. It exists from the launch until the framework acknowledges the task's terminal
+/// update.
 #[derive(Debug)]
 pub(crate) struct Task {
     pub(crate) framework: FrameworkId,
@@ -38,22 +39,23 @@ pub(crate) struct Task {
     pub(crate) resources: Resources,
     pub(crate) launch: LaunchPosition,
     pub(crate) executor: Option<ExecutorId>,
-    /// True once the master has seen the TaskInfo, at launch or at reregistration. Only the view stores it, because it
-    /// would dominate the core's memory.
+    /// True once the master has seen the TaskInfo, at launch or when the agent reregisters. This record does not store
+    /// the TaskInfo, because it is large; only the API view keeps its fields.
     pub(crate) described: bool,
-    /// Size of the TaskInfo fields that the view stores.
+    /// Size of the TaskInfo fields that the API view stores.
     pub(super) bytes: usize,
-    /// Size of the largest status that was charged to the budget.
+    /// Size of the task's largest stored status, which is charged to the principal's memory budget.
     pub(crate) status_bytes: usize,
-    /// Newest state on the agent. It decides whether the task holds its resources.
+    /// The latest state that the agent reported. It can be ahead of `last_status`, and decides whether the task holds
+    /// its resources.
     pub(crate) state: TaskState,
     /// Newest status that was sent to the framework, acknowledged or not.
     pub(crate) last_status: Option<Arc<TaskStatus>>,
-    /// Update that waits for the framework's acknowledgement. It is sent again when the framework returns.
+    /// Update that waits for the framework's acknowledgement. It is sent again when the framework resubscribes.
     pub(super) unacknowledged: Option<Arc<TaskStatus>>,
     /// True if the stored update is truncated, so that only the agent can resend it in full.
     pub(crate) only_agent_has_update: bool,
-    /// UUID of the update that the framework acknowledged last. The agent may not know yet.
+    /// UUID of the update that the framework acknowledged last. The acknowledgement may not have reached the agent yet.
     pub(super) acknowledged: Option<Uuid16>,
     /// True while the task's resources count as allocated, normally until the agent reports a terminal state.
     pub(crate) holds_resources: bool,
@@ -61,12 +63,12 @@ pub(crate) struct Task {
     pub(crate) kill: Option<Option<v1::KillPolicy>>,
     /// Time since which the agent is unreachable.
     pub(crate) unreachable_since_unix_ns: Option<i64>,
-    /// State shown in the statistics and the view. After a failover it is `None` until the agent reports the task.
+    /// State shown in the statistics and the API view. After a failover it is `None` until the agent reports the task.
     pub(crate) counted: Option<TaskState>,
 }
 
 impl Task {
-    /// Creates a task from its placement. The details are unknown until `describe` is called.
+    /// Creates a task of which only the ids and resources are known. `describe` accounts for the remaining details.
     pub(crate) fn new(
         (framework, id): (FrameworkId, TaskId),
         agent: AgentId,
@@ -97,13 +99,13 @@ impl Task {
         }
     }
 
-    /// Marks the task as described and records the size of its description.
+    /// Records that the master has seen the TaskInfo, and the size of its stored fields.
     pub(crate) fn describe(&mut self, info: &v1::TaskInfo) {
         self.described = true;
         self.bytes = size::description_bytes(info);
     }
 
-    /// Returns the size of the description and the charged status.
+    /// Returns the memory that the task is charged to its principal's budget: its description plus its largest status.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes + self.status_bytes
     }
@@ -133,12 +135,12 @@ impl Task {
         uuid.is_some() && uuid == self.acknowledged
     }
 
-    /// Counts the task in its visible state.
+    /// Updates the per-state task metrics with the state that frameworks see.
     pub(crate) fn count(&mut self, statistics: &mut Statistics) {
         self.count_as(statistics, Some(self.visible_state()));
     }
 
-    /// Counts the task in `state`, or stops counting it for `None`.
+    /// Moves the task to `state` in the per-state task metrics. `None` removes the task from them.
     pub(crate) fn count_as(&mut self, statistics: &mut Statistics, state: Option<TaskState>) {
         let before = std::mem::replace(&mut self.counted, state);
         statistics.task_moved(before.map(|s| s as i32), state.map(|s| s as i32));
@@ -149,8 +151,8 @@ impl Task {
         self.last_status.as_ref().is_some_and(|last| mezzo_types::is_terminal(last.state()))
     }
 
-    /// Returns the final status of a task whose agent will no longer report. A reported or known terminal state is
-    /// kept; otherwise the state is `lost`, with `reason` and `message`.
+    /// Returns the final status of a task whose agent will no longer report on it. If the task already has a terminal
+    /// state, that state is kept. Otherwise the status has the state `lost`, with `reason` and `message`.
     pub(crate) fn final_status(
         &self,
         now: Now,
@@ -206,7 +208,7 @@ impl Task {
     }
 }
 
-/// Returns a copy without secrets, for the view.
+/// Returns a copy without secrets, for the API view.
 pub(crate) fn shown<T: HasSecrets>(whole: &T) -> T {
     let mut shown = whole.clone();
     shown.withhold_secrets();
