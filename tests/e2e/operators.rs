@@ -62,7 +62,7 @@ fn weights_and_quotas_survive_master_restart() {
     assert!(bad.contains("positive"), "{bad}");
     mezzo(&cluster, &["quota", "set", "eng", "--guarantee", "cpus:2", "--limit", "cpus:4;mem:512"]);
     let bad = complaint(&cluster, &["quota", "set", "ops", "--guarantee", "cpus:63"]);
-    assert!(bad.contains("come to cpus:65"), "{bad}");
+    assert!(bad.contains("add up to cpus:65"), "{bad}");
     let nested = json!({ "type": "UPDATE_QUOTA", "update_quota": {
         "quota_configs": [{ "role": "eng/web" }] } });
     let (code, message) = call(&cluster, &nested);

@@ -234,8 +234,12 @@ mod tests {
             ([true, false, true, false, true, false], [true, false, false, true, false, true]);
         assert_eq!(holds(named("rack"), "r1"), same, "the first attribute of that name is used");
         assert_eq!(holds(named("rack"), "r2"), another);
-        assert_eq!(holds(named("rack"), "r"), another, "all of the text must match");
-        assert_eq!(holds(named("slots"), "4"), [true, false, true, true, true, true], "no text");
+        assert_eq!(holds(named("rack"), "r"), another, "the whole text must match");
+        assert_eq!(
+            holds(named("slots"), "4"),
+            [true, false, true, true, true, true],
+            "an attribute that is not text satisfies every text predicate"
+        );
         assert_eq!(holds(named("gone"), "r1"), [false, true, false, true, false, true]);
         assert_eq!(holds(pseudo(PseudoattributeType::Hostname), "n1"), same);
         assert_eq!(holds(pseudo(PseudoattributeType::Region), "eu"), same);
@@ -296,7 +300,7 @@ mod tests {
         assert_eq!(
             refused.2,
             ConstraintError::Memory,
-            "a few bytes each, and several KB as automatons"
+            "each short pattern compiles to an automaton of several KB"
         );
     }
 }

@@ -247,12 +247,12 @@ mod tests {
     #[test]
     fn proportional_growth_needs_no_rescale() {
         let mut cluster = Cluster::new(BTreeSet::new());
-        assert!(!cluster.rescale(), "nothing is there");
+        assert!(!cluster.rescale(), "an empty cluster needs no rescale");
         cluster.grow(&amounts(4, 64));
         assert!(cluster.rescale());
         cluster.grow(&amounts(8, 128));
         assert!(!cluster.rescale());
-        assert_eq!(cluster.share(&amounts(2, 0), Weight::ONE), 0.5, "as before");
+        assert_eq!(cluster.share(&amounts(2, 0), Weight::ONE), 0.5, "the share is unchanged");
         assert_eq!(cluster.dominant(&amounts(6, 1)), Some((ResourceName::CPUS, 0.5)));
         cluster.grow(&amounts(0, 64));
         assert!(cluster.rescale());

@@ -33,7 +33,7 @@ fn launch_waits_for_commit_of_placement() {
     assert_eq!(placed.placements[0].task_id, "t");
     let sent = cluster.to_agents.remove(&link).expect("a message for the agent");
     let (ToAgent::RunTask(run), after) = &sent[0] else { panic!("not RunTask: {sent:?}") };
-    assert_eq!(after.0, persisted as u64 + 1, "waits for its placement");
+    assert_eq!(after.0, persisted as u64 + 1, "the launch waits until its placement is committed");
     assert_eq!(run.framework_info.as_ref().and_then(|f| f.id.clone()), Some(id));
     // The unused resources are offered again once the decline filter of the ACCEPT has expired.
     assert!(cluster.take_statuses(stream).is_empty());
@@ -85,7 +85,11 @@ fn infers_missing_health_check_type() {
     let [ToAgent::RunTask(run)] = messages.as_slice() else { panic!("{messages:?}") };
     let sent = v1::TaskInfo::decode(run.task_info.as_ref()).expect("a task");
     let kind = sent.health_check.and_then(|check| check.r#type);
-    assert_eq!(kind, Some(Type::Command as i32), "the agent gets it with the type");
+    assert_eq!(
+        kind,
+        Some(Type::Command as i32),
+        "the agent receives the health check with the inferred type"
+    );
 }
 
 /// Sends an ACCEPT that `break_it` has made invalid, and checks that the task status has the same state and reason as
@@ -262,7 +266,7 @@ fn task_id_is_reusable_after_terminal_acknowledgement() {
         vec![task("t", &agent, "cpus:1"), task("t", &agent, "cpus:1")],
     );
     let statuses = cluster.take_statuses(stream);
-    assert_eq!(statuses.len(), 1, "the first was launched");
+    assert_eq!(statuses.len(), 1, "only the second task is rejected");
     assert_eq!(statuses[0].state(), TaskState::TaskError);
     assert_eq!(
         statuses[0].message(),

@@ -83,11 +83,15 @@ fn forgets_idle_agents_of_a_principal_that_registers_too_many() {
     let idle: Vec<_> =
         (0..5 * FITTING as u64).map(|link| leave_behind(&mut cluster, 100 + link, "bob")).collect();
     let knows = |cluster: &Cluster, id: &String| cluster.registry.agents.contains_key(id.as_str());
-    assert_eq!(cluster.registry.agents.len(), FITTING + 1, "those of bob, and one of ann");
+    assert_eq!(
+        cluster.registry.agents.len(),
+        FITTING + 1,
+        "bob's agents fill his budget, and ann's agent is kept"
+    );
     assert!(knows(&cluster, &other) && knows(&cluster, &busy));
     let (forgotten, kept) = idle.split_at(idle.len() - (FITTING - 1));
     assert!(!forgotten.iter().any(|id| knows(&cluster, id)));
-    assert!(kept.iter().all(|id| knows(&cluster, id)), "the last ones are kept");
+    assert!(kept.iter().all(|id| knows(&cluster, id)), "the most recent agents are kept");
 
     // An agent whose record was dropped can reregister under its id, and a new leader enforces the same limit.
     let mut cluster = cluster.fail_over();
@@ -104,7 +108,7 @@ fn refuses_idle_agents_beyond_the_budget_while_all_are_connected() {
         })
         .collect();
     cluster.advance(Duration::from_secs(10));
-    let refused = register(&mut cluster, 100, "bob", None).expect_err("no room");
+    let refused = register(&mut cluster, 100, "bob", None).expect_err("the budget is used up");
     assert!(refused.starts_with("the agents of principal 'bob' take"), "{refused}");
     register(&mut cluster, 101, "ann", None).expect("another principal");
     assert_eq!(register(&mut cluster, 102, "bob", Some(&ids[3])), Ok(ids[3].clone()), "known");
@@ -161,5 +165,8 @@ fn budget_suffices_for_a_large_cluster() {
     let budget = *Cluster::new().master.agents.budget_bytes_max();
     let usual = v1::AgentInfo { attributes: large().attributes[..4].to_vec(), ..large() };
     assert!(50_000 * of_agent(&usual, &[]) < budget);
-    assert!(budget / of_agent(&v1::AgentInfo::default(), &[]) <= 102_400, "others are kept");
+    assert!(
+        budget / of_agent(&v1::AgentInfo::default(), &[]) <= 102_400,
+        "one principal cannot evict the agents of other principals from the registry"
+    );
 }

@@ -96,7 +96,7 @@ fn rejects_task_with_unauthorized_user() {
         ("t1", Reason::TaskUnauthorized)
     );
     assert!(refused[0].message().contains("may not run_tasks with users 'root'"));
-    assert_eq!(cluster.registry.placements.len(), 1, "the other one is launched");
+    assert_eq!(cluster.registry.placements.len(), 1, "the authorized task is launched");
     let noted = cluster.decisions.iter().map(|one| (one.principal.as_deref(), one.order.as_str()));
     let order = format!("LAUNCH task 't1' on {agent}");
     assert_eq!(Vec::from_iter(noted), [(Some("ann"), order.as_str())]);
@@ -252,7 +252,8 @@ fn authorizes_destroy_by_actual_creator() {
         ..v1::offer::Operation::default()
     };
     let destroy = ResourceOperation::from_proto(&destroy).expect("valid");
-    may_operate(&acls(), Some("ann"), &destroy, &total).expect_err("bob created it");
+    may_operate(&acls(), Some("ann"), &destroy, &total)
+        .expect_err("ann may not destroy bob's volume");
     let own = Resources::from_proto(&volume("ann")).expect("valid");
-    may_operate(&acls(), Some("ann"), &destroy, &own).expect("ann created it");
+    may_operate(&acls(), Some("ann"), &destroy, &own).expect("ann may destroy her own volume");
 }

@@ -172,7 +172,7 @@ fn a_bad_subscription_ends_with_an_error_event() {
 }
 
 #[test]
-fn subscribed_waits_for_the_log_and_ids_count_up() {
+fn subscribed_waits_for_commit_and_framework_ids_increase() {
     let mut cluster = Cluster::new();
     let (_, first) = cluster.framework(framework_info(true));
     let (_, second) = cluster.framework(framework_info(true));

@@ -192,7 +192,10 @@ impl Cluster {
                     self.log.push(*command);
                 }
                 Effect::Event { stream, event, after } => {
-                    assert!(after.0 <= self.log.len() as u64, "waits for what was persisted");
+                    assert!(
+                        after.0 <= self.log.len() as u64,
+                        "an event may wait only for a log position that exists"
+                    );
                     self.latest_after.insert(stream, after);
                     self.events.entry(stream).or_default().push(*event);
                 }

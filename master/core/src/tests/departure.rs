@@ -241,7 +241,7 @@ fn offers_added_resources_after_reregistration() {
     let events = cluster.take_events(stream);
     let rescinded = events.iter().find_map(|e| e.rescind.as_ref()).expect("RESCIND");
     assert_eq!(rescinded.offer_id, offer.id);
-    assert!(events.iter().all(|e| e.update.is_none()), "the task lives on, unnoticed");
+    assert!(events.iter().all(|e| e.update.is_none()), "the running task gets no status update");
     let offer = events.into_iter().find_map(|e| e.offers).expect("OFFERS").offers.remove(0);
     let free = mezzo_types::Resources::from_proto(&offer.resources).expect("valid");
     assert_eq!(free.cpus().to_f64(), 7.0);
@@ -249,5 +249,5 @@ fn offers_added_resources_after_reregistration() {
     let record = &cluster.registry.agents[agent.as_str()];
     let total = &record.info.as_ref().expect("info").resources;
     let total = mezzo_types::Resources::from_proto(total).expect("valid");
-    assert_eq!(total.cpus().to_f64(), 8.0, "the registry has it");
+    assert_eq!(total.cpus().to_f64(), 8.0, "the registry has the new total");
 }

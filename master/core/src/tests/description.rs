@@ -113,9 +113,12 @@ fn digest_mismatch_requests_task_list() {
         cluster.agent_says(link, ToMaster::Register(Box::new(register)));
         let messages = cluster.take_messages(link);
         assert!(matches!(&messages[..], [ToAgent::ListTasks(_)]), "{messages:?}");
-        assert_eq!(cluster.log.len(), before, "nothing was decided");
+        assert_eq!(cluster.log.len(), before, "nothing is persisted for a wrong digest");
     }
     cluster.agent_says(LINK, ToMaster::Register(Box::new(good)));
     let messages = cluster.take_messages(LINK);
-    assert!(matches!(&messages[..], [ToAgent::Registered(_)]), "all is known: {messages:?}");
+    assert!(
+        matches!(&messages[..], [ToAgent::Registered(_)]),
+        "the full task list is accepted: {messages:?}"
+    );
 }

@@ -51,7 +51,7 @@ fn keeps_a_limited_number_of_disconnected_frameworks_per_principal() {
     };
     assert!(knows(&cluster, &idle), "as many as the limit are kept");
     leave_behind(&mut cluster, "bob");
-    assert!(!knows(&cluster, &idle), "the idle one that is away for longest is removed");
+    assert!(!knows(&cluster, &idle), "the idle framework that disconnected first is removed");
     for kept in [&busy, &next, &of_ann] {
         assert!(knows(&cluster, kept));
     }
@@ -88,7 +88,7 @@ fn new_leader_does_not_evict_recovered_frameworks() {
     leave_behind(&mut cluster, "ann");
     assert!(
         cluster.master.frameworks.iter().count() >= known,
-        "all others may still be on their way"
+        "recovered frameworks are kept, because they may still resubscribe"
     );
     assert!(cluster.master.frameworks.contains(last.value.as_str()));
 }

@@ -112,7 +112,8 @@ fn reconciliation_waits_for_commit_of_task_removal() {
     cluster.launch(stream, &id, &[&offers[0]], vec![task("t", &agent, "cpus:1")]);
     cluster.input(Input::LinkClosed { link });
     cluster.input(agent_says(LinkId(9), register(Some(&agent), vec![])));
-    let told = cluster.take_statuses(stream).pop().expect("it never arrived");
+    let told =
+        cluster.take_statuses(stream).pop().expect("a status for the launch that never arrived");
     assert_eq!(told.state(), v1::TaskState::TaskDropped);
 
     let asked = call::reconcile::Task {
@@ -131,7 +132,7 @@ fn reconciliation_waits_for_commit_of_task_removal() {
 /// A terminal task stays in the registry until its update is acknowledged. A new leader can therefore see more tasks on
 /// an agent than its resources allow, until the agent reregisters.
 #[test]
-fn a_ledger_that_holds_ended_tasks_breaks_no_invariant() {
+fn ended_tasks_in_registry_may_exceed_agent_total() {
     let mut cluster = Cluster::new();
     let (stream, id) = cluster.framework(framework_info(true));
     let (link, agent) = cluster.agent("cpus:8;mem:1024");

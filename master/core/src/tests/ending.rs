@@ -19,7 +19,7 @@ fn offered(cluster: &mut Cluster) -> f64 {
     let (stream, id) = cluster.framework(framework_info(true));
     cluster.advance(Duration::from_secs(1));
     let offers = cluster.take_offers(stream);
-    cluster.call(stream, &id, call::Type::Teardown, |_| {}).expect("is carried out");
+    cluster.call(stream, &id, call::Type::Teardown, |_| {}).expect("the call succeeds");
     let resources = offers.iter().flat_map(|offer| &offer.resources).cloned().collect::<Vec<_>>();
     mezzo_types::Resources::from_proto(&resources).expect("valid").cpus().to_f64()
 }
@@ -46,7 +46,7 @@ fn resources_stay_allocated_until_the_agent_reports_the_end() {
 fn an_agent_that_returns_with_tasks_of_a_removed_framework_keeps_their_resources() {
     let Running { mut cluster, link, agent, stream, id } = running();
     cluster.input(crate::Input::LinkClosed { link });
-    cluster.call(stream, &id, call::Type::Teardown, |_| {}).expect("is carried out");
+    cluster.call(stream, &id, call::Type::Teardown, |_| {}).expect("the call succeeds");
     for _ in 0..2 {
         let left = AgentTask {
             framework_id: id.value.clone(),

@@ -489,7 +489,7 @@ fn a_removed_framework_leaves_no_executor_behind() {
     let messages = world.sent();
     assert!(
         matches!(messages.as_slice(), [ToAgent::ShutdownFramework(_)]),
-        "its executor idles there: {messages:?}"
+        "the agent must shut down the idle executor: {messages:?}"
     );
     world.exit();
     let ended = FrameworkEnded { framework_id: id.value.clone() };

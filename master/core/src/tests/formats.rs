@@ -39,7 +39,7 @@ fn written(cluster: &Cluster) -> Vec<(&str, u32)> {
 }
 
 #[test]
-fn the_format_rises_when_the_last_master_understands_it_and_never_falls() {
+fn format_is_raised_once_all_masters_support_it_and_never_lowered() {
     let mut cluster = mixed();
     done(&mut cluster, says(1, "newer", 2));
     assert_eq!(cluster.registry.format(), 1);
@@ -49,7 +49,10 @@ fn the_format_rises_when_the_last_master_understands_it_and_never_falls() {
     done(&mut cluster, says(3, "new", 2));
     assert_eq!(cluster.registry.format(), 2);
     assert_eq!(written(&cluster), [("newer", 2), ("new", 2), ("new", 2)]);
-    assert!(matches!(cluster.log[before].command, Some(Kind::PutFormat(_))), "it comes first");
+    assert!(
+        matches!(cluster.log[before].command, Some(Kind::PutFormat(_))),
+        "PutFormat is the first new command"
+    );
 
     // The next leader already knows the format, and does not rewrite unchanged records.
     let mut cluster = cluster.fail_over();
@@ -67,7 +70,11 @@ fn older_master_cannot_join_after_format_is_raised() {
     done(&mut cluster, OperatorCommand::RemoveMaster(4));
     assert_eq!(cluster.registry.format(), 1);
     done(&mut cluster, OperatorCommand::RemoveMaster(3));
-    assert_eq!(cluster.registry.format(), 2, "the only one that did not understand it is out");
+    assert_eq!(
+        cluster.registry.format(),
+        2,
+        "the format rises once the only older master is removed"
+    );
     for format in [0, 1] {
         refused(&mut cluster, joins("m5:1", "", format), "supports only formats up to 1");
     }

@@ -85,7 +85,7 @@ fn refuses_tasks_beyond_the_budget_of_their_principal() {
     };
     let statuses = launch(&mut cluster, &["a", "b", "c", "d", "e", "f", "g"]);
     let refused: Vec<_> = statuses.iter().map(|status| status.task_id.value.as_str()).collect();
-    assert_eq!(refused, ["f", "g"], "five have 1,000,000 bytes");
+    assert_eq!(refused, ["f", "g"], "the first five tasks use up the budget");
     assert_eq!(statuses[0].state(), TaskState::TaskError);
     let message = statuses[0].message();
     assert!(message.starts_with("the frameworks of callers without a principal"), "{message}");
@@ -141,7 +141,7 @@ fn budget_suffices_for_a_large_cluster() {
     let budget = *Cluster::new().master.frameworks.budget_bytes_max();
     let info = v1::FrameworkInfo { labels: labels(1000), ..framework_info(true) };
     let framework = FrameworkBytes::new(&info, &ConstraintsOfRoles::default()).total();
-    assert!(10_000 * framework + 500_000 * 1024 <= budget, "it fits");
+    assert!(10_000 * framework + 500_000 * 1024 <= budget, "a large cluster fits the budget");
 }
 
 /// An empty label takes only 4 bytes when encoded. A framework with 15,000 empty labels used 1.6 MB of memory on each

@@ -31,7 +31,11 @@ fn large_offers_are_split_and_limited_per_framework() {
     let bytes: usize = first.iter().map(Message::encoded_len).sum();
     assert!(bytes < EXCESS_BYTES_MAX + (1 << 20) && bytes > EXCESS_BYTES_MAX / 2, "{bytes}");
     assert!(first.iter().any(|offer| offer.agent_id.value == ordinary));
-    assert_eq!(offered(&mut cluster).len(), 0, "it has as much as it can have");
+    assert_eq!(
+        offered(&mut cluster).len(),
+        0,
+        "the framework has reached its limit for large offers"
+    );
 
     let declined = cluster.call(stream, &framework, call::Type::Decline, |call| {
         call.decline = Some(call::Decline {
@@ -41,5 +45,5 @@ fn large_offers_are_split_and_limited_per_framework() {
     });
     declined.expect("accepted");
     let second = offered(&mut cluster);
-    assert_eq!(first.len() + second.len(), AGENTS + 1, "the others come next");
+    assert_eq!(first.len() + second.len(), AGENTS + 1, "the remaining agents are offered next");
 }

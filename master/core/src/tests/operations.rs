@@ -263,12 +263,12 @@ fn operation_results_are_usable_in_same_accept() {
             .sequence
         })
         .collect();
-    assert_eq!(positions, [1, 2, 3], "in order, counted with the launches");
+    assert_eq!(positions, [1, 2, 3], "operations and launches share one sequence");
     assert_eq!(tasks.placements[0].launch_sequence, 3);
     assert_eq!(operations.operations[1].launch_sequence, 2);
     let left = rig.next_offer();
     assert_eq!(left.to_string(), "cpus:3; disk:800; disk(dynamic web):100; mem:1024");
-    assert!(rig.take_statuses().is_empty(), "no id, no feedback");
+    assert!(rig.take_statuses().is_empty(), "an operation without an id gets no status");
 }
 
 #[test]
@@ -387,7 +387,7 @@ fn rejects_destroying_used_volume_and_duplicate_ids() {
 }
 
 #[test]
-fn feedback_is_held_until_it_is_acknowledged() {
+fn operation_status_is_resent_until_acknowledged() {
     let mut rig = Rig::new();
     rig.accept(vec![with_id(reserve("cpus:1"), "op")]);
     let sent = rig.sent();
@@ -396,7 +396,10 @@ fn feedback_is_held_until_it_is_acknowledged() {
     let statuses = rig.take_statuses();
     assert_eq!(statuses[0].state(), OperationState::OperationFinished);
     assert_eq!(statuses[0].operation_id.clone().expect("an id").value, "op");
-    assert!(rig.cluster.take_messages(rig.link).is_empty(), "not acknowledged yet");
+    assert!(
+        rig.cluster.take_messages(rig.link).is_empty(),
+        "the agent gets no acknowledgement before the framework sends it"
+    );
     // The status is resent when the framework resubscribes.
     let info = v1::FrameworkInfo { id: Some(rig.id.clone()), ..capable() };
     rig.stream = rig.cluster.subscribe(info);
@@ -411,7 +414,11 @@ fn feedback_is_held_until_it_is_acknowledged() {
         panic!("{messages:?}")
     };
     assert_eq!(acknowledged.operation_uuid, sent[0].operation_uuid);
-    assert_eq!(after.0, rig.cluster.log.len() as u64, "forgotten before the agent may");
+    assert_eq!(
+        after.0,
+        rig.cluster.log.len() as u64,
+        "the acknowledgement waits until the operation's removal is committed"
+    );
     // The acknowledgement was lost, so the agent resends the status.
     rig.finish(&sent[0], 7);
     assert!(rig.take_statuses().is_empty());
@@ -465,7 +472,11 @@ fn reconciliation_reports_operation_states() {
     let states = |statuses: Vec<v1::OperationStatus>| -> Vec<String> {
         statuses.iter().map(|s| s.state().as_str_name().replace("OPERATION_", "")).collect()
     };
-    assert_eq!(states(rig.reconcile(&[])), ["PENDING"], "those with an id");
+    assert_eq!(
+        states(rig.reconcile(&[])),
+        ["PENDING"],
+        "only operations with an id are reconciled"
+    );
     let asked = [("op", None), ("no", Some(agent.as_str())), ("no", None), ("no", Some("c-S99"))];
     assert_eq!(states(rig.reconcile(&asked)), ["PENDING", "UNKNOWN", "UNKNOWN", "UNKNOWN"]);
     let sent = rig.sent();
@@ -519,7 +530,11 @@ fn an_operation_that_never_arrived_is_dropped_once() {
         .collect();
     let state = OperationState::OperationDropped;
     assert_eq!(dropped, [("lost".to_owned(), state), ("stopped".to_owned(), state)]);
-    assert_eq!(rig.cluster.registry.operations.len(), 1, "they are forgotten");
+    assert_eq!(
+        rig.cluster.registry.operations.len(),
+        1,
+        "dropped operations are removed from the registry"
+    );
     let offer = rig.next_offer();
     assert_eq!(offer.to_string(), "cpus:3; cpus(dynamic web):1; disk:1000; mem:1024");
     rig.finish(&sent[0], 1);

@@ -18,7 +18,7 @@ use crate::{Answer, Effect, Input, OperatorCommand, Refusal, RequestId};
 pub(super) fn order(cluster: &mut Cluster, order: OperatorCommand) -> Result<Answer, Refusal> {
     let request = RequestId(cluster.now.mono_ns + cluster.log.len() as u64 + 500_000);
     cluster.input(Input::Command { request, command: Box::new(order) });
-    cluster.replies.remove(&request).expect("every order is answered")
+    cluster.replies.remove(&request).expect("every command is answered")
 }
 
 pub(super) fn done(cluster: &mut Cluster, given: OperatorCommand) {
@@ -188,7 +188,11 @@ fn changing_quota_limit_updates_offers() {
     assert_eq!(cpus(&offers_of(&events)), 2.0);
     done(&mut cluster, OperatorCommand::RemoveQuota { role: "eng".into() });
     cluster.advance(Duration::from_secs(1));
-    assert_eq!(cpus(&cluster.take_offers(stream)), 6.0, "what was held back");
+    assert_eq!(
+        cpus(&cluster.take_offers(stream)),
+        6.0,
+        "the resources that the limit withheld are offered"
+    );
     assert_eq!(cluster.registry.quotas.len(), 0);
 }
 
@@ -202,7 +206,11 @@ fn guaranteed_resources_are_kept_free() {
     cluster.advance(Duration::from_secs(1));
     let events = cluster.take_events(other);
     assert!(events[0].rescind.is_some(), "{events:?}");
-    assert_eq!(cpus(&offers_of(&events)), 2.0, "the rest is kept");
+    assert_eq!(
+        cpus(&offers_of(&events)),
+        2.0,
+        "the remaining CPUs are kept free for the guarantee"
+    );
     let stream = cluster.subscribe(in_role("eng"));
     cluster.advance(Duration::from_secs(1));
     assert_eq!(cpus(&offered(&mut cluster, stream)), 6.0);
@@ -220,8 +228,8 @@ fn quotas_are_checked_against_consumption_and_capacity() {
     refused(&mut cluster, quotas(vec![quota("eng", 2.0, 1.0)]), "may not exceed its limit");
     refused(&mut cluster, quotas(vec![quota("eng", NONE, 1.0)]), "consumes cpus:2 already");
     let two = vec![quota("ops", 5.0, NONE), quota("eng", 4.0, NONE)];
-    refused(&mut cluster, quotas(two.clone()), "come to cpus:9");
-    assert_eq!(cluster.master.quotas.by_role().len(), 0, "all or nothing");
+    refused(&mut cluster, quotas(two.clone()), "add up to cpus:9");
+    assert_eq!(cluster.master.quotas.by_role().len(), 0, "a rejected call sets no quota");
     done(&mut cluster, OperatorCommand::UpdateQuotas { quotas: two, force: true });
     done(
         &mut cluster,
@@ -246,7 +254,7 @@ fn supports_deprecated_quota_calls() {
             }],
         })
     };
-    refused(&mut cluster, request("eng", 9.0, false), "come to cpus:9");
+    refused(&mut cluster, request("eng", 9.0, false), "add up to cpus:9");
     let over = order(&mut cluster, request("eng", 9.0, false));
     assert!(matches!(over, Err(Refusal::Conflict(_))), "409, as with Mesos: {over:?}");
     done(&mut cluster, request("eng", 9.0, true));
@@ -349,8 +357,12 @@ fn drain_continues_after_failover() {
     let (link, _) = cluster.register(Some(&agent), "cpus:8;mem:1024", last, vec![], "boot-1");
     let messages = cluster.take_messages(link);
     assert!(matches!(messages.as_slice(), [ToAgent::Drain(d)] if d.config == Some(config)));
-    assert_eq!(drain_state(&cluster, &agent), Some(DrainState::Drained), "nothing is left");
-    assert_eq!(kinds(&mut cluster, stream), ["UPDATE"], "and nothing is offered");
+    assert_eq!(
+        drain_state(&cluster, &agent),
+        Some(DrainState::Drained),
+        "an agent without tasks is drained"
+    );
+    assert_eq!(kinds(&mut cluster, stream), ["UPDATE"], "a drained agent is not offered");
 }
 
 #[test]
@@ -400,7 +412,7 @@ fn deactivation_survives_reregistration_and_failover() {
     cluster.take_events(stream);
     done(&mut cluster, OperatorCommand::Deactivate(agent.as_str().into()));
     assert_eq!(kinds(&mut cluster, stream), ["RESCIND"]);
-    assert!(cluster.take_messages(link).is_empty(), "nothing is ordered there");
+    assert!(cluster.take_messages(link).is_empty(), "deactivation sends no message to the agent");
     let again = |cluster: &mut Cluster| {
         let last = LaunchPosition::default();
         cluster.register(Some(&agent), "cpus:8;mem:1024", last, vec![], "boot-1").0
@@ -506,7 +518,11 @@ fn a_machine_that_is_down_loses_its_agents_until_it_is_up() {
     cluster.take_events(stream);
     done(&mut cluster, start("Host"));
     let lost = cluster.take_statuses(stream);
-    assert_eq!(lost[0].state(), TaskState::TaskLost, "even if PARTITION_AWARE");
+    assert_eq!(
+        lost[0].state(),
+        TaskState::TaskLost,
+        "the task is lost even for a PARTITION_AWARE framework"
+    );
     let messages = cluster.take_messages(link);
     assert!(matches!(messages.as_slice(), [ToAgent::Refused(r)] if r.shutdown), "{messages:?}");
     refused(&mut cluster, start("host"), "not in DRAINING mode");
@@ -525,7 +541,11 @@ fn a_machine_that_is_down_loses_its_agents_until_it_is_up() {
     let messages = cluster.take_messages(newcomer);
     assert!(matches!(messages.as_slice(), [ToAgent::Refused(r)] if !r.shutdown), "{messages:?}");
     done(&mut cluster, stop("host"));
-    assert_eq!(cluster.registry.maintenance.machines.len(), 1, "the other is still planned");
+    assert_eq!(
+        cluster.registry.maintenance.machines.len(),
+        1,
+        "the other machine stays in the schedule"
+    );
     cluster.agent("cpus:8;mem:1024");
     done(&mut cluster, schedule(&[], 0));
     assert_eq!(cluster.registry.maintenance.machines.len(), 0);
@@ -572,7 +592,10 @@ fn rescinds_offer_after_timeout() {
     let events = cluster.take_events(stream);
     let rescinded = events.iter().find_map(|e| e.rescind.as_ref()).expect("a rescind");
     assert_eq!(rescinded.offer_id, offers[0].id);
-    assert!(events.iter().any(|e| e.r#type() == event::Type::Offers), "and given out anew");
+    assert!(
+        events.iter().any(|e| e.r#type() == event::Type::Offers),
+        "the resources are offered again"
+    );
     let decline = call::Decline { offer_ids: vec![offers[0].id.clone()], filters: None };
     let late = cluster.call(stream, &id, call::Type::Decline, |c| c.decline = Some(decline));
     assert_eq!(late, Ok(Answer::Accepted));

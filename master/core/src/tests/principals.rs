@@ -37,7 +37,8 @@ fn framework_keeps_its_principal_across_failover() {
     let info = v1::FrameworkInfo { failover_timeout: Some(60.0), ..framework_info(true) };
     let id = subscribe(&mut cluster, Some("ann"), info).expect("new");
     for _ in 0..2 {
-        let refused = subscribe(&mut cluster, Some("bob"), known(&id)).expect_err("not his");
+        let refused = subscribe(&mut cluster, Some("bob"), known(&id))
+            .expect_err("the framework belongs to ann");
         assert!(refused.contains("belongs to principal 'ann'"), "{refused}");
         assert_eq!(subscribe(&mut cluster, Some("ann"), known(&id)), Ok(id.clone()));
         cluster = cluster.fail_over();
@@ -51,16 +52,17 @@ fn framework_without_principal_goes_to_first_authenticated_subscriber() {
     let id = subscribe(&mut cluster, None, info).expect("new");
     assert_eq!(subscribe(&mut cluster, Some("ann"), known(&id)), Ok(id.clone()));
     let mut cluster = cluster.fail_over();
-    subscribe(&mut cluster, Some("bob"), known(&id)).expect_err("hers by now");
+    subscribe(&mut cluster, Some("bob"), known(&id)).expect_err("the framework now belongs to ann");
 }
 
 #[test]
 fn rejects_claimed_principal_that_differs_from_authenticated() {
     let info = v1::FrameworkInfo { principal: Some("ann".to_owned()), ..framework_info(true) };
     let mut cluster = Cluster::new();
-    let refused = subscribe(&mut cluster, Some("bob"), info.clone()).expect_err("not ann");
+    let refused = subscribe(&mut cluster, Some("bob"), info.clone())
+        .expect_err("bob may not claim the principal ann");
     assert!(refused.contains("authenticated as 'bob'"), "{refused}");
-    subscribe(&mut cluster, Some("ann"), info).expect("she is");
+    subscribe(&mut cluster, Some("ann"), info).expect("ann may claim her own principal");
 }
 
 /// Agents need the principal for their ACL checks, for every kind of task.
@@ -75,7 +77,7 @@ fn agents_receive_authenticated_principal() {
     let updated = cluster.call(stream, &id, call::Type::UpdateFramework, |call| {
         call.update_framework = Some(Box::new(update));
     });
-    updated.expect("it does not name a principal");
+    updated.expect("an update without a principal is accepted");
     let (link, agent) = cluster.agent("cpus:4;mem:1024");
     cluster.advance(Duration::from_secs(1));
     let offer = cluster.take_offers(stream).remove(0);
@@ -140,7 +142,7 @@ fn framework_ids_are_never_reissued() {
         cluster = cluster.fail_over();
     }
     let far = subscribe(&mut cluster, Some("bob"), known(&after(u64::MAX / 2)));
-    assert!(far.expect_err("never given").contains("never issued"));
+    assert!(far.expect_err("the id was never issued").contains("never issued"));
 }
 
 /// An agent may have got its id after the backup from which the cluster was restored. The master never issues that id
@@ -156,7 +158,8 @@ fn agent_ids_are_never_reissued() {
         cluster = cluster.fail_over();
     }
     for invented in [format!("c-S{}", u64::MAX / 2), "c-S007".to_owned(), "c-Sx".to_owned()] {
-        let refused = register(&mut cluster, 5, None, Some(&invented)).expect_err("never given");
+        let refused =
+            register(&mut cluster, 5, None, Some(&invented)).expect_err("the id was never issued");
         assert!(refused.contains("this cluster never issued"), "{refused}");
     }
     assert_eq!(register(&mut cluster, 6, None, None), Ok("c-S10".to_owned()));
@@ -179,10 +182,12 @@ fn rejects_agent_reregistration_by_other_principal() {
     // An operator may change the principal of a deactivated, stopped agent.
     assert_eq!(register(&mut cluster, 50, Some("agent-1"), Some(&id)), Ok(id.clone()));
     order(&mut cluster, OperatorCommand::Deactivate(id.as_str().into())).expect("accepted");
-    register(&mut cluster, 51, Some("agent-2"), Some(&id)).expect_err("it is connected");
+    register(&mut cluster, 51, Some("agent-2"), Some(&id))
+        .expect_err("a connected agent cannot change its principal");
     cluster.input(Input::LinkClosed { link: LinkId(1_000_050) });
     assert_eq!(register(&mut cluster, 52, Some("agent-2"), Some(&id)), Ok(id.clone()));
-    register(&mut cluster, 53, Some("agent-2"), Some(&id)).expect("it belongs to agent-2 now");
+    register(&mut cluster, 53, Some("agent-2"), Some(&id))
+        .expect("the agent now belongs to agent-2");
 }
 
 #[test]

@@ -130,7 +130,7 @@ fn refuses_tasks_that_are_too_large() {
         ..task(&format!("s{n}"), &agent, "cpus:0.1")
     });
     let statuses = launch(&mut cluster, several.collect());
-    assert_eq!(statuses.len(), 2, "eight of ten fit");
+    assert_eq!(statuses.len(), 2, "eight of the ten tasks fit");
     assert!(statuses[0].message().contains("the tasks of this ACCEPT have"));
 }
 
@@ -252,7 +252,7 @@ fn refuses_tasks_that_leave_too_many_ranges_of_ports() {
     let tasks = (0..7).map(|n| task(&format!("t{n}"), &agent, &scattered(10_000 + n * 2000)));
     cluster.launch(stream, &id, &[&offers[0]], tasks.collect());
     let statuses = cluster.take_statuses(stream);
-    assert_eq!(statuses.len(), 5, "two of seven fit");
+    assert_eq!(statuses.len(), 5, "two of the seven tasks fit");
     for status in &statuses {
         assert_eq!(status.state(), TaskState::TaskError);
         assert!(

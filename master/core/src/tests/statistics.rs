@@ -35,7 +35,7 @@ fn calls_are_counted_by_kind_and_by_framework() {
     cluster.launch(stream, &id, &[&offers[0]], Vec::new());
     cluster.accept(stream, &id, &[], Vec::new());
     for kind in [call::Type::Revive, call::Type::Suppress, call::Type::Suppress] {
-        cluster.call(stream, &id, kind, |_| {}).expect("is carried out");
+        cluster.call(stream, &id, kind, |_| {}).expect("the call succeeds");
     }
     // A call on the wrong stream does not count for the framework.
     let other = crate::StreamId(99);
@@ -47,7 +47,7 @@ fn calls_are_counted_by_kind_and_by_framework() {
     assert_eq!(calls(call::Type::Accept), 2);
     assert_eq!((statistics.launches, statistics.launches_empty), (0, 1));
     assert_eq!((calls(call::Type::Revive), calls(call::Type::Suppress)), (1, 2));
-    let counts = statistics.frameworks.get(&of).expect("is counted");
+    let counts = statistics.frameworks.get(&of).expect("the framework has counters");
     assert_eq!(get(counts.calls(), call::Type::Suppress as i32), 2);
     assert_eq!(get(counts.calls(), call::Type::Subscribe as i32), 1);
     assert_eq!(get(counts.events(), event::Type::Subscribed as i32), 1);
@@ -58,12 +58,15 @@ fn calls_are_counted_by_kind_and_by_framework() {
     let stream = cluster.subscribe(back);
     let statistics = cluster.master.statistics();
     assert_eq!(statistics.subscribes_again, 1);
-    cluster.call(stream, &id, call::Type::Teardown, |_| {}).expect("is carried out");
+    cluster.call(stream, &id, call::Type::Teardown, |_| {}).expect("the call succeeds");
     let shown = super::cluster::config().completed_frameworks;
     for _ in 0..shown {
-        assert!(cluster.master.statistics().frameworks.contains_key(&of), "it is still shown");
+        assert!(
+            cluster.master.statistics().frameworks.contains_key(&of),
+            "the completed framework keeps its counters while it is listed"
+        );
         let (stream, id) = cluster.framework(framework_info(true));
-        cluster.call(stream, &id, call::Type::Teardown, |_| {}).expect("is carried out");
+        cluster.call(stream, &id, call::Type::Teardown, |_| {}).expect("the call succeeds");
     }
     let counted = &cluster.master.statistics().frameworks;
     assert!(!counted.contains_key(&of) && counted.len() == shown);
@@ -119,11 +122,15 @@ fn terminal_status_is_counted_once_with_its_reason() {
     assert_eq!(ending(&statistics, TaskState::TaskLost, Reason::AgentRemoved), 1);
     assert_eq!(statistics.endings.len(), 2);
     assert_eq!((statistics.launches, statistics.launches_empty), (1, 0));
-    let counts = statistics.frameworks.get(&of).expect("is counted");
+    let counts = statistics.frameworks.get(&of).expect("the framework has counters");
     for state in [TaskState::TaskFinished, TaskState::TaskLost, TaskState::TaskError] {
         assert_eq!(get(counts.endings(), state as i32), 1, "{state:?}");
     }
-    assert_eq!(get(counts.operations(), OperationType::Launch as i32), 2, "two were good");
+    assert_eq!(
+        get(counts.operations(), OperationType::Launch as i32),
+        2,
+        "only the two valid tasks count"
+    );
     assert_eq!(counts.offers_accepted.get(), 1);
 }
 
@@ -151,16 +158,21 @@ fn operations_are_counted_by_state() {
             at(OperationState::OperationGoneByOperator),
         )
     };
-    cluster.operate(&agent, reserve.clone()).expect("is taken");
+    cluster.operate(&agent, reserve.clone()).expect("the operation is accepted");
     assert_eq!(now(&cluster), (1, 0, 0));
     let uuid = cluster.take_messages(link).into_iter().find_map(|message| match message {
         ToAgent::ApplyOperation(apply) => Some(apply.operation_uuid),
         _ => None,
     });
     let finished = OperationState::OperationFinished;
-    cluster.operation_update(link, &uuid.expect("was sent"), finished, 1);
-    assert_eq!(now(&cluster), (0, 1, 0), "an ending stays counted when it is forgotten");
-    cluster.operate(&agent, reserve).expect("is taken");
+    cluster.operation_update(
+        link,
+        &uuid.expect("the operation was sent to the agent"),
+        finished,
+        1,
+    );
+    assert_eq!(now(&cluster), (0, 1, 0), "a finished operation stays counted after its removal");
+    cluster.operate(&agent, reserve).expect("the operation is accepted");
     cluster.advance(Duration::from_secs(1));
     let request = crate::RequestId(1000);
     cluster.input(crate::Input::MarkAgentGone { request, agent: agent.as_str().into() });

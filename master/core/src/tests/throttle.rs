@@ -132,7 +132,7 @@ fn calls_beyond_the_capacity_are_dropped_with_an_error_event() {
     let [error] = &events[..] else { panic!("one event: {events:?}") };
     assert_eq!(error.r#type(), event::Type::Error);
     assert_eq!(error.error.as_ref().map(|error| error.message.as_str()), Some(sentence));
-    assert!(cluster.closed_streams.is_empty(), "what waits is still carried out");
+    assert!(cluster.closed_streams.is_empty(), "the stream stays open for the queued calls");
     cluster.advance(ms(800));
     assert_eq!(answered(&cluster, 0..4), [0, 1, 2, 3]);
     assert_eq!(cluster.replies.get(&RequestId(2)), Some(&Ok(Answer::Accepted)));
@@ -144,7 +144,7 @@ fn memory_of_queued_calls_is_limited() {
     let mut cluster = cluster(&[("slow", Some((1.0, None)))], None);
     let slow = framework(&mut cluster, Some("slow"));
     (0..5).for_each(|request| send_with(&mut cluster, &slow, request, 20 << 20));
-    assert_eq!(answered(&cluster, 0..5), [0, 4], "three times 20 MiB wait");
+    assert_eq!(answered(&cluster, 0..5), [0, 4], "three calls of 20 MiB are queued");
     let Err(Refusal::Unavailable(reason)) = &cluster.replies[&RequestId(4)] else {
         panic!("it is dropped");
     };
@@ -193,14 +193,14 @@ fn counts(cluster: &Cluster, principal: &str) -> Option<(u64, u64)> {
 }
 
 #[test]
-fn messages_are_counted_by_principal_while_a_framework_of_it_is_known() {
+fn calls_are_counted_per_principal_while_it_has_frameworks() {
     let mut cluster = cluster(&[("slow", Some((1.0, Some(1))))], None);
     assert_eq!(counts(&cluster, "slow"), None);
     let (slow, other) =
         (framework(&mut cluster, Some("slow")), framework(&mut cluster, Some("slow")));
     assert_eq!(counts(&cluster, "slow"), Some((0, 0)));
     (0..3).for_each(|request| send(&mut cluster, &slow, request));
-    assert_eq!(counts(&cluster, "slow"), Some((3, 1)), "one was dropped, one waits");
+    assert_eq!(counts(&cluster, "slow"), Some((3, 1)), "one call was dropped and one is queued");
     cluster.advance(Duration::from_secs(1));
     assert_eq!(counts(&cluster, "slow"), Some((3, 2)));
     for (at, (_, id)) in [&slow, &other].into_iter().enumerate() {

@@ -11,7 +11,7 @@ use crate::Input;
 /// Regression test: a detached task's terminal update was never acknowledged, so its agent could not be drained and its
 /// framework stayed for a year.
 #[test]
-fn the_master_acknowledges_for_a_scheduler_that_has_left() {
+fn master_acknowledges_updates_of_unattended_framework() {
     let Running { mut cluster, stream, id, link, .. } = running();
     let label = v1::Label { key: UNATTENDED.to_owned(), value: None };
     let labels = Some(v1::Labels { labels: vec![label] });
@@ -21,7 +21,7 @@ fn the_master_acknowledges_for_a_scheduler_that_has_left() {
         .call(stream, &id, call::Type::UpdateFramework, |call| {
             call.update_framework = Some(Box::new(update));
         })
-        .expect("is carried out");
+        .expect("the call succeeds");
     cluster.take_messages(link);
     let acknowledged = |messages: Vec<ToAgent>| {
         messages.iter().filter(|message| matches!(message, ToAgent::Acknowledge(_))).count()
@@ -33,5 +33,8 @@ fn the_master_acknowledges_for_a_scheduler_that_has_left() {
     assert_eq!(acknowledged(cluster.take_messages(link)), 1);
     cluster.update(link, &id, "t", TaskState::TaskFinished, 2);
     assert_eq!(acknowledged(cluster.take_messages(link)), 1);
-    assert!(cluster.master.frameworks.iter().next().is_none(), "its last task has ended");
+    assert!(
+        cluster.master.frameworks.iter().next().is_none(),
+        "the framework is removed when its last task has ended"
+    );
 }

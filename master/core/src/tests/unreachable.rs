@@ -92,7 +92,11 @@ fn unreachable_task_state_depends_on_partition_awareness() {
         assert_eq!(status.unreachable_time.is_some(), aware);
         assert_eq!(status.uuid, None);
         assert_eq!(scene.state(), agent_record::State::Unreachable);
-        assert_eq!(scene.cluster.registry.placements.len(), 1, "the ledger keeps it");
+        assert_eq!(
+            scene.cluster.registry.placements.len(),
+            1,
+            "the unreachable task stays in the registry"
+        );
         let status = scene.reconcile();
         assert_eq!((status.state(), status.reason()), (expected, Reason::Reconciliation));
         assert_eq!(status.unreachable_time.is_some(), aware);
@@ -217,7 +221,7 @@ fn rate_limit_paces_marking_agents_unreachable() {
     }
     cluster.advance(secs(600));
     let unreachable = |cluster: &Cluster| cluster.master.statistics().agents_unreachable;
-    assert_eq!(unreachable(&cluster), 1, "the first goes at once");
+    assert_eq!(unreachable(&cluster), 1, "the first agent is marked unreachable immediately");
     assert_eq!(cluster.master.statistics().unreachable_scheduled, 3);
     cluster.advance(secs(599));
     assert_eq!(unreachable(&cluster), 1);
@@ -251,14 +255,14 @@ fn late_pong_cancels_queued_removal() {
     let (stream, _) = scene.cluster.framework(framework_info(true));
     scene.cluster.advance(secs(10));
     let events = scene.cluster.take_events(stream);
-    assert!(events.iter().all(|event| event.offers.is_none()), "but not offered");
+    assert!(events.iter().all(|event| event.offers.is_none()), "a queued agent is not offered");
     scene.pong();
     scene.cluster.advance(secs(1));
     let offered = [stream, scene.stream]
         .into_iter()
         .flat_map(|stream| scene.cluster.take_events(stream))
         .any(|event| event.offers.is_some());
-    assert!(offered, "it is offered again");
+    assert!(offered, "the agent is offered again");
     assert_eq!(scene.cluster.master.statistics().unreachable_canceled, 1);
     assert_eq!(scene.state(), agent_record::State::Admitted);
 }

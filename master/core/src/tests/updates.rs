@@ -20,7 +20,10 @@ fn an_update_is_forwarded_and_its_acknowledgement_goes_back() {
     assert_eq!(statuses[0].state(), TaskState::TaskRunning);
     assert_eq!(statuses[0].uuid.as_deref(), Some([1u8; 16].as_slice()));
     cluster.acknowledge(stream, &id, &agent, "t", 9);
-    assert!(cluster.take_messages(link).is_empty(), "a wrong uuid goes nowhere");
+    assert!(
+        cluster.take_messages(link).is_empty(),
+        "an acknowledgement with a wrong uuid is not forwarded"
+    );
     assert_eq!(cluster.master.statistics().acknowledgements_invalid, 1);
     cluster.acknowledge(stream, &id, &agent, "t", 1);
     let messages = cluster.take_messages(link);
@@ -28,18 +31,25 @@ fn an_update_is_forwarded_and_its_acknowledgement_goes_back() {
 }
 
 #[test]
-fn a_repeated_update_is_forwarded_until_it_was_acknowledged_and_answered_from_then_on() {
+fn repeated_update_is_forwarded_only_until_acknowledged() {
     let Running { mut cluster, stream, id, link, agent } = running();
     cluster.take_statuses(stream);
     cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
     let statuses = cluster.take_statuses(stream);
-    assert_eq!(statuses.len(), 1, "the framework may have missed it");
+    assert_eq!(
+        statuses.len(),
+        1,
+        "the update is forwarded again, because the framework may have missed it"
+    );
     assert!(cluster.take_messages(link).is_empty());
     cluster.acknowledge(stream, &id, &agent, "t", 1);
     cluster.take_messages(link);
     // The agent resent the update before the acknowledgement reached it.
     cluster.update(link, &id, "t", TaskState::TaskRunning, 1);
-    assert!(cluster.take_statuses(stream).is_empty(), "the framework said that it knows");
+    assert!(
+        cluster.take_statuses(stream).is_empty(),
+        "an acknowledged update is not forwarded again"
+    );
     let messages = cluster.take_messages(link);
     let [ToAgent::Acknowledge(again)] = messages.as_slice() else { panic!("{messages:?}") };
     assert_eq!(again.uuid, [1u8; 16].as_slice());
@@ -65,13 +75,21 @@ fn terminal_acknowledgement_waits_for_removal_from_ledger() {
     let Running { mut cluster, stream, id, link, agent } = running();
     cluster.acknowledge(stream, &id, &agent, "t", 1);
     cluster.update(link, &id, "t", TaskState::TaskFinished, 2);
-    assert_eq!(cluster.registry.placements.len(), 1, "kept until acknowledged");
+    assert_eq!(
+        cluster.registry.placements.len(),
+        1,
+        "the task stays in the registry until its update is acknowledged"
+    );
     cluster.take_messages(link);
     cluster.acknowledge(stream, &id, &agent, "t", 2);
     assert!(cluster.registry.placements.is_empty());
     let sent = cluster.to_agents.remove(&link).expect("the acknowledgement");
     let (ToAgent::Acknowledge(_), after) = &sent[0] else { panic!("{sent:?}") };
-    assert_eq!(after.0, cluster.log.len() as u64, "it waits for the ledger");
+    assert_eq!(
+        after.0,
+        cluster.log.len() as u64,
+        "the acknowledgement waits until the task's removal is committed"
+    );
 }
 
 #[test]
@@ -98,7 +116,7 @@ fn resends_unacknowledged_updates_on_resubscription() {
     let stream = cluster.subscribe(info);
     let events = cluster.take_events(stream);
     assert!(events[0].subscribed.is_some());
-    let status = &events[1].update.as_ref().expect("the update again").status;
+    let status = &events[1].update.as_ref().expect("the update is resent").status;
     assert_eq!(status.uuid.as_deref(), Some([1u8; 16].as_slice()));
 }
 

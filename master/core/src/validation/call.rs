@@ -101,7 +101,7 @@ mod tests {
     }
 
     fn error(call: Call) -> String {
-        scheduler_call(&call).expect_err("the call is wrong")
+        scheduler_call(&call).expect_err("the call is invalid")
     }
 
     fn of(kind: Type) -> Call {

@@ -75,7 +75,7 @@ mod tests {
 
     fn error(variable: Variable) -> String {
         let environment = v1::Environment { variables: vec![variable] };
-        check("command.environment", &environment).expect_err("the variable is wrong")
+        check("command.environment", &environment).expect_err("the variable is invalid")
     }
 
     fn of(kind: Type, value: Option<&str>, secret: Option<v1::Secret>) -> Variable {

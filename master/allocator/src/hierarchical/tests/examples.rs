@@ -21,7 +21,7 @@ fn first_event_is_immediate_and_later_events_are_coalesced() {
     let mut a = allocator();
     assert_eq!(a.poll_timeout(), None);
     a.add_framework(at(100), &"A".into(), in_roles(&["r"]));
-    assert_eq!(a.poll_timeout(), None, "nothing to give yet");
+    assert_eq!(a.poll_timeout(), None, "no pass is due without agents");
     add_agent(&mut a, at(100), "s1", room(1, 64));
     assert_eq!(a.poll_timeout(), Some(at(100).mono_ns));
     assert_eq!(allocate(&mut a, at(100)), ["A r s1 cpus:1; mem:64"]);
@@ -30,7 +30,7 @@ fn first_event_is_immediate_and_later_events_are_coalesced() {
     add_agent(&mut a, at(101), "s2", room(2, 64));
     assert_eq!(a.poll_timeout(), Some(at(105).mono_ns));
     add_agent(&mut a, at(102), "s3", room(3, 64));
-    assert_eq!(a.poll_timeout(), Some(at(105).mono_ns), "later events do not put it off");
+    assert_eq!(a.poll_timeout(), Some(at(105).mono_ns), "later events do not delay the pass");
     assert_eq!(allocate(&mut a, at(104)), NONE);
     assert_eq!(allocate(&mut a, at(105)), ["A r s2 cpus:2; mem:64", "A r s3 cpus:3; mem:64"]);
 
@@ -63,7 +63,11 @@ fn refusal_blocks_only_declined_resources_until_it_expires() {
     let refuse = Some(Duration::from_secs(5));
     recover(&mut a, at(0), "A", "s1", &room(3, 300).allocate("r"), refuse);
     assert_eq!(allocate(&mut a, at(10)), NONE);
-    assert_eq!(a.poll_timeout(), Some(at(5000).mono_ns), "the filter's end");
+    assert_eq!(
+        a.poll_timeout(),
+        Some(at(5000).mono_ns),
+        "the next pass is due when the filter expires"
+    );
 
     recover(&mut a, at(20), "A", "s1", &room(1, 100).allocate("r"), None);
     assert_eq!(allocate(&mut a, at(20)), ["A r s1 cpus:4; mem:400"], "more than was refused");
@@ -135,7 +139,11 @@ fn no_offers_while_suppressed_inactive_or_removed() {
     assert_eq!(allocate(&mut a, at(50)), ["A r s1 cpus:4; mem:400"]);
 
     a.remove_framework(&"A".into());
-    assert_eq!(a.tree.clients().count(), 1, "kept while it holds something");
+    assert_eq!(
+        a.tree.clients().count(),
+        1,
+        "a removed framework stays in the tree while it holds resources"
+    );
     recover(&mut a, at(60), "A", "s1", &room(4, 400).allocate("r"), Some(MS * 1000));
     assert_eq!(allocate(&mut a, at(70)), NONE);
     assert_eq!(a.tree.clients().count(), 0);
@@ -458,7 +466,7 @@ fn round_visits_all_agents_when_candidate_is_added() {
     assert_eq!(allocate(&mut a, at(10)), [""; 0]);
     a.revive(at(20), &"A".into(), &[]);
     recover(&mut a, at(20), "X", "s0", &with_gpu.allocate("x"), None);
-    assert_eq!(allocate(&mut a, at(20)).len(), 2, "both that A can use");
+    assert_eq!(allocate(&mut a, at(20)).len(), 2, "both agents that A can use are offered");
 }
 
 #[test]

@@ -44,7 +44,7 @@ fn reports_each_kind_of_obstacle() {
     recover(&mut a, at(20), "F", "good", &offered, Some(MS * 500));
     assert_eq!(why(&a, "good"), Some(Obstacle::Refused { until_ns: at(520).mono_ns }));
     a.revive(at(30), &"F".into(), &[]);
-    assert_eq!(why(&a, "good"), None, "it is to be offered");
+    assert_eq!(why(&a, "good"), None, "the agent has no obstacle after REVIVE");
 
     let nothing = [(ResourceName::CPUS, Scalar::ZERO), (ResourceName::MEM, Scalar::ZERO)];
     a.set_quota(at(40), "r", Quota { limits: nothing.into(), ..Quota::default() });

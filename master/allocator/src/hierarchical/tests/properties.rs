@@ -260,17 +260,20 @@ impl Play {
                         .convert_allocated(now, &given.framework, &given.agent, steps)
                         .is_ok()
                 {
-                    given.resources = given.resources.convert(steps).expect("it was given");
+                    given.resources = given
+                        .resources
+                        .convert(steps)
+                        .expect("the allocation contains the resource");
                     let mut agents = self.agents.iter_mut();
                     let agent = agents.find(|(id, _)| *id == given.agent).expect("known");
-                    agent.1 = agent.1.convert(&[plain]).expect("the agent has it");
+                    agent.1 = agent.1.convert(&[plain]).expect("the agent has the resource");
                 }
             }
             Event::ConvertLeft { agent, role, back } if !self.agents.is_empty() => {
                 let (id, total) = &mut self.agents[agent % agents];
                 let step = conversion(ROLES[*role], *back);
                 if self.allocator.convert_available(now, id, std::slice::from_ref(&step)).is_ok() {
-                    *total = total.convert(&[step]).expect("the agent has it");
+                    *total = total.convert(&[step]).expect("the agent has the resource");
                 }
             }
             Event::ConvertGiven { .. } | Event::ConvertLeft { .. } => {}

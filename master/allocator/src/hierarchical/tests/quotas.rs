@@ -73,7 +73,7 @@ fn zero_limit_excludes_resource() {
 }
 
 #[test]
-fn a_guarantee_is_served_first_and_kept_free() {
+fn unmet_guarantee_is_served_first_and_withheld_from_other_roles() {
     let mut allocator = allocator();
     allocator.set_quota(at(0), "a", quota(Some(6), None));
     framework(&mut allocator, "g", "b");

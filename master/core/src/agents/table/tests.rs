@@ -26,7 +26,7 @@ fn agent_is_in_one_state_at_a_time() {
     agents.insert_recovered(NOW, agent());
     assert_eq!(states(&agents), [0, 0, 0, 1]);
     assert!(agents.schedule_removal(&id));
-    assert!(!agents.schedule_removal(&id), "it has a place in the queue");
+    assert!(!agents.schedule_removal(&id), "the agent is already queued");
     assert_eq!(agents.next_removal(), Some(id.clone()));
     agents.mark_unreachable(NOW, &id);
     assert_eq!(states(&agents), [0, 0, 1, 0]);

@@ -49,7 +49,7 @@ fn work_limit_counts_empty_labels_that_the_call_adds() {
 }
 
 #[test]
-fn work_limit_counts_lists_behind_an_empty_reserve() {
+fn work_limit_counts_all_resource_lists_of_an_operation() {
     let mut decoy = reserve_all(Vec::new());
     decoy.set_type(v1::offer::operation::Type::Create);
     decoy.create.get_or_insert_default().volumes = vec![volume("v", 1); 1000];
