@@ -452,7 +452,7 @@ impl<L: Log> Leader<L> {
     fn note_unlogged(&mut self, too_large: &TooLarge) {
         tracing::error!(
             position = self.persisted.0,
-            "could not write a command to the log: {too_large}"
+            "could not write a state change to the replicated log: {too_large}"
         );
         self.unlogged.insert(self.persisted);
         if self.unlogged.len() > UNLOGGED_MAX {
@@ -463,8 +463,8 @@ impl<L: Log> Leader<L> {
     /// Fails a message that depends on a command which is not in the log. A stream or link is closed, so that
     /// the framework or agent reconnects and starts from the logged state.
     fn refuse_unlogged(&mut self, to: Destination, outgoing: Outgoing) {
-        const REASON: &str =
-            "the request is too large to be written to the replicated log: send less at a time";
+        const REASON: &str = "the request is too large to be written to the replicated log; \
+                              split it into smaller requests";
         match (to, outgoing) {
             (Destination::Request(_), _) => {
                 self.deliver(to, Outgoing::Answer(Err(Refusal::TooLarge(REASON.to_owned()))));
@@ -522,7 +522,11 @@ impl<L: Log> Leader<L> {
                 let of_executor =
                     matches!(message.message, Some(master_to_agent::Message::ExecutorMessage(_)));
                 if of_executor && messages.is_half_full() {
-                    tracing::debug!(link = link.0, "dropped a message for an executor");
+                    tracing::debug!(
+                        link = link.0,
+                        "dropped a message for an executor: the agent's message queue is at least \
+                         half full"
+                    );
                     return;
                 }
                 let bytes = message.encoded_len() + size_of::<MasterToAgent>();
@@ -531,7 +535,8 @@ impl<L: Log> Leader<L> {
                         link = link.0,
                         waiting = full.messages,
                         bytes = full.bytes,
-                        "the agent is too slow or gone: closing its link"
+                        "the agent's message queue is full, because the agent reads too slowly or \
+                         is gone; closing its connection"
                     );
                     self.end_link(link);
                 }

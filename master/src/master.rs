@@ -39,8 +39,8 @@ pub enum MasterError {
     NotLoopback(IpAddr),
     #[error(
         "without TLS the masters would send their secret unencrypted, and an eavesdropper could \
-         act as a master: give them certificates (`mezzo certs master`), or give --insecure if \
-         the network and all users of these machines are trusted"
+         act as a master; give the masters certificates (`mezzo certs master`), or give \
+         --insecure if the network and all users of these machines are trusted"
     )]
     SecretOnTheNetwork,
     #[error("invalid authentication settings")]
@@ -68,24 +68,39 @@ pub enum MasterError {
         #[source]
         source: std::io::Error,
     },
-    #[error("--election=zookeeper needs --zk")]
+    #[error("--election=zookeeper needs --zk with the URL of ZooKeeper")]
     NoZooKeeper,
     #[error("invalid --zk")]
     ZooKeeper(#[source] anyhow::Error),
-    #[error("cannot publish the address {0} in --zk: set a reachable address with --advertise-ip")]
+    #[error(
+        "cannot publish the address {0} in ZooKeeper (--zk), because clients cannot connect to \
+         it; set a reachable address with --advertise-ip"
+    )]
     Unreachable(IpAddr),
     #[error("could not set up the API")]
     Api(#[source] anyhow::Error),
-    #[error("the master stopped leading; all acknowledged changes are in the log")]
+    #[error(
+        "the master failed while it was the leader; all acknowledged changes are safe in the \
+         replicated log"
+    )]
     Leader(#[source] anyhow::Error),
-    #[error("the master stopped following; all acknowledged changes are in the log")]
+    #[error(
+        "the master failed while it was a follower; all acknowledged changes are safe in the \
+         replicated log"
+    )]
     Follower(#[source] anyhow::Error),
-    #[error("could neither transfer nor keep the leadership; restarting the master")]
+    #[error(
+        "this master had to step down as leader, but raft did not change the leadership in time; \
+         restarting the master"
+    )]
     Stranded,
     /// Internal signal for a requested shutdown; [`run`] returns `Ok` instead.
     #[error("the master was stopped")]
     Stopped,
-    #[error("restarting the master to reopen its store; all acknowledged changes are in the log")]
+    #[error(
+        "restarting the master to reopen its store after a write error; all acknowledged changes \
+         are safe in the replicated log"
+    )]
     StartAgain(#[source] WriteError),
 }
 
@@ -115,7 +130,11 @@ pub async fn run(
     tokio::pin!(shutdown);
     if let Some(AclsFlag::Authorizer(socket)) = &flags.access.acls {
         // Wait before listening: frameworks retry a failed connection, but give up when they are denied.
-        tracing::info!(socket = %socket.display(), "waiting for the authorizer's first ACLs");
+        tracing::info!(
+            socket = %socket.display(),
+            "waiting for the authorizer plugin to send its ACLs before the master starts \
+             listening"
+        );
         let mut first = lists.clone();
         // `shutdown` is polled again later, but only if it did not complete here.
         tokio::select! {
@@ -197,7 +216,11 @@ pub async fn run(
     };
     let mut ready = Some(ready);
     if !replica.is_alone() {
-        tracing::info!(%address, node_id = shared.node.node_id, "serving as one of several masters");
+        tracing::info!(
+            %address,
+            node_id = shared.node.node_id,
+            "this master is serving as a member of a cluster with several masters"
+        );
         ready.take().into_iter().for_each(|ready| ready(address));
     }
     let (stop, stopped) = watch::channel(false);
@@ -275,12 +298,16 @@ async fn terms(
         }
         let leadership = Leadership::begin(shared, replica, standby, term).await?;
         mezzo_fault_points::hit!("master.start.leading");
-        tracing::info!(term, address = shared.node.address, "leading and serving");
+        tracing::info!(
+            term,
+            address = shared.node.address,
+            "this master is now leading and serving requests"
+        );
         leads();
         shared.zookeeper.iter().for_each(|zookeeper| zookeeper.leads(true));
         replica = leadership.run(role, heartbeat(), stopped.clone()).await?;
         shared.zookeeper.iter().for_each(|zookeeper| zookeeper.leads(false));
-        tracing::warn!(term, "lost the leadership; now a follower");
+        tracing::warn!(term, "this master lost the leadership and is now a follower");
         standby = reread(shared, &replica).await?;
         shared.copy.send_replace(standby.readers());
     }

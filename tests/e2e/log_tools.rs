@@ -79,7 +79,7 @@ fn recovers_from_minority_and_other_masters_rejoin() {
     assert!(code == Some(0) && text.contains("would create two clusters"), "{text}");
     assert_eq!(tool(&masters, survivor, &["log", "verify"]).0, Some(0));
     let (code, text) = tool(&masters, survivor, &accept);
-    assert!(code == Some(1) && text.contains("the only one of its cluster"), "{text}");
+    assert!(code == Some(1) && text.contains("the cluster's only master"), "{text}");
 
     masters.start(survivor, &[]).expect("the master should start alone");
     assert_eq!(masters.leader().expect("a master should be leader"), survivor);
@@ -166,7 +166,7 @@ fn rejects_duplicate_node_identity() {
     let address = masters.address(leader).to_owned();
     let refused =
         masters.complaint(3, &["join", &address], &[]).expect("the master should refuse to start");
-    assert!(refused.contains("this is a copy of its work directory"), "{refused}");
+    assert!(refused.contains("this work directory is a copy"), "{refused}");
     masters.start(3, &[]).expect("the master should start");
     until_logged(&mut masters, "two processes run as node");
     masters.end(3, SIGKILL).expect("the master should exit");

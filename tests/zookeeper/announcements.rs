@@ -127,7 +127,7 @@ async fn rejects_wrong_password_with_reason() {
         until(wrong.status(), "ZooKeeper refuses the master", |status| status.problem.is_some())
             .await;
     let problem = refused.problem.expect("the announcer should report a problem");
-    assert!(problem.contains("/guarded/mezzo is denied for mezzo"), "{problem}");
+    assert!(problem.contains("denied user mezzo access to /guarded/mezzo"), "{problem}");
     assert!(!problem.contains("guess"), "{problem}");
 
     let nobody = announce(&format!("zk://{servers}/guarded/mezzo"), 3, LONG);

@@ -32,7 +32,7 @@ async fn count(id: u64, store: Store, log: Log, mut events: Events) -> Result<Ev
             _ => {}
         }
     }
-    Err("the log has ended".into())
+    Err("the replicated log has stopped".into())
 }
 
 #[tokio::main]

@@ -73,7 +73,7 @@ fn first_commit(nodes: &mut BTreeMap<u64, Node>) -> Result<u64, Failure> {
         node.log.propose(1, b"x".to_vec())?;
         let node = nodes.get_mut(&id).ok_or("the node is missing")?;
         loop {
-            match node.events.blocking_recv().ok_or("the log has ended")? {
+            match node.events.blocking_recv().ok_or("the replicated log has stopped")? {
                 LogEvent::Committed { token: Some(1), .. } => return Ok(id),
                 LogEvent::Dropped { .. } => break,
                 LogEvent::Failed { error } => return Err(error.into()),

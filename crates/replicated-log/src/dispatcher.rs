@@ -79,7 +79,13 @@ impl Dispatcher {
                 _ => Err(StateError::Ended),
             };
             if let Err(error) = &sent {
-                tracing::warn!(to, error = %error, source = ?std::error::Error::source(error), "could not send the snapshot; will retry");
+                tracing::warn!(
+                    to,
+                    error = %error,
+                    source = ?std::error::Error::source(error),
+                    "could not send a snapshot of the replicated state to another node; will \
+                     retry"
+                );
             }
             inbox.queue.state_sent(recipient, sent.is_ok());
         };

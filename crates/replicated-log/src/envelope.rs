@@ -24,11 +24,17 @@ pub(crate) fn fault_of(message: &[u8]) -> Option<&'static str> {
         match field {
             ENTRIES => entries += 1,
             // Snapshots use a separate stream.
-            SNAPSHOT => return Some("it contains a snapshot"),
+            SNAPSHOT => {
+                return Some(
+                    "the message contains a snapshot, but snapshots must be sent on a \
+                     separate stream",
+                );
+            }
             _ => {}
         }
     }
-    (entries > MAX_ENTRIES).then_some("it has more entries than any leader sends at once")
+    (entries > MAX_ENTRIES)
+        .then_some("the message has more entries than a leader ever sends at once")
 }
 
 /// Returns the number of the first field and the bytes after that field.

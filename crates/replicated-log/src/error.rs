@@ -13,29 +13,31 @@ pub enum StartError {
     NodeIdZero,
 
     #[error(
-        "the log belongs to the group of nodes {voters:?}, not to node {node_id} alone; \
-         start the log with its original node id"
+        "the replicated log on disk belongs to the group of nodes {voters:?}, not to node \
+         {node_id} alone; start the log with its original node id"
     )]
     OtherGroup { voters: Vec<u64>, node_id: u64 },
 
     /// The store was created by another node.
     #[error(
-        "the log belongs to node {found}, not to node {node_id}; start the log with its original node id"
+        "the replicated log on disk belongs to node {found}, not to node {node_id}; start the log \
+         with its original node id"
     )]
     OtherNode { found: u64, node_id: u64 },
 
     #[error(
-        "node {node_id} already has a log whose initial members (founders) were not {founders:?}; keep \
-         the log, start the other nodes without initial members, and add them as learners"
+        "node {node_id} already has a replicated log that was not created with the initial \
+         members {founders:?}; to grow the group, start the other nodes without initial members \
+         and add them as learners (non-voting members)"
     )]
     OtherFounders { node_id: u64, founders: Vec<u64> },
 
-    #[error("the initial members {founders:?} name a node twice; list each node once")]
+    #[error("the list of initial members {founders:?} contains a node twice; list each node once")]
     FounderTwice { founders: Vec<u64> },
 
     #[error(
-        "node {node_id} is not among the initial members {founders:?}; add it, or leave the list empty \
-         to join an existing group"
+        "node {node_id} is not among the initial members {founders:?}; add the node to the list, \
+         or leave the list empty to join an existing group"
     )]
     NoFounder { node_id: u64, founders: Vec<u64> },
 
@@ -43,20 +45,28 @@ pub enum StartError {
     TooManyFounders { founders: Vec<u64>, limit: usize },
 
     /// [`Config::state`](crate::Config::state) is missing.
-    #[error("a log with several nodes requires Config::state, so that it can send snapshots")]
+    #[error(
+        "a replicated log with several nodes requires Config::state, which lists the column \
+         families to send in snapshots"
+    )]
     StateUnknown,
 
-    #[error("family {family} is reserved for the log and cannot be part of the state")]
+    #[error(
+        "column family {family} is reserved for the log and must not be listed in Config::state"
+    )]
     FamilyOfTheLog { family: &'static str },
 
     #[error(
-        "the applied index is in family {family}, which is not part of the state; both must be replaced together"
+        "the applied index is stored in column family {family}, which is not part of the state; \
+         add that family to Config::state, because a snapshot must replace the state and its \
+         applied index together"
     )]
     AppliedElsewhere { family: &'static str },
 
     /// The file of an interrupted snapshot transfer could not be removed.
     #[error(
-        "could not remove {path}, left over from an interrupted transfer; remove it and start again"
+        "could not remove {path}, left over from an interrupted snapshot transfer; remove the \
+         file by hand and start again"
     )]
     Spool {
         path: PathBuf,
@@ -66,40 +76,45 @@ pub enum StartError {
 
     /// The state machine has not applied some entries that the log has already compacted.
     #[error(
-        "the state was applied up to entry {applied}, but the log begins at entry {first}; restore both from one copy"
+        "the stored state was applied up to entry {applied}, but the log begins at entry {first}, \
+         so the entries in between are missing; restore the whole store from a backup"
     )]
     StateBehindLog { applied: u64, first: u64 },
 
     /// The state machine has applied entries beyond the end of the log.
     #[error(
-        "the state was applied up to entry {applied}, but the log ends at entry {last}; restore both from one copy"
+        "the stored state was applied up to entry {applied}, but the log ends at entry {last}, so \
+         the log has lost entries; restore the whole store from a backup"
     )]
     StateAheadOfLog { applied: u64, last: u64 },
 
-    #[error("the log's records are damaged: {what}; restore the store from a copy")]
+    #[error("the replicated log's records are damaged: {what}; restore the store from a backup")]
     Damaged { what: String },
 
-    #[error("the log could not be read")]
+    #[error("could not read the replicated log from disk")]
     Read(#[source] ReadError),
 
-    #[error("the log could not be created")]
+    #[error("could not create the replicated log on disk")]
     Write(#[source] WriteError),
 
-    #[error("raft refused to start: {what}")]
+    #[error("could not start the raft node: {what}")]
     Raft { what: String },
 
-    #[error("the log's thread could not be started")]
+    #[error("could not start the replicated log's thread")]
     Thread(#[source] std::io::Error),
 }
 
 /// A fatal error of a running log. No events follow it.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum LogError {
-    #[error("the log could not be written")]
+    #[error("could not write the replicated log to disk")]
     Write(#[source] WriteError),
 
     /// [`StateHold`](crate::StateHold) was dropped without being released.
-    #[error("the consumer did not release its state, so a snapshot could not be installed")]
+    #[error(
+        "could not install a snapshot: the application dropped the StateHold instead of releasing \
+         it"
+    )]
     StateHeld,
 
     /// A received snapshot could not be installed. The store is unchanged.
@@ -107,40 +122,45 @@ pub enum LogError {
     Restore(#[source] std::sync::Arc<StateError>),
 
     /// Raft returned an error, or the log could not be read for raft.
-    #[error("raft failed: {what}")]
+    #[error("the raft node failed: {what}")]
     Raft { what: String },
 }
 
 /// Reason why a message from another node was rejected. The log treats the message as lost.
 #[derive(Debug, thiserror::Error)]
 pub enum MessageError {
-    #[error("a message cannot be decoded")]
+    #[error("could not decode a raft message from another node")]
     Undecodable(#[source] prost_raft::DecodeError),
 
     #[error(
-        "a message is for node {to}, not for node {node_id}; the addresses of the nodes are mixed up"
+        "received a raft message for node {to}, but this is node {node_id}; check that each node \
+         has the correct addresses of the other nodes"
     )]
     Misdirected { to: u64, node_id: u64 },
 
     #[error(
-        "a message of node {from} came from node {sender}; the addresses of the nodes are mixed up"
+        "a raft message of node {from} came from node {sender}; check that each node has the \
+         correct addresses of the other nodes"
     )]
     Misattributed { from: u64, sender: u64 },
 
     /// Decoding would take far more memory than a valid message does.
-    #[error("a message from node {sender:?} was not decoded: {what}")]
+    #[error("rejected a raft message from node {sender:?} without decoding it: {what}")]
     Oversized { sender: Option<u64>, what: &'static str },
 
     /// The message type is not used between nodes, or the term or sender is missing.
-    #[error("unexpected message of kind {kind} from node {from}")]
+    #[error(
+        "rejected a raft message of type {kind} from node {from}: nodes do not send this type, or \
+         the term or sender is invalid"
+    )]
     Unexpected { kind: i32, from: u64 },
 
     /// A healthy member would never send this message, and processing it would crash the log.
-    #[error("rejected a message from node {from}: {what}")]
+    #[error("rejected a raft message from node {from}: {what}")]
     Unsound { from: u64, what: &'static str },
 
     /// A response from a node that is not, or no longer, a member.
-    #[error("node {from} is not a member of the group")]
+    #[error("rejected a raft message from node {from}, which is not a member of the group")]
     NotMember { from: u64 },
 }
 
@@ -150,20 +170,25 @@ pub enum StateError {
     #[error("invalid snapshot frame: {what}")]
     Damaged { what: &'static str },
 
-    #[error("the snapshot belongs to group {found}, not to group {expected}")]
+    #[error(
+        "the snapshot belongs to raft group {found}, but this node belongs to group {expected}"
+    )]
     OtherGroup { found: GroupId, expected: GroupId },
 
-    #[error("the snapshot's column families differ from this node's: {found:?}")]
+    #[error("the snapshot has the column families {found:?}, which differ from those of this node")]
     OtherFamilies { found: Vec<String> },
 
-    #[error("the snapshot takes more than {limit} bytes; raise max_snapshot_bytes")]
+    #[error(
+        "the snapshot is larger than the receiving node's limit of {limit} bytes \
+         (Config::max_snapshot_bytes)"
+    )]
     TooLarge { limit: u64 },
 
-    #[error("another snapshot is already being received")]
+    #[error("this node is already receiving another snapshot")]
     Busy,
 
     /// The receiver returned an error.
-    #[error("the receiver refused the snapshot: {reason}")]
+    #[error("the receiving node refused the snapshot: {reason}")]
     Refused { reason: String },
 
     #[error("this node cannot receive snapshots because Config::state is not set")]
@@ -172,7 +197,7 @@ pub enum StateError {
     #[error("not enough disk space for the snapshot: {shortage}")]
     NoSpace { shortage: Shortage },
 
-    #[error("could not use {path}")]
+    #[error("could not write or read the temporary snapshot file {path}")]
     Spool {
         path: PathBuf,
         #[source]
@@ -180,16 +205,20 @@ pub enum StateError {
     },
 
     /// The sender could not read its store.
-    #[error("the state could not be read")]
+    #[error("could not read the state from the store to send a snapshot")]
     Read(#[source] ReadError),
 
     /// The sender's log and state are inconsistent.
-    #[error("the records of the log do not match the state: {what}")]
+    #[error(
+        "could not build a snapshot, because the log and the stored state are inconsistent: \
+         {what}"
+    )]
     Unfit { what: String },
 
     /// The sender has a key that does not fit in a frame.
     #[error(
-        "family {family} has a key of {bytes} bytes, longer than the {limit} that can be sent to another node"
+        "could not send a snapshot: column family {family} has a key of {bytes} bytes, longer \
+         than the limit of {limit} bytes"
     )]
     KeyTooLong { family: &'static str, bytes: usize, limit: usize },
 
@@ -201,17 +230,20 @@ pub enum StateError {
 /// Reason why a proposal was rejected. It will not be committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    #[error("the log has stopped")]
+    #[error("the replicated log has stopped")]
     Stopped,
 
     /// The queue is full. Retry after receiving events.
-    #[error("too many proposals are waiting for the log")]
+    #[error("the replicated log's queue of proposals is full; try again later")]
     Full,
 
     /// Empty entries are reserved for raft.
     #[error("a proposal must not be empty")]
     Empty,
 
-    #[error("a proposal of {bytes} bytes is too large; at most {limit} are allowed")]
+    #[error(
+        "a proposal of {bytes} bytes is too large for the replicated log; at most {limit} bytes \
+         are allowed"
+    )]
     TooLarge { bytes: usize, limit: usize },
 }

@@ -56,7 +56,7 @@ pub enum LogEvent {
 /// Keeps the log from replacing the consumer's state with a snapshot until the consumer calls
 /// [`release`](Self::release).
 #[derive(Debug)]
-#[must_use = "the log ends unless the hold is released"]
+#[must_use = "the replicated log stops if the hold is dropped without calling `release`"]
 pub struct StateHold {
     released: mpsc::Sender<()>,
 }
@@ -83,33 +83,35 @@ pub enum DropReason {
     #[error("this node is not the leader")]
     NotLeader,
     /// This node lost leadership, and another leader overwrote the entry.
-    #[error("the entry was overwritten by another leader")]
+    #[error(
+        "this node lost the leadership, and the new leader overwrote the uncommitted log entry"
+    )]
     Overwritten,
     /// This node is transferring leadership.
-    #[error("leadership is being transferred")]
+    #[error("the leadership is being transferred to another node")]
     HandingOver,
     /// Too many requests are in flight, because the other nodes are not keeping up.
-    #[error("too many requests are waiting for confirmation by a majority")]
+    #[error("too many requests are waiting for confirmation by a majority of the nodes")]
     Full,
     #[error("another membership change is in progress")]
     ChangeUnderWay,
-    #[error("the node is a member already")]
+    #[error("the node is already a member of the group")]
     AlreadyMember,
-    #[error("the node is not a member, or is already a voter")]
+    #[error("the node cannot be promoted to a voter: it is not a member, or is already a voter")]
     NoLearner,
-    #[error("the node is not a member")]
+    #[error("the node is not a member of the group")]
     NoMember,
-    #[error("the learner has not caught up yet")]
+    #[error("the new member cannot vote yet, because it has not caught up with the leader's log")]
     NotCaughtUp,
     /// The leader cannot be removed, because raft requires it to be a member.
-    #[error("the node is the leader; hand over leadership first")]
+    #[error("the leader cannot be removed; hand over the leadership first")]
     Leads,
     #[error("the only voting member cannot be removed")]
     LastVoter,
     #[error("the group already has the maximum of {} members", crate::config::MAX_MEMBERS)]
     TooManyMembers,
     /// Leadership can be transferred only to an active voter.
-    #[error("the node is not a voter, or is not responding")]
+    #[error("the node cannot become the leader: it is not a voter, or is not responding")]
     CannotLead,
     /// The log was started without [`Config::state`](crate::Config::state).
     #[error("the log cannot send snapshots to new nodes because Config::state is not set")]

@@ -118,14 +118,16 @@ impl Header {
 
     fn decode(mut rest: &[u8]) -> Result<Self, StateError> {
         if take_array(&mut rest)? != [FORMAT] {
-            return Err(damaged("its format is unknown; run the same version on all nodes"));
+            return Err(damaged(
+                "the snapshot format is unknown; run the same release on all nodes",
+            ));
         }
         let mut number = || Ok::<_, StateError>(u64::from_be_bytes(take_array(&mut rest)?));
         let recipient = Recipient { to: number()?, from: number()?, term: number()? };
         let conf_index = number()?;
         let group = GroupId(take_array(&mut rest)?);
         let metadata = SnapshotMetadata::decode(take_sized(&mut rest)?)
-            .map_err(|_| damaged("its metadata cannot be decoded"))?;
+            .map_err(|_| damaged("the header's raft metadata cannot be decoded"))?;
         let mut families = Vec::new();
         while !rest.is_empty() {
             families.push(String::from_utf8_lossy(take_sized(&mut rest)?).into_owned());
@@ -173,7 +175,7 @@ pub(crate) fn decode(frame: &[u8]) -> Result<Frame<'_>, StateError> {
                 Err(damaged("the end frame has trailing bytes"))
             }
         }
-        _ => Err(damaged("its kind is unknown")),
+        _ => Err(damaged("the frame type is unknown")),
     }
 }
 
@@ -188,13 +190,13 @@ fn take_sized<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], StateError> {
 }
 
 fn take<'a>(rest: &mut &'a [u8], length: usize) -> Result<&'a [u8], StateError> {
-    let (taken, left) = rest.split_at_checked(length).ok_or(damaged("it is too short"))?;
+    let (taken, left) = rest.split_at_checked(length).ok_or(damaged("the frame is truncated"))?;
     *rest = left;
     Ok(taken)
 }
 
 fn take_array<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], StateError> {
-    let (taken, left) = rest.split_first_chunk::<N>().ok_or(damaged("it is too short"))?;
+    let (taken, left) = rest.split_first_chunk::<N>().ok_or(damaged("the frame is truncated"))?;
     *rest = left;
     Ok(*taken)
 }

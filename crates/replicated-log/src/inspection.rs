@@ -102,21 +102,26 @@ impl Inspection {
         let entry = match Entry::decode(value) {
             Ok(entry) if *key == entry_key(entry.index) => entry,
             Ok(entry) => {
-                let what = format!("entry {} is stored under {key:02x?}", entry.index);
+                let what =
+                    format!("log entry {} is stored under the wrong key {key:02x?}", entry.index);
                 return self.faults.push(what);
             }
             Err(error) => {
                 return self
                     .faults
-                    .push(format!("the entry under {key:02x?} cannot be decoded: {error}"));
+                    .push(format!("the log entry with key {key:02x?} cannot be decoded: {error}"));
             }
         };
         let (last, term) = (self.last(), self.entries.last().map_or(self.dropped.1, |e| e.term));
         if entry.index != last + 1 {
-            self.faults.push(format!("entry {} follows entry {last}", entry.index));
+            self.faults
+                .push(format!("the log has a gap: entry {} follows entry {last}", entry.index));
         }
         if entry.term < term {
-            self.faults.push(format!("entry {} has a lower term than the one before", entry.index));
+            self.faults.push(format!(
+                "log entry {} has a lower term than the previous entry",
+                entry.index
+            ));
         }
         let content = match entry.entry_type() {
             EntryType::EntryNormal => match records::group_of(&entry) {
@@ -129,8 +134,10 @@ impl Inspection {
             {
                 Ok(Some(change)) => Content::Change(change),
                 _ => {
-                    self.faults
-                        .push(format!("entry {} is not a valid membership change", entry.index));
+                    self.faults.push(format!(
+                        "log entry {} is not a valid membership change",
+                        entry.index
+                    ));
                     Content::Nothing
                 }
             },
@@ -147,19 +154,23 @@ impl Inspection {
         let in_state = applied.max(records::FOUNDING.0.min(last));
         if in_state < self.dropped.0 {
             self.faults.push(format!(
-                "the state was applied up to entry {applied}, but the log begins after entry {}",
+                "the state was applied up to entry {applied}, but the log begins after entry {}, \
+                 so the entries in between are missing",
                 self.dropped.0
             ));
         }
         for (what, index) in [("applied", applied), ("committed", self.commit)] {
             if index > last {
-                self.faults.push(format!("entry {index} is {what}, but the last one is {last}"));
+                self.faults
+                    .push(format!("entry {index} is {what}, but the log ends at entry {last}"));
             }
         }
         if self.term < of_last {
             let term = self.term;
-            self.faults
-                .push(format!("the last entry has term {of_last}, but the node is in term {term}"));
+            self.faults.push(format!(
+                "the last log entry has term {of_last}, but the node is in term {term}, which \
+                     is lower"
+            ));
         }
     }
 }
@@ -237,7 +248,7 @@ mod tests {
         check("", 4, &|_, _| {});
         check("entry 5 is applied", 5, &|_, _| {});
         check("entry 4 follows entry 2", 0, &|_, entries| drop(entries.remove(&entry_key(3)[..])));
-        check("is committed, but the last one is 2", 0, &|state, entries| {
+        check("is committed, but the log ends at entry 2", 0, &|state, entries| {
             let hard_state = HardState { term: 1, vote: 5, commit: 4 };
             state.insert(HARD_STATE.to_vec(), hard_state.encode_to_vec());
             entries.retain(|key, _| key.as_slice() <= &entry_key(2)[..]);

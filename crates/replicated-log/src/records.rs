@@ -127,7 +127,7 @@ pub(crate) fn load_state(source: &impl Source) -> Result<Option<StateRecords>, R
             founding: fixed(source, STATE, FOUNDING_TAG)?.map(FoundingTag),
         })),
         (hard_state, conf_state, base) => Err(RecordError::Damaged(format!(
-            "hard state, members and base are only partly present ({}, {}, {})",
+            "the raft metadata is only partly present (hard_state: {}, conf_state: {}, base: {})",
             hard_state.is_some(),
             conf_state.is_some(),
             base.is_some()
@@ -144,7 +144,7 @@ pub(crate) fn load<M: Message + Default>(
     match M::decode(value.as_slice()) {
         Ok(message) => Ok(Some(message)),
         Err(error) => Err(RecordError::Damaged(format!(
-            "{} cannot be decoded: {error}",
+            "the record {} cannot be decoded: {error}",
             String::from_utf8_lossy(key)
         ))),
     }
@@ -159,7 +159,7 @@ fn fixed<const N: usize>(
     let Some(value) = source.value(family, key)? else { return Ok(None) };
     value.as_slice().try_into().map(Some).map_err(|_| {
         let name = String::from_utf8_lossy(key);
-        RecordError::Damaged(format!("{name} has {} bytes, not {N}", value.len()))
+        RecordError::Damaged(format!("the record {name} has {} bytes instead of {N}", value.len()))
     })
 }
 
@@ -178,7 +178,10 @@ fn numbers(source: &impl Source, key: &[u8]) -> Result<Vec<u64>, RecordError> {
     let (numbers, rest) = value.as_chunks();
     if !rest.is_empty() {
         let name = String::from_utf8_lossy(key);
-        return Err(RecordError::Damaged(format!("{name} has {} bytes", value.len())));
+        return Err(RecordError::Damaged(format!(
+            "the record {name} has {} bytes, which is not a multiple of 8",
+            value.len()
+        )));
     }
     Ok(numbers.iter().map(|number| u64::from_be_bytes(*number)).collect())
 }
@@ -188,11 +191,12 @@ pub(crate) fn entry(source: &impl Source, index: u64) -> Result<Option<Entry>, R
     let Some(value) = source.value(ENTRIES, &entry_key(index))? else { return Ok(None) };
     match Entry::decode(value.as_slice()) {
         Ok(entry) if entry.index == index => Ok(Some(entry)),
-        Ok(entry) => {
-            Err(RecordError::Damaged(format!("entry {} is stored under {index}", entry.index)))
-        }
+        Ok(entry) => Err(RecordError::Damaged(format!(
+            "log entry {} is stored under the wrong index {index}",
+            entry.index
+        ))),
         Err(error) => {
-            Err(RecordError::Damaged(format!("entry {index} cannot be decoded: {error}")))
+            Err(RecordError::Damaged(format!("log entry {index} cannot be decoded: {error}")))
         }
     }
 }
@@ -263,11 +267,13 @@ pub(crate) fn entries(
     store.range(ENTRIES, entry_key(first), entry_key(end)).map(|item| {
         let (key, value) = item?;
         let entry = Entry::decode(&*value).map_err(|error| {
-            RecordError::Damaged(format!("entry {key:02x?} cannot be decoded: {error}"))
+            RecordError::Damaged(format!(
+                "the log entry with key {key:02x?} cannot be decoded: {error}"
+            ))
         })?;
         if *key != entry_key(entry.index) {
             return Err(RecordError::Damaged(format!(
-                "entry {} is stored under {key:02x?}",
+                "log entry {} is stored under the wrong key {key:02x?}",
                 entry.index
             )));
         }

@@ -32,7 +32,7 @@ pub fn repair(
     let base = take::<SnapshotMetadata>(state, BASE);
     let sound = decode(entries, &mut lost);
     if applied.is_none() {
-        lost.push("the index up to which the log was applied".to_owned());
+        lost.push("the index of the last applied log entry".to_owned());
     }
     let first = sound.keys().next().copied();
     let applied = applied
@@ -74,7 +74,8 @@ pub fn repair(
         }
         None => {
             lost.push(
-                "the record of the terms: new terms start far above the highest known term"
+                "the record of the raft term and vote; new terms will start far above the highest \
+                 known term"
                     .to_owned(),
             );
             HardState { term: highest + TERMS_SKIPPED, vote: 0, commit: applied }
@@ -232,7 +233,7 @@ mod tests {
         state.remove(HARD_STATE).expect("it was there");
         let (applied, lost) = repair(&mut state, &mut entries, 2, Some(1));
         assert_eq!(applied, 1);
-        assert!(lost.iter().any(|lost| lost.contains("record of the terms")), "{lost:?}");
+        assert!(lost.iter().any(|lost| lost.contains("record of the raft term")), "{lost:?}");
         assert!(state.get(GROUP).is_some_and(|new| group.as_ref() != Some(new)));
         assert!(!state.contains_key(FOUNDERS));
         assert!(state.get(FOUNDING_TAG).is_some_and(|new| founding.as_ref() != Some(new)));

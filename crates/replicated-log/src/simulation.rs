@@ -19,7 +19,7 @@ pub use crate::spool::Spool;
 
 /// Describes a raft message for a simulation trace.
 pub fn describe(message: &[u8]) -> String {
-    let Ok(message) = Message::decode(message) else { return "no message".to_owned() };
+    let Ok(message) = Message::decode(message) else { return "undecodable message".to_owned() };
     let (kind, entries) = (message.get_msg_type(), message.entries.len());
     let Message { term, index, commit, reject, .. } = message;
     let answer = if reject { ", no" } else { "" };
@@ -33,7 +33,9 @@ pub fn describe(message: &[u8]) -> String {
 pub fn check_promises(store: &Store, message: &[u8]) -> Result<(), String> {
     let message = Message::decode(message).map_err(|error| error.to_string())?;
     let is_kept = is_kept(store, &message).map_err(|error| format!("{error:?}"))?;
-    is_kept.then_some(()).ok_or_else(|| format!("its store does not hold all of {message:?}"))
+    is_kept.then_some(()).ok_or_else(|| {
+        format!("the sender's store lacks the term, vote or entries that it claims in {message:?}")
+    })
 }
 
 /// Reads only the records relevant to the message, because simulations send millions of messages.

@@ -21,8 +21,8 @@ pub fn send_state(
     sink: &mut dyn FnMut(Vec<u8>) -> Result<(), StateError>,
 ) -> Result<(), StateError> {
     let view = store.snapshot();
-    let found = records::load_state(&view)?.ok_or_else(|| unfit("there is no log"))?;
-    let group = found.group.ok_or_else(|| unfit("the group has no id yet"))?;
+    let found = records::load_state(&view)?.ok_or_else(|| unfit("the store has no log"))?;
+    let group = found.group.ok_or_else(|| unfit("the raft group has no id yet"))?;
     let (family, key) = state.applied;
     let applied = records::number(&view, family, key)?.unwrap_or(0);
     // Entry 1 never holds a proposal, so it counts as applied.
@@ -31,7 +31,9 @@ pub fn send_state(
         found.base.term
     } else {
         let entry = records::entry(&view, index)?;
-        entry.ok_or_else(|| unfit(&format!("entry {index} is applied but missing")))?.term
+        entry
+            .ok_or_else(|| unfit(&format!("entry {index} is applied but missing from the log")))?
+            .term
     };
     // Omit trailing empty families, which nodes of an older release may not know.
     let mut families = state.families.as_slice();

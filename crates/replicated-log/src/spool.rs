@@ -48,7 +48,7 @@ impl Spool {
         first: &[u8],
     ) -> Result<Self, StateError> {
         let Frame::Header(header) = frame::decode(first)? else {
-            return Err(damaged("it does not begin with its header"));
+            return Err(damaged("the first frame is not a header"));
         };
         let StateFamilies { families, .. } = config.state.clone().ok_or(StateError::NoFamilies)?;
         // A sender of an older release may lack the last families; they count as empty.
@@ -61,7 +61,7 @@ impl Spool {
             return Err(StateError::OtherGroup { found: header.group, expected });
         }
         if header.recipient.to != config.node_id {
-            return Err(damaged("it is for another node"));
+            return Err(damaged("the snapshot is addressed to another node"));
         }
         if let Some(what) = fault_of(&header) {
             return Err(damaged(what));
@@ -94,27 +94,27 @@ impl Spool {
     /// Adds the next frame. Returns whether the snapshot is complete.
     pub fn add(&mut self, frame: &[u8]) -> Result<bool, StateError> {
         if self.whole || frame.len() > MAX_FRAME_BYTES {
-            return Err(damaged("it is too long"));
+            return Err(damaged("the frame exceeds the maximum size"));
         }
         match frame::decode(frame)? {
-            Frame::Header(_) => Err(damaged("a second header follows the first")),
+            Frame::Header(_) => Err(damaged("the snapshot has a second header")),
             Frame::Records(records) => {
                 for record in records {
                     let (place, ..) = record?;
                     if usize::from(place) >= self.header.families.len() {
-                        return Err(damaged("a record has an unknown family"));
+                        return Err(damaged("a record belongs to an unknown column family"));
                     }
                     self.checksum.records += 1;
                 }
                 self.keep(frame)
             }
             Frame::Rest(_) if self.checksum.records == 0 => {
-                Err(damaged("it continues a record that is not there"))
+                Err(damaged("a continuation frame arrived before any record"))
             }
             Frame::Rest(_) => self.keep(frame),
             Frame::End { records, digest } => {
                 if (records, digest) != (self.checksum.records, self.checksum.digest()) {
-                    return Err(damaged("its checksum is wrong"));
+                    return Err(damaged("the snapshot's checksum or record count is wrong"));
                 }
                 self.file
                     .flush()
@@ -149,7 +149,7 @@ impl Spool {
     /// again. The consumer must have stopped writing.
     pub fn read(&self, store: &Store) -> Result<Batch, StateError> {
         if !self.whole {
-            return Err(damaged("its end is missing"));
+            return Err(damaged("the snapshot's end frame is missing"));
         }
         let mut batch = Batch::new();
         for family in &self.families {
@@ -171,7 +171,9 @@ impl Spool {
         while left > 0 {
             file.read_exact(&mut length).map_err(spool)?;
             let length = u32::from_be_bytes(length);
-            left = left.checked_sub(u64::from(length)).ok_or(damaged("its file was changed"))?;
+            left = left
+                .checked_sub(u64::from(length))
+                .ok_or(damaged("the temporary snapshot file changed after it was written"))?;
             frame.resize(length as usize, 0);
             file.read_exact(&mut frame).map_err(spool)?;
             checksum.add(&frame);
@@ -182,7 +184,7 @@ impl Spool {
                         let family = *self
                             .families
                             .get(usize::from(place))
-                            .ok_or(damaged("a record has an unknown family"))?;
+                            .ok_or(damaged("a record belongs to an unknown column family"))?;
                         let record = (family, key.to_vec(), value.to_vec());
                         if let Some((family, key, value)) = last.replace(record) {
                             batch.add_put(family, key, value);
@@ -190,14 +192,18 @@ impl Spool {
                     }
                 }
                 (Frame::Rest(piece), Some((.., value))) => value.extend(piece),
-                _ => return Err(damaged("its file was changed")),
+                _ => {
+                    return Err(damaged(
+                        "the temporary snapshot file changed after it was written",
+                    ));
+                }
             }
         }
         if let Some((family, key, value)) = last {
             batch.add_put(family, key, value);
         }
         if checksum.digest() != self.checksum.digest() {
-            return Err(damaged("its file was changed"));
+            return Err(damaged("the temporary snapshot file changed after it was written"));
         }
         Ok(batch)
     }
@@ -207,29 +213,31 @@ impl Spool {
 /// installed metadata persists across restarts.
 fn fault_of(header: &Header) -> Option<&'static str> {
     let Header { recipient, metadata, conf_index, .. } = header;
-    let Some(members) = &metadata.conf_state else { return Some("it does not name the members") };
+    let Some(members) = &metadata.conf_state else {
+        return Some("the snapshot does not name the members of the group");
+    };
     let all: Vec<u64> = members.voters.iter().chain(&members.learners).copied().collect();
     let different: BTreeSet<u64> = all.iter().copied().collect();
     if members.voters.is_empty() || different.contains(&0) || different.len() != all.len() {
-        return Some("it has invalid members: no voter, an id of 0, or a duplicate id");
+        return Some("the snapshot has invalid members: no voter, an id of 0, or a duplicate id");
     }
     if all.len() > MAX_MEMBERS {
-        return Some("it has more members than a group may have");
+        return Some("the snapshot has more members than a group may have");
     }
     if !members.voters_outgoing.is_empty()
         || !members.learners_next.is_empty()
         || members.auto_leave
     {
-        return Some("it uses joint consensus, which is not supported");
+        return Some("the snapshot uses raft's joint consensus, which is not supported");
     }
     if metadata.index < FOUNDING.0 || metadata.term == 0 {
-        return Some("it contains no entry");
+        return Some("the snapshot covers no entry of the log: its index or term is 0");
     }
     if metadata.term > recipient.term {
-        return Some("it has entries of a later term than that of its sender");
+        return Some("the snapshot has entries of a later term than the sender's current term");
     }
     (*conf_index > metadata.index.saturating_add(ENTRIES_AHEAD))
-        .then_some("its membership index is far beyond its last entry")
+        .then_some("the index of the snapshot's membership change is far beyond its last entry")
 }
 
 /// Removes the file that a crash during [`Spool::begin`] may have left.

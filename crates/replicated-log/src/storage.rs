@@ -79,7 +79,7 @@ impl LogStorage {
             }
             if entry.term < storage.term_of_last() {
                 return Err(damaged(format!(
-                    "entry {} has a lower term than the one before it",
+                    "log entry {} has a lower term than the previous entry",
                     entry.index
                 )));
             }
@@ -94,11 +94,14 @@ impl LogStorage {
         }
         if storage.hard_state.commit > last {
             let commit = storage.hard_state.commit;
-            return Err(damaged(format!("entry {commit} is committed but the last one is {last}")));
+            return Err(damaged(format!(
+                "entry {commit} is committed, but the log ends at entry {last}"
+            )));
         }
         if storage.hard_state.term < storage.term_of_last() {
             return Err(damaged(
-                "the last entry has a higher term than the node has seen".to_owned(),
+                "the last log entry has a higher term than the node's stored current term"
+                    .to_owned(),
             ));
         }
         // Only committed entries are ever applied or compacted away.
@@ -217,7 +220,11 @@ impl LogStorage {
     /// Stores the membership as of the committed and durable entry `index`. Syncs it together with the commit
     /// index, because a node must never act on a membership that a crash could undo.
     pub fn set_members(&mut self, members: ConfState, index: u64) -> Result<(), WriteError> {
-        assert!(index > self.conf_index && index <= self.last(), "entry {index} is not there");
+        assert!(
+            index > self.conf_index && index <= self.last(),
+            "the membership change at entry {index} must be in the log and newer than the current \
+             membership"
+        );
         self.hard_state.commit = self.hard_state.commit.max(index);
         self.conf_state = members;
         self.conf_index = index;
@@ -297,7 +304,8 @@ impl LogStorage {
         let last = self.last();
         assert!(
             index > self.base.index && index <= last + 1,
-            "entry {index} leaves a hole after {last}"
+            "cannot append entry {index}: it is already compacted, or would leave a gap after \
+             entry {last}"
         );
         if index > last {
             return;
@@ -316,7 +324,7 @@ impl LogStorage {
     pub fn compact(&mut self, index: u64) -> Result<(), WriteError> {
         assert!(
             index <= self.last() && index <= self.hard_state.commit,
-            "entry {index} is not committed"
+            "cannot compact the log up to entry {index}, which is not committed"
         );
         if index <= self.base.index {
             return Ok(());
@@ -372,7 +380,7 @@ impl LogStorage {
         assert_eq!(
             found.len(),
             self.sizes.len(),
-            "no entry outside of {}..={}",
+            "the store must hold exactly the log entries {}..={}",
             self.first(),
             self.last()
         );
@@ -380,7 +388,12 @@ impl LogStorage {
             assert_eq!(tail.first(), found.last().map(|(entry, _)| entry));
         }
         for (entry, bytes) in found {
-            assert_eq!(self.term_at(entry.index), Some(entry.term), "entry {}", entry.index);
+            assert_eq!(
+                self.term_at(entry.index),
+                Some(entry.term),
+                "the term of entry {} must be the same in memory and in the store",
+                entry.index
+            );
             assert_eq!(self.sizes[(entry.index - self.first()) as usize], bytes);
         }
     }
@@ -507,7 +520,7 @@ impl Storage for LogStorage {
             }
             if entry.index != low + entries.len() as u64 {
                 return Err(RecordError::Damaged(format!(
-                    "entry {} is missing",
+                    "log entry {} is missing",
                     low + entries.len() as u64
                 ))
                 .into());
@@ -515,7 +528,7 @@ impl Storage for LogStorage {
             entries.push(entry);
         }
         if entries.is_empty() && low < high {
-            return Err(RecordError::Damaged(format!("entry {low} is missing")).into());
+            return Err(RecordError::Damaged(format!("log entry {low} is missing")).into());
         }
         Ok(entries)
     }

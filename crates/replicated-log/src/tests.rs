@@ -336,7 +336,7 @@ fn a_log_that_does_not_fit_its_state_does_not_start() {
     store
         .write(Batch::new().delete(FAMILIES[1], 8_u64.to_be_bytes()).delete(FAMILIES[0], "base"))
         .expect("writes");
-    check(1, "only partly present (true, true, false)");
+    check(1, "only partly present (hard_state: true, conf_state: true, base: false)");
 }
 
 #[test]

@@ -60,7 +60,11 @@ impl Worker {
         let events = dispatcher.end();
         drop(node);
         if let Err(error) = outcome {
-            tracing::error!(error = %error, source = ?std::error::Error::source(&error), "the replicated log has ended");
+            tracing::error!(
+                error = %error,
+                source = ?std::error::Error::source(&error),
+                "the replicated log has stopped because of an error"
+            );
             events.send([LogEvent::Failed { error }]);
         }
     }
@@ -111,7 +115,11 @@ impl Worker {
         }
         for incoming in work.messages {
             if let Err(error) = node.step(incoming.from, &incoming.message, &mut emit) {
-                tracing::debug!(error = %error, source = ?std::error::Error::source(&error), "rejected a message");
+                tracing::debug!(
+                    error = %error,
+                    source = ?std::error::Error::source(&error),
+                    "rejected a raft message from another node"
+                );
             }
         }
         let mut lost = Vec::new();

@@ -51,14 +51,16 @@ impl RequestKind {
             RequestKind::Membership => "change the masters of this cluster",
             RequestKind::Messages => {
                 return Err(format!(
-                    "without credentials all masters on one machine must run as the same user, and {caller}: start them as one \
-                     user, or with certificates"
+                    "without authentication, all masters on one machine must run as the same \
+                     user, but {caller}; start the masters as the same user, or give them TLS \
+                     certificates"
                 ));
             }
         };
         Err(format!(
-            "without credentials only root and the master's own user may {refused}, on the machine of the leading master; \
-             {caller}: use sudo there, or start the masters with --credentials or --tls-ca"
+            "without credentials only root and the master's own user may {refused}, and only on \
+             the machine of the leading master, but {caller}; use sudo on that machine, or start \
+             the masters with --credentials or --tls-ca"
         ))
     }
 }

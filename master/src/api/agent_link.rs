@@ -77,7 +77,11 @@ impl Outgoing {
                 self.key = self.keys.share(registered);
             }
             Some(master_to_agent::Message::Refused(refused)) => {
-                log_refusal(self.principal.as_deref(), &refused.message, "refused an agent");
+                log_refusal(
+                    self.principal.as_deref(),
+                    &refused.message,
+                    "refused the registration of an agent",
+                );
             }
             _ => {}
         }
@@ -100,7 +104,8 @@ async fn read(
                 }
             }
             Err(status) if is_unreadable(&status) => {
-                let event = "could not read a message of an agent; closing its link";
+                let event =
+                    "could not read a message from an agent; closing the agent's connection";
                 log_refusal(principal.as_deref(), status.message(), event);
                 // The receiver is gone if the agent has disconnected.
                 let _ = reject.send(status);

@@ -37,7 +37,8 @@ impl Allocation for Api {
             Some(wire::explain_request::Subject::Role(role)) => Subject::Role(role),
             Some(wire::explain_request::Subject::AgentId(id)) => Subject::Agent(id.into()),
             None => {
-                let problem = "subject is unset: name a framework, a role or an agent";
+                let problem =
+                    "the field 'subject' is missing: name the framework, role or agent to explain";
                 return Err(Status::invalid_argument(problem));
             }
         };
@@ -46,8 +47,8 @@ impl Allocation for Api {
         if let Some(hidden) = told.into_iter().find(|action| !caller.may_all(*action)) {
             let principal = caller.name().unwrap_or("anonymous");
             return Err(Status::permission_denied(format!(
-                "Not authorized: explanations require the permission {hidden} for all {}, which \
-                 '{principal}' lacks",
+                "Not authorized: '{principal}' lacks the permission {hidden} for all {}, which is \
+                 required to explain offer decisions",
                 hidden.objects()
             )));
         }
@@ -57,7 +58,10 @@ impl Allocation for Api {
             Ok(Answer::Explanation(now, explanation)) => {
                 Ok(Response::new(response(now, *explanation)))
             }
-            Ok(_) => Err(Status::internal("unexpected response to the explain request")),
+            Ok(_) => Err(Status::internal(
+                "internal error: the master produced a response of the wrong type for the explain \
+                 request",
+            )),
             Err(refusal) => Err(status(refusal.http_code(), refusal.to_string())),
         }
     }

@@ -36,7 +36,7 @@ impl Backups {
     /// Streams a snapshot of the store from a blocking thread.
     pub(crate) fn begin(&self, store: Store, term: u64) -> Result<BackupPieces, Status> {
         let turn = Arc::clone(&self.turn).try_acquire_owned().map_err(|_| {
-            Status::resource_exhausted("another backup is being made; try again when it is done")
+            Status::resource_exhausted("another backup is in progress; try again when it is done")
         })?;
         let (sender, receiver) = mpsc::channel(PIECES);
         tokio::task::spawn_blocking(move || {

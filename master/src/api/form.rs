@@ -43,8 +43,11 @@ pub(super) fn operation(path: &str, body: &Bytes) -> Result<Call, Response> {
 fn about<M: JsonMessage>(list: &str, body: &Bytes) -> Result<M, Response> {
     let agent = needed(body, "slaveId")?;
     if agent.len() > AGENT_ID_BYTES_MAX {
-        let message =
-            format!("slaveId has {} bytes: it may have at most {AGENT_ID_BYTES_MAX}", agent.len());
+        let message = format!(
+            "slaveId is too long: it has {} bytes, but at most {AGENT_ID_BYTES_MAX} are \
+                 allowed",
+            agent.len()
+        );
         return Err(refuse(StatusCode::BAD_REQUEST, message));
     }
     let text = needed(body, list)?;

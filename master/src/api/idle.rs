@@ -21,7 +21,11 @@ pub(crate) fn answer(metrics: &Metrics, store: &Store, request: &Request) -> Opt
         "/version" => json(version_json().to_string()),
         "/metrics" => open_metrics(metrics.render_prometheus()),
         "/metrics/snapshot" => json(metrics.render_snapshot()),
-        "" => (StatusCode::OK, "this master is not the leader; see /redirect\n").into_response(),
+        "" => (
+            StatusCode::OK,
+            "this master is not the leader; /redirect leads to the leading master\n",
+        )
+            .into_response(),
         _ => return None,
     })
 }

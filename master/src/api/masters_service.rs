@@ -157,7 +157,9 @@ impl MastersApi for Api {
                 .max_by_key(|peer| peer.matched)
                 .map(|peer| peer.node_id)
                 .ok_or_else(|| {
-                    Status::failed_precondition("no other master can become the leader")
+                    Status::failed_precondition(
+                        "cannot hand over the leadership: no other voting master is responding",
+                    )
                 })?,
             node_id => node_id,
         };
@@ -169,9 +171,14 @@ impl MastersApi for Api {
         // All arms are cancel-safe.
         let outcome = tokio::select! {
             () = self.context.handle.gone() => Ok(Response::new(HandOverResponse {})),
-            Ok(reason) = refused => Err(Status::failed_precondition(format!("master {successor}: {reason}"))),
+            Ok(reason) = refused => Err(Status::failed_precondition(format!(
+                "cannot hand over the leadership to master {successor}: {reason}"
+            ))),
             () = tokio::time::sleep(TRANSFER_TIMEOUT) => {
-                Err(Status::unavailable(format!("master {successor} did not take over in time; the leader is unchanged")))
+                Err(Status::unavailable(format!(
+                    "master {successor} did not take over the leadership in time; the leader \
+                     is unchanged"
+                )))
             }
         };
         order.ended(&outcome);

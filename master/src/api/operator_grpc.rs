@@ -40,7 +40,9 @@ impl Operator for Api {
 
     /// Never called: [`OperatorService`](super::operator_service::OperatorService) handles this method.
     async fn list(&self, _: Request<Call>) -> Result<Response<Self::ListStream>, Status> {
-        Err(Status::internal("List was routed to the wrong handler"))
+        Err(Status::internal(
+            "internal error: the gRPC method List was routed to the wrong handler",
+        ))
     }
 
     type SubscribeStream = futures::stream::Empty<Result<Event, Status>>;
@@ -51,7 +53,9 @@ impl Operator for Api {
         &self,
         _: Request<SubscribeRequest>,
     ) -> Result<Response<Self::SubscribeStream>, Status> {
-        Err(Status::internal("Subscribe was routed to the wrong handler"))
+        Err(Status::internal(
+            "internal error: the gRPC method Subscribe was routed to the wrong handler",
+        ))
     }
 
     async fn kill_task(
@@ -99,7 +103,8 @@ impl Operator for Api {
         };
         let token = self.context.agent_keys.issue(&agent, principal).ok_or_else(|| {
             Status::not_found(format!(
-                "agent '{agent}' is not connected to the leading master; `mezzo agents` lists those that are"
+                "agent '{agent}' is not connected to the leading master; run `mezzo agents` to \
+                 list the agents"
             ))
         })?;
         Ok(Response::new(IssueAgentTokenResponse { token }))

@@ -168,7 +168,8 @@ impl ServerStreamingService<Call> for List {
             let Some(read) = reads::read_of(&call) else {
                 let name = call.r#type().as_str_name();
                 return Err(Status::invalid_argument(format!(
-                    "{name} does not return a list: use Invoke"
+                    "call {name} does not return a list; send it with the gRPC method Invoke \
+                     instead of List"
                 )));
             };
             let make =

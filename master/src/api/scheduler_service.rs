@@ -52,7 +52,7 @@ where
         let connect = Connect(Arc::clone(&self.api));
         async move {
             if request.uri().path() != CONNECT {
-                let message = format!("there is no method '{}'", request.uri().path());
+                let message = format!("unknown gRPC method '{}'", request.uri().path());
                 return Ok(Status::unimplemented(message).into_http());
             }
             let codec = CheckedCodec::<ConnectResponse, Bytes>::default();

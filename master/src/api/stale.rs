@@ -51,7 +51,8 @@ async fn answer_or_refuse(
         .map_err(|error| bad(format!("Failed to parse body into Call protobuf: {error}")))?;
     let Some(read) = read_of(&call) else {
         return Err(bad(format!(
-            "call {} needs the leader: omit `stale` to be redirected",
+            "call {} needs the leader and cannot be a stale read; omit the query parameter \
+             `stale` to be redirected to the leader",
             call.r#type().as_str_name()
         )));
     };

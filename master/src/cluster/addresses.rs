@@ -148,7 +148,12 @@ impl Masters {
                 }
                 // Addresses are validated before they are persisted, so this should not happen.
                 Err(error) => {
-                    tracing::error!(node_id, address, %error, "invalid master address");
+                    tracing::error!(
+                        node_id,
+                        address,
+                        %error,
+                        "cannot connect to another master, because its address is invalid"
+                    );
                 }
             }
         }

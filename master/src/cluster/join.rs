@@ -21,23 +21,26 @@ const BETWEEN_ROUNDS: Duration = Duration::from_millis(100);
 /// Reason why a master could not join.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum JoinError {
-    #[error("could not reach a leader through {masters} within {} s; last error: {last}", JOIN_TIMEOUT.as_secs())]
+    #[error(
+        "could not reach the leading master through {masters} within {} s; last error: {last}",
+        JOIN_TIMEOUT.as_secs()
+    )]
     Nobody { masters: String, last: String },
-    #[error("{master} refused: {message}")]
+    #[error("the master at {master} refused the request to join: {message}")]
     Refused { master: String, message: String },
     #[error(
-        "this master (number {node_id}) was removed from the cluster; delete its work directory \
+        "this master (node id {node_id}) was removed from the cluster; delete its work directory \
          and join again"
     )]
     NotMember { node_id: u64 },
     #[error(
-        "the work directory holds the cluster '{found}', but these masters belong to \
-         '{expected}'; use that cluster's work directory, or an empty one"
+        "the work directory holds the cluster '{found}', but the masters to join belong to \
+         cluster '{expected}'; use a work directory of that cluster, or an empty directory"
     )]
     OtherCluster { found: String, expected: String },
     #[error(
-        "master {node_id} runs at {address} already, and this is a copy of its work directory; \
-         two masters must not share a vote, so delete the copy and join again"
+        "master {node_id} runs at {address} already, and this work directory is a copy of that \
+         master's; two masters must not share a node id, so delete the copy and join again"
     )]
     Copy { node_id: u64, address: String },
 }

@@ -22,7 +22,10 @@ pub(crate) async fn pass_on(masters: Masters, handle: Handle) {
                 }
             }
             Ok(Err(refusal)) => {
-                tracing::warn!(%refusal, "could not persist the masters' versions; retrying");
+                tracing::warn!(
+                    %refusal,
+                    "could not record the masters' versions in the registry; retrying"
+                );
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }
             Err(_) => return,

@@ -24,7 +24,10 @@ pub(crate) enum AccessError {
          --tls-key"
     )]
     NothingEncrypted,
-    #[error("--authenticate-... needs --credentials, --jwt-keys or --tls-ca")]
+    #[error(
+        "the --authenticate-... flags need a way to verify callers: give --credentials, \
+         --jwt-keys or --tls-ca"
+    )]
     NobodyKnown,
     #[error(
         "masters cannot authenticate with a token, because tokens expire: remove --token and \
@@ -32,8 +35,9 @@ pub(crate) enum AccessError {
     )]
     Token,
     #[error(
-        "with authentication enabled, masters must authenticate to each other: give each master \
-         a certificate, or a --credential listed in --credentials, for the same principal"
+        "with authentication enabled, masters must authenticate to each other, all as the same \
+         principal: give each master a certificate, or a --credential that is listed in \
+         --credentials"
     )]
     NoPeerCredential,
 }
@@ -308,7 +312,7 @@ mod tests {
             let access = flags(arguments).access(&nothing, has_peers);
             access.map(drop).expect_err("refused").to_string()
         };
-        assert!(refused(&["--authenticate_agents"], false).contains("needs --credentials"));
+        assert!(refused(&["--authenticate_agents"], false).contains("give --credentials"));
         assert!(refused(&["--allow-plaintext"], false).contains("give --tls-ca"));
         assert!(refused(&["--credentials=f"], true).contains("must authenticate to each other"));
         assert!(refused(&["--credentials=/none"], false).contains("cannot read"));

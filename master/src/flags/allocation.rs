@@ -119,7 +119,7 @@ fn alternatives(text: &str) -> Result<Alternatives, String> {
         let resources = Resources::parse(part, "*").map_err(|error| error.to_string())?;
         let amounts = resources.quantities();
         if amounts.is_empty() {
-            return Err(format!("`{part}` has no scalar resource, such as cpus:0.01"));
+            return Err(format!("`{part}` must contain a scalar resource, such as cpus:0.01"));
         }
         Ok(amounts)
     };

@@ -67,7 +67,8 @@ fn parse(text: &str) -> Result<CallRates, String> {
         let principal = limit.principal;
         if rates.by_principal.insert(principal.clone(), rate).is_some() {
             return Err(format!(
-                "limits[{at}].principal is '{principal}', which has a limit already: each principal may appear once"
+                "limits[{at}].principal is '{principal}', which already has a limit: each \
+                 principal may appear only once"
             ));
         }
     }

@@ -91,10 +91,11 @@ impl<L: Log> Leader<L> {
             stream = stream.0,
             waiting = messages,
             bytes,
-            "the framework is too slow: closing its stream"
+            "the framework reads its events too slowly; closing its event stream"
         );
         let message = format!(
-            "the scheduler reads too slowly: {messages} events of {bytes} bytes wait; subscribe again and reconcile"
+            "the scheduler reads too slowly: {messages} events ({bytes} bytes in total) are \
+             unread; subscribe again and reconcile"
         );
         self.end_stream(stream, message);
     }

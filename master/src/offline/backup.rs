@@ -28,11 +28,11 @@ const END: u8 = 0xff;
 /// Reason why a backup could not be written.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    #[error("could not read the master's records")]
+    #[error("could not read the master's store")]
     Stored(#[source] SalvageError),
     #[error("cannot back up, because the master's records are damaged: {fault}")]
     Unsound { fault: String },
-    #[error("could not read the registry")]
+    #[error("could not read the registry for the backup")]
     Read(#[source] ReadError),
     #[error("the registry is not initialised yet: there is nothing to back up")]
     Nothing,
@@ -200,7 +200,7 @@ impl Backup {
             let value_length = u32::from_be_bytes(reader.number()?);
             let (key, value) = (reader.bytes(key_length)?, reader.bytes(value_length)?);
             let Some(Some(family)) = places.get(usize::from(place)) else {
-                return Err(reader.damaged("a record has an unknown column family"));
+                return Err(reader.damaged("a record belongs to an unknown column family"));
             };
             if let Some(family) = records.get_mut(family) {
                 family.insert(key, value);
@@ -210,10 +210,10 @@ impl Backup {
         let is_complete = u64::from_be_bytes(reader.number()?) == count;
         let digest: [u8; 32] = reader.digest.clone().finalize().into();
         if !is_complete || reader.number()? != digest {
-            return Err(reader.damaged("its checksum is wrong"));
+            return Err(reader.damaged("the file's checksum is wrong"));
         }
         if reader.input.fill_buf().is_ok_and(|rest| !rest.is_empty()) {
-            return Err(reader.damaged("it has trailing data"));
+            return Err(reader.damaged("the file has extra data after its checksum"));
         }
         Ok(Self { header, records })
     }
@@ -256,7 +256,7 @@ impl Reader<'_> {
         let limited = &mut (&mut self.input).take(u64::from(length));
         limited.read_to_end(&mut bytes).map_err(|source| self.unreadable(source))?;
         if bytes.len() < length as usize {
-            return Err(self.damaged("it ends too early"));
+            return Err(self.damaged("the file ends too early"));
         }
         self.digest.update(&bytes);
         Ok(bytes)
@@ -264,7 +264,7 @@ impl Reader<'_> {
 
     fn unreadable(&self, source: io::Error) -> BackupFileError {
         if source.kind() == io::ErrorKind::UnexpectedEof {
-            return self.damaged("it ends too early");
+            return self.damaged("the file ends too early");
         }
         BackupFileError::Read { path: self.path.to_owned(), source }
     }

@@ -25,15 +25,17 @@ impl EntryLine {
         let what = match &entry.content {
             Content::Payload(payload) => match commands(payload) {
                 Ok(commands) => commands.join("; "),
-                Err(error) => format!("cannot be decoded: {error}"),
+                Err(error) => format!("the entry cannot be decoded: {error}"),
             },
             Content::Change(MembershipChange::AddLearner(id)) => {
-                format!("master {id} joins, without a vote")
+                format!("master {id} joins as a non-voting member")
             }
-            Content::Change(MembershipChange::Promote(id)) => format!("master {id} gets its vote"),
-            Content::Change(MembershipChange::Remove(id)) => format!("master {id} leaves"),
-            Content::Group(id) => format!("the group is {id}"),
-            Content::Nothing => "a leader begins its term".to_owned(),
+            Content::Change(MembershipChange::Promote(id)) => {
+                format!("master {id} becomes a voting member")
+            }
+            Content::Change(MembershipChange::Remove(id)) => format!("master {id} is removed"),
+            Content::Group(id) => format!("the raft group gets the id {id}"),
+            Content::Nothing => "a new leader begins its term".to_owned(),
         };
         Self { index: entry.index, term: entry.term, applied: entry.index <= applied, what }
     }
@@ -47,7 +49,7 @@ pub(crate) fn commands(payload: &[u8]) -> Result<Vec<String>, prost::DecodeError
     let batch = CommandBatch::decode(payload)?;
     let told = |kind: Option<&Kind>| match kind {
         Some(kind) => describe(kind),
-        None => "a command of a newer release".to_owned(),
+        None => "unknown command, probably from a newer release".to_owned(),
     };
     Ok(batch.commands.iter().map(|command| told(command.command.as_ref())).collect())
 }

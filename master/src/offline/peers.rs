@@ -63,9 +63,9 @@ impl StoredMembership {
             );
         }
         format!(
-            "the other masters have all the data: delete {dir} and join them again: `mezzo \
-             master join {} --work-dir {dir}`; only if they are permanently lost: `mezzo master \
-             recover-from-minority --work-dir {dir}`",
+            "the other masters have all the data: delete {dir} and join the cluster again with \
+             `mezzo master join {} --work-dir {dir}`; only if the other masters are permanently \
+             lost, run `mezzo master recover-from-minority --work-dir {dir}`",
             self.addresses()
         )
     }

@@ -20,11 +20,11 @@ use crate::registry::store::{APPLIED_KEY, COUNTERS_KEY, MASTERS, META, layout};
 /// Reason why the recovery failed. The store is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
-    #[error("could not use the master's records")]
+    #[error("could not read or replace the master's store")]
     Store(#[source] SalvageError),
     #[error(
-        "this master is the only one of its cluster and needs no recovery; start it with `mezzo \
-         master --work-dir {0}`"
+        "this is the cluster's only master, so it needs no recovery; start it with `mezzo master \
+         --work-dir {0}`"
     )]
     Alone(PathBuf),
     #[error(

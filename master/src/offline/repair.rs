@@ -174,7 +174,7 @@ mod tests {
             "agent 'bad'",
             "placed task 'f/t'",
             "counters",
-            "the record of the terms",
+            "the record of the raft term",
             "operation '",
             "weight of role 'eng'",
             "quota of role 'eng'",

@@ -34,7 +34,7 @@ pub enum RestoreError {
         "{dir} is not empty ({found}); restore into an empty directory, or move the contents away"
     )]
     NotEmpty { dir: PathBuf, found: String },
-    #[error("could not use {path}")]
+    #[error("could not access {path} for the restore")]
     File {
         path: PathBuf,
         #[source]

@@ -78,9 +78,8 @@ impl Stored {
                 let name = || keys::name(family, key);
                 match keys::take(&mut registry, family, key, value) {
                     Err(error) => faults.push(format!("{} cannot be decoded: {error}", name())),
-                    Ok(()) if !is_filed => {
-                        faults.push(format!("{} does not match its key", name()))
-                    }
+                    Ok(()) if !is_filed => faults
+                        .push(format!("the record of {} is stored under the wrong key", name())),
                     Ok(()) => {}
                 }
             }
@@ -90,7 +89,10 @@ impl Stored {
             None => 0,
             Some(Ok(index)) => u64::from_be_bytes(index),
             Some(Err(_)) => {
-                faults.push("the applied index does not have 8 bytes".to_owned());
+                faults.push(
+                    "the record of the last applied log index is damaged: it must have 8 bytes"
+                        .to_owned(),
+                );
                 0
             }
         };
@@ -144,7 +146,7 @@ impl Stored {
             if let Content::Payload(payload) = &entry.content
                 && let Err(error) = commands(payload)
             {
-                faults.push(format!("entry {} cannot be decoded: {error}", entry.index));
+                faults.push(format!("log entry {} cannot be decoded: {error}", entry.index));
             }
         }
         faults.extend(self.registry.violations().into_iter().map(|violation| violation.detail));
@@ -189,8 +191,8 @@ mod tests {
         let faults = damaged.faults().join("; ");
         for part in [
             "agent 'bad' cannot be decoded",
-            "placed task 'f/t' does not match its key",
-            "entry 9 is applied, but the last one is 2",
+            "placed task 'f/t' is stored under the wrong key",
+            "entry 9 is applied, but the log ends at entry 2",
         ] {
             assert!(faults.contains(part), "{part} is missing in: {faults}");
         }

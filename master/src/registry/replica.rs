@@ -48,30 +48,36 @@ pub(crate) enum ReplicaError {
          and run `mezzo master join`"
     )]
     Removed,
-    #[error("could neither transfer nor keep the leadership; restarting")]
+    #[error(
+        "this master had to step down as leader, but raft did not change the leadership in time; \
+         restarting"
+    )]
     Stranded,
     #[error("the replicated log failed")]
     Log(#[source] mezzo_replicated_log::LogError),
-    #[error("the replicated log ended")]
+    #[error("the replicated log stopped unexpectedly")]
     Ended,
-    #[error("entry {index} of the log cannot be read; it may come from a newer release")]
+    #[error(
+        "entry {index} of the replicated log cannot be decoded; it may have been written by a \
+         newer release"
+    )]
     Entry {
         index: u64,
         #[source]
         source: prost::DecodeError,
     },
     #[error(
-        "this master is too old for entry {index} of the log and must not skip it; install the \
-         release that the other masters have"
+        "this master's release is too old to apply entry {index} of the replicated log; install \
+         the release that the other masters have"
     )]
     TooNew {
         index: u64,
         #[source]
         source: TooNew,
     },
-    #[error("could not propose the new leader's record")]
+    #[error("could not append the new leader's address and cluster id to the replicated log")]
     Propose(#[source] mezzo_replicated_log::ProposeError),
-    #[error("could not apply a committed entry")]
+    #[error("could not apply a committed log entry to the registry")]
     Registry(#[source] RegistryError),
 }
 
@@ -150,7 +156,12 @@ impl Replica {
             };
             Box::new(peers.insert(Peers::connecting_by(inbox, runtime, connect)).clone())
         })?;
-        let peers = peers.ok_or_else(|| anyhow::anyhow!("the log did not create its transport"))?;
+        let peers = peers.ok_or_else(|| {
+            anyhow::anyhow!(
+                "internal error: the replicated log started without creating its connections \
+                 to the other masters"
+            )
+        })?;
         let masters = Masters::new(peers, identity.clone(), node, log.heard());
         masters.replace(&registry);
         let membership = MembershipRequests::new(log.clone());
@@ -317,7 +328,11 @@ impl Replica {
                 }
                 // Messages that depend on the entry are never sent; the next leader's state is authoritative.
                 Some(LogEvent::Dropped { reason, .. }) => {
-                    tracing::warn!(%reason, "a log entry was dropped; stepping down");
+                    tracing::warn!(
+                        %reason,
+                        "the replicated log dropped an entry of this master; stepping down as \
+                         leader"
+                    );
                     self.stranded = self.log.status().leading.is_some();
                     return Ok(self);
                 }

@@ -45,18 +45,21 @@ pub(crate) const FORMAT_KEY: &[u8] = b"format";
 pub enum RegistryError {
     #[error("{0} is the work directory of an agent; choose another with --work-dir")]
     OfAnAgent(PathBuf),
-    #[error("could not open the store")]
+    #[error("could not open the master's store")]
     Open(#[source] OpenError),
     #[error(
-        "--cluster-format-max={max} comes too late: the cluster already uses format {found} and \
-         cannot be downgraded; remove the flag"
+        "--cluster-format-max={max} is too low: the cluster already uses registry format {found} \
+         and cannot be downgraded; remove the flag"
     )]
     TooLate { found: u32, max: u32 },
-    #[error("the cluster has format {found}, and this master understands formats up to {known}")]
+    #[error(
+        "the cluster has format {found} of the registry, but this master supports only formats up \
+         to {known}; upgrade this master"
+    )]
     TooNew { found: u32, known: u32 },
     #[error("could not read the store; run `mezzo master repair` to see what can be recovered")]
     Read(#[source] ReadError),
-    #[error("could not write the store")]
+    #[error("could not write to the master's store")]
     Write(#[source] WriteError),
     #[error(
         "the record of {what} is damaged; run `mezzo master repair` to see what can be recovered"
@@ -66,7 +69,10 @@ pub enum RegistryError {
         #[source]
         source: prost::DecodeError,
     },
-    #[error("the applied index has {0} bytes, not 8; run `mezzo master repair`")]
+    #[error(
+        "the record of the last applied log index has {0} bytes instead of 8; run `mezzo master \
+         repair`"
+    )]
     DamagedIndex(usize),
 }
 
@@ -473,7 +479,7 @@ mod tests {
         let refused = raw().expect_err("marked").to_string();
         assert!(refused.contains("has format 2, written by a newer Mezzo"), "{refused}");
         let refused = open(1).expect_err("refused").to_string();
-        assert!(refused.contains("--cluster-format-max=1 comes too late"), "{refused}");
+        assert!(refused.contains("--cluster-format-max=1 is too low"), "{refused}");
         assert_eq!(open(2).expect("opens").load().expect("reads").0.format(), 2);
     }
 }

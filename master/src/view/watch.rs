@@ -226,8 +226,8 @@ impl View {
                 subscriber = surplus.id,
                 principal = surplus.principal,
                 limit = self.hub.listeners_max,
-                "too many subscribers of operator events: disconnecting the oldest of the \
-                 principal with the most"
+                "too many subscribers of operator events; closing the oldest subscription of the \
+                 principal that has the most subscriptions"
             );
             // `Notify` stores the permit until the subscriber polls it.
             surplus.cut.notify_one();

@@ -174,7 +174,7 @@ async fn master_logs_and_returns_reason_for_unreadable_agent_message() {
         grpc.streaming(Request::new(raw), path, codec).await.expect("the stream should open");
     let status = answer.into_inner().message().await.expect_err("the stream should be rejected");
     assert!(status.message().contains("Missing required fields"), "{status}");
-    assert_eq!(cluster.logged(Daemon::Master, "could not read a message of an agent"), 1);
+    assert_eq!(cluster.logged(Daemon::Master, "could not read a message from an agent"), 1);
 }
 
 /// Sends garbage on gRPC streams, including the internal agent service, and sends oversized messages.

@@ -210,7 +210,7 @@ impl Inner {
 
     #[cfg(not(feature = "dns"))]
     async fn look_up(&self, _name: &str) -> Result<Vec<Address>, DetectError> {
-        Err(DetectError::NotBuilt { what: "the look-up of SRV records" })
+        Err(DetectError::NotBuilt { what: "support for DNS SRV records" })
     }
 
     #[cfg(feature = "zookeeper")]

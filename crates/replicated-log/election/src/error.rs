@@ -20,7 +20,11 @@ pub enum DetectError {
         #[source]
         source: LocatorError,
     },
-    #[error("{} names another file; it must contain host:port, srv:// or zk://", .path.display())]
+    #[error(
+        "the address file {} contains another file:// URL; it must contain host:port \
+         addresses, a srv:// name or a zk:// URL",
+        .path.display()
+    )]
     FileOfFile { path: PathBuf },
     #[error("could not look up the SRV records of {name}")]
     Srv {
@@ -32,10 +36,15 @@ pub enum DetectError {
     NoSrv { name: String },
     #[error("could not get the leader from ZooKeeper at {servers}: {problem}")]
     ZooKeeper { servers: String, problem: String },
-    #[error("no master has announced itself at {url}")]
+    #[error(
+        "no master has announced itself in ZooKeeper at {url}; check that the masters run with \
+         this --zk"
+    )]
     NobodyAnnounced { url: String },
     /// The required Cargo feature is disabled.
-    #[error("this program was built without {what}; name the masters by host:port,host:port")]
+    #[error(
+        "this program was built without {what}; list the masters as host:port,host:port instead"
+    )]
     NotBuilt { what: &'static str },
 }
 

@@ -25,14 +25,14 @@ pub enum Locator {
 /// Failure to parse a [`Locator`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LocatorError {
-    #[error("{text:?} is not of the form host:port")]
+    #[error("the address {text:?} is not of the form host:port")]
     Address { text: String, source: BadAddress },
-    #[error("there are more than {MAX_ADDRESSES} addresses")]
+    #[error("the list of masters has more than {MAX_ADDRESSES} addresses")]
     TooMany,
     /// The ZooKeeper URL is invalid. The error omits the URL, which may contain a password.
     #[error("the address is not of the form zk://[user:password@]host:port,host:port,…/path")]
     ZooKeeper { source: BadZooKeeperUrl },
-    #[error("the path after file:// is not absolute, as in file:///etc/mezzo/master")]
+    #[error("the path after file:// must be absolute, for example file:///etc/mezzo/master")]
     RelativePath,
     #[error("{text:?} is not of the form srv://_mezzo._tcp.example.org")]
     Srv { text: String },
@@ -138,7 +138,7 @@ mod tests {
     #[test]
     fn parses_file_srv_and_zookeeper_locators() {
         assert_eq!(read("file:///etc/m"), Ok(Locator::File("/etc/m".into())));
-        refused("file://etc/m", "not absolute");
+        refused("file://etc/m", "must be absolute");
         assert_eq!(read("srv://_mezzo._tcp.x.org/"), Ok(Locator::Srv("_mezzo._tcp.x.org".into())));
         refused("srv://", "srv://_mezzo");
         refused("srv://a..b", "srv://_mezzo");

@@ -92,11 +92,13 @@ impl ZooKeeperUrl {
                 (Some(Credentials { user, password }), rest)
             }
         };
-        let slash = rest.find('/').ok_or(BadZooKeeperUrl("the path is missing, as in /mezzo"))?;
+        let slash = rest.find('/').ok_or(BadZooKeeperUrl(
+            "the path is missing; add a path such as /mezzo after the servers",
+        ))?;
         let (servers, path) = rest.split_at(slash);
         let servers = Vec::from_iter(servers.split(',').take(MAX_SERVERS + 1));
         if servers.len() > MAX_SERVERS {
-            return Err(BadZooKeeperUrl("there are more than 32 servers"));
+            return Err(BadZooKeeperUrl("the URL lists more than 32 servers"));
         }
         let server = |text: &&str| {
             Address::parse(text, CLIENT_PORT).map_err(|_| {
@@ -140,7 +142,9 @@ impl ZooKeeperUrl {
 fn check_path(path: &str) -> Result<String, BadZooKeeperUrl> {
     let path = path.strip_suffix('/').unwrap_or(path);
     if path.is_empty() {
-        return Err(BadZooKeeperUrl("the path is the root; give a node below it, as in /mezzo"));
+        return Err(BadZooKeeperUrl(
+            "the path is the root (/); use a path below the root, such as /mezzo",
+        ));
     }
     let good = |part: &str| {
         !matches!(part, "" | "." | "..")
@@ -148,7 +152,9 @@ fn check_path(path: &str) -> Result<String, BadZooKeeperUrl> {
     };
     match path.split('/').skip(1).all(good) {
         true => Ok(path.to_owned()),
-        false => Err(BadZooKeeperUrl("a part of the path is empty, a dot, or unprintable")),
+        false => Err(BadZooKeeperUrl(
+            "a part of the path is empty, is '.' or '..', or contains an unprintable character",
+        )),
     }
 }
 

@@ -104,7 +104,8 @@ impl Dialler {
                         tracing::warn!(
                             node = self.node_id,
                             reason,
-                            "the connection to a node was rejected"
+                            "the handshake with another node of the replicated log was rejected; \
+                             will retry"
                         );
                         told = reason;
                     }

@@ -42,8 +42,8 @@ impl LocalIdentity {
         let own = self.node_id;
         if *protocol != PROTOCOL {
             return Err(format!(
-                "node {from} uses version {protocol} of the log's protocol, but node {own} uses \
-                 version {PROTOCOL}; run one release on all nodes"
+                "node {from} uses version {protocol} of the replicated log's protocol, but node \
+                 {own} uses version {PROTOCOL}; run the same release on all nodes"
             ));
         }
         if *to != own || *from == own {
@@ -52,16 +52,22 @@ impl LocalIdentity {
             ));
         }
         let group = known(group).map_err(|bytes| {
-            format!("node {from} sent a group id of {bytes} bytes; run one release on all nodes")
+            format!(
+                "node {from} sent a group id with an invalid length of {bytes} bytes; run the \
+                 same release on all nodes"
+            )
         })?;
         let founding = known(founding).map_err(|bytes| {
             format!(
-                "node {from} sent a founding tag of {bytes} bytes; run one release on all nodes"
+                "node {from} sent a hash of the initial members with an invalid length of {bytes} \
+                 bytes; run the same release on all nodes"
             )
         })?;
         match (group.map(GroupId), self.group) {
             (Some(theirs), Some(ours)) if theirs != ours => Err(format!(
-                "node {from} belongs to group {theirs}, node {own} to group {ours}: one of them has another cluster's data; start it with its own, or with an empty directory"
+                "node {from} belongs to raft group {theirs}, but node {own} belongs to group \
+                 {ours}: one of the two nodes has another cluster's data; restart that node with \
+                 this cluster's data or with an empty directory"
             )),
             (Some(_), Some(_)) => Ok(()),
             // Until both nodes know their group id, compare the hashes of their founders. A joining node has no such
@@ -92,8 +98,8 @@ pub(super) fn receive(inbox: &Inbox, hello: &Hello) -> Result<(), String> {
         // A member that sends no group id has lost its log. The condition above exempts a process that has sent the
         // group id before: its streams can be reordered, so this hello may be from before it learned the id.
         return Err(format!(
-            "node {from} was in this group but has lost its log and its votes; let it join again with \
-             an empty directory and a new id"
+            "node {from} was a member of this group but has lost its log and its record of votes; \
+             let the node join again with an empty directory and a new id"
         ));
     }
     Ok(())
@@ -133,7 +139,7 @@ mod tests {
         assert!(refusal(&hello(&[7; 15], &[]), Some(7), None).contains("15 bytes"));
         assert!(refusal(&hello(&[], &[7; 31]), Some(7), None).contains("31 bytes"));
         let other = Hello { protocol: 1, ..hello(&[], &[]) };
-        assert!(refusal(&other, None, None).contains("one release"));
+        assert!(refusal(&other, None, None).contains("the same release"));
         for (from, to) in [(1, 3), (2, 2)] {
             let other = Hello { from, to, ..hello(&[], &[]) };
             assert!(refusal(&other, None, None).contains("addresses"));

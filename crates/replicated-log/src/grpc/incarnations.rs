@@ -77,8 +77,9 @@ impl Incarnations {
             let speaks = speaker.life.receiver_count() > 0;
             if speaks && speaker.rival.as_ref() == Some(life) {
                 return Err(format!(
-                    "two processes run as node {from}: one of them has a copy of the other's \
-                     directory; stop the duplicate, delete its directory, and let it join again"
+                    "two processes run as node {from}, because the node's directory was copied; \
+                     stop the process that uses the copy, delete the copy, and let that process \
+                     join as a new node"
                 ));
             }
             speaker.rival = (speaks && speaker.before == *life).then(|| current.clone());

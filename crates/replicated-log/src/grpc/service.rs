@@ -30,7 +30,7 @@ const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
 const ANSWERS: usize = 4;
 
 /// Error text for a process whose log has stopped.
-const LOG_ENDED: &str = "the log has ended";
+const LOG_ENDED: &str = "the replicated log of the called node has stopped";
 
 struct Service {
     inbox: Inbox,
@@ -45,12 +45,17 @@ impl Service {
         hello_of: impl FnOnce(M) -> Option<Hello>,
     ) -> Result<(Hello, Hello), Status> {
         // A silent caller must not keep the stream open.
-        let first = tokio::time::timeout(HANDSHAKE_TIMEOUT, incoming.message())
-            .await
-            .map_err(|_| Status::deadline_exceeded("timed out waiting for the first message"))??;
-        let said = first
-            .and_then(hello_of)
-            .ok_or_else(|| Status::invalid_argument("the first message must be a hello"))?;
+        let first =
+            tokio::time::timeout(HANDSHAKE_TIMEOUT, incoming.message()).await.map_err(|_| {
+                Status::deadline_exceeded(
+                    "timed out waiting for the handshake message of the calling node",
+                )
+            })??;
+        let said = first.and_then(hello_of).ok_or_else(|| {
+            Status::invalid_argument(
+                "the first message on the stream must be the handshake message (Hello)",
+            )
+        })?;
         if !self.inbox.is_running() {
             return Err(Status::aborted(LOG_ENDED));
         }
@@ -66,7 +71,7 @@ fn check(inbox: &Inbox, said: &Hello) -> Result<(), Status> {
 }
 
 fn refused(from: u64, reason: String) -> Status {
-    tracing::warn!(from, reason, "a node was refused");
+    tracing::warn!(from, reason, "refused a connection from another node of the replicated log");
     Status::failed_precondition(reason)
 }
 
@@ -110,7 +115,10 @@ async fn listen(
             // The caller has learned its group id.
             Some(Ok(Message { part: Some(message::Part::Hello(hello)) })) => {
                 if hello.from != said.from {
-                    return Err(Status::invalid_argument("the caller changed its node id"));
+                    return Err(Status::invalid_argument(
+                        "the calling node sent a different node id than in its first handshake on \
+                         this stream",
+                    ));
                 }
                 check(inbox, &hello)?;
                 said = hello;
@@ -160,9 +168,12 @@ impl ReplicatedLog for Service {
         let mut state = None;
         loop {
             // A hung sender must not block transfers from other nodes.
-            let next = tokio::time::timeout(FRAME_TIMEOUT, incoming.message())
-                .await
-                .map_err(|_| Status::deadline_exceeded("the snapshot transfer stalled"))??;
+            let next =
+                tokio::time::timeout(FRAME_TIMEOUT, incoming.message()).await.map_err(|_| {
+                    Status::deadline_exceeded(
+                        "timed out waiting for the next frame of the snapshot",
+                    )
+                })??;
             let Some(next) = next else { break };
             let Some(state_frame::Part::Frame(frame)) = next.part else { break };
             let inbox = self.inbox.clone();
@@ -180,7 +191,7 @@ impl ReplicatedLog for Service {
             }
             state = Some(begun);
         }
-        Err(Status::invalid_argument("the snapshot is incomplete"))
+        Err(Status::invalid_argument("the stream ended before the snapshot was complete"))
     }
 }
 
@@ -190,7 +201,11 @@ fn add(mut state: StateInbox, frame: &[u8]) -> Result<(StateInbox, bool), StateE
 }
 
 fn refusal(error: &StateError) -> Status {
-    tracing::warn!(error = %error, source = ?std::error::Error::source(error), "rejected a snapshot");
+    tracing::warn!(
+        error = %error,
+        source = ?std::error::Error::source(error),
+        "rejected a snapshot from another node"
+    );
     Status::failed_precondition(error.to_string())
 }
 

@@ -117,7 +117,7 @@ const TERMS_AHEAD: u64 = 1 << 32;
 fn fault_of(message: &Message, raft: &raft::Raft<LogStorage>) -> Option<&'static str> {
     let last = raft.raft_log.last_index();
     if message.term > raft.term.saturating_add(TERMS_AHEAD) {
-        return Some("its term is far beyond this group's term");
+        return Some("the message's term is implausibly far ahead of this node's term");
     }
     match MessageType::from_i32(message.msg_type) {
         Some(MessageType::MsgAppend) => {
@@ -126,26 +126,28 @@ fn fault_of(message: &Message, raft: &raft::Raft<LogStorage>) -> Option<&'static
                 if Some(entry.index) != before.0.checked_add(1)
                     || !(before.1..=message.term).contains(&entry.term)
                 {
-                    return Some("its entries are not consecutive");
+                    return Some(
+                        "the message's entries have non-consecutive indexes or invalid terms",
+                    );
                 }
                 before = (entry.index, entry.term);
             }
             (message.log_term == 0 && message.index > 0)
-                .then_some("it gives term 0 for the entry before its entries")
+                .then_some("the message gives the invalid term 0 for the entry before its entries")
         }
-        Some(MessageType::MsgHeartbeat) => {
-            (message.term >= raft.term && message.commit > last).then_some(
-                "this node has lost entries that it acknowledged to the leader; remove this node from the group, and \
-                 let it join again with an empty store and a new id",
-            )
-        }
+        Some(MessageType::MsgHeartbeat) => (message.term >= raft.term && message.commit > last)
+            .then_some(
+                "this node has lost entries that it acknowledged to the leader; remove this node \
+                 from the group, and let it join again with an empty store and a new id",
+            ),
         Some(MessageType::MsgAppendResponse) => {
             (!message.reject && message.term >= raft.term && message.index > last)
-                .then_some("it acknowledges entries beyond the end of this node's log")
+                .then_some("the message acknowledges entries beyond the end of this node's log")
         }
         // Raft would campaign immediately, and requires the whole log to be persisted when it wins.
-        Some(MessageType::MsgTimeoutNow) => (raft.raft_log.persisted < last)
-            .then_some("it transfers leadership before this node has persisted the whole log"),
+        Some(MessageType::MsgTimeoutNow) => (raft.raft_log.persisted < last).then_some(
+            "the message transfers the leadership before this node has persisted its log",
+        ),
         _ => None,
     }
 }

@@ -54,10 +54,17 @@ impl Node {
 
     /// Replaces the state and the log with the received snapshot.
     pub(super) fn install(&mut self, ready: &Ready, emit: Emit<'_>) -> Result<(), LogError> {
-        assert!(ready.entries().is_empty(), "entries came in the same round as a snapshot");
+        assert!(
+            ready.entries().is_empty(),
+            "raft must not deliver entries and a snapshot in the same round"
+        );
         let metadata = ready.snapshot().metadata.clone().unwrap_or_default();
         let state = self.arrived.take().ok_or_else(|| LogError::Raft {
-            what: format!("a snapshot at entry {} came without its state", metadata.index),
+            what: format!(
+                "raft requested the installation of a snapshot at entry {}, but the snapshot's \
+                 data was not received",
+                metadata.index
+            ),
         })?;
         step("state.restoring");
         let (hold, wait) = StateHold::new();

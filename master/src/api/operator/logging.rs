@@ -24,7 +24,8 @@ pub(super) fn set_level(order: &SetLoggingLevel) -> Result<(), CallError> {
         return Err(CallError { code: 400, message });
     };
     let Some(verbosity) = Verbosity::of_this_process() else {
-        let message = "logging was not initialised in this process".to_owned();
+        let message =
+            "cannot change the log level: logging was not initialised in this process".to_owned();
         return Err(CallError { code: 501, message });
     };
     verbosity.set(order.level, Duration::from_nanos(nanoseconds));

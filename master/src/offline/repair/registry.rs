@@ -28,15 +28,15 @@ pub(super) fn repair_registry(
 ) {
     if retain(agents, AGENTS, report) {
         report.consequences.push(
-            "an agent whose record is lost registers again and keeps its tasks; if it never \
-             returns, frameworks are not notified"
+            "an agent whose record is lost registers again and keeps its tasks; if the agent \
+             never returns, frameworks are not notified"
                 .to_owned(),
         );
     }
     if retain(frameworks, FRAMEWORKS, report) {
         report.consequences.push(
-            "a framework whose record is lost subscribes again with its id; until then its tasks \
-             are unknown"
+            "a framework whose record is lost can subscribe again with its id; until then the \
+             master does not know its tasks"
                 .to_owned(),
         );
     }
@@ -70,14 +70,15 @@ pub(super) fn repair_registry(
     meta.remove(COUNTERS_KEY);
     if let Some(counters) = counters_of(agents, frameworks, masters) {
         report.lost.push(format!(
-            "the counters of ids: cluster '{}' continues far above the highest known id",
+            "the id counters; new ids in cluster '{}' will start far above the highest known id",
             counters.cluster_id
         ));
         meta.insert(COUNTERS_KEY.to_vec(), counters.encode_to_vec());
     } else if found {
-        report.lost.push("the identity of the cluster".to_owned());
+        report.lost.push("the cluster id".to_owned());
         report.consequences.push(
-            "the master creates a new cluster, which the old cluster's agents refuse to join"
+            "the master will create a new cluster, which the agents of the old cluster will \
+             refuse to join"
                 .to_owned(),
         );
     }
@@ -118,8 +119,8 @@ pub(super) fn repair_operations_and_settings(
 pub(super) fn repair_masters(masters: &mut Records, report: &mut RepairReport) {
     if retain(masters, MASTERS, report) {
         report.consequences.push(
-            "a master whose record is lost is still a member; use `mezzo masters` to see which \
-             must be added again"
+            "a master whose record is lost is still a member of the raft group; use `mezzo \
+             masters` to see which masters must be added again"
                 .to_owned(),
         );
     }

@@ -356,7 +356,10 @@ impl Keeper {
                     "could not announce the master in ZooKeeper; the master keeps running and will retry"
                 ),
                 (Some(_), None) => {
-                    tracing::info!(zookeeper = %self.url, "the master is announced again");
+                    tracing::info!(
+                        zookeeper = %self.url,
+                        "the master is announced again in ZooKeeper"
+                    );
                 }
                 _ => {}
             }

@@ -113,12 +113,17 @@ async fn compete(
         while let Some(effect) = election.poll_effect() {
             match effect {
                 Effect::Campaign => {
-                    tracing::info!("this master is first in ZooKeeper; starting an election");
+                    tracing::info!(
+                        "this master's znode is first in ZooKeeper; starting a raft election"
+                    );
                     // If the channel is full, the master has an unread signal to campaign already.
                     let _ = turns.try_send(());
                 }
                 Effect::GiveUpPlace => {
-                    tracing::info!("this master cannot win now; letting the next master campaign");
+                    tracing::info!(
+                        "this master did not win the election; moving its znode to the end of the \
+                         order in ZooKeeper so that the next master can campaign"
+                    );
                     board.step_back();
                 }
             }

@@ -68,12 +68,12 @@ fn refusal(url: &ZooKeeperUrl) -> String {
     let path = url.path();
     match url.user() {
         Some(user) => format!(
-            "access to {path} is denied for {user} with the given password; put the credentials with \
-             which it was created in the zk:// URL"
+            "ZooKeeper denied user {user} access to {path}; put the user and password that \
+             created this path in the zk:// URL"
         ),
         None => format!(
-            "access to {path} requires a password; use zk://user:password@… with the credentials with \
-             which it was created"
+            "access to {path} in ZooKeeper requires a password; use zk://user:password@… with the \
+             user and password that created this path"
         ),
     }
 }
